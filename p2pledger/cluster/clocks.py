@@ -17,8 +17,6 @@ from p2pledger.primitives.text.dates import DAY_MS, day_of_text, time_text
 from p2pledger.primitives.text.typed_text import narrow
 from p2pledger.primitives.text.typed_times import read_day, read_time
 
-__all__ = ["target_ms", "wait_for_ledger"]
-
 _UNITS_MS: Final = {"ms": 1, "s": 1_000, "min": 60_000, "m": 60_000, "h": 3_600_000, "d": DAY_MS, "w": 7 * DAY_MS}
 _PART: Final = rf"([0-9]{{1,15}}) ?({'|'.join(_UNITS_MS)}) ?"
 _MAX_DATE: Final = "2200-01-01"

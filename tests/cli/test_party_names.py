@@ -29,8 +29,11 @@ NOT_PARTIES = {
     *("cluster fault delay: other", "audit acknowledge: by", "tune: by"),
 }
 """Parameters that only sound like a party: nodes, new names and free text."""
-NEED_APPROVALS = {"network validators submit", "network rules submit"}
-"""They read ``--payer`` only with an approved file, and then as ``tx transfer`` reads its source."""
+NOT_REACHED = {
+    *("network validators submit: payer", "network rules submit: payer", "account recovery cancel: by"),
+    *("contract flows: reader", "contract lint: reader", "contract diff: reader"),
+}
+"""These are read only with an approved file, a pending recovery, or terms that name a calendar of the ledger."""
 UNKNOWN = re.compile(r"there is no (member|account|party|instrument, party|such key)|is not here|no member of|spelling")
 
 
@@ -92,8 +95,7 @@ def test_every_option_that_takes_a_party_resolves_its_name(
     more |= {"account recovery set": ["--guardian", "CSDC"], "account recovery order": ["--by", "ICBC"]}
     more |= {f"network proposal {verb}": ["--set", "least_fee=0", "--simulate"] for verb in ("make", "decree")}
     special = {"draft sign": {"file": "one.draft"}, "draft post": {"file": "two.draft"}}
-    special |= {f"contract {verb}": dict.fromkeys(("file", "first"), "ab" * 32) for verb in ("flows", "lint", "diff")}
-    special |= {"audit trail": {"what": BOND}}
+    special |= {"contract diff": {"first": "terms.json"}, "audit trail": {"what": BOND}}
 
     def words_of(path: tuple[str, ...], command: Any, tested: Any, name: str) -> list[str]:
         words, given = [*path], samples | special.get(" ".join(path), {})
@@ -109,14 +111,13 @@ def test_every_option_that_takes_a_party_resolves_its_name(
     for path, command in commands(typer.main.get_command(app)):
         if path[0] in ("bench", "sim") or any(each.name.startswith("field_") for each in command.params):
             continue  # The commands generated from schemas share one parser, which the next test covers.
-        if " ".join(path) in NEED_APPROVALS:
-            continue
         for parameter in (each for each in command.params if takes_party(path, each)):
             count += 1
             # Only the refusal of an unknown name shows that the command has got as far as resolving it.
             for name in (NOBODY, NAME):
                 said = run(*words_of(path, command, parameter, name))
-                if bool(UNKNOWN.search(said)) != (name == NOBODY):
+                is_reached = f"{' '.join(path)}: {parameter.name}" not in NOT_REACHED
+                if bool(UNKNOWN.search(said)) != (name == NOBODY and is_reached):
                     faults.append(f"{' '.join(path)}: {parameter.name} = {name}: {said[-200:]!r}")
     assert not faults, "\n".join(faults)
     assert count > 100

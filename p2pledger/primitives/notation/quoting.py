@@ -9,8 +9,6 @@ import re
 from collections.abc import Iterable
 from typing import Final
 
-__all__ = ["quote_names", "quoted", "split", "unquoted"]
-
 _QUOTED: Final = r'"(?:[^"]|"")*"'
 _BEFORE: Final = r"(?:^|(?<=[,;=]))\s*"
 _AFTER: Final = r"\s*(?=[,;]|$)"
