@@ -32,7 +32,7 @@ from p2pledger.api.events import Events
 from p2pledger.api.market import Market
 from p2pledger.api.names import imitated_accounts, named_nodes
 from p2pledger.api.posted import PostedDraft, PostedDrafts
-from p2pledger.api.references import completed, identifier_named, record_named, with_accounts
+from p2pledger.api.references import TYPED, completed, identifier_named, record_named, with_accounts
 from p2pledger.api.signing import keys_for
 from p2pledger.api.staleness import preparing
 from p2pledger.api.zones import with_offsets
@@ -403,7 +403,8 @@ async def all_names(client: Client) -> Names:
     founders = {member.name: member.account for member in client.genesis.members}
     accounts = {**await named_accounts(client), **founders}
     nodes, imitated = await named_nodes(client), await imitated_accounts(client, accounts)
-    return Names(accounts, await all_decimals(client), nodes=nodes, imitated=imitated)
+    names = Names(accounts, await all_decimals(client), nodes=nodes, imitated=imitated)
+    return await with_accounts(client, names, TYPED.get())
 
 
 async def named_accounts(client: Client) -> dict[str, bytes]:

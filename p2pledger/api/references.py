@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextvars import ContextVar
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final
 
@@ -24,6 +25,8 @@ __all__ = ["INSTRUCTION", "instruction_meant", "instruction_named"]
 
 INSTRUCTION: Final = "instruction"
 """The field by which operations name an instruction."""
+TYPED: Final[ContextVar[object]] = ContextVar("typed", default=())
+"""The arguments of the running command. ``all_names`` looks up the account prefixes in them."""
 _RETIRING: Final = ("action", "contract", "crossing", "draft", "escrow", "order", "payment", "repo")
 """The kinds of record, other than instructions, that ``record_named`` looks for."""
 _PREFIX: Final = re.compile("[0-9a-fA-F]{4,63}")
@@ -103,7 +106,7 @@ async def with_accounts(client: Questions, names: Names, given: object) -> Names
     from p2pledger.api.connection import RequestFailed
 
     found = {}
-    for digits in set(_account_prefixes(given)):
+    for digits in set(_account_prefixes(given)) - names.prefixes.keys():
         try:
             found[digits] = tuple(line.id for line in (await client.identifiers("account", digits)).statement.lines)
         except RequestFailed as refusal:

@@ -12,7 +12,7 @@ import os
 import re
 import signal
 import sys
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import redirect_stdout
 from contextvars import ContextVar
 from decimal import Decimal
@@ -21,6 +21,7 @@ from operator import itemgetter
 from typing import TYPE_CHECKING, Any, NoReturn, ParamSpec, TextIO, TypeAlias, TypeVar
 from unicodedata import combining, east_asian_width
 
+from p2pledger.api.references import TYPED
 from p2pledger.cli.marks import marking, stale_field
 from p2pledger.cli.options import CsvOption
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
@@ -53,7 +54,6 @@ with ``-`` if only the table has it, and then with ``>`` for numbers. A table le
 _DATE = re.compile(r"\d{4}-\d\d-\d\d( \d\d:\d\d:\d\d)?")
 _NUMBER = re.compile(r"[+-]?[0-9][0-9,]*(\.[0-9]+)?")
 _csv_stream: ContextVar[TextIO | None] = ContextVar("csv_stream", default=None)
-_arguments: ContextVar[Mapping[str, Any] | None] = ContextVar("arguments", default=None)
 
 
 class ExitCode:
@@ -293,17 +293,12 @@ def list_command(function: Callable[..., None]) -> Callable[..., None]:
     return command(run)
 
 
-def arguments() -> Mapping[str, Any]:
-    """Return the arguments of the running command."""
-    return _arguments.get() or {}
-
-
 def command(function: Callable[Parameters, Result]) -> Callable[Parameters, Result]:
     """Wrap a command, so that an error becomes a message and an exit code instead of a traceback."""
 
     @wraps(function)
     def run(*args: Parameters.args, **kwargs: Parameters.kwargs) -> Result:
-        token = _arguments.set(kwargs)
+        token = TYPED.set(kwargs)
         with marking(kwargs):
             try:
                 for name, value in kwargs.items():
@@ -313,7 +308,7 @@ def command(function: Callable[Parameters, Result]) -> Callable[Parameters, Resu
             except BaseException as error:
                 _leave(error, as_json=bool(kwargs.get("as_json")))
             finally:
-                _arguments.reset(token)
+                TYPED.reset(token)
 
     return run
 

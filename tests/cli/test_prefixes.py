@@ -11,6 +11,8 @@ pytestmark = pytest.mark.slow
 def test_a_transaction_and_an_account_are_named_by_prefixes(p2pledger: Command, place: Place) -> None:
     account = p2pledger("holdings", "broker-8", "--json", *place).values["account"]
     assert p2pledger("account", "positions", account[:16], *place).code == 0
+    assert p2pledger("holdings", account[:16], "--json", *place).values["account"] == account
+    assert p2pledger("tx", "transfer", "broker-7", account[:12], BOND, 1, *place).code == 0
     gift = ("--source", "broker-7", "--target", account[:16], "--asset", BOND, "--amount", 1)
     sent = p2pledger("tx", "raw", "transfer", *gift, "--json", *place).values
     whole = p2pledger("tx", "show", sent["id"], "--valid-until", sent["valid_until"], "--json", *place).values

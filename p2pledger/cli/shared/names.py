@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
-from p2pledger.cli.output import arguments, say
+from p2pledger.cli.output import say
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -31,7 +31,6 @@ async def known_names(
     from dataclasses import replace
 
     from p2pledger.api.ledger import all_names
-    from p2pledger.api.references import with_accounts
     from p2pledger.primitives.notation.operations import assets_named
 
     names = remote.names = remote.with_local_names(await all_names(client))
@@ -39,7 +38,7 @@ async def known_names(
     if operation and texts is not None:
         # An asset that does not exist has no decimals: its amounts are smallest units, and the ledger will refuse it.
         decimals = {**dict.fromkeys(assets_named(operation, texts), 0), **decimals}
-    return await with_accounts(client, replace(names, accounts=accounts, decimals=decimals, say=say), arguments())
+    return replace(names, accounts=accounts, decimals=decimals, say=say)
 
 
 def account_named_by(names: Names, who: str) -> bytes:
