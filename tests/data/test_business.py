@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from p2pledger.api.events import Moved, events_of
 from p2pledger.data.source import Selection, Source
 from p2pledger.data.tables import TABLES
 from p2pledger.ledger.market.features.settlement.rows import InstructionRow
@@ -20,6 +21,7 @@ from p2pledger.primitives.market.business_causes import BusinessCause
 from p2pledger.primitives.market.offers import PlaceOffer, TakeOffer
 from p2pledger.primitives.market.repos import RollRepo
 from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.responses.history import without_cause_details
 from p2pledger.primitives.text.dates import day_text
 from p2pledger.server.config import INDEX_FOLDER, load_config, load_genesis
 from p2pledger.server.index import follower
@@ -198,3 +200,16 @@ def test_the_manual_lists_every_cause_once():
     page = (Path(__file__).parents[2] / "docs/integrating/history.md").read_text("utf-8")
     table = page.partition("| business | causes |")[2].partition("\n\n")[0]
     assert sorted(re.findall("`(.*?)`", table)) == sorted(BusinessCause)
+
+
+def test_events_lose_only_the_details_for_a_reader_of_one_asset(days):
+    with closing(Past.beside(days.directory)) as past:
+        blocks = list(past.index.entries(BOB, 1, 0, 1_000, explained=True))
+
+    def events(found):
+        return [each for block in found for each in events_of(BOB, block, 0, bytes.hex, lambda asset: ("", 0))]
+
+    details = dict.fromkeys(("own_reference", "cause_detail", "cause_id", "business_counterparty"), "")
+    full = events(blocks)
+    bare = [replace(each, **details) if isinstance(each, Moved) else each for each in full]
+    assert events(map(without_cause_details, blocks)) == bare != full
