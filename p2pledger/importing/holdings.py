@@ -52,16 +52,16 @@ class Holdings:
             raise BadCell("quantity", f"all holdings of {asset_text(asset)} together exceed 64 bits")
         return self._staging.rewrite(row, row.data, State.NEW if amount else State.PRESENT)
 
-    async def check_empty(self, held: Mapping[Position, tuple[int, int]]) -> None:
-        """Refuse opening holdings of positions that have units from elsewhere."""
+    async def check_empty(self, opening: Mapping[Position, int]) -> None:
+        """Refuse opening holdings of positions that have units from elsewhere. ``opening`` excludes the trades."""
         for row in self._staging.rows("holdings", State.NEW):
             account, asset, _ = row.data
-            if not (present := sum(held.get((account, asset), ()))):
+            if not opening.get((account, asset)):
                 continue
             if await self._exists(self._markers(row)[1]):  # A run that was killed has sent it just before.
                 self._staging.mark(row, State.PRESENT)
             else:
-                holds = f"{self._market.name(account)} holds {self._market.amount(asset, present)} already"
+                holds = f"{self._market.name(account)} already has {asset_text(asset)} from outside the files"
                 self._staging.fail(row, "quantity", f"{holds}, so this is no opening holding")
 
     async def enter(self, sender: Sender) -> None:

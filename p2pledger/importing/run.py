@@ -23,7 +23,7 @@ from p2pledger.importing.market import Market, Position
 from p2pledger.importing.reading import Files, stage
 from p2pledger.importing.report import MAX_LISTED, Break, Counts, Problem, Report
 from p2pledger.importing.sending import Sender
-from p2pledger.importing.staging import Progress, Staging, State
+from p2pledger.importing.staging import PAGE, Progress, Staging, State
 from p2pledger.importing.standing import Standing
 from p2pledger.importing.trades import Trades
 from p2pledger.primitives.errors import InvalidInput
@@ -62,6 +62,7 @@ async def import_market(
         await trio.to_thread.run_sync(stage, staging, files, format or Format(), reading)
         try:
             async with remote.connect(node=node) as client:
+                client.remembered = 4 * PAGE  # No outcome is asked for after its page.
                 market = Market(remote, client)
                 await market.load()
                 sender = Sender(market, staging, is_dry_run=dry_run, timeout_s=timeout_s)
@@ -97,7 +98,9 @@ class _Run:
             await table.check()
         self._accounts = {account for account, _ in (*holdings.stated(*_STATED), *trades.positions)}
         held = await self._steady(trades.search.all)
-        await holdings.check_empty(held)
+        opening = Counter({place: sum(units) for place, units in held.items()})
+        opening.subtract(await trades.moved())
+        await holdings.check_empty(opening)
         await trades.check_dates()
         if not self._staging.problem_count:  # Otherwise every trade that depends on a bad row would be named too.
             free = Counter({place: units for place, (units, _) in held.items()})
@@ -105,8 +108,6 @@ class _Run:
             await trades.check_funds(free)
         if self._staging.problem_count:
             return self._report(is_valid=False)
-        opening = Counter({place: sum(units) for place, units in held.items()})
-        opening.subtract(await trades.moved())
 
         for table in (self._standing, holdings, trades):
             await table.enter(self._sender)

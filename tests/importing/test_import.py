@@ -105,9 +105,12 @@ def test_rows_enter_once_however_the_files_are_reordered_and_extended(desk: Desk
     only_trades = desk.run(parties=[], instruments=[], holdings=[], trades=[trade("5"), trade("6")])
     assert (only_trades.is_complete, only_trades.reconciled) == (True, 4)
 
+    late = desk.run(holdings=[*MARKET["holdings"], f"{BO};{BOND};3"], trades=[*trades, trade("5"), trade("6")])
+    assert (late.is_complete, late.tables["holdings"]) == (True, Counts(new=1, present=2))
+
     with desk.ledger() as ledger:  # The new parties' keys are in the directory.
         ledger.trade(BO, ANN, f"{BOND}@CCDC", 1, price="0.01 CNY@ICBC").check()
-    broken = desk.run(trades=[*trades, trade("5"), trade("6")])
+    broken = desk.run(holdings=[*MARKET["holdings"], f"{BO};{BOND};3"], trades=[*trades, trade("5"), trade("6")])
     assert (len(broken.breaks), broken.ok) == (4, False)
     assert str(broken.breaks[1]) == f"{ANN} holds 65 {BOND}@CCDC, but the files lead to 64"
 
@@ -228,16 +231,27 @@ def test_retired_rows_do_not_enter_again(tmp_path: Path, index: bool) -> None:
         assert desk.holdings(BO) == (10, 450)
 
 
-def test_a_network_with_fees_and_a_calendar_from_asyncio(tmp_path: Path) -> None:
+def test_fees_a_calendar_a_part_and_a_cancellation_from_asyncio(tmp_path: Path) -> None:
     with started(tmp_path, profile="public", engine="simplex") as cluster:
         desk = Desk(cluster, tmp_path)
         with desk.ledger() as ledger:
-            hours = {"opening_minute": "00:00", "cut_off_minute": "24:00", "settlement_minute": "00:00"}
+            hours = {"opening_minute": "00:00", "cut_off_minute": "24:00", "settlement_minute": "23:59"}
             ledger.do(
                 "set_calendar", by="CCDC", name="X", zone="UTC", late="refuse", weekend="", holidays="", **hours
             ).check()
-        report = asyncio.run(asyncio.to_thread(desk.run, trades=[trade("1"), trade("2", days=3, calendar="X")]))
-        assert (report.is_complete, report.trades) == (True, {"settled": 1, "pending": 1, "cancelled": 0})
+        trades = [trade("1"), trade("2", days=3, calendar="X"), trade("3", days=9)]
+        report = asyncio.run(asyncio.to_thread(desk.run, trades=trades))
+        assert (report.is_complete, report.trades) == (True, {"settled": 1, "pending": 2, "cancelled": 0})
+        cluster.advance(datetime.fromisoformat(f"{TODAY + timedelta(3)}T12:00Z") - datetime.now(UTC))
+        with desk.ledger() as ledger:
+            for party in (ANN, BO):
+                ledger.do("pay", source="CCDC", target=party, amount=100).check()
+                ledger.do("cancel", instruction="3", by=party).check()
+                ledger.do("allow_partial", account=party, on=True).check()
+            ledger.do("settle_part", instruction="2", by=ANN, asset=f"{BOND}@CCDC", quantity=4).check()
+        report = desk.run(trades=trades)
+        assert (report.is_complete, report.trades) == (True, {"settled": 1, "pending": 1, "cancelled": 1})
+        assert desk.holdings(BO) == (14, 430)
 
 
 def test_the_command_prints_problems_and_breaks_with_their_exit_codes(desk: Desk) -> None:

@@ -155,8 +155,9 @@ def _print(report: Report) -> None:
         print(f"NOT RECONCILED: {len(report.breaks):,} of {counted(report.reconciled, 'holding')} differ")
         say("Business that is not in the files also changes holdings; 'p2pledger statement' lists each movement.")
     else:
-        hidden = f"; {report.unreadable:,} more may not be read here" if report.unreadable else ""
-        print(f"reconciled: no break in {counted(report.reconciled, 'holding')}{hidden}")
+        hidden = f"; {report.unreadable:,} are hidden in this closed network" if report.unreadable else ""
+        compared = f"reconciled: no break in {counted(report.reconciled, 'holding')}"
+        print((compared if report.reconciled else "no holding was compared") + hidden)
 
 
 class _Progress:
