@@ -17,8 +17,13 @@ from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.responses.views import ContractLine, Contracts
 from p2pledger.primitives.schema.field_types import Account, Reference
 from p2pledger.primitives.schema.forms import within
-from p2pledger.web.read_context import Look
-from p2pledger.web.resources import Resource, read
+from p2pledger.reports.trail.contracts import Observation
+from p2pledger.reports.trail.indexed import is_indexed
+from p2pledger.reports.trail.replay import trail
+from p2pledger.reports.trail.rows import Change
+from p2pledger.reports.trail.subject import find_subject
+from p2pledger.web.read_context import Look, TooLong
+from p2pledger.web.resources import Limit, Offset, Resource, read
 
 __all__ = ["RESOURCES", "projected"]
 
@@ -43,7 +48,8 @@ class SheetLine:
 
 @dataclass(frozen=True, slots=True)
 class FlowLine:
-    """A projected payment. ``amount`` is positive if ``by`` receives it, and negative if ``by`` pays it."""
+    """A payment. ``amount`` is positive if ``by`` receives it, and negative if ``by`` pays it. ``left`` is the
+    outstanding principal; it is empty in an audit trail."""
 
     time: str
     event: str
@@ -115,14 +121,71 @@ def _flow(event: Event) -> FlowLine:
     return FlowLine(moment_text(event.time), event.type, _words(EVENTS[event.type]), amount, event.currency, left)
 
 
+def _rounded(payoff: str) -> str:
+    return amount_text(number_of(payoff)).replace(",", "")
+
+
 def contracts(look: Look, who: Account) -> Contracts:
     """The open contracts of a party, by their next event."""
     found: Contracts = look.whole(Contracts, "contracts_page", who)
     return found
 
 
+@dataclass(frozen=True, slots=True)
+class TrailTransaction:
+    """``refusal`` is empty if it succeeded."""
+
+    id: bytes
+    operations: tuple[str, ...]
+    refusal: str
+
+
+@dataclass(frozen=True, slots=True)
+class TrailLine:
+    """One block that changed a contract: its transactions, the executed events with the published values that they
+    read, and the changed records."""
+
+    height: int
+    time_ms: int
+    transactions: tuple[TrailTransaction, ...]
+    events: tuple[FlowLine, ...]
+    observed: tuple[Observation, ...]
+    changes: tuple[Change, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class ContractTrail:
+    lines: tuple[TrailLine, ...]
+    next: int
+
+
+def contract_trail(look: Look, contract: Reference, after: Offset = 0, limit: Limit = 50) -> ContractTrail:
+    """The audit trail of a contract after a height, the oldest block first."""
+    look.view("contract", contract)  # It refuses a reader who is not entitled.
+    subject = find_subject(look.read, contract.hex(), "contract", look.past)
+    if not is_indexed(look.past, subject, after):
+        hint = "Use p2pledger audit trail, which executes the blocks again"
+        raise TooLong("the index does not cover the whole life of this contract", hint=hint)
+    lines: list[TrailLine] = []
+    for step in trail(look.past, look.read, subject, after):
+        if len(lines) == limit or (lines and look.is_late):
+            return ContractTrail(tuple(lines), lines[-1].height)
+        sent = tuple([TrailTransaction(each.transaction, each.operations, each.refusal) for each in step.actions])
+        events = tuple(
+            [
+                FlowLine(each.time, each.type, _words(EVENTS[each.type]), _rounded(each.payoff), each.currency, "")
+                for execution in step.executions
+                for each in execution.events
+            ]
+        )
+        observed = tuple([each for execution in step.executions for each in execution.observed])
+        lines.append(TrailLine(step.height, step.time_ms, sent, events, observed, step.changes))
+    return ContractTrail(tuple(lines), 0)
+
+
 _TAG: Final = "Contracts"
 RESOURCES: Final[tuple[Resource, ...]] = (
     read("/contracts/{contract}", contract, _TAG),
+    read("/contracts/{contract}/trail", contract_trail, _TAG),
     read("/parties/{who}/contracts", contracts, _TAG),
 )

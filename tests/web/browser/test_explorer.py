@@ -87,6 +87,7 @@ def test_a_failed_instruction_says_why_who_lacks_what_and_what_can_be_done(page:
 def test_a_contract_says_what_it_pays_in_both_languages(page: Page, objects: dict[str, str]) -> None:
     page.open(f"?contract={objects['contract']}")
     assert "every 6 months" in page.text()
+    assert re.search("Audit trail .* Transaction Agree contract", page.text())
     assert page.run("return document.querySelectorAll('.columns rect').length") in (8, 9)  # a short last period
     page.open(f"?contract={objects['contract']}&lang=zh")
     assert "每6个月" in page.text()
@@ -230,6 +231,16 @@ def test_every_page_warns_while_the_node_is_not_healthy(page: Page) -> None:
     page.picture("unhealthy")
     page.run("told.ok = true")
     page.until(f"{warning} === ''")
+
+
+def test_the_overview_names_a_validator_that_its_node_cannot_hear(page: Page) -> None:
+    page.open("?network")
+    page.run(
+        "const real = fetch, health = { node: 'CCDC', ok: true, state: 'voting', unheard: ['CSDC'] };"
+        "window.fetch = async (path, rest) => (path.endsWith('s/health') ? Response.json(health) : real(path, rest));"
+    )
+    page.go("")
+    assert "Unhealthy nodes ✕ 1 CSDC: unreachable or silent" in page.text(".alerts")
 
 
 def test_a_page_warns_while_its_responses_are_marked_stale(page: Page) -> None:

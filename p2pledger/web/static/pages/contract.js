@@ -3,8 +3,8 @@
 import { address, go, here } from "../address.js";
 import { get, part } from "../api.js";
 import { h } from "../dom.js";
-import { account, asset, link, sentence, short, text } from "../links.js";
-import { block, empty, heading, mark, record, section, sortedBy, table } from "../parts.js";
+import { account, asset, block as blockLink, link, reference, sentence, short, text } from "../links.js";
+import { block, empty, heading, mark, pages, record, section, sortedBy, table } from "../parts.js";
 import { columns } from "../plots.js";
 import { amount, language, number, said, t, time } from "../words.js";
 
@@ -61,7 +61,8 @@ async function one(id, assume) {
           [t("identifier"), h("code", {}, contract.contract)],
         ])),
         block(t("contract.sheet"), record(sheet.map((line) => [[spoken(line.part), line.part.english && ": ", spoken(line.label)], spoken(line.value)]))),
-        block(t("contract.events"), [(unknown || assume) && assumption(unknown, assume), !unknown && payments(contract, flows)], { wide: true })),
+        block(t("contract.events"), [(unknown || assume) && assumption(unknown, assume), !unknown && payments(contract, flows)], { wide: true }),
+        await section(t("contract.trail"), () => pages(`contracts/${part(id)}/trail`), (found) => trailTable(contract, found), { wide: true })),
     ],
   };
 }
@@ -75,11 +76,34 @@ const assumption = (unknown, assume) =>
     h("p", {}, text(unknown)),
     h("label", {}, t("contract.assume"), " ", h("input", { name: "assume", value: assume, placeholder: "SHIBOR-3M=0.018" }), " ", h("button", {}, t("contract.reckon"))));
 
-/** Amounts are what `by` gets; he pays those below zero. */
+/** Payer and payee. `by` receives positive amounts, and pays negative ones. */
+const between = (contract, flow) => (flow.amount.startsWith("-") ? ["by", "other"] : ["other", "by"]).map((side, place) => [place > 0 && " → ", account(contract, side)]);
+
+function trailTable(contract, { rows, more }) {
+  const sent = (each) => h("div", {}, reference("transaction", each.id, t("transaction")), each.refusal && [" ", mark("bad", t("refused"))], h("span", { class: "why" }, text(each.refusal)));
+  const executed = (flow) => h("div", {}, spoken(flow.what), Number(flow.amount) !== 0 && [": ", between(contract, flow), " ", amount(flow.amount.replace("-", ""), flow.asset)]);
+  const changed = (change) => h("div", { class: "why" }, h("strong", {}, text(`${change.record} ${change.of}`)),
+    change.fields.map((each) => h("div", {}, text(`${each.field}: ${each.before ? `${each.before} → ` : ""}${each.after || "–"}`))));
+  return table({
+    caption: t("contract.trail"),
+    rows,
+    more,
+    columns: [
+      { head: t("time"), cell: (line) => blockLink(line.height, time(line.time)) },
+      { head: t("contract.trigger"), cell: (line) => (line.transactions.length ? line.transactions.map(sent) : t("contract.scheduled")) },
+      { head: t("about"), cell: (line) => [
+        line.transactions.flatMap((each) => each.operations).map((each) => h("div", {}, said("operation", each.split(":")[0]))),
+        line.events.map(executed),
+        line.observed.map((each) => h("div", { class: "why" }, text(`${each.name} ${each.day}: ${each.value} (${each.publisher})`))),
+        line.changes.length > 0 && h("details", {}, h("summary", {}, t("contract.changes")), line.changes.map(changed)),
+      ] },
+    ],
+  });
+}
+
 function payments(contract, flows) {
   if (!flows.length) return empty(t("contract.no_events"));
   const day = (flow) => flow.time.slice(0, 10);
-  const between = (flow) => (flow.amount.startsWith("-") ? [account(contract, "by"), " → ", account(contract, "other")] : [account(contract, "other"), " → ", account(contract, "by")]);
   return [
     columns(t("contract.plot"), flows.map((flow) => ({ value: Number(flow.amount), name: day(flow), label: `${day(flow)}: ${number(flow.amount)} ${flow.asset}` }))),
     h("p", { class: "why" }, t("contract.plot.note", { party: contract.by_name ?? contract.by.slice(0, 12) })),
@@ -89,7 +113,7 @@ function payments(contract, flows) {
       columns: [
         { head: t("day"), cell: day, by: day },
         { head: t("about"), cell: (flow) => spoken(flow.what), by: (flow) => flow.event },
-        { head: t("who_pays"), cell: between },
+        { head: t("who_pays"), cell: (flow) => between(contract, flow) },
         { head: t("amount"), cell: (flow) => amount(flow.amount.replace("-", "")), by: (flow) => flow.amount.replace("-", ""), number: true },
         { head: t("asset"), cell: (flow) => asset(flow.asset), by: (flow) => flow.asset },
         { head: t("contract.left"), cell: (flow) => amount(flow.left), number: true },
