@@ -42,6 +42,7 @@ def test_a_retired_record_shows_and_its_reference_finds_it_after_its_identifier_
             page.open(f"?record={old}")
             page.sees("OLD")
             assert "300.00" in page.text()
+            page.picture("record")
             assert page.run("return document.querySelector('main a[download]').download") == f"{old[:16]}.proof"
             assert page.run("return document.documentElement.scrollWidth <= document.documentElement.clientWidth")
 
