@@ -4,7 +4,7 @@ import { get, getBytes, part } from "../api.js";
 import { h } from "../dom.js";
 import { block as blockLink, text } from "../links.js";
 import { block, heading, record } from "../parts.js";
-import { t } from "../words.js";
+import { said, t } from "../words.js";
 
 export default async function ({ id }) {
   const [{ rows, signers }, proof] = await Promise.all([get(`records/${part(id)}`), getBytes(`proofs/records/${part(id)}`)]);
@@ -16,7 +16,7 @@ export default async function ({ id }) {
       h("p", { class: "prose" }, t("record.about", { signers: signers.join(", ") }), " ", h("a", file, t("record.proof"))),
       h("div", { class: "sections" }, rows.map((row) => block(text(`${row.record} ${row.of}`), record([
         [t("record.retired"), blockLink(row.height)],
-        ...row.fields.map((field) => [field.name, text(field.value)]),
+        ...row.fields.map((field) => [said("field", field.name), text(field.value)]),
       ])))),
     ],
   };
