@@ -106,7 +106,7 @@ class BuildCore(build_ext):
             print(
                 f"\np2pledger: the compiled core could not be built ({type(failure).__name__}: {failure}).\n"
                 "p2pledger: the installation goes on; the package will run the REFERENCE CORE in plain\n"
-                "p2pledger: Python, with the same results but far slower; `p2pledger version` says which.\n",
+                "p2pledger: Python, with the same results but far slower; `p2pledger node version` says which.\n",
                 file=sys.stderr,
             )
 

@@ -45,8 +45,8 @@ PAGES = ("", "?member=broker-1", "?trades", f"?instrument={CASH}", "?exceptions"
 
 @contextmanager
 def explorer(directory: Path) -> Iterator[tuple[int, int]]:
-    """The port and the process of ``p2pledger web``, in a session of its own as ``cluster up`` starts it."""
-    command = [sys.executable, "-m", "p2pledger", "web", "--port", "0", "--directory", str(directory)]
+    """The port and the process of ``p2pledger node web``, in a session of its own as ``cluster up`` starts it."""
+    command = [sys.executable, "-m", "p2pledger", "node", "web", "--port", "0", "--directory", str(directory)]
     with subprocess.Popen(command, stderr=subprocess.PIPE, text=True, start_new_session=True) as process:
         try:
             [port] = re.findall(r"127.0.0.1:(\d+)", process.stderr.readline())

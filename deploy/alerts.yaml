@@ -8,7 +8,7 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} is down or hangs; 'p2pledger doctor' says why"
+          summary: "{{ $labels.instance }} is down or hangs; 'p2pledger node doctor' says why"
       - alert: P2PLedgerSafetyStop
         expr: p2pledger_safety_stop == 1
         labels: {severity: critical}
@@ -83,7 +83,7 @@ groups:
         expr: p2pledger_damaged > 0
         labels: {severity: critical}
         annotations:
-          summary: "A {{ $labels.kind }} on the disk of {{ $labels.instance }} is damaged; 'p2pledger doctor' names it"
+          summary: "A {{ $labels.kind }} on the disk of {{ $labels.instance }} is damaged; 'p2pledger node doctor' names it"
       - alert: P2PLedgerDiskRunsOut
         expr: p2pledger_disk_free_bytes < 2^30 or predict_linear(p2pledger_disk_free_bytes[6h], 86400) < 0
         for: 15m

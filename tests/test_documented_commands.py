@@ -24,6 +24,8 @@ from pathlib import Path
 
 import pytest
 
+from p2pledger.cli.layout import former_spellings
+
 REPOSITORY = Path(__file__).resolve().parent.parent
 DOCUMENTS = sorted([*REPOSITORY.glob("*.md"), *REPOSITORY.glob("docs/**/*.md")])
 TIME_LIMIT_S = 600
@@ -112,6 +114,15 @@ def test_commands_are_run_or_say_why_not(path: Path) -> None:
         and not re.search(r"^<!-- (runnable|not run: .+) -->\n+\Z", text[: block.start()], re.MULTILINE)
     ]
     assert unmarked == []
+
+
+def test_documents_use_the_visible_spellings() -> None:
+    """Former spellings still work, but the help does not show them. The changelog is exempt."""
+    former = "|".join(old.replace(" ", r"\s+") for old in former_spellings())
+    hidden = re.compile(rf"(?:[`'/(]|\$ |^ *)p2pledger\s+({former})(?![\w-])", re.MULTILINE)
+    assert hidden.findall("$ p2pledger market open-repo\n`p2pledger repo open`") == ["market open-repo"]
+    paths = [path for path in (*DOCUMENTS, *REPOSITORY.glob("deploy/*")) if path.name != "CHANGELOG.md"]
+    assert [(path.name, old) for path in paths for old in hidden.findall(path.read_text("utf-8"))] == []
 
 
 SAMPLE = """\

@@ -154,7 +154,7 @@ with sync.Cluster(seed=7, index=True) as cluster:
 
 Each event arrives once, in order. Without `until` the iterator never ends and waits for new events. Store the `cursor`
 of the last event that you processed, and resume with `after=cursor`, also after a restart. The command-line
-equivalent is `p2pledger follow broker-2`.
+equivalent is `p2pledger account follow broker-2`.
 
 ## Multi-party signing
 

@@ -32,7 +32,7 @@ __all__ = ["Connection", "ConnectionLost", "NodeRefused", "Place", "Question", "
 
 _HINTS: Final = {
     "wrong_network": "The node belongs to another network than the genesis",
-    "wrong_genesis": "The end that has not accepted it runs: p2pledger restart accept",
+    "wrong_genesis": "The end that has not accepted it runs: p2pledger network restart accept",
     "stranger": "Use the key of a member of the network",
     "unknown_node": "Is this the genesis of the node's network? Name the key of a node that joined later",
 }

@@ -37,7 +37,7 @@ async def keys_for(
         if sum(held.values()) < threshold:
             name = names.name_of(account) or account.hex()
             if policy == SUSPENDED.keys:
-                hint = f"See: p2pledger recovery show {name}"
+                hint = f"See: p2pledger account recovery show {name}"
                 raise InvalidInput(f"the guardians of {name} have suspended its keys", hint=hint, code="suspended")
             raise InvalidInput(
                 f"{name} has to sign, and its keys are not here",

@@ -86,7 +86,7 @@ def page(results: Results) -> str:
         day, rows = facts.pop("compared_day"), facts.pop("comparison")
         comparison = f"<h2>Day {day:d} (before) and the last day (after)</h2><div class='wide'>{_table(rows)}</div>"
     summary = f"<h2>Summary</h2>{_facts(facts)}" if facts else ""
-    title = "p2pledger tune" if results.kind == "tune" else f"p2pledger bench {escape(results.kind)}"
+    title = "p2pledger bench tune" if results.kind == "tune" else f"p2pledger bench {escape(results.kind)}"
     clock = "Times are wall-clock times of real processes; loopback is not a wide-area network."
     if results.kind == "year":
         clock = "Blocks, views, reports and the comparison are measured in processor time."

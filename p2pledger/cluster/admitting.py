@@ -22,7 +22,7 @@ _REGISTERS_FILE: Final = "registers.toml"
 
 
 def write_admission(institution: Institution, *, is_new_key: bool = False, say: Say = silent) -> Path | None:
-    """The file for ``p2pledger proposal make``; None where the genesis admits it already, or admits anybody.
+    """The file for ``p2pledger network proposal make``; None where the genesis admits it already, or admits anybody.
 
     ``is_new_key``: it was admitted, and only its node key has changed. ``say`` gets a sentence for each part of the
     card that the file does not ask for as it stands.
@@ -49,7 +49,7 @@ def write_admission(institution: Institution, *, is_new_key: bool = False, say: 
     if card.weight != 1 and not (has_seat or needs_seat or is_new_key):
         say(f"warning: the weight of {card.name} has no effect, since it gets no seat")
     if produces_by_stake and not is_new_key:
-        say(f"under {genesis.engine} it gets no seat and no vote; it makes blocks once 'p2pledger stake add' backs it")
+        say(f"under {genesis.engine} it gets no seat; it produces blocks after 'p2pledger network stake add'")
     if needs_seat:
         changes.append({"do": "seat_validator", "name": card.name, "key": card.node_key, "weight": card.weight})
     elif card.has_node and not has_seat and (not is_public or (is_admitted_now and card.is_validator)):

@@ -115,7 +115,7 @@ class Founding:
         head = {name: value for name, value in values.items() if name not in ("schema", "parameters", "members")}
         try:
             if values.get("schema") != _SCHEMA:
-                hint = "Write one with: p2pledger genesis draft"
+                hint = "Write one with: p2pledger network genesis draft"
                 raise BadConfiguration("this is no founding file", why=f"its schema is not {_SCHEMA}", hint=hint)
             if not isinstance(values.get("parameters", {}), dict):
                 raise BadConfiguration("parameters must be a table: [parameters]")
@@ -272,7 +272,7 @@ class Signature:
                 raise ValueError(f"{founder!r} is no name")
             return cls(founder, text, dict(approvals_of(values.get("signatures"))))
         except ValueError as error:
-            hint = "Each founder writes one with: p2pledger genesis sign"
+            hint = "Each founder writes one with: p2pledger network genesis sign"
             raise BadConfiguration("this is no signature file", where=str(path), why=str(error), hint=hint) from None
 
 
@@ -298,7 +298,7 @@ def agreed(founding: Founding, signatures: Sequence[Signature]) -> dict[bytes, b
     if strangers := sorted(given - keys.keys()):
         raise P2PLedgerError(f"not among the founders: {', '.join(strangers)}", code="not_a_founder")
     by_key = {key: made for one in signatures for key, made in one.by_key.items() if key.hex() in keys[one.founder]}
-    missing, hint = founding.unsigned(by_key), "Each signs on its own machine: p2pledger genesis sign"
+    missing, hint = founding.unsigned(by_key), "Each signs on its own machine: p2pledger network genesis sign"
     if forged := [name for name in missing if name in given]:
         raise P2PLedgerError(f"the signature of {', '.join(forged)} is not valid", hint=hint, code="bad_signature")
     if missing:

@@ -180,7 +180,7 @@ class Institution:
         if (self.directory / GENESIS_FILE).exists() and (own := load_genesis(self.directory)).hash != genesis.hash:
             if own.network_id == genesis.network_id:
                 what = "this file and this directory have not accepted the same restarts"
-                hint = "Run 'p2pledger restart accept' first, or get a newer file"
+                hint = "Run 'p2pledger network restart accept' first, or get a newer file"
                 raise InvalidInput(what, hint=hint, code="wrong_genesis")
             raise InvalidInput(
                 f"{card.name} has joined network {own.network_id.hex()}, and this is {genesis.network_id.hex()}",
@@ -191,7 +191,9 @@ class Institution:
         founders |= {seat.key.hex() for seat in genesis.validators}
         if network.founding is None and founders & {card.member_key, card.node_key}:
             what = f"this genesis names the keys of {card.name}, and comes without the founders' signatures"
-            raise InvalidInput(what, hint="Get the file of 'p2pledger genesis assemble'", code="signature_missing")
+            raise InvalidInput(
+                what, hint="Get the file of 'p2pledger network genesis assemble'", code="signature_missing"
+            )
         is_first = not (self.directory / GENESIS_FILE).exists()
         if (
             is_first

@@ -75,7 +75,7 @@ class NetworkFile:
             )._checked()
         except (KeyError, TypeError, ValueError, PeerFault, BadConfiguration) as error:
             why = f"{error} is missing" if isinstance(error, KeyError) else str(error)
-            hint = "Get one from 'p2pledger genesis assemble', or from a member's 'p2pledger node invite'"
+            hint = "Get one from 'p2pledger network genesis assemble', or from a member's 'p2pledger node invite'"
             raise BadConfiguration("the network file cannot be used", where=where, why=why, hint=hint) from None
 
     def _checked(self) -> NetworkFile:

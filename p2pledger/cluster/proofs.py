@@ -81,7 +81,7 @@ async def _turns_of(client: Client, genesis: Genesis, epoch: int) -> tuple[Turn,
         raise InvalidInput(
             f"the validators of epoch {epoch} have to be shown",
             why="the node's program is too old for that" if error.code == "unknown_query" else error.what,
-            hint="Name a certificate of this epoch: p2pledger certificate writes one from a node's store",
+            hint="Name a certificate of this epoch: p2pledger proof certificate writes one from a node's store",
             code="no_turns",
         ) from None
     return tuple(turns)

@@ -51,7 +51,9 @@ class Proposal:
     def operation(self) -> SetValidators:
         """InvalidInput if nobody has approved."""
         if not self.approvals:
-            raise InvalidInput("nobody has approved this proposal", hint="p2pledger validators approve", code="usage")
+            raise InvalidInput(
+                "nobody has approved this proposal", hint="p2pledger network validators approve", code="usage"
+            )
         return SetValidators(self.epoch, self.seats, self.approvals)
 
     def save(self, path: Path, *, fresh: bool = False) -> None:

@@ -123,7 +123,7 @@ class Plan:
         except PeerFault as error:
             missing = sorted(self.record.members.keys() - set(self.restart.approving(self.record.members)))
             error.why = f"not signed: {', '.join(missing[:_MAX_NAMES])}{', ...' * (len(missing) > _MAX_NAMES)}"
-            error.hint = "Collect more signatures, and accept the file that 'p2pledger restart assemble' writes"
+            error.hint = "Collect more signatures, and accept the file that 'p2pledger network restart assemble' writes"
             raise
 
     def stall_risks(self) -> list[str]:

@@ -57,7 +57,9 @@ def _stopped_store(institution: Institution, genesis: Genesis) -> Iterator[Store
     if not (folder / CHAIN_FILE).exists():
         raise InvalidInput("this node has no blocks", where=str(folder), code="no_store")
     with _hinting():
-        store = Store.open(folder, network_id=genesis.network_id, node_key=key, name="p2pledger restart", fresh=False)
+        store = Store.open(
+            folder, network_id=genesis.network_id, node_key=key, name="p2pledger network restart", fresh=False
+        )
     with store:
         yield store
 
@@ -121,7 +123,7 @@ def load_report(path: Path, genesis: Genesis) -> Report:
             raise PeerFault("a batch has a bad signature")
     except (OSError, ValueError, PeerFault) as error:
         why = getattr(error, "strerror", "") or str(error)
-        what, hint = "the report cannot be used", "Name the files that 'p2pledger restart report' wrote"
+        what, hint = "the report cannot be used", "Name the files that 'p2pledger network restart report' wrote"
         raise BadConfiguration(what, where=str(path), why=why, hint=hint, code="bad_report") from None
     return replace(report, batches=batches)
 

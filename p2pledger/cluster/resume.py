@@ -72,7 +72,7 @@ def refuse_conflict(
     genesis.parameters.overridden(overrides)
     for name, value in overrides.items():
         if (founded := getattr(genesis.parameters, name)) != value:
-            why = f"only a vote changes a parameter: p2pledger proposal make --set {name}={value}"
+            why = f"only a vote changes a parameter: p2pledger network proposal make --set {name}={value}"
             raise conflict(f"the cluster was founded with {name} {founded}, not {value}", why=why)
 
 

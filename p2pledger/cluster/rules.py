@@ -62,7 +62,7 @@ def require_quorum(proposal: RulesProposal, standing: RulesStanding) -> None:
         raise P2PLedgerError(
             f"version {proposal.version} from epoch {proposal.epoch} on cannot come any more",
             why=f"version {standing.in_force} is in force, and epoch {standing.epoch} has begun",
-            hint="Make a new proposal: p2pledger rules propose",
+            hint="Make a new proposal: p2pledger network rules propose",
             code="bad_activation",
         )
     message = rules_message(proposal.network_id, proposal.version, proposal.epoch)
@@ -74,7 +74,7 @@ def require_quorum(proposal: RulesProposal, standing: RulesStanding) -> None:
     if weight < validators.quorum:
         raise P2PLedgerError(
             f"the valid approvals weigh {weight} of the {validators.quorum} that a quorum needs",
-            hint="Let more validators sign: p2pledger rules approve",
+            hint="Let more validators sign: p2pledger network rules approve",
             code="too_few_approvals",
         )
 

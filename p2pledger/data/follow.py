@@ -148,7 +148,7 @@ def _locked(folder: Path, destination: Destination) -> DirectoryLock:
     """The claim in the store cannot tell a running export of this node from one that has crashed. This lock can."""
     folder.mkdir(parents=True, exist_ok=True)
     try:
-        return DirectoryLock(folder, "p2pledger export --follow")
+        return DirectoryLock(folder, "p2pledger report export --follow")
     except DirectoryInUse as error:
         what, why = "another export writes this data set", error.what.replace("the directory", "it")
         raise InvalidInput(what, where=destination.name, why=why, hint="Stop it first", code="other_writer") from None

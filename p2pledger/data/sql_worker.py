@@ -38,7 +38,7 @@ _PAGE: Final = 2_048
 _WRITES: Final = re.compile(r"\(\s*(insert\s+into|update\s+\S+\s+set|delete\s+from|merge\s+into)\b", re.IGNORECASE)
 """Only gives a refusal its name: there is nothing that could be written to."""
 _MISREAD: Final = re.compile(r"\b(UHUGEINT|BIGNUM|BIT)\b(?=[\[,)]|$)")
-_READ_ONLY: Final = "Give one SELECT. 'p2pledger sql' without a query lists the tables"
+_READ_ONLY: Final = "Give one SELECT. 'p2pledger report sql' without a query lists the tables"
 
 
 class _Stream:
@@ -148,7 +148,7 @@ class _Engine:
             )
         if found := _WRITES.search(sql):
             return _writes(found[1].split()[0].upper())
-        hint = "'p2pledger sql' without a query lists the tables and their columns"
+        hint = "'p2pledger report sql' without a query lists the tables and their columns"
         if "DECIMAL" in message:
             hint = "Amounts have 18 decimals; give them fewer before you multiply, as in amount::DECIMAL(38,2)"
         return InvalidInput("the query cannot be run", why=why, hint=hint, code="sql_invalid")
@@ -161,7 +161,7 @@ class _Engine:
                 rows += batch.num_rows
                 if file.tell() > MOST_DISK_BYTES:
                     what = f"the result is larger than {MOST_DISK_BYTES >> 30} GiB"
-                    raise InvalidInput(what, hint="Add a LIMIT, or use p2pledger export", code="sql_too_large")
+                    raise InvalidInput(what, hint="Add a LIMIT, or use p2pledger report export", code="sql_too_large")
         columns: dict[str, str] = {}
         for field in reader.schema:  # A join gives a name twice, and an object of JSON would lose one of them.
             names = (f"{field.name}_{number}" if number else field.name for number in count())

@@ -197,7 +197,8 @@ def require_trusted(genesis: Genesis, trusted: Trusted, kind: str = "file") -> G
         return genesis
     what, hint = f"the {kind} is about another network", ""
     if known in genesis.hashes:
-        what, hint = "the network was restarted, and the genesis here has not accepted that", "p2pledger restart accept"
+        what = "the network was restarted, and the genesis here has not accepted that"
+        hint = "p2pledger network restart accept"
     elif known[:8] == genesis.network_id:
         what, hint = f"the {kind} lacks a restart that is accepted here", "Check it with --directory, not by a hash"
     why = f"its genesis has hash {genesis.hash.hex()}, not {known.hex()}"

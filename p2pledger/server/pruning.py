@@ -152,7 +152,7 @@ def prune_directory(directory: Path, keep_blocks: int) -> int:
     """Prune a stopped node once; how many blocks went. Errors are those of ``Store.open`` and ``Pruner.prune``."""
     config, genesis = replace(load_config(directory), keep_blocks=keep_blocks).check(), load_genesis(directory)
     snapshots = Snapshots(directory / SNAPSHOTS_FOLDER, network_id=genesis.network_id)
-    key, name = load_keypair(directory).public_key, "p2pledger storage prune"
+    key, name = load_keypair(directory).public_key, "p2pledger node storage prune"
     with Store.open(directory, network_id=genesis.network_id, node_key=key, name=name, fresh=False) as store:
         blocks = Pruner(config, genesis, store, snapshots).prune()
         if store.first_height > 1:

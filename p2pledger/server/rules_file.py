@@ -3,8 +3,8 @@
 {"schema": "p2pledger.rules.proposal/1", "network": hex, "version": number, "epoch": number,
  "approvals": [[key hex, signature hex], ...]}
 
-``p2pledger rules`` makes it. A node looks for it when it starts and then every few seconds, so that nobody has to
-restart anything. Later versions are activated on the ledger, by the same proposal as a transaction.
+``p2pledger network rules`` writes it. A node looks for it at startup and then every few seconds, so no
+restart is needed. Later versions are activated on the ledger, by the same proposal as a transaction.
 """
 
 from __future__ import annotations
@@ -53,7 +53,9 @@ class RulesProposal:
     def operation(self) -> ActivateRules:
         """InvalidInput if nobody has approved."""
         if not self.approvals:
-            raise InvalidInput("nobody has approved this proposal", hint="p2pledger rules approve", code="usage")
+            raise InvalidInput(
+                "nobody has approved this proposal", hint="p2pledger network rules approve", code="usage"
+            )
         return ActivateRules(self.version, self.epoch, self.approvals)
 
     def save(self, path: Path, *, fresh: bool = False) -> None:

@@ -67,7 +67,7 @@ def require_not_ended(directory: Path, genesis: Genesis) -> None:
             "this node has left its chain for a restart",
             where=str(directory),
             why="a further vote could finalise a block that the restart does not keep",
-            hint="When the members have signed: p2pledger restart accept (docs/operating/disaster-recovery.md)",
+            hint="When the members have signed: p2pledger network restart accept (docs/operating/disaster-recovery.md)",
             code="restart_pending",
         )
 

@@ -1,4 +1,4 @@
-"""The lines ``usage`` of a node's log: its memory and disk over time, from which ``doctor`` projects their growth."""
+"""The ``usage`` lines of a node's log, from which ``node doctor`` projects the growth of memory and disk use."""
 
 from __future__ import annotations
 

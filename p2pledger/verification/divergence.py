@@ -113,8 +113,8 @@ def compare_stores(genesis: Genesis, one: Path, other: Path) -> Divergence:
     with ExitStack() as stack:
         stores = []
         for path in paths:
-            folder = stack.enter_context(at_rest(path, "p2pledger fork"))
-            store = Store.read(folder, network_id=genesis.network_id, node_key=None, name="p2pledger fork")
+            folder = stack.enter_context(at_rest(path, "p2pledger network fork"))
+            store = Store.read(folder, network_id=genesis.network_id, node_key=None, name="p2pledger network fork")
             stores.append(stack.enter_context(store))
         walks = [_steps(genesis, store, path) for store, path in zip(stores, paths, strict=True)]
         lower_height = min(store.load().height for store in stores)

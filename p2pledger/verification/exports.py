@@ -38,7 +38,7 @@ def audit_export(out: Path, known: Trusted) -> ExportAudit:
         part.path: (each, part) for each in TABLES.values() for form in FORMATS for part in parts_in(out, each, form)
     }
     if not parts:
-        hint = "Name the folder that was given to 'p2pledger export --out'"
+        hint = "Name the folder that was given to 'p2pledger report export --out'"
         raise InvalidInput("there is no export here", where=str(out), hint=hint, code="no_file")
     verdicts: list[dict[str, Any]] = []
     past, height, block, is_signed = None, 0, b"", True

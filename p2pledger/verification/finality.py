@@ -22,7 +22,7 @@ from p2pledger.storage.final_blocks import Finals
 from p2pledger.storage.store import Store
 from p2pledger.verification.walk import closing_of, walk
 
-_HOLDER: Final = "p2pledger certificate"
+_HOLDER: Final = "p2pledger proof certificate"
 _MAX_HEADERS: Final = 1_000
 
 

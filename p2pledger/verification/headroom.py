@@ -1,4 +1,4 @@
-"""The checks of ``doctor`` that warn before memory or disk runs out, from the lines ``usage`` in the nodes' logs."""
+"""The checks of ``node doctor`` that warn before memory or disk runs out, from the nodes' ``usage`` log lines."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ _MIN_FREE_SHARE: Final = 0.1
 _SNAPSHOT_FILES: Final = 3
 """Two are kept while the next is written. Each is smaller than the state in memory."""
 _MEMORY_ADVICE: Final = "add memory, or have the members vote for a shorter retention_days"
-_DISK_ADVICE: Final = "add disk space, or prune with keep_blocks ('p2pledger storage prune')"
+_DISK_ADVICE: Final = "add disk space, or prune with keep_blocks ('p2pledger node storage prune')"
 
 _History = Sequence[tuple[float, Usage]]
 

@@ -1,4 +1,4 @@
-"""Checks whether this machine can run nodes, for ``p2pledger doctor``."""
+"""Checks whether this machine can run nodes, for ``p2pledger node doctor``."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The checks of ``doctor`` on the nodes of a directory: safety stops, damage, snapshots, exports and health."""
+"""The checks of ``node doctor`` on the nodes of a directory: safety stops, damage, snapshots, exports and health."""
 
 from __future__ import annotations
 
@@ -73,7 +73,7 @@ def _idle_holds(folder: Path) -> list[Hold]:
         config = load_config(folder)
         for hold in holds_in(folder) if config.keep_blocks or config.index_keep_days else ():
             with suppress(DirectoryInUse):
-                DirectoryLock(hold.path.parent, "p2pledger doctor", reading=True).release()
+                DirectoryLock(hold.path.parent, "p2pledger node doctor", reading=True).release()
                 idle.append(hold)
     return idle
 

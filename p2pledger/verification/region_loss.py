@@ -1,4 +1,4 @@
-"""Finds the regions whose loss would leave the other validators without a quorum, for ``p2pledger doctor``."""
+"""Finds the regions whose loss would leave the other validators without a quorum, for ``p2pledger node doctor``."""
 
 from __future__ import annotations
 

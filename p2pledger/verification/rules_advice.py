@@ -1,4 +1,4 @@
-"""The checks of ``doctor`` on a network's rules: what an older version risks, and whether retention is on."""
+"""The checks of ``node doctor`` on a network's rules: what an older version risks, and whether retention is on."""
 
 from __future__ import annotations
 
@@ -33,9 +33,9 @@ def rules_check(directory: Path | None) -> dict[str, Any] | None:
     advice = ""
     if missing:
         how = (
-            "have the members accept a proposal with the change activate_rules ('p2pledger proposal')"
+            "have the members accept a proposal with the change activate_rules ('p2pledger network proposal')"
             if Gate.VOTED_PARAMETERS.applies(version)
-            else "activate each later version with 'p2pledger rules propose'"
+            else "activate each later version with 'p2pledger network rules propose'"
         )
         advice = "\n".join(
             [
@@ -66,7 +66,7 @@ def retention_check(directory: Path | None) -> dict[str, Any] | None:
     found = (f"retention_days is {days}" if days else "off") + source
     advice = (
         f"every finished record stays in memory; from rules version {Gate.RETENTION.since} on, switch it on with "
-        "'p2pledger proposal make --set retention_days=2'"
+        "'p2pledger network proposal make --set retention_days=2'"
     )
     return {"name": "retention", "ok": True, "warning": not days, "found": found, "advice": "" if days else advice}
 

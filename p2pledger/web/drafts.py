@@ -33,7 +33,7 @@ from p2pledger.web.submitting import OutcomeAnswer, Seconds, delivered
 __all__ = ["RESOURCES"]
 
 _MOST_OPERATIONS: Final = 256
-_TOKEN: Final = "a signer's token: p2pledger web token --as NAME"
+_TOKEN: Final = "a signer's token: p2pledger node web token --as NAME"
 
 
 @dataclass(frozen=True, slots=True)

@@ -135,7 +135,7 @@ class Guard:
     def _judge(self, headers: Headers) -> None:
         host = headers.get("host", "")
         if not self._reach.is_host(host):
-            hint = "Use its address, or start it with: p2pledger web --name " + (host.partition(":")[0] or "NAME")
+            hint = "Use its address, or start it with: p2pledger node web --name " + (host.partition(":")[0] or "NAME")
             raise Problematic(
                 f"this server does not accept the host name {host[:80]!r}", hint=hint, code="foreign_host"
             )

@@ -85,7 +85,7 @@ class Shelf:
 
     def look(self, past: Past, height: int, token: Token | None, *, is_for_all: bool = False) -> Look:
         """Return the read context of a token or an anonymous reader. InvalidInput ``late_token`` or ``no_member``."""
-        hint = "Create a token on a machine with a member's key: p2pledger web token --as NAME"
+        hint = "Create a token on a machine with a member's key: p2pledger node web token --as NAME"
         if token is not None and token.until_ms <= time.time_ns() // 1_000_000:
             raise InvalidInput("the token has expired", hint=hint, code="late_token")
         key, name = (NO_KEY, "") if token is None else (token.key, token.name)

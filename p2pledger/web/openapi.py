@@ -66,7 +66,7 @@ _AT_PARAMETER = {
     "description": "A height, a time or a date. The nearest kept height is used; by default the newest.",
     "schema": {"type": "string"},
 }
-_TOKEN = {"type": "http", "scheme": "bearer", "description": "Created by p2pledger web token."}
+_TOKEN = {"type": "http", "scheme": "bearer", "description": "Created by p2pledger node web token."}
 _PROBLEM = {
     "description": "An error, with a hint.",
     "content": {MEDIA_TYPE: {"schema": {"$ref": "#/components/schemas/Problem"}}},

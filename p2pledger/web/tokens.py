@@ -23,7 +23,7 @@ __all__ = ["LONGEST_MS", "Token", "read_token"]
 LONGEST_MS: Final = 86_400_000
 _MOST_LETTERS: Final = 1_024
 _SIGNATURE_BYTES: Final = 64
-_HINT: Final = "Create one on the machine with the key: p2pledger web token --as NAME"
+_HINT: Final = "Create one on the machine with the key: p2pledger node web token --as NAME"
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,4 +1,4 @@
-"""p2pledger sim baseline: custody transfer at T+1 and the ledger, side by side."""
+"""p2pledger bench sim baseline: custody transfer at T+1 and the ledger, side by side."""
 
 from tests.cli.commands import Command
 

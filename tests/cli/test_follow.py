@@ -1,4 +1,4 @@
-"""p2pledger follow: what is wrong is said, and not waited for."""
+"""p2pledger account follow: what is wrong is said, and not waited for."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""``p2pledger tune``: its output on a fake cluster, the printed commands on a real one, and Ctrl-C in a real run."""
+"""``p2pledger bench tune``: its output on a fake cluster, the printed commands on a real one, and Ctrl-C."""
 
 import os
 import shlex

@@ -1,4 +1,4 @@
-"""p2pledger export: files that other programs read as they are."""
+"""p2pledger report export: files that other programs read as they are."""
 
 import csv
 import errno

@@ -1,4 +1,4 @@
-"""p2pledger export --follow: in a folder, and on a real object store if there is one."""
+"""p2pledger report export --follow: in a folder, and on a real object store if there is one."""
 
 import json
 import signal

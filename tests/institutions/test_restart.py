@@ -78,7 +78,7 @@ def follow_the_page(market: Market, before_accepting) -> str:
                 shutil.copy(market.home / name / "card.toml", f"{name}.toml")
             subprocess.run(line, shell=True, check=True)
             continue
-        if line.startswith("p2pledger restart accept") and prompt == "member":
+        if line.startswith("p2pledger network restart accept") and prompt == "member":
             before_accepting(genesis_hash)
         proposer = max(heights, key=heights.get, default="")
         for name in [proposer] if "propose" in line else who.get(prompt, [prompt]):

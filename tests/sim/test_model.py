@@ -2,7 +2,7 @@
 
 The searches here take seconds. The whole one, every set of votes in three views, is
 
-    p2pledger sim model
+    p2pledger bench sim model
 """
 
 from __future__ import annotations

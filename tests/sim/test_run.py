@@ -2,7 +2,7 @@
 
 A seed that fails is lived through again, with a transcript, by
 
-    p2pledger sim run --seed SEED --trace FILE
+    p2pledger bench sim run --seed SEED --trace FILE
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ SEEDS = [
     ("simplex", range(8, 14)),
     *((name, range(4)) for name in ("pow", "pos", "dpos", "poa")),
 ]
-"""Seeds 6 and 13 have market business. `p2pledger sim campaign` runs more."""
+"""Seeds 6 and 13 have market business. `p2pledger bench sim campaign` runs more."""
 
 
 @pytest.mark.slow

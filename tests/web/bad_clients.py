@@ -1,4 +1,4 @@
-"""Sends malformed, slow and abandoned requests to ``p2pledger web``, and bad messages to ``p2pledger message in``.
+"""Sends malformed, slow and abandoned requests to ``p2pledger node web``, and bad messages to ``p2pledger message in``.
 
     python -m tests.web.bad_clients --seconds 600 --seed 1
 

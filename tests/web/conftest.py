@@ -120,7 +120,7 @@ def served(node: Path, *, port: int = 0, reach: Reach | None = None) -> Iterator
 
 @contextmanager
 def served_apart(directory: Path) -> Iterator[Web]:
-    """The same by ``p2pledger web``. A process that copies a node's files loses its own SQLite locks on them."""
+    """The same by ``p2pledger node web``. A process that copies a node's files loses its own SQLite locks on them."""
     command = [sys.executable, "-m", "p2pledger", "web", "--port", "0", "--directory", str(directory)]
     with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as process:
         try:

@@ -1,4 +1,4 @@
-"""Searches block size, block interval and batch delay for the lowest latency at a rate: ``p2pledger tune``.
+"""Searches block size, block interval and batch delay for the lowest latency at a rate: ``p2pledger bench tune``.
 
 The guide is docs/operating/tuning.md.
 """

@@ -82,7 +82,7 @@ def summary_of(settings: Settings, schedule: Schedule, machine: Machine) -> dict
     def figures(point: Point) -> dict[str, Any]:
         return {"parameters": point._asdict(), **(confirmed[point].values() if point in confirmed else {})}
 
-    proposal = ["p2pledger", "proposal", "make", *options(votable), "--by", settings.proposer]
+    proposal = ["p2pledger", "network", "proposal", "make", *options(votable), "--by", settings.proposer]
     return {
         "findings": "\n".join(findings),
         "gain": gain,

@@ -206,7 +206,8 @@ def refuse_voted_only(names: Iterable[str]) -> None:
         if name in VOTED_ONLY:
             raise InvalidInput(
                 f"only a vote can set {name}: a genesis does not have it",
-                hint=f"On a running network: p2pledger proposal make --set {name}=VALUE (docs/operating/capacity.md)",
+                hint=f"On a running network: p2pledger network proposal make --set {name}=VALUE "
+                "(docs/operating/capacity.md)",
                 code="usage",
             )
 

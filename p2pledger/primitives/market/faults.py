@@ -22,7 +22,7 @@ class RetryTask(Operation):
     rules_version: ClassVar[int] = 5
     by: Account
     task: _Task
-    """As `p2pledger parked` lists it."""
+    """As `p2pledger party parked` lists it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,7 +33,7 @@ class CancelTask(Operation):
     rules_version: ClassVar[int] = 5
     by: Account
     task: _Task
-    """As `p2pledger parked` lists it."""
+    """As `p2pledger party parked` lists it."""
 
 
 FAULT_OPERATIONS: Final = (RetryTask, CancelTask)

@@ -53,7 +53,7 @@ class Option(Formed):
 class Propose(Operation):
     """Puts changes to the network to a vote. They are not enacted before ``height``. Signed by ``by``.
 
-    ``p2pledger proposal make`` builds it from a file.
+    ``p2pledger network proposal make`` builds it from a file.
     """
 
     code: ClassVar[int] = 20
@@ -99,7 +99,7 @@ class WithdrawProposal(Operation):
 class Decree(Operation):
     """Makes changes without a vote. Signed by ``by``, the designated operator.
 
-    ``p2pledger proposal decree`` builds it from a file.
+    ``p2pledger network proposal decree`` builds it from a file.
     """
 
     code: ClassVar[int] = 22

@@ -99,7 +99,7 @@ export function signInForm() {
   return h("form", { class: "fields", onsubmit: submit },
     canSign() && keyChooser(),
     h("label", {}, t("token"), h("input", { name: "token", pattern: "\\s*[\\w\\-]+\\s*", autocomplete: "off", spellcheck: "false" })),
-    h("small", {}, t("token.make"), " ", h("code", {}, "p2pledger web token --as NAME")),
+    h("small", {}, t("token.make"), " ", h("code", {}, "p2pledger node web token --as NAME")),
     h("button", {}, t("token.use")));
 }
 

@@ -49,7 +49,7 @@ class Budgeted:
             raise NoView(
                 "too_many_rows",
                 f"the view {self._view} would read more than {self._budget:,} rows. Ask for one party, account or "
-                "record, or use 'p2pledger report' or 'p2pledger export', which read a node's files without a limit",
+                "record, or use the commands of 'p2pledger report', which read a node's files without a limit",
             )
 
 

@@ -74,7 +74,7 @@ def tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
             if is_retained(read.books, row):
                 sentence, is_due = sentence + ", to be returned when the debt that it secures has ended", False
             if number == _MAX_TASKS:
-                sentence += "; `p2pledger obligations` lists the others"
+                sentence += "; `p2pledger market obligation list` lists the others"
             yield TaskLine(
                 "pay_obligation" if is_due else "wait", identifier, key[1:33], is_due * row.since_ms, sentence
             )
