@@ -1,13 +1,13 @@
-"""The ledger for programs that run asyncio.
+"""The client for asyncio.
 
     from p2pledger import aio
 
     async with aio.connect("p2pledger-cluster", member="broker-1") as ledger:
         outcome = await ledger.trade("broker-1", "broker-2", "CND100000017@CSDC", 50, price="5012.50 CNY@ICBC")
 
-``async with aio.Cluster(seed=7) as cluster`` starts a market of its own, and ``await cluster.ledger("broker-1")`` is
-its ledger. Both run in Trio, in a thread of its own. A transaction whose call is cancelled may have been sent; with a
-name of its own (``once="T-17"``) it can be asked for again, and has one outcome.
+``async with aio.Cluster(seed=7) as cluster`` starts a local network, and ``await cluster.ledger("broker-1")`` connects
+to it. Both run Trio in a separate thread. A cancelled call may already have sent its transaction. With an idempotency
+key (``once="T-17"``) it can be repeated safely.
 """
 
 from __future__ import annotations
@@ -153,12 +153,12 @@ class Cluster(_Awaited[local.Cluster]):
         await asyncio.to_thread(self._whole.__exit__, kind, error, trace)
 
     async def ledger(self, member: str = "", node: str = "") -> Ledger:
-        """The ledger as a member sees it (any if none is named); everybody's keys sign."""
+        """Connect as a party, or as any member by default. All the cluster's keys can sign."""
         return Ledger(await asyncio.to_thread(self._whole.ledger, member, node))
 
     @property
     def directory(self) -> Path:
-        """Where everything is kept."""
+        """The cluster's directory."""
         return self._whole.directory
 
     @property

@@ -1,17 +1,17 @@
-"""A market for tests, by the fixture ``p2pledger_cluster``: pytest finds it where p2pledger is installed.
+"""The pytest fixture ``p2pledger_cluster``, which is available wherever p2pledger is installed.
 
     def test_a_trade_settles(p2pledger_cluster):
         ledger = p2pledger_cluster.ledger("broker-1")
         ledger.trade("broker-1", "broker-2", "CND100000017@CSDC", 50, price="5012.50 CNY@ICBC").check()
 
-The cluster starts with the first test that asks for it and ends with the session. Each test finds it as it was opened:
-balances, clocks, and all nodes running. ``p2pledger_cluster`` is a ``p2pledger.sync.Cluster``, so a test can set the
-clocks ahead, kill a node or cut the network. Tests that are async reach it by its directory:
+One cluster serves the whole session. Each test finds the opening balances and clocks, and all nodes running. It is a
+``p2pledger.sync.Cluster``, so a test can ``fast_forward`` the clocks, kill a node or partition the network. Async tests
+connect by its directory:
 
     async with p2pledger.connect(p2pledger_cluster.directory, member="broker-1") as ledger:      # Trio
     async with p2pledger.aio.connect(p2pledger_cluster.directory, member="broker-1") as ledger:  # asyncio
 
-Another market: give the fixture ``p2pledger_options`` of the same scope other arguments of ``p2pledger.Cluster``.
+Override the session fixture ``p2pledger_options`` to pass other arguments to ``p2pledger.Cluster``.
 """
 
 from __future__ import annotations
@@ -45,7 +45,7 @@ def _opened_cluster(p2pledger_options: Mapping[str, Any]) -> Iterator[tuple[Clus
 
 @pytest.fixture
 def p2pledger_cluster(_opened_cluster: tuple[Cluster, Snapshot]) -> Cluster:
-    """A running market, as it was opened."""
+    """A running cluster in its opening state."""
     cluster, opened = _opened_cluster
     cluster.restore(opened)
     return cluster

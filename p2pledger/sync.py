@@ -1,4 +1,4 @@
-"""The ledger for plain scripts, notebooks and threads: the same calls, without ``await``.
+"""The blocking client for scripts, notebooks and threads: the same calls without ``await``.
 
     from p2pledger import sync
 
@@ -6,10 +6,10 @@
         outcome = ledger.trade("broker-1", "broker-2", "CND100000017@CSDC", 50, price="5012.50 CNY@ICBC")
         print(outcome.check().height, ledger.holdings("broker-1"))
 
-``with sync.Cluster(seed=7) as cluster`` starts a market of its own, and ``cluster.ledger("broker-1")`` is its ledger.
-Any thread may use them. In a notebook they stay open from one cell to the next: ``ledger = sync.connect(...)`` and
-``cluster = sync.Cluster(seed=7).start()``. They end with ``close()``, or with the program. Programs that run asyncio
-take ``p2pledger.aio``, Trio programs ``p2pledger.connect``.
+``with sync.Cluster(seed=7) as cluster`` starts a local network, and ``cluster.ledger("broker-1")`` connects to it. Both
+are thread-safe. In a notebook, use ``ledger = sync.connect(...)`` and ``cluster = sync.Cluster(seed=7).start()``; they
+stay open until ``close()`` or the end of the program. For asyncio use ``p2pledger.aio``, and for Trio
+``p2pledger.connect``.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ _Inner = TypeVar("_Inner")
 
 
 class Blocking(Generic[_Inner]):
-    """Something that runs in Trio, in a thread of its own, until the end of a ``with``, ``close`` or the program."""
+    """A Trio object that runs in its own thread until the end of a ``with`` block, ``close`` or the program."""
 
     portal: BlockingPortal
     """Calls whatever else ``inner`` can do: ``portal.call(function, ...)``."""
@@ -69,16 +69,16 @@ class Blocking(Generic[_Inner]):
             opened.__exit__(kind, error, trace)
 
     def close(self) -> None:
-        """For notebooks, where no ``with`` reaches from one cell to the next. Once more does no harm."""
+        """Close it without a ``with`` block, as in a notebook. Closing twice is harmless."""
         self.__exit__(None, None, None)
 
 
 def started(portal: BlockingPortal, call: Callable[[], Awaitable[_T]]) -> Future[_T]:
-    """What comes of a call over there. InvalidInput ``closed`` behind the end of the block that opened it."""
+    """Start a call in the portal's thread. Raises InvalidInput ``closed`` if the portal has ended."""
     try:
         return portal.start_task_soon(call)
     except RuntimeError as error:
-        what, hint = "this ledger or cluster cannot be called", "Trio programs take p2pledger.connect"
+        what, hint = "this ledger or cluster cannot be called", "Trio programs use p2pledger.connect"
         if "not running" in str(error):
             what, hint = "this ledger or cluster is closed", "Use it inside of its with block, or before close"
         raise InvalidInput(what, why=str(error), hint=hint, code="closed") from None
@@ -116,12 +116,12 @@ class Ledger(Blocking[api.Ledger]):
 
     @classmethod
     def opened(cls, opening: AbstractAsyncContextManager[api.Ledger]) -> Self:
-        """One that has a thread of its own."""
+        """Open a ledger with its own thread."""
         return cls.__new__(cls)._open(opening)
 
     @property
     def ledger(self) -> api.Ledger:
-        """``inner``, by the name that programs of earlier versions know."""
+        """The former name of ``inner``."""
         return self.inner
 
     @property
@@ -151,7 +151,7 @@ class Ledger(Blocking[api.Ledger]):
     def events(
         self, account: str, *, asset: str = "", after: str | int = "", until: str | int | None = None
     ) -> Iterator[Event]:
-        """``Ledger.events`` for a plain ``for``, which waits for what is to come."""
+        """Like ``p2pledger.Ledger.events``, as an iterator that blocks until the next event."""
         events = self.inner.events(account, asset=asset, after=after, until=until)
         while page := started(self.portal, events.page).result():
             yield from page
@@ -160,7 +160,7 @@ class Ledger(Blocking[api.Ledger]):
 def like(
     init: Callable[Concatenate[_Inner, _P], None],
 ) -> Callable[[Callable[..., None]], Callable[Concatenate[Any, _P], None]]:
-    """Gives a constructor the arguments of another."""
+    """Give a constructor the signature of another."""
     return lambda own: update_wrapper(own, init)
 
 
@@ -172,7 +172,7 @@ class Cluster(Blocking[local.Cluster]):
         self._wanted = partial(local.Cluster, *arguments, **named)
 
     def start(self) -> Self:
-        """What ``with`` does at its beginning."""
+        """Start the cluster without a ``with`` block."""
         return self if self._opened is not None else self._open(self._wanted())
 
     __enter__ = start
@@ -184,12 +184,12 @@ class Cluster(Blocking[local.Cluster]):
         raise AttributeError(f"a cluster has no {name!r}")
 
     def ledger(self, member: str = "", node: str = "") -> Ledger:
-        """The ledger as a member sees it (any if none is named); everybody's keys sign."""
+        """Connect as a party, or as any member by default. All the cluster's keys can sign."""
         return Ledger(self.portal, started(self.portal, partial(self.inner.ledger, member, node)).result())
 
     @property
     def directory(self) -> Path:
-        """Where everything is kept."""
+        """The cluster's directory."""
         return self.inner.directory
 
     @property

@@ -1,4 +1,4 @@
-"""How the world outside talks to a node: client and HTTP."""
+"""The client library: sessions, queries, transactions and drafts."""
 
 from typing import TYPE_CHECKING
 

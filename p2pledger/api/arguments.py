@@ -1,6 +1,6 @@
-"""What a program gives to a client is held against the annotations before anything is sent.
+"""Checks a client's arguments against their annotations before anything is sent.
 
-A node leaves whoever sends it what is no message, so one wrong value would cost the session, which others may share.
+A node disconnects a client that sends a malformed message, so one wrong value would end a shared session.
 """
 
 from __future__ import annotations
@@ -25,9 +25,9 @@ _SHOWN: Final = 60
 
 
 def checked(method: Callable[_P, Coroutine[Any, Any, _T]]) -> Callable[_P, Coroutine[Any, Any, _T]]:
-    """Refuses wrong arguments by their names: RequestFailed ``bad_arguments``, the answer that a node has for them.
+    """Reject a wrong argument by name with RequestFailed ``bad_arguments``, as a node would.
 
-    A field of a form says how many bytes it has: ``account: Account``. Unions are left to the method.
+    Schema types such as ``Account`` give the length in bytes. The method checks unions itself.
     """
     known = signature(method)
 
@@ -46,7 +46,7 @@ def checked(method: Callable[_P, Coroutine[Any, Any, _T]]) -> Callable[_P, Corou
             if wanted and value != known.parameters[name].default:
                 hint = "p2pledger.Ledger takes names" if wanted.endswith("bytes") and isinstance(value, str) else ""
                 what = f"{name} is {repr(value)[:_SHOWN]}"
-                raise RequestFailed(what, why=f"it has to be {wanted}", hint=hint, code="bad_arguments")
+                raise RequestFailed(what, why=f"it must be {wanted}", hint=hint, code="bad_arguments")
         return await method(*given, **named)
 
     return call
@@ -82,26 +82,26 @@ def _lacking(hint: Any, value: Any) -> str:
 
 
 def readable(operations: Iterable[object]) -> None:
-    """InvalidInput names the field of an operation that no node could read."""
+    """Raise InvalidInput, naming the field, if an operation is malformed."""
     for number, operation in enumerate(operations, start=1):
         if not isinstance(operation, Operation):
             hint = "Make one, such as p2pledger.Transfer(...)"
-            raise InvalidInput(f"{repr(operation)[:_SHOWN]} is no operation", hint=hint, code="bad_field")
+            raise InvalidInput(f"{repr(operation)[:_SHOWN]} is not an operation", hint=hint, code="bad_field")
         try:
             read_operation(operation.values())
         except (PeerFault, TypeError, ValueError, AttributeError) as fault:
-            hint = (
-                "Accounts and assets are bytes here and amounts smallest units; p2pledger.Ledger takes names and texts"
-            )
+            hint = "The client takes bytes and smallest units; p2pledger.Ledger takes names and decimal amounts"
             raise InvalidInput(str(fault), where=f"operation {number}", hint=hint, code="bad_field") from None
 
 
 def signers(keypairs: object) -> tuple[Keypair, ...]:
-    """InvalidInput for anything else than keypairs."""
+    """Return the keypairs as a tuple. Raises InvalidInput for any other value."""
     found = []
     for keypair in keypairs if isinstance(keypairs, Iterable) else (keypairs,):
         if not isinstance(keypair, Keypair):
             hint = "Give a list of p2pledger.Keypair"
-            raise InvalidInput(f"{type(keypair).__name__} is no keypair", where="keypairs", hint=hint, code="bad_field")
+            raise InvalidInput(
+                f"{type(keypair).__name__} is not a keypair", where="keypairs", hint=hint, code="bad_field"
+            )
         found.append(keypair)
     return tuple(found)

@@ -21,7 +21,7 @@ _BLOCKS_BACK: Final = 10_000
 
 
 async def kept_block(client: Client, height: int) -> BlockAnswer | None:
-    """None where the node has pruned it."""
+    """Return the block of a height, or None if the node has pruned it."""
     from p2pledger.api.client import RequestFailed
 
     try:
@@ -33,7 +33,7 @@ async def kept_block(client: Client, height: int) -> BlockAnswer | None:
 
 
 async def transactions_of(client: Client, genesis: Genesis, answer: BlockAnswer) -> list[Ended]:
-    """The transactions of a block, in their order; in a closed network those that one may read."""
+    """Return a block's transactions in order; in a closed network, those that the client may read."""
     from p2pledger import core
     from p2pledger.primitives.chain.blocks import Block
     from p2pledger.primitives.chain.parameters import limits_of
@@ -61,10 +61,9 @@ async def transactions_of(client: Client, genesis: Genesis, answer: BlockAnswer)
 async def taken_in(
     client: Client, genesis: Genesis, height: int, ended: Sequence[Ended], decimals: Mapping[bytes, int]
 ) -> list[SettledLine]:
-    """Both sides of each offer that was taken in a block.
+    """Return both sides of each offer that was taken in a block.
 
-    The ledger forgets an offer with its last lot. The block that placed it does not, so it is looked for from here on
-    backwards.
+    An offer leaves the state with its last lot, so earlier blocks are searched for the operation that placed it.
     """
     from p2pledger.primitives.market.offers import PlaceOffer, TakeOffer
     from p2pledger.primitives.responses.views import SettledLine

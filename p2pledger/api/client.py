@@ -1,4 +1,4 @@
-"""A client of one node: submits transactions, hears their final outcomes, asks questions.
+"""The low-level client: it submits transactions, waits for their outcomes, and runs queries.
 
     async with Client.connect("127.0.0.1", port, genesis, keypair) as client:
         outcome = await client.transact([Transfer(alice, bob, asset, 5)], alice, [keypair])
@@ -8,27 +8,25 @@
         outcomes = await client.submit_and_wait([transaction], timeout_s=5)
         holdings = await client.holdings(account)
 
-``transact`` and ``submit_and_wait`` see a transaction through: where the session is lost they go to a node that
-answers and hand in the same bytes again, so nothing is ever paid twice. What they had to leave open is in
-``client.unfinished``, and ``await client.finish()`` tells its outcomes. What has a name is signed once,
-however often it is asked for, and with an outbox also when the program died in between:
+If the session is lost, ``transact`` and ``submit_and_wait`` resubmit the same bytes to another node, so nothing is paid
+twice. Transactions without a known outcome are in ``client.unfinished``, and ``await client.finish()`` waits for them.
+A transaction with an idempotency key (``once``) is signed only once. With an outbox, that holds across crashes:
 
     client.keep_outbox("orders.outbox")
     outcome = await client.transact([Transfer(alice, bob, asset, 5)], alice, [keypair], once="T-17")
-    outcome.check()  # raises Refused, with the reason, unless all went well
+    outcome.check()  # raises Refused if the transaction failed
 
-A client believes the node that it talks to: it checks that this is a validator of the genesis, nothing more. Who wants
-proof asks for a ``row`` or a ``block`` and checks the certificates.
+A client trusts its node, and checks only that it is a validator. For proof, request a ``row`` or a ``block`` and verify
+its certificates.
 
-Reads come from a node that is current. Otherwise the client moves to another node, or raises ``StaleAnswer``
-(``failover.py``, ``staleness.py``).
+Reads come from a node that is current. Otherwise the client moves to another node, or raises ``StaleAnswer``.
 
-``wait_settled`` may be called long after the outcomes came: the newest 65,536 are in memory, the others in the blocks.
+``wait_settled`` may be called late: the newest 65,536 outcomes are in memory, and older ones are looked up.
 
-Where finality takes its time, ``follow`` tells what is known before:
+Under engines with slow finality, ``follow`` reports progress:
 
     async for news in await client.follow():
-        ...  # ProgressStatus.PENDING, REVERTED, PENDING, CONFIRMED, and at last settled
+        ...  # ProgressStatus.PENDING, REVERTED, PENDING, CONFIRMED, and finally settled
 """
 
 from __future__ import annotations
@@ -117,10 +115,10 @@ class Client(Deliveries):
     """A session with a node. Any number of tasks of one Trio run may use it at the same time."""
 
     def at(self, at: str | int) -> AbstractAsyncContextManager[Earlier]:
-        """``async with client.at("2026-03-02") as past``: the same questions about an earlier state.
+        """Query an earlier state: ``async with client.at("2026-03-02") as past``.
 
-        A height names its block; a time (``2026-03-02T17:00+08:00``) the last block that was not later; a day its end.
-        RequestFailed ``no_index`` where no node keeps the past.
+        ``at`` is a height, a time (``2026-03-02T17:00+08:00``), or a date, which means its end. Raises RequestFailed
+        ``no_index`` if no node has an index.
         """
         return earlier(self, at)
 

@@ -1,4 +1,4 @@
-"""One session with one node: requests go out, each gets its answer; everything else that comes is told on."""
+"""A session with one node. It matches answers to requests, and passes other messages on."""
 
 from __future__ import annotations
 
@@ -31,8 +31,8 @@ from p2pledger.primitives.names import account_named
 __all__ = ["Connection", "ConnectionLost", "NodeRefused", "Place", "Question", "RequestFailed", "TimedOut"]
 
 _HINTS: Final = {
-    "wrong_network": "The node belongs to another network than the genesis",
-    "wrong_genesis": "The end that has not accepted it runs: p2pledger network restart accept",
+    "wrong_network": "The node and the genesis belong to different networks",
+    "wrong_genesis": "The side that has not accepted it must run: p2pledger network restart accept",
     "stranger": "Use the key of a member of the network",
     "unknown_node": "Is this the genesis of the node's network? Name the key of a node that joined later",
 }
@@ -48,28 +48,28 @@ _WAKE_S: Final = 10.0
 
 
 class NodeRefused(P2PLedgerError):
-    """The node does not want this client. ``code`` is its own."""
+    """The node refused the session. ``code`` is the node's reason."""
 
     code = "refused"
     exit_code = 4
 
 
 class ConnectionLost(P2PLedgerError):
-    """The session ended. What was submitted may or may not become final: connect again and look it up."""
+    """The session ended. Submitted transactions may still become final: reconnect and look them up."""
 
     code = "connection_lost"
     exit_code = 4
 
 
 class TimedOut(P2PLedgerError):
-    """Nothing was heard in time. Nothing is known of the outcome."""
+    """No answer came in time, so the outcome is unknown."""
 
     code = "timeout"
     exit_code = 5
 
 
 class RequestFailed(InvalidInput):
-    """The node answered with a code: unknown_account, bad_arguments, not_ready, ..."""
+    """The node answered with an error code, such as ``unknown_account``, ``bad_arguments`` or ``not_ready``."""
 
     code = "request_failed"
 
@@ -79,7 +79,7 @@ _ConnectionT = TypeVar("_ConnectionT", bound="Connection")
 
 @dataclass(frozen=True, slots=True)
 class Place:
-    """Where a node listens; ``node_key`` insists on one. ``keypair`` opens the session, if the client's does not."""
+    """A node's address. ``node_key`` pins its key, and ``keypair`` replaces the client's key for this node."""
 
     host: str
     port: int
@@ -146,15 +146,14 @@ class Connection:
         places: Callable[[], Sequence[Place]] | None = None,
         trouble: Callable[[], str] = lambda: "",
     ) -> AsyncIterator[Self]:
-        """A session with the node at an address; ``node_key`` insists on one. ``name`` is that of the member who asks:
-        in a closed network regulators and auditors read everything under theirs.
+        """Open a session with the node at an address. ``node_key`` pins the node's key.
 
-        ``places`` says, whenever the session is lost, where nodes are now that will do as well; without it the client
-        goes back to the same address. ``trouble`` says what is wrong with the network, where somebody knows: whoever
-        waits in vain for a transaction is told.
+        ``name`` is the member's name, by which a closed network recognises regulators and auditors. ``places`` returns
+        other nodes to try when the session is lost; without it the client retries the same address. ``trouble`` returns
+        known faults of the network, for timeout messages.
 
-        CannotConnect if nobody is there, NodeRefused if one side does not want the other. Errors of the body come out
-        as they are, not in groups.
+        Raises CannotConnect, or NodeRefused if either side rejects the other. Exceptions of the body are not wrapped in
+        groups.
         """
         if len(name.encode()) > _MOST_NAME_BYTES:  # it is told by the account of who is called so
             name = account_named(name).hex()
@@ -191,9 +190,9 @@ class Connection:
             raise failure
 
     async def reconnect(self) -> None:
-        """A new session where the last one was lost: with the first node that answers, however long that takes.
+        """Replace a lost session, waiting without limit for a node to answer.
 
-        Streams that have ended stay so; everything else works again. ConnectionLost if the client is closed.
+        Streams that have ended stay closed. Raises ConnectionLost if the client is closed.
         """
         pause_s = _LEAST_PAUSE_S
         while not await self.try_reconnect():
@@ -220,7 +219,7 @@ class Connection:
             return True
 
     async def move(self, places: Callable[[], Sequence[Place]], keypair: Keypair) -> None:
-        """Ends the session, and goes on at one of these nodes with this key. Waits as ``reconnect`` does."""
+        """End the session and continue at one of these nodes with this key. It waits like ``reconnect``."""
         assert self._local is not None
         keypair.unlock()
         self.places, self._local = places, replace(self._local, keypair=keypair)
@@ -228,7 +227,7 @@ class Connection:
         await self.reconnect()
 
     def rest(self) -> None:
-        """Ends the session until the next call, which opens another one: all nodes are closed for a moment."""
+        """End the session while the nodes are briefly closed. The next call opens a new one."""
         self._is_resting = True
         self.hang_up()
 
@@ -238,31 +237,28 @@ class Connection:
                 await self.reconnect()
 
     def check_loop(self) -> None:
-        """InvalidInput ``wrong_loop`` outside of the Trio run of the session, where nothing would wake who waits."""
+        """Raise InvalidInput ``wrong_loop`` outside the session's Trio run, where a waiting task would never wake."""
         try:
             is_own = trio.lowlevel.current_trio_token() is self._loop
         except RuntimeError:
             is_own = False
         if not is_own:
-            hint = "Connect in this one. p2pledger.aio serves asyncio, p2pledger.sync any thread"
+            hint = "Connect in this loop, or use p2pledger.aio for asyncio and p2pledger.sync for threads"
             raise InvalidInput("this client belongs to another event loop", hint=hint, code="wrong_loop")
 
     def hang_up(self) -> None:
-        """Ends the session. Everything works again after ``reconnect``."""
+        """End the session. ``reconnect`` opens a new one."""
         self._session.end("closed", "the client hangs up")
 
     async def go_back(self, height: int) -> None:
-        """The network is put back to an earlier state: what was heard of later heights than this is forgotten.
-
-        What is still on its way is given up.
-        """
+        """Forget everything above this height, and abandon pending transactions, after a snapshot was restored."""
         self.times_restored += 1
         self.seen_height = min(self.seen_height, height)
 
     async def beside(self, kind: type[_ConnectionT], place: Place) -> _ConnectionT:
-        """Another session as the same client, for as long as this one is open: with who listens at that place.
+        """Open a second session with the same identity, which ends with this client.
 
-        CannotConnect, NodeRefused; ConnectionLost if the client is closed.
+        Raises CannotConnect, NodeRefused, or ConnectionLost if the client is closed.
         """
         if self._local is None or self._nursery is None:
             raise self.lost()
@@ -277,12 +273,12 @@ class Connection:
 
     @property
     def why_late(self) -> str:
-        """Why nothing gets final, as far as anybody knows; empty if nobody does."""
+        """The known reason why nothing becomes final, or ""."""
         return " | ".join(filter(None, (self.unreachable, self._trouble())))
 
     @property
     def genesis(self) -> Genesis:
-        """What the network began with."""
+        """The network's genesis."""
         return self._genesis
 
     @property
@@ -295,7 +291,7 @@ class Connection:
         return self._session.counters
 
     def lost(self) -> ConnectionLost:
-        """The error that says how the session ended."""
+        """Return the error that describes how the session ended."""
         ending = self._session.ending
         return ConnectionLost(
             f"the session with node {self.node.name} ended",
@@ -380,7 +376,7 @@ async def _session_at(place: Place, genesis: Genesis, local: LocalEnd) -> Sessio
         # In a public network any node will do; under simplex validators may have changed since the genesis, and
         # who wants one in particular names it.
         known = identity.node_key in validators or is_open or place.node_key == identity.node_key
-        return None if known else ("unknown_node", "the node at this address is no validator of the genesis")
+        return None if known else ("unknown_node", "the node at this address is not a validator of the genesis")
 
     if place.keypair is not None:
         try:

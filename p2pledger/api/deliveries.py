@@ -1,15 +1,14 @@
-"""Transactions that a client sees through: signed once, and handed in until their one outcome is known.
+"""Signs a transaction once, and resubmits it until its outcome is known.
 
-The ledger executes a transaction once, whatever the number of its copies. So when a session is lost, the client goes to
-a node that answers and hands in *the same bytes* again; it never signs anew, for that would be another order, and both
-might settle. Nodes forget what they have taken (they end, or give up a batch that nobody ordered), so what is not told
-within some seconds is handed in again, too. A node that hangs, is not current or has lost its seat is left for another
-(``failover.py``).
+The ledger executes a transaction once, however many copies it gets. After a lost session the client therefore submits
+*the same bytes* to another node. It never signs again, since both transactions could settle. Nodes can lose pending
+transactions, so one without an outcome is also resubmitted after some seconds. The client leaves a node that hangs, is
+not current or has lost its seat (``failover.py``).
 
-After its last height the ledger has forgotten a transaction. Then the client looks for it in the blocks.
+The ledger forgets a transaction after its last valid height. The client then looks for it in the blocks.
 
-A program that must not do a thing twice gives it a name of its own: ``once="T-17"``. Then it may ask again whenever it
-is not sure, also after it has died, where the client has an outbox: the thing is signed once, and has one outcome.
+With an idempotency key, ``once="T-17"``, a program can repeat a call safely and gets the same outcome. With an outbox,
+that also holds after a crash.
 """
 
 from __future__ import annotations
@@ -60,32 +59,32 @@ _BEFORE_FEE: Final = list(Parameters.__dataclass_fields__).index("least_fee").to
 
 
 class NotFinalInTime(TimedOut, InvalidInput):
-    """Transactions were handed in and are not all final: they may still become so.
+    """Some submitted transactions are not final yet, and may still become so.
 
-    ``unfinished`` has their signed bytes by id. Hand in these again, never a new transaction for the same order.
+    ``unfinished`` has their signed bytes by id. Resubmit these; never sign a new transaction for the same order.
     """
 
     unfinished: Mapping[bytes, bytes] = MappingProxyType({})
 
     @property
     def transaction_id(self) -> bytes:
-        """Of the first one."""
+        """The id of the first unfinished transaction."""
         return next(iter(self.unfinished), b"")
 
     @property
     def signed(self) -> bytes:
-        """The bytes of the first one."""
+        """The bytes of the first unfinished transaction."""
         return next(iter(self.unfinished.values()), b"")
 
 
 class WentBack(P2PLedgerError):
-    """The world in which this was handed in is gone, and so is the transaction."""
+    """A snapshot was restored while the transaction was pending, so it is gone."""
 
     code = "went_back"
 
 
 class Deliveries(Submissions):
-    """What a client does until the outcome is known."""
+    """The part of the client that resubmits transactions until their outcomes are known."""
 
     def __init__(self, session: Session, genesis: Genesis) -> None:
         super().__init__(session, genesis)
@@ -93,7 +92,7 @@ class Deliveries(Submissions):
         self._signing = trio.Lock()
 
     def keep_outbox(self, path: str | Path) -> None:
-        """From now on this file keeps signed transactions and named outcomes. What it has is taken over."""
+        """Store signed transactions and the outcomes of ``once`` calls in this file, and load its contents."""
         if self.unfinished:
             hint = "Call it before the first transaction"
             raise InvalidInput("there are unfinished transactions without an outbox", hint=hint, code="outbox_late")
@@ -105,15 +104,15 @@ class Deliveries(Submissions):
 
     @property
     def unfinished(self) -> Mapping[bytes, bytes]:
-        """id -> signed bytes: what ``transact`` or ``submit_and_wait`` handed in, and whose outcome nobody heard.
+        """The signed bytes, by id, of submitted transactions without a known outcome.
 
-        Calls that were cancelled or timed out leave it here, and so does a program that died, where it has an outbox.
+        They come from cancelled or timed-out calls, or from an earlier run with the same outbox.
         """
         return self._outbox.transactions
 
     @checked
     async def finish(self, *, timeout_s: float = 60.0) -> dict[bytes, Outcome]:
-        """What became of everything that is unfinished, by id, once all of it is final."""
+        """Wait until all unfinished transactions are final, and return their outcomes by id."""
         return await self._deliver([Kept.of(signed) for signed in self.unfinished.values()], timeout_s)
 
     async def go_back(self, height: int) -> None:
@@ -125,11 +124,11 @@ class Deliveries(Submissions):
         return min(_VALID_HEIGHTS, self._genesis.parameters.replay_window)
 
     async def least_fee(self) -> int:
-        """The fee of one operation that is in force, in native money."""
+        """Return the current fee for one operation, in native money."""
         for _, row in (await self.rows(_PARAMETERS, after=_BEFORE_FEE, limit=1)).lines:
             values = decode(row, limit_bytes=len(row), what="parameter")
             return Fields(values, what="parameter", count=2, version=1).integer("least_fee")
-        raise self._broken("the node knows no fee")
+        raise self._broken("the node did not report the fee")
 
     @checked
     async def draft(
@@ -141,10 +140,10 @@ class Deliveries(Submissions):
         salt: bytes = b"",
         valid_heights: int = _VALID_HEIGHTS,
     ) -> Transaction:
-        """An unsigned transaction of these operations, all or nothing, valid for the next ``valid_heights``.
+        """Return an unsigned atomic transaction of these operations, valid for the next ``valid_heights``.
 
-        ``payer`` is the account that pays the fee: the one in force, if ``max_fee`` does not allow another. Without
-        a ``salt`` of 16 bytes the transaction gets a fresh one.
+        ``payer`` pays the fee, which is limited to the current one unless ``max_fee`` is given. ``salt`` has 16 bytes,
+        and is random by default.
         """
         readable(operations)
         with preparing():
@@ -171,11 +170,11 @@ class Deliveries(Submissions):
         timeout_s: float = 60.0,
         once: str = "",
     ) -> Outcome:
-        """One transaction of these operations, all or nothing, made, signed, sent, and waited for until it is final.
+        """Sign and submit one atomic transaction, and return its final outcome.
 
-        ``payer`` is the account that pays the fee, and signs like those whom the operations need (``signers`` tells
-        who). ``once``: the program's own name for this, such as "T-17"; whoever asks for it again gets its one
-        outcome. Everything else is as for ``submit_and_wait``.
+        ``keypairs`` must sign for ``payer``, who pays the fee, and for the accounts that ``signers`` returns. ``once``
+        is an idempotency key such as "T-17": repeating the call returns the same outcome. Errors are those of
+        ``submit_and_wait``.
         """
         self.check_loop()
         signing = signers(keypairs)
@@ -214,7 +213,7 @@ class Deliveries(Submissions):
         async with self._signing:
             kept = self._outbox.named(once)
             if kept is not None and kept.digest != digest:
-                hint = "Give each transaction a name of its own"
+                hint = "Give each transaction its own idempotency key"
                 raise InvalidInput(f"{once!r} was signed for something else", hint=hint, code="name_reused")
             if kept is None or not self.has_signed(once):
                 kept = await self._newly_signed(operations, payer, keypairs, once, digest)
@@ -230,7 +229,9 @@ class Deliveries(Submissions):
         digest: bytes = b"",
     ) -> Kept:
         if not keypairs:
-            raise InvalidInput("nobody signs it", hint="Give the keys of whoever has to", code="no_key")
+            raise InvalidInput(
+                "the transaction has no signer", hint="Pass the keys of the required signers", code="no_key"
+            )
         transaction = await self.draft(operations, payer)
         if any(keypair.is_external for keypair in keypairs):  # Other tasks go on meanwhile.
             signed = await trio.to_thread.run_sync(transaction.sign, keypairs, abandon_on_cancel=True)
@@ -239,16 +240,16 @@ class Deliveries(Submissions):
         return Kept(transaction.id, signed, once, digest, objects=tuple(map(object_of, operations)))
 
     def has_signed(self, once: str) -> bool:
-        """Whether something was signed under this name, and may have settled: to ask for it again signs nothing."""
+        """Return whether a transaction with this idempotency key was signed and may have settled."""
         kept = self._outbox.named(once) if once else None
         return kept is not None and (kept.outcome is None or kept.outcome.reason is not Reason.EXPIRED)
 
     @checked
     async def submit_and_wait(self, transactions: Sequence[bytes], *, timeout_s: float = 60.0) -> list[Outcome]:
-        """What became of signed transactions, in their order, once all are final: for a few that matter, not for load.
+        """Submit signed transactions, and return their final outcomes in order. It is not meant for bulk load.
 
-        A node that is busy is asked again, and where one is lost another is. An outcome of height 0 was refused by the
-        node itself. NotFinalInTime leaves it open what becomes of them, and has their bytes.
+        It retries a busy node and replaces a lost one. An outcome of height 0 is a refusal by the node. Raises
+        NotFinalInTime, which holds the transactions that may still become final.
         """
         given = [Kept.of(data) for data in transactions]
         found = await self._deliver(given, timeout_s)
@@ -269,7 +270,7 @@ class Deliveries(Submissions):
             with trio.move_on_after(timeout_s):
                 while len(found) < len(transactions):
                     if self.times_restored != times_restored:
-                        raise WentBack("the network was put back to an earlier state while this was on its way")
+                        raise WentBack("a snapshot was restored while the transaction was pending")
                     left = {identifier: data for identifier, data in transactions.items() if identifier not in found}
                     try:
                         with allow_stale():  # An outcome is final, however old the state that shows it.

@@ -1,18 +1,17 @@
-"""A transaction that still lacks signatures, and the file in which it goes from one signer to the next.
+"""A transaction that still lacks signatures, and the file in which it passes between signers.
 
-    draft = await ledger.draft("trade", seller="broker-1", buyer="broker-2", security="CND100000017@CSDC",
-                               quantity=50, price="5012.50 CNY@ICBC")
+    draft = await ledger.draft("trade", seller="broker-1", buyer="broker-2", security="CND100000017@CSDC", quantity=50,
+                               price="5012.50 CNY@ICBC")
     draft.save("trade.draft")
 
-    draft = Draft.load("trade.draft", await ledger.names())    # the other side, somewhere else
+    draft = Draft.load("trade.draft", await ledger.names())  # the counterparty, on its own machine
     print(draft.text())
     draft.sign(keypair)
     outcome = await ledger.submit(draft)
 
-People read what they sign: the words are made from the bytes that get the signature, and the file has no others. What
-only a ledger knows, the names of accounts and the decimals of assets, comes from a ledger that the reader trusts;
-without one there are identifiers and smallest units. Who has to sign stands in the file as the maker found it; the
-ledger decides. The format is in docs/reference/protocol/drafts.md.
+The text that signers read is derived from the signed bytes; the file holds no other description. Names and decimals
+come from a ledger that the reader trusts. Without one, the text shows identifiers and smallest units. The file lists
+the signers as its author found them, but the ledger decides. The format is in docs/reference/protocol/drafts.md.
 """
 
 from __future__ import annotations
@@ -46,10 +45,10 @@ _MOST: Final = 4_096
 
 
 class Draft:
-    """A transaction that collects signatures, in a file that goes from one signer to the next.
+    """A transaction that collects signatures, in a file that passes between signers.
 
-    ``asked``: the accounts that have to sign, with their policies. ``names``: in which words ``text`` speaks. ``sign``
-    and ``merge`` change it, and return it. ``posted``: the drafts on the ledger that it signs by their identifiers.
+    ``asked`` has the accounts that must sign, with their policies. ``names`` is the resolver for ``text``. ``posted``
+    has the drafts on the ledger that this one signs by identifier. ``sign`` and ``merge`` modify and return the draft.
     """
 
     def __init__(
@@ -70,7 +69,7 @@ class Draft:
 
     @property
     def id(self) -> bytes:
-        """Of the transaction: who signs it signs nothing else."""
+        """The id of the transaction, which is all that a signature covers."""
         return self.transaction.id
 
     @property
@@ -80,19 +79,19 @@ class Draft:
 
     @property
     def missing(self) -> tuple[str, ...]:
-        """Who has yet to sign: names, where they are known, else accounts in hexadecimal."""
+        """The accounts that still have to sign, by name or else in hexadecimal."""
         return tuple(self._name(account) for account, policy in self.asked.items() if not self._has(policy))
 
     @property
     def signed(self) -> bytes:
-        """The signed transaction. InvalidInput ``unsigned`` names who has yet to sign."""
+        """The signed transaction. Raises InvalidInput ``unsigned``, naming the missing signers."""
         if self.missing:
-            hint = "Send them the file of the draft, and merge what comes back"
+            hint = "Send them the draft file, and merge the signed copies"
             raise InvalidInput(f"signatures are missing: {', '.join(self.missing)}", hint=hint, code="unsigned")
         return self.transaction.signed(self._signatures)
 
     def check(self, network_id: bytes, height: int = 0) -> Draft:
-        """Itself, if it can still settle there. InvalidInput: ``wrong_network``, or ``expired`` at this height."""
+        """Return the draft if it can still settle. Raises InvalidInput ``wrong_network`` or ``expired``."""
         body = self.transaction
         if body.network_id != network_id:
             why = f"it is for network {body.network_id.hex()}, and this is {network_id.hex()}"
@@ -108,13 +107,13 @@ class Draft:
         return self
 
     def sign(self, *keypairs: Keypair) -> Draft:
-        """Adds signatures. InvalidInput ``stranger`` for a key that nobody asks for."""
+        """Add signatures. Raises InvalidInput ``stranger`` for a key that is not required."""
         message, body = self.transaction.message, self.transaction.encode()
         self._add({keypair.public_key: keypair.sign_transaction(message, body) for keypair in keypairs})
         return self
 
     def merge(self, other: Draft) -> Draft:
-        """Adds the signatures of another copy. InvalidInput ``other_draft`` where that is a draft of something else."""
+        """Add the signatures of another copy. Raises InvalidInput ``other_draft`` if it is a different transaction."""
         if other.id != self.id:
             hint = "Merge copies of one draft only"
             raise InvalidInput("these are drafts of different transactions", hint=hint, code="other_draft")
@@ -126,8 +125,8 @@ class Draft:
         message = self.transaction.message
         for key, signature in signatures.items():
             if key not in known:
-                hint = "Those who have to sign are in its text"
-                raise InvalidInput(f"nobody asks for the key {key.hex()}", hint=hint, code="stranger")
+                hint = "The draft's text lists the required signers"
+                raise InvalidInput(f"the draft does not need the key {key.hex()}", hint=hint, code="stranger")
             if not verify(key, signature, message):
                 raise InvalidInput(f"the signature of the key {key.hex()} is wrong", code="bad_signature")
         self._signatures.update(signatures)
@@ -138,7 +137,7 @@ class Draft:
     # --- in words -----------------------------------------------------------------------------------------------------
 
     def text(self) -> str:
-        """What is to be signed, by whom, until when."""
+        """Describe the operations, the signers and the expiry."""
         return aligned(self.rows())
 
     def __str__(self) -> str:
@@ -148,7 +147,7 @@ class Draft:
         return html_table(self.rows())
 
     def rows(self) -> list[tuple[str, str]]:
-        """The same in pairs: what it is, and what it says."""
+        """Return ``text`` as pairs of label and value."""
         body = self.transaction
         rows = [("transaction", self.id.hex()), ("valid until", f"height {body.valid_until:,}")]
         rows.append(("fee", f"at most {body.max_fee:,}, paid by {self._name(body.fee_payer)}"))
@@ -168,7 +167,7 @@ class Draft:
     # --- as bytes -----------------------------------------------------------------------------------------------------
 
     def encode(self) -> bytes:
-        """The bytes of its file."""
+        """Return the bytes of the draft's file."""
         asked = [(account, policy.values()) for account, policy in self.asked.items()]
         values = self.transaction.encode(), asked, sorted(self._signatures.items())
         content = encode((_WITH_POSTED, *values, encoded(self.posted)) if self.posted else (_VERSION, *values))
@@ -176,14 +175,14 @@ class Draft:
 
     @classmethod
     def decode(cls, data: bytes, names: Names | None = None) -> Draft:
-        """InvalidInput: ``too_large``, ``not_a_draft``, ``damaged_draft``, or what ``sign`` refuses."""
+        """Parse a file. Raises InvalidInput ``too_large``, ``not_a_draft``, ``damaged_draft``, or as ``sign``."""
         _limited(data)
         content = data[len(_HEAD) + _HASH_BYTES :]
         if data[: len(_HEAD) + _HASH_BYTES] != _HEAD + tagged_hash(DRAFT_TAG, content):
             if b"p2pledger" not in data[: 2 * len(_HEAD)].replace(b"\0", b""):
-                raise InvalidInput("this is no draft", code="not_a_draft")
-            hint = "Ask for it again, and open it with nothing but p2pledger: an editor saves it as text"
-            raise InvalidInput("this draft is not what was saved", hint=hint, code="damaged_draft")
+                raise InvalidInput("this is not a draft", code="not_a_draft")
+            hint = "Ask for it again, and open it only with p2pledger: an editor damages it"
+            raise InvalidInput("this draft is damaged", hint=hint, code="damaged_draft")
         try:
             values = decode(content, limit_bytes=len(content), what="draft")
             has_posted = isinstance(values, tuple) and len(values) == 5
@@ -201,7 +200,7 @@ class Draft:
         return cls(transaction, asked, signatures, names, posted=posted)
 
     def save(self, path: str | Path) -> None:
-        """Writes its file, whole or not at all, in the place of one that is there."""
+        """Write the file atomically, replacing an existing one."""
         try:
             write_durably(Path(path), self.encode())
         except OSError as error:
@@ -210,7 +209,7 @@ class Draft:
 
     @classmethod
     def load(cls, path: str | Path, names: Names | None = None) -> Draft:
-        """What ``save`` wrote. InvalidInput as ``decode`` raises it, or if there is no file."""
+        """Read a saved draft. Raises InvalidInput if there is no file, or as ``decode``."""
         try:
             with Path(path).open("rb") as file:
                 data = file.read(MAX_DRAFT_BYTES + 1)
@@ -224,7 +223,7 @@ class Draft:
 
 
 def agreed_drafts(draft: Draft) -> Iterator[tuple[bytes, PostDraft | None, list[Operation]]]:
-    """Each posted draft that this one signs, with its operations. None where the file has nothing of that hash."""
+    """Return each posted draft that this one signs, with its operations, or None if the file lacks them."""
     own = draft.transaction.operations
     known = {one.id: one for one in (*draft.posted, *own) if isinstance(one, PostDraft)}
     for identifier in dict.fromkeys(one.draft for one in own if isinstance(one, SignDraft)):
@@ -237,7 +236,7 @@ def agreed_drafts(draft: Draft) -> Iterator[tuple[bytes, PostDraft | None, list[
 
 
 def require_shown(draft: Draft) -> None:
-    """InvalidInput ``unseen_draft`` if its signers could not read all that they would agree to."""
+    """Raise InvalidInput ``unseen_draft`` if signers could not read everything that they would agree to."""
     for identifier, post, _ in agreed_drafts(draft):
         if post is None:
             what = "this agrees to a posted draft without showing its content"
@@ -246,7 +245,7 @@ def require_shown(draft: Draft) -> None:
 
 
 def operation_rows(operations: Iterable[Operation], names: Names) -> list[tuple[str, str]]:
-    """Each operation and each of its fields: what it is, and what it says."""
+    """Return a label and a value for each operation and each of its fields."""
     rows = []
     for number, operation in enumerate(operations, start=1):
         rows.append((f"{number}. {operation_name(type(operation))}", ""))
@@ -255,7 +254,7 @@ def operation_rows(operations: Iterable[Operation], names: Names) -> list[tuple[
 
 
 def aligned(rows: list[tuple[str, str]]) -> str:
-    """Such pairs in two columns."""
+    """Format pairs of label and value in two columns."""
     width = max(len(what) for what, _ in rows)
     return "\n".join([f"{what:<{width}}  {said}".rstrip() for what, said in rows])
 
@@ -263,7 +262,7 @@ def aligned(rows: list[tuple[str, str]]) -> str:
 def _limited(data: bytes) -> bytes:
     if len(data) > MAX_DRAFT_BYTES:
         why = f"it would have more than {MAX_DRAFT_BYTES:,} bytes"
-        raise InvalidInput("this is no draft", why=why, code="too_large")
+        raise InvalidInput("this is not a draft", why=why, code="too_large")
     return data
 
 

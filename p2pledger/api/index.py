@@ -1,8 +1,7 @@
-"""A client's way to the index of a node: what became of any transaction, what happened to an account, and what was so
-after any block.
+"""Queries a node's index: the outcome of any transaction, the events of an account, and the state after any block.
 
-The index is a process of its own beside a node, with a port of its own. Which node has one the nodes tell. An index
-does not know whether its node is current, so the client keeps a session with the node too, and asks it.
+The index is a separate process beside a node, with its own port, which the node reports. An index does not know whether
+its node is current, so the client also keeps a session with the node.
 """
 
 from __future__ import annotations
@@ -82,13 +81,14 @@ class Index(Questions):
             accept(mark)
 
     async def index_status(self) -> IndexStatus:
-        """How far the index has come, and what it takes of the disk."""
+        """Return the height of the index and its size on disk."""
         return await self._reply(IndexStatus, "index_status")
 
     async def outcomes_of(self, ids: Sequence[bytes]) -> OutcomesAnswer:
-        """What became of transactions, by their identifiers, at most 4,096: one line each, in their order.
+        """Return the outcomes of up to 4,096 transactions, in the order of their identifiers.
 
-        None where no block up to the answer's ``height`` has the transaction. Above its ``valid_until`` it never will.
+        A line is None if no block up to the answer's ``height`` has the transaction. That is final above its
+        ``valid_until``.
         """
         answer = await self.outcomes_so_far(ids)
         if None not in answer.lines:
@@ -103,9 +103,9 @@ class Index(Questions):
     async def happened_to(
         self, account: bytes, position: Position, *, asset: bytes = b"", limit: int = _PAGE, wait_ms: int = 0
     ) -> EventsAnswer:
-        """A page of what happened to an account behind a position; ``asset``: movements of this one only.
+        """Return a page of an account's events after a position; with ``asset``, only movements of that asset.
 
-        Where there is nothing yet, it waits up to ``wait_ms``, at most 20,000.
+        If there is none yet, it waits up to ``wait_ms`` (at most 20,000).
         """
         place = position.height, position.block, position.skip
         return await self._reply(EventsAnswer, "events", account, asset, *place, limit, wait_ms)
@@ -127,11 +127,11 @@ class Index(Questions):
         return await self._reply(RetiredPart, "retired", identifier, number)
 
     async def moment(self, at: str | int, *, register: bytes = b"") -> Moment:
-        """The block that answers for a height, a time with its offset from UTC, or a day, which means its end.
+        """Return the block for a height, a time with its UTC offset, or the end of a date.
 
-        A time names the last block that was not later. What is not final yet is answered by the newest block, and what
-        was before the first one by that. ``register``: the one by whose calendar a day ends, 4 bytes. InvalidInput
-        ``bad_time``; RequestFailed ``index_behind`` where the block is final and the index has not reached it.
+        A time means the last block that is not later. The result is limited to the first and the newest final block. A
+        day ends by the calendar of ``register`` (4 bytes). Raises InvalidInput ``bad_time``, or RequestFailed
+        ``index_behind`` if the index has not reached a final block.
         """
         kind, number = read_moment(str(at))
         if kind == "height" and (found := await self._reply(Moment, "moment", kind, number, register)).height >= number:
@@ -141,21 +141,18 @@ class Index(Questions):
 
 
 class Earlier(Index):
-    """The same questions as to a node, and the same answers, about the state after an earlier block: ``of`` says which.
-
-    ``earlier`` opens it.
-    """
+    """A node's queries, answered for the state after the earlier block ``of``. ``earlier`` opens it."""
 
     of: Moment
 
     async def query(self, kind: str, *arguments: Value) -> tuple[Value, ...]:
-        """As of ``Questions``; what is about a state is asked about that after the block ``of``."""
+        """Like ``Questions.query``, for the state after the block ``of``."""
         if kind in _OF_STATES:
             return await super().query("at", self.of.height, kind, arguments)
         return await super().query(kind, *arguments)
 
     async def view(self, kind: type[_T], name: str, *arguments: Value) -> Viewed[_T]:
-        """As of ``Questions``, with the time of the block. A retired record comes from the last state that had it."""
+        """Like ``Questions.view``, with the block's time. A retired record comes from the last state that had it."""
         found = await super().view(kind, name, *arguments)
         return replace(
             found, time_ms=(self.of if found.height == self.of.height else await self.moment(found.height)).time_ms
@@ -163,7 +160,7 @@ class Earlier(Index):
 
 
 def read_moment(at: str) -> tuple[str, int]:
-    """What a user means by ``at``: a height, a time or a day, and its number."""
+    """Parse ``at``, and return its kind (height, time or day) and its number."""
     text = at.strip()
     if re.fullmatch(r"[0-9]{1,18}", text):
         return "height", int(text)
@@ -173,12 +170,12 @@ def read_moment(at: str) -> tuple[str, int]:
     except ValueError as error:
         why = str(error)
     hint = "Give a height, a day such as 2026-03-02, or a time such as 2026-03-02T17:00+08:00"
-    raise InvalidInput(f"{at!r} is no height and no time", why=why, hint=hint, code="bad_time")
+    raise InvalidInput(f"{at!r} is not a height or a time", why=why, hint=hint, code="bad_time")
 
 
 @asynccontextmanager
 async def earlier(client: Connection, at: str | int, *, register: bytes = b"") -> AsyncIterator[Earlier]:
-    """Questions about the state at a height, time or day, as ``Index.moment`` reads it. Errors as of ``index_of``."""
+    """Query the state at a height, time or date, as ``Index.moment`` reads it. Errors are those of ``index_of``."""
     asking = await open_index(client, Earlier)
     try:
         asking.of = await asking.moment(at, register=register)
@@ -188,11 +185,10 @@ async def earlier(client: Connection, at: str | int, *, register: bytes = b"") -
 
 
 async def index_of(client: Connection, *, patience_s: float = 0.0) -> Index:
-    """A session with the index of a node that the client knows; it ends with the client.
+    """Open a session with the index of a known node. It ends with the client.
 
-    Waits while an index is starting. A node that does not answer may have one, too: it is waited for ``patience_s``.
-    RequestFailed ``no_index`` where no node has one; CannotConnect where none answers; StaleAnswer where no node
-    with an index is current.
+    It waits for an index that is starting, and ``patience_s`` for a silent node. Raises RequestFailed ``no_index``,
+    CannotConnect, or StaleAnswer if no node with an index is current.
     """
     return await open_index(client, Index, patience_s)
 

@@ -1,16 +1,16 @@
-"""A market as people speak of it: names, texts and decimal numbers in, outcomes out.
+"""The high-level client, which takes names and decimal amounts and returns outcomes.
 
     async with p2pledger.connect("p2pledger-cluster", member="broker-1") as ledger:
         outcome = await ledger.trade("broker-1", "broker-2", "CND100000017@CSDC", 50, price="5012.50 CNY@ICBC")
         print(outcome.check().height, await ledger.holdings("broker-1"))
 
-Every operation of docs/reference/operations.md can be done by its name and fields: ``ledger.do("issue",
-asset="CNY@ICBC", target="broker-1", amount="12.50")``, or as a method, ``ledger.market.issue(...)``. Values are written
-as on the command line, and a record is named by a unique prefix of its identifier, or an instruction by its
-reference. An amount is a text, an int or a Decimal in units
-of its asset, never a float, which is not exact. Keys sign whose accounts have to; where one is not at hand,
-InvalidInput ``no_key`` names the account, and ``ledger.draft`` gives what its owner can sign (``drafts.py``). Below all
-this is ``ledger.client``, which speaks in bytes.
+Every operation of docs/reference/operations.md is available by name,
+``ledger.do("issue", asset="CNY@ICBC", target="broker-1", amount="12.50")``, and as a method,
+``ledger.market.issue(...)``. Values are written as on the command line, and an instruction can be named by its
+reference. An amount is a string, an int or a Decimal in units of its asset, never a float.
+
+The required keys sign automatically. If one is missing, InvalidInput ``no_key`` names the account, and ``ledger.draft``
+returns a draft for its owner to sign. ``ledger.client`` is the low-level client, which takes bytes.
 """
 
 from __future__ import annotations
@@ -63,16 +63,17 @@ Written = str | int | bool | Decimal | Sequence[Any] | Mapping[str, Any]
 
 
 class Holdings(dict[str, Decimal]):
-    """What an account can use, by asset."""
+    """An account's free amounts, by asset."""
 
     def _repr_html_(self) -> str:
         return html_table([(asset, f"{amount:,f}") for asset, amount in self.items()])
 
 
 class Ledger:
-    """``keypairs``: the keys that sign here. Any number of tasks of one Trio run may use it at the same time.
+    """A connection to a market, which any number of tasks of one Trio run may share.
 
-    ``ahead_ms`` tells how far the clocks of a test cluster were advanced, for deadlines.
+    ``keypairs`` are the signing keys. ``key_files`` returns further keys by name, and is called again when a name or
+    key is missing. ``ahead_ms`` returns how far a development cluster's clocks were advanced.
     """
 
     def __init__(
@@ -106,7 +107,7 @@ class Ledger:
         once: str = "",
         timeout_s: float = 60.0,
     ) -> Outcome:
-        """Units of an asset (``CNY@ICBC``) from one account to another."""
+        """Transfer an amount of an asset (``CNY@ICBC``) from one account to another."""
         given = {"source": source, "target": target, "asset": asset, "amount": amount}
         return await self.all_of([("transfer", given)], once=once, timeout_s=timeout_s)
 
@@ -122,21 +123,20 @@ class Ledger:
         once: str = "",
         timeout_s: float = 60.0,
     ) -> Outcome:
-        """Delivery versus payment: the security to the buyer, and the whole ``price`` (``5012.50 CNY@ICBC``) to the
-        seller; or nothing."""
+        """Settle a delivery versus payment atomically. ``price`` is the total, such as ``5012.50 CNY@ICBC``."""
         given = {"seller": seller, "buyer": buyer, "security": security, "quantity": quantity, "price": price}
         return await self.all_of([(_TRADE, given)], once=once, timeout_s=timeout_s)
 
     @checked
     async def do(self, operation: str, /, *, once: str = "", timeout_s: float = 60.0, **fields: Written) -> Outcome:
-        """One operation by its name and fields; or a ``trade``, with the arguments above."""
+        """Execute one operation by its name and fields. ``trade`` is accepted too, with that method's arguments."""
         return await self.all_of([(operation, fields)], once=once, timeout_s=timeout_s)
 
     @checked
     async def all_of(
         self, operations: Sequence[tuple[str, Mapping[str, Written]]], *, once: str = "", timeout_s: float = 60.0
     ) -> Outcome:
-        """Several operations in one transaction: all of them, or none. ``once``: see ``Client.transact``."""
+        """Execute several operations atomically. ``once`` is an idempotency key, as in ``Client.transact``."""
 
         async def prepare() -> tuple[list[Operation], bytes, list[Keypair]]:
             made = await self._made(operations)
@@ -150,12 +150,12 @@ class Ledger:
 
     @checked
     async def draft(self, operation: str, /, **fields: Written) -> Draft:
-        """The same as ``do`` for others to sign: unsigned, and valid as long as the network lets a transaction be."""
+        """Like ``do``, but return an unsigned draft with the longest validity that the network allows."""
         return await self.draft_of([(operation, fields)])
 
     @checked
     async def draft_of(self, operations: Sequence[tuple[str, Mapping[str, Written]]]) -> Draft:
-        """The same as ``all_of`` for others to sign."""
+        """Like ``all_of``, but return an unsigned draft."""
 
         async def make() -> Draft:
             return await drafted(self.client, await self._made(operations), await self.names())
@@ -164,9 +164,9 @@ class Ledger:
 
     @checked
     async def sign(self, draft: Draft) -> Draft:
-        """Adds the signatures of those keys that are here and that it asks for. Read its text before.
+        """Sign a draft with the local keys that it requires. Read its text first.
 
-        InvalidInput: ``wrong_network``, ``expired``, or ``no_key`` if none of them is asked for.
+        Raises InvalidInput ``wrong_network``, ``expired``, or ``no_key`` if it requires none of them.
         """
         status = await self._answered(self.client.status)
         draft.check(self.client.genesis.network_id, status.final_height)
@@ -174,16 +174,16 @@ class Ledger:
         wanted = {key for policy in draft.asked.values() for key, _ in policy.keys}
         signing = [keypair for keypair in self._keypairs if keypair.public_key in wanted]
         if not signing:
-            raise InvalidInput("the draft asks for none of the keys that are here", code="no_key")
+            raise InvalidInput("the draft needs none of the local keys", code="no_key")
         if any(keypair.is_external for keypair in signing):
             return await trio.to_thread.run_sync(draft.sign, *signing)
         return draft.sign(*signing)
 
     @checked
     async def submit(self, draft: Draft, *, timeout_s: float = 60.0) -> Outcome:
-        """What becomes of a draft that all have signed. To submit it again, or another copy, gives the same outcome.
+        """Submit a fully signed draft, and return its outcome. Submitting any copy again returns the same outcome.
 
-        InvalidInput ``unsigned`` names who has yet to sign. Errors else as of ``Client.submit_and_wait``.
+        Raises InvalidInput ``unsigned``, naming the missing signers, or the errors of ``Client.submit_and_wait``.
         """
         draft.check(self.client.genesis.network_id)
         [outcome] = await self.client.submit_and_wait([draft.signed], timeout_s=timeout_s)
@@ -193,10 +193,12 @@ class Ledger:
     async def post(
         self, draft: Draft, *, by: str, deadline: str | timedelta = "24h", sign: bool = True, timeout_s: float = 60.0
     ) -> PostedDraft:
-        """Puts an unsigned draft on the ledger. With ``sign``, ``by`` signs it if it asks this account and others.
+        """Post an unsigned draft on the ledger.
 
-        ``deadline``: a span (``30m``, ``8h``, ``3d``) or a time with its offset. Posting a draft again returns the
-        first one while that is open or executed. Raises ``Refused`` if the ledger refuses it.
+        With ``sign``, ``by`` also signs it if it needs this account and others.
+
+        ``deadline`` is a duration (``30m``, ``8h``, ``3d``) or a time with its offset. Posting a draft again returns
+        the first one while that is open or executed. Raises ``Refused``.
         """
         drafts, account = await self._posted(by, timeout_s)
         now_ms = time.time_ns() // 1_000_000 + self._ahead_ms()
@@ -204,20 +206,20 @@ class Ledger:
 
     @checked
     async def drafts(self, who: str, *, ended: bool = False) -> list[PostedDraft]:
-        """The open drafts that a party has posted or is asked to sign; with ``ended`` also the others."""
+        """Return the open drafts that a party has posted or is asked to sign; with ``ended``, also the others."""
         drafts, account = await self._posted(who)
         return await self._answered(lambda: drafts.of(account, ended=ended))
 
     @checked
     async def posted(self, draft: str | bytes) -> PostedDraft:
-        """The draft on the ledger that has this ``id``, or a unique prefix of it."""
+        """Return the posted draft with this ``id`` or unique prefix."""
         drafts = PostedDrafts(self.client, (), await self._names_again(fresh=True))
         identifier = await self._draft_id(draft)
         return await self._answered(lambda: drafts.get(identifier))
 
     @checked
     async def sign_posted(self, draft: str | bytes, *, by: str, timeout_s: float = 60.0) -> PostedDraft:
-        """Signs the posted draft of this ``id``. The last signature executes it; signing again does nothing.
+        """Sign a posted draft. The last signature executes it, and signing again has no effect.
 
         Raises ``Refused`` if the ledger refuses its operations. The draft then stays open, without this signature.
         """
@@ -226,7 +228,7 @@ class Ledger:
 
     @checked
     async def decline(self, draft: str | bytes, *, by: str, reason: str = "", timeout_s: float = 60.0) -> PostedDraft:
-        """Ends the posted draft of this ``id`` for everybody. Raises ``Refused`` if it is executed or expired."""
+        """End a posted draft for everybody. Raises ``Refused`` if it has been executed or has expired."""
         drafts, account = await self._posted(by, timeout_s)
         return await drafts.decline(await self._draft_id(draft), account, reason)
 
@@ -243,7 +245,7 @@ class Ledger:
 
     @checked
     async def recovery(self, who: str) -> Recovery:
-        """The keys of an account, its guardians, and its latest recovery."""
+        """Return an account's keys, guardians and latest recovery."""
         account = await self._account(who, await self._names_again(fresh=True))
         return (await self._answered(lambda: self.client.recovery(account))).statement
 
@@ -256,7 +258,7 @@ class Ledger:
         return [await self.operation(name, **fields) for name, fields in spoken]
 
     async def operation(self, name: str, /, **fields: Written) -> Operation:
-        """The operation of this name, for ``client.transact``. InvalidInput names the field that is wrong."""
+        """Build an operation for ``client.transact``. Raises InvalidInput, naming the wrong field."""
         plain = {field: _plain(field, value) for field, value in fields.items()}
         plain, _ = with_offsets(name, plain, time.time_ns() // 1_000_000 + self._ahead_ms())
         return await self._with_names(lambda names: self._operation(name, plain, names))
@@ -276,10 +278,10 @@ class Ledger:
 
     @checked
     async def holdings(self, who: str, *, at: str | int = "") -> Holdings:
-        """What an account holds and can use, by asset.
+        """Return an account's free amounts, by asset.
 
-        ``at``: as it was after the block of a height, at a time (``2026-03-02T17:00+08:00``), or at the end of a day
-        (``2026-03-02``). That needs a node with an index (``--index``).
+        ``at`` selects an earlier state: a height, a time (``2026-03-02T17:00+08:00``), or the end of a date. That needs
+        a node with an index (``--index``).
         """
 
         async def ask(names: Names) -> Holdings:
@@ -308,11 +310,10 @@ class Ledger:
         return await self._answered(ask)
 
     def events(self, account: str, *, asset: str = "", after: str | int = "", until: str | int | None = None) -> Events:
-        """All that happened to an account, in order, and on as it happens (``api/events.py``).
+        """Iterate over an account's events in order, including future ones. It needs a node with an index.
 
-        ``after``: the ``cursor`` of the last event that was dealt with, or a height; "" begins with the first block,
-        ``now`` with what comes next. ``until``: the last height, or ``now``; None goes on for ever. ``asset``
-        (``CNY@ICBC``): movements of this one only. It needs a node with an index (``--index``).
+        ``after`` is the ``cursor`` of the last processed event, a height, ``now``, or "" for the first block. ``until``
+        is the last height, ``now``, or None for no end. ``asset`` (``CNY@ICBC``) selects the movements of one asset.
         """
 
         async def names(fresh: bool) -> Names:
@@ -337,7 +338,7 @@ class Ledger:
         raise TimedOut(f"no node answered within {timeout_s:g} s", why=self.client.why_late, hint=hint)
 
     async def names(self, *, fresh: bool = False) -> Names:
-        """The names of parties and nodes, and the decimals of all assets; they are asked for once."""
+        """Return the resolver for parties, nodes, keys and decimals. It is cached unless ``fresh``."""
         if self._names is None or fresh or self._names_since != self.client.times_restored:
             self._names_since = self.client.times_restored
             files = self._key_files()
@@ -360,7 +361,7 @@ def _legs(fields: Mapping[str, Written]) -> list[tuple[str, Mapping[str, Written
     amount, _, money = str(price).strip().rpartition(" ")
     if not amount or "@" not in money:
         hint = "Write the amount and the money, such as '5012.50 CNY@ICBC'"
-        raise InvalidInput(f"{price!r} is no price", hint=hint, code="bad_field")
+        raise InvalidInput(f"{price!r} is not a price", hint=hint, code="bad_field")
     return [
         ("transfer", {"source": seller, "target": buyer, "asset": security, "amount": quantity}),
         ("transfer", {"source": buyer, "target": seller, "asset": money, "amount": amount}),
@@ -370,7 +371,7 @@ def _legs(fields: Mapping[str, Written]) -> list[tuple[str, Mapping[str, Written
 async def drafted(
     client: Client, operations: Sequence[Operation], names: Names, *, payer: bytes = b"", max_fee: int | None = None
 ) -> Draft:
-    """A draft of operations, for all whom the ledger asks; without ``payer`` the first of them pays the fee."""
+    """Return a draft of operations for all required signers. Without ``payer``, the first one pays the fee."""
     accounts: tuple[bytes, ...] = (payer,) if payer else ()
     accounts += await _signers(client, operations, may_be_none=bool(payer))
     window = client.genesis.parameters.replay_window
@@ -385,7 +386,7 @@ def _plain(name: str, value: Any) -> Any:
         case float():
             why = "a float is not exact"
             raise InvalidInput(
-                f"field {name} is {value!r}", why=why, hint="Write a text or a Decimal", code="bad_field"
+                f"field {name} is {value!r}", why=why, hint="Use a string or a Decimal", code="bad_field"
             )
         case bool() | str() | bytes():
             return value
@@ -395,7 +396,7 @@ def _plain(name: str, value: Any) -> Any:
             return {key: _plain(f"{name}.{key}", inner) for key, inner in value.items()}
         case Sequence():
             return [_plain(name, inner) for inner in value]
-    raise InvalidInput(f"field {name} is {value!r}", hint="Write a text, a whole number or a Decimal", code="bad_field")
+    raise InvalidInput(f"field {name} is {value!r}", hint="Use a string, an int or a Decimal", code="bad_field")
 
 
 async def all_names(client: Client) -> Names:
@@ -408,7 +409,7 @@ async def all_names(client: Client) -> Names:
 
 
 async def named_accounts(client: Client) -> dict[str, bytes]:
-    """The accounts of all parties, by their names; of two with one name the first."""
+    """Return the accounts of all parties by name. Of two with the same name, the first counts."""
     accounts: dict[str, bytes] = {}
     after = b""
     while True:
@@ -422,7 +423,7 @@ async def named_accounts(client: Client) -> dict[str, bytes]:
 
 
 async def all_decimals(client: Client) -> dict[bytes, int]:
-    """asset -> its decimals, of all assets."""
+    """Return the decimals of every asset."""
     known: dict[bytes, int] = {}
     after = b""
     while True:
@@ -436,7 +437,7 @@ async def all_decimals(client: Client) -> dict[bytes, int]:
 async def signed_by(
     client: Client, operations: Sequence[Operation], keypairs: Iterable[Keypair], names: Names
 ) -> tuple[bytes, list[Keypair]]:
-    """Who pays for operations, and those keys that have to sign. InvalidInput ``no_key`` where one is missing."""
+    """Return the fee payer and the required keys. Raises InvalidInput ``no_key`` if one is missing."""
     accounts = await _signers(client, operations)
     return accounts[0], await keys_for(client, accounts, keypairs, names)
 
@@ -451,5 +452,5 @@ async def _signers(client: Client, operations: Sequence[Operation], *, may_be_no
 
 def no_signers() -> InvalidInput:
     """Return the error for operations of which no signer is known."""
-    hint = "Check what the operation refers to"
-    return InvalidInput("what has to be signed for it does not exist yet", hint=hint, code="no_signers")
+    hint = "Check the operation's identifiers and assets"
+    return InvalidInput("the operation refers to a record that does not exist", hint=hint, code="no_signers")

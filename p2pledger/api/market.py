@@ -1,5 +1,4 @@
-"""Every operation of docs/reference/operations.md as a method with its fields: what ``dir``, ``help`` and the Tab key
-show."""
+"""Offers every ledger operation as a method, with a signature and docstring for ``help`` and completion."""
 
 from __future__ import annotations
 

@@ -45,7 +45,7 @@ _ENTRY_LIMIT_BYTES: Final = 1_048_576
 
 @dataclass(slots=True)
 class Kept:
-    """A signed transaction, with its name if it has one, and what became of it as soon as that is known."""
+    """A signed transaction, with its idempotency key if it has one, and its outcome once that is known."""
 
     id: bytes
     signed: bytes
@@ -69,7 +69,7 @@ class Kept:
 
 
 class Outbox:
-    """InvalidInput ``outbox_in_use`` if another program has the file, BadConfiguration if it is no outbox."""
+    """Raises InvalidInput ``outbox_in_use`` if another program holds the file, or BadConfiguration if it is invalid."""
 
     def __init__(self, path: Path | None = None) -> None:
         self._kept: dict[bytes, Kept] = {}
@@ -95,7 +95,9 @@ class Outbox:
             ) from None
         except PeerFault as fault:
             os.close(file)
-            raise BadConfiguration("this is no outbox", where=str(path), why=str(fault), code="bad_outbox") from None
+            raise BadConfiguration(
+                "this is not an outbox", where=str(path), why=str(fault), code="bad_outbox"
+            ) from None
         return file
 
     def _read(self, file: int) -> int:
@@ -138,22 +140,22 @@ class Outbox:
 
     @property
     def transactions(self) -> Mapping[bytes, bytes]:
-        """id -> signed bytes of those whose outcome is not known."""
+        """The signed bytes, by id, of the transactions without a known outcome."""
         return {kept.id: kept.signed for kept in self._kept.values()}
 
     def named(self, name: str) -> Kept | None:
-        """What was signed under a name."""
+        """Return the transaction with this idempotency key."""
         return self._named.get(name)
 
     async def keep(self, transactions: Iterable[Kept]) -> None:
-        """Before they are sent. On disk when this returns, where there is a file."""
+        """Store transactions before they are sent. With a file, they are durable when this returns."""
         new = [kept for kept in transactions if kept.id not in self._kept]
         await self._write([(_KEPT, kept.name, kept.digest, kept.signed) for kept in new], durable=True)
         for kept in new:
             self._add(kept)
 
     async def settle(self, outcomes: Iterable[Outcome]) -> None:
-        """Their outcome is known. To learn it once more does no harm, so nobody waits for the disk."""
+        """Record outcomes. They can be learnt again, so this does not wait for the disk."""
         known = [outcome for outcome in outcomes if outcome.id in self._kept]
         for outcome in known:
             self._settle(outcome)
@@ -166,10 +168,10 @@ class Outbox:
                     self._end = 0
 
     async def go_back(self, height: int, valid_until: int) -> None:
-        """The network was put back to this height: nothing that came later has happened.
+        """Forget everything after this height, to which the network was restored.
 
-        What has a name and was signed before stays, for it may have settled. ``valid_until``: the last height of what
-        is signed at this one.
+        Earlier transactions with an idempotency key stay, since they may have settled. ``valid_until`` is that of a
+        transaction signed at this height.
         """
         self._go_back(height, valid_until)
         await self._write([(_BACK, height, valid_until)], durable=True)
@@ -219,7 +221,7 @@ class Outbox:
 
 
 def digest_of(operations: Iterable[Operation]) -> bytes:
-    """The same for all who ask for the same operations."""
+    """Return a digest of operations that ignores their salts."""
     return sha256(encode([*map(_unsalted, operations)])).digest()
 
 

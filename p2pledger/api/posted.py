@@ -1,6 +1,6 @@
-"""Drafts on the ledger, as a client posts, reads, signs and declines them (docs/integrating/keys.md).
+"""Posts, reads, signs and declines drafts on the ledger (docs/integrating/keys.md).
 
-The identifier of a posted draft is a hash of its content. It is checked here, so a node cannot show one thing and get a
+A posted draft's identifier is a hash of its content. The client checks it, so a node cannot show one draft and get a
 signature for another.
 """
 
@@ -63,11 +63,11 @@ class PostedDraft:
 
     @property
     def missing(self) -> tuple[str, ...]:
-        """Who has yet to sign: names, where they are known, else accounts in hexadecimal."""
+        """The accounts that still have to sign, by name or else in hexadecimal."""
         return tuple(map(self._name, self.line.missing))
 
     def text(self) -> str:
-        """What is to be signed, by whom, until when."""
+        """Describe the operations, the signers and the deadline."""
         return aligned(self._rows())
 
     def __str__(self) -> str:
@@ -96,7 +96,7 @@ class PostedDraft:
 
 
 class PostedDrafts:
-    """What a client does with posted drafts. Whatever the ledger refuses is raised as ``Refused``."""
+    """A client's calls on posted drafts. A refusal by the ledger raises ``Refused``."""
 
     def __init__(self, client: Client, keypairs: Iterable[Keypair], names: Names, timeout_s: float = 60.0) -> None:
         self.client, self.names = client, names
@@ -106,12 +106,12 @@ class PostedDrafts:
         return self._checked((await self.client.posted_draft(identifier)).statement, identifier)
 
     async def of(self, party: bytes, *, ended: bool = False) -> list[PostedDraft]:
-        """The drafts that concern a party, the earliest deadline first."""
+        """Return the drafts that concern a party, earliest deadline first."""
         lines = sorted((await self._lines(party))[0], key=lambda line: line.expires_ms)
         return [self._checked(line, line.id) for line in lines if ended or line.status == "open"]
 
     async def post(self, draft: Draft, by: bytes, deadline: str | timedelta, now_ms: int, *, sign: bool) -> PostedDraft:
-        """Posts the operations of a draft. One that this account has posted before, open or executed, is returned."""
+        """Post a draft's operations, or return this account's earlier posting if it is open or executed."""
         body = draft.check(self.client.genesis.network_id).transaction
         operations = encoded(body.operations)
         if draft.signatures:
@@ -148,7 +148,7 @@ class PostedDrafts:
         return ExecuteDraft(draft.id, by), *draft.operations
 
     async def sign(self, identifier: bytes, by: bytes) -> PostedDraft:
-        """Signs for an account, and executes the draft if no other is missing."""
+        """Sign for an account, and execute the draft if no other signature is missing."""
         while operations := self._signature(await self.get(identifier), by):
             outcome = await self._send(operations, by)
             if outcome.code == Reason.LAST_SIGNATURE:  # Another signed at the same time.
@@ -159,7 +159,7 @@ class PostedDrafts:
         return await self.get(identifier)
 
     async def signature_draft(self, identifier: bytes, by: bytes) -> Draft:
-        """What ``sign`` would send, for an account whose keys are in several hands."""
+        """Return the transaction that ``sign`` would send, for an account with several key holders."""
         draft = await self.get(identifier)
         operations = self._signature(draft, by)
         if not operations:
@@ -201,7 +201,9 @@ class PostedDrafts:
         except ValueError:
             fits = False
         if not fits:
-            raise PeerFault("the node's draft does not fit its identifier", hint="Ask another node", code="other_draft")
+            raise PeerFault(
+                "the node's draft does not match its identifier", hint="Ask another node", code="other_draft"
+            )
         return PostedDraft(line, tuple(map(decode_operation, post.operations)), self.names)
 
 
@@ -221,5 +223,5 @@ def _deadline_ms(deadline: str | timedelta, now_ms: int) -> int:
         why = "it has no unit"
     except ValueError as error:
         why = str(error)
-    hint = "Write a span such as 30m, 8h or 3d, or a time such as 2026-03-02T17:00+08:00"
-    raise InvalidInput(f"{text[:80]!r} is no deadline", why=why, hint=hint, code="bad_field")
+    hint = "Write a duration such as 30m, 8h or 3d, or a time such as 2026-03-02T17:00+08:00"
+    raise InvalidInput(f"{text[:80]!r} is not a deadline", why=why, hint=hint, code="bad_field")

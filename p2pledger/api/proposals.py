@@ -1,4 +1,4 @@
-"""Proposals as people write and read them (docs/operating/governance.md)."""
+"""Parses and formats governance proposals (docs/operating/governance.md)."""
 
 from __future__ import annotations
 
@@ -40,11 +40,11 @@ class ProposalFile:
         except OSError as error:
             raise InvalidInput(f"{path} cannot be read", why=error.strerror or str(error), code="no_file") from None
         if len(data) > _MOST_BYTES:
-            raise InvalidInput("this is no proposal", where=str(path), why="it is larger than 1 MiB", code=_CODE)
+            raise InvalidInput("this is not a proposal", where=str(path), why="it is larger than 1 MiB", code=_CODE)
         return cls(toml_of(text_of(data, str(path), code=_CODE), str(path), "the proposal", code=_CODE), str(path))
 
     def proposal(self, by: bytes, salt: bytes, names: Names) -> Propose:
-        """InvalidInput names the option, the change and the field that is wrong."""
+        """Build the operation. Raises InvalidInput, naming the option, change and field."""
         try:
             _require_keys(self.tables, ("title", "height", "change", "option"))
             if ("change" in self.tables) == ("option" in self.tables):
@@ -112,7 +112,7 @@ def _changes(around: Mapping[str, Any], names: Names) -> list[bytes]:
 def _change(table: Mapping[str, Any], names: Names) -> Change:
     name = str(table.get("do", "")).strip().replace("-", "_")
     if name not in _KINDS:
-        what = f"{name!r} is no change" if name else "field do is missing"
+        what = f"{name!r} is not a known change" if name else "field do is missing"
         raise InvalidInput(what, hint=meant(name, _KINDS) or f"It is one of {', '.join(_KINDS)}", code=_CODE)
     fields = {key: value for key, value in table.items() if key != "do"}
     change: Change = value_of(Record(name, _KINDS[name]), fields, names)
@@ -120,7 +120,7 @@ def _change(table: Mapping[str, Any], names: Names) -> Change:
 
 
 def change_plain(data: bytes, names: Names) -> dict[str, Plain]:
-    """An encoded change as its table in a file."""
+    """Return an encoded change as its table in a proposal file."""
     change = decode_change(data)
     form = form_of(type(change))
     values = {field.name: getattr(change, field.name) for field in form}
@@ -128,7 +128,7 @@ def change_plain(data: bytes, names: Names) -> dict[str, Plain]:
 
 
 def change_text(data: bytes, names: Names) -> str:
-    """The same in one line. A draft may hold bytes that are no change."""
+    """Describe an encoded change in one line. A draft may hold a malformed one."""
     try:
         plain = change_plain(data, names)
     except PeerFault:
@@ -139,12 +139,12 @@ def change_text(data: bytes, names: Names) -> str:
 
 
 def option_names(options: Sequence[Option]) -> list[str]:
-    """By number. The only option of a proposal is called yes, whatever its proposer has called it."""
+    """Return the options' names in order. A single option is always called yes."""
     return ["no", *([option.name for option in options] if options[1:] else ["yes"])]
 
 
 def ranking_of(text: str, options: Sequence[Option]) -> tuple[int, ...]:
-    """From yes, no, abstain, or the names or numbers of options with commas between them."""
+    """Parse yes, no, abstain, or a comma-separated list of option names or numbers."""
     if text.strip().lower() == "abstain":
         return ()
     names, ranking = option_names(options), []
@@ -154,6 +154,6 @@ def ranking_of(text: str, options: Sequence[Option]) -> tuple[int, ...]:
         found = found or [at for at, name in enumerate(names) if plain in (name.lower(), str(at))]
         if len(found) != 1 or found[0] in ranking:
             hint = f"Vote abstain, or name the best of these first, each once: {visible(', '.join(names))}"
-            raise InvalidInput(f"{text!r} is no vote on this proposal", hint=hint, code="bad_vote")
+            raise InvalidInput(f"{text!r} is not a valid vote on this proposal", hint=hint, code="bad_vote")
         ranking += found
     return tuple(ranking)

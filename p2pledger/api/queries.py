@@ -102,9 +102,9 @@ _CUT_LINES: Final = 1_000
 
 @dataclass(frozen=True, slots=True)
 class Viewed(Generic[_T]):
-    """A statement about the state after the block of ``height``, whose root it was read under.
+    """A view's response for the state after the block of ``height``, with that state's root.
 
-    ``time_ms``: of the block, where an earlier state was asked for.
+    ``time_ms`` is the block's time if an earlier state was requested.
     """
 
     height: int
@@ -117,7 +117,7 @@ class Viewed(Generic[_T]):
 
 
 class Questions(Failover):
-    """What a client may ask."""
+    """The queries of a client."""
 
     def __init__(self, session: Session, genesis: Genesis) -> None:
         super().__init__(session, genesis)
@@ -125,8 +125,10 @@ class Questions(Failover):
 
     @checked
     async def query(self, kind: str, *arguments: Value) -> tuple[Value, ...]:
-        """The raw result of a query (docs/reference/protocol/queries.md). RequestFailed with the node's code and
-        sentence; StaleAnswer if the query is about the present and no node is current."""
+        """Return the raw result of a query (docs/reference/protocol/queries.md).
+
+        Raises RequestFailed with the node's code, or StaleAnswer if the query needs a current node and there is none.
+        """
         self.check_loop()
         answer = await self._read(kind, arguments)
         if answer.code:
@@ -139,7 +141,7 @@ class Questions(Failover):
         return _read(kind, name, await self.query(name, *arguments))
 
     async def status(self) -> NodeStatus:
-        """Where the node stands, whether it is current or not."""
+        """The node's own status, whether or not it is current."""
         return await self._reply(NodeStatus, "status")
 
     async def final_height(self) -> int:
@@ -148,22 +150,22 @@ class Questions(Failover):
 
     @checked
     async def holdings(self, account: Account) -> HoldingsAnswer:
-        """What an account (32 bytes) holds."""
+        """The holdings of an account (32 bytes)."""
         return await self._reply(HoldingsAnswer, "holdings", account)
 
     @checked
     async def holders(self, asset: AssetName, *, after: bytes = b"", limit: int = 1_000) -> HoldersAnswer:
-        """Who holds an asset (16 bytes), ordered by account; ``after`` the last account of the page before."""
+        """The holders of an asset (16 bytes), ordered by account. ``after`` is the previous page's last account."""
         return await self._reply(HoldersAnswer, "holders", asset, after, limit)
 
     @checked
     async def assets(self, *, after: bytes = b"", limit: int = 1_000) -> AssetsAnswer:
-        """All assets, ordered by identifier; ``after`` the last one of the page before."""
+        """All assets, ordered by identifier. ``after`` is the previous page's last asset."""
         return await self._reply(AssetsAnswer, "assets", after, limit)
 
     @checked
     async def party(self, account: Account) -> PartyAnswer:
-        """Who stands behind an account."""
+        """An account's policy and party."""
         return await self._reply(PartyAnswer, "party", account)
 
     @checked
@@ -180,28 +182,30 @@ class Questions(Failover):
     async def transactions(
         self, height: int, identifiers: Sequence[Digest] = (), *, first: int = 0
     ) -> TransactionsAnswer:
-        """Transactions of a final block with their receipts: those of these identifiers, or all that this client may
-        read; ``first`` the ``next`` of the page before."""
+        """A final block's transactions with their receipts: those with these identifiers, or all readable ones.
+
+        ``first`` is the previous page's ``next``.
+        """
         self.check_loop()
         async with self._viewing:
             return await self._reply(TransactionsAnswer, "transactions", height, first, tuple(identifiers))
 
     @checked
     async def lookup(self, transactions: Sequence[tuple[int, Digest]]) -> LookupAnswer:
-        """What is remembered of transactions, given as (valid_until, id), at most 4,096."""
+        """The stored receipts of up to 4,096 transactions, each given as (valid_until, id)."""
         return await self._reply(LookupAnswer, "lookup", tuple(tuple(pair) for pair in transactions))
 
     @checked
     async def simulate(self, transaction: bytes) -> SimulationAnswer:
-        """What a signed transaction would come to if it were executed next. Nothing is kept."""
+        """The result that a signed transaction would have if it ran next. Nothing is changed."""
         return await self._reply(SimulationAnswer, "simulate", transaction)
 
     async def check_trades(
         self, venue: Account, accounts: Sequence[Account], assets: Sequence[AssetName], amounts: Sequence[int]
     ) -> ChecksAnswer:
-        """Pre-trade checks: whether each account can give this amount of this asset at a venue. Advice, not a promise.
+        """Pre-trade checks: whether each account can deliver this amount at a venue. Nothing is reserved.
 
-        The three columns have the same length, 1 to 256. Amounts are in smallest units. Each check is answered alone.
+        The three columns have the same length, 1 to 256. Amounts are in smallest units. The checks are independent.
         """
         try:
             count = len(accounts)
@@ -228,7 +232,7 @@ class Questions(Failover):
 
     @checked
     async def rows(self, table: int, *, after: bytes = b"", limit: int = 1_000) -> RowsAnswer:
-        """Rows of a table of the final state, by key; ``after`` the last key of the page before. Without proof."""
+        """Rows of a final state's table in key order, without proof. ``after`` is the previous page's last key."""
         return await self._reply(RowsAnswer, "rows", int(table), after, limit)
 
     @checked
@@ -248,30 +252,27 @@ class Questions(Failover):
         return tuple([_read(ForkLine, "forks", line) for line in await self.query("forks")])
 
     async def storage(self) -> StorageAnswer:
-        """From which height on the node keeps blocks, and which snapshots it offers."""
+        """The lowest height of the node's blocks, and the snapshots that it offers."""
         return await self._reply(StorageAnswer, "storage")
 
     @checked
     async def turns(self, epoch: int) -> TurnsAnswer:
-        """Proofs of the validators from an epoch (2 or later) on, up to 64. RequestFailed ``no_turns``."""
+        """Up to 64 validator-set proofs, from an epoch (2 or later) on. Raises RequestFailed ``no_turns``."""
         return await self._reply(TurnsAnswer, "turns", epoch, 1)
 
     @checked
     async def snapshot_chunk(self, height: int, cursor: int = 0) -> ChunkAnswer:
-        """A chunk of the snapshot of a height; ``cursor`` is that of the answer before."""
+        """A chunk of the snapshot at a height. ``cursor`` comes from the previous answer."""
         self.check_loop()
         async with self._viewing:
             return await self._reply(ChunkAnswer, "snapshot", height, cursor)
 
     async def index_port(self) -> int:
-        """Where the index of the node listens, on the node's host; ``api/index.py`` talks to it.
-
-        RequestFailed ``no_index`` where it has none, ``index_starting`` where it will.
-        """
+        """The port of the node's index. Raises RequestFailed ``no_index`` or ``index_starting``."""
         return (await self._reply(IndexAnswer, "index")).port
 
     async def supply(self) -> SupplyAnswer:
-        """Issued, redeemed and held, for each asset, and what does not add up."""
+        """The issued, redeemed and held amounts of each asset, and any discrepancies."""
         self.check_loop()
         async with self._viewing:
             return await self._reply(SupplyAnswer, "supply")
@@ -280,9 +281,9 @@ class Questions(Failover):
 
     @checked
     async def view(self, kind: type[_T], name: str, *arguments: Value) -> Viewed[_T]:
-        """The statement of this kind that the view ``name`` gives. RequestFailed with the node's code and sentence.
+        """Return the response of the view ``name``, decoded as ``kind``. Raises RequestFailed with the node's code.
 
-        A node works out one view at a time for each client: tasks that ask at once wait for each other.
+        A node computes one view at a time for each client, so concurrent calls wait for each other.
         """
         self.check_loop()
         async with self._viewing:
@@ -316,71 +317,70 @@ class Questions(Failover):
         return replace(answer, statement=joined(kind, pages))
 
     async def capacity(self) -> Viewed[Capacity]:
-        """What a block may hold, the parameters that a vote may change, and the state of elastic capacity."""
+        """The block limits, the parameters that a vote may change, and the state of elastic capacity."""
         return await self.view(Capacity, "capacity")
 
     @checked
     async def positions(self, subject: Account) -> Viewed[Positions]:
-        """The holdings of an account, or of all accounts of a party, by bucket, with the orders that reach them."""
+        """The holdings of an account, or of all of a party's, by bucket, with the regulatory orders on them."""
         return await self._joined(Positions, PositionsPage, "positions", subject)
 
     @checked
     async def investor(self, reader: Account, party: Account) -> Viewed[Investor]:
-        """An investor over all registers. ``reader`` is the account as which this client, by its key, may look."""
+        """An investor's holdings in all registers. ``reader`` is an entitled account of this client."""
         return await self._joined(Investor, InvestorPage, "investor", reader, party)
 
     @checked
     async def beneficiaries(self, reader: Account, account: Account, asset: AssetName) -> Viewed[Beneficiaries]:
-        """Who stands behind an omnibus holding, for those who may know it."""
+        """The beneficiaries of an omnibus holding, for entitled readers."""
         return await self._joined(Beneficiaries, BeneficiariesPage, "look_through", reader, account, asset)
 
     @checked
     async def instruction(self, identifier: Reference) -> Viewed[InstructionStatement]:
-        """One instruction with its statuses, codes, moments and legs."""
+        """One instruction with its statuses, codes, times and legs."""
         return await self.view(InstructionStatement, "instruction", identifier)
 
     @checked
     async def instructions(
         self, party: Account = b"", *, after: bytes = b"", limit: int = 100
     ) -> Viewed[InstructionList]:
-        """Instructions by identifier: of a party (32 bytes), or all of them."""
+        """The instructions of a party (32 bytes), or all, ordered by identifier."""
         return await self.view(InstructionList, "instructions", party, after, limit)
 
     @checked
     async def instruction_reasons(self, identifier: Reference) -> Viewed[InstructionReasons]:
-        """One instruction as ``instruction`` tells it; why it is where it is, for each side, and who lacks what."""
+        """One instruction, with each side's reason for its status and any shortfalls."""
         return await self.view(InstructionReasons, "instruction_reasons", identifier)
 
     @checked
     async def instruction_list(
         self, party: Account = b"", *, by: Account = b"", reference: str = "", after: bytes = b"", limit: int = 100
     ) -> Viewed[ReasonList]:
-        """Instructions by identifier, each with why it is where it is: those in which ``party`` takes part, that ``by``
-        made, and that have this reference; without any of these all."""
+        """Instructions with the reasons for their status, optionally filtered by party, author and reference."""
         return await self.view(ReasonList, "instruction_list", party, by, reference, after, limit)
 
     @checked
     async def forecast(self, identifier: Reference) -> Viewed[Forecast]:
-        """What settling an instruction at its time would give; of a locked one, what it will give, save an order."""
+        """The result of settling an instruction when due. For a locked one, only a regulatory order can change it."""
         return await self.view(Forecast, "forecast", identifier)
 
     @checked
     async def tasks(self, party: Account) -> Viewed[Tasks]:
-        """What waits for a party: affirmations, holds, payments, with their deadlines."""
+        """A party's pending affirmations, holds and payments, with their deadlines."""
         return await self._joined(Tasks, TasksPage, "tasks", party)
 
     async def money_supply(self) -> Viewed[MoneySupply]:
-        """All money: issued, attested, circulating; mirrors are shown and do not count."""
+        """The issued, attested and circulating money. Mirrors are listed but not counted."""
         return await self.view(MoneySupply, "money_supply")
 
     @checked
     async def venue_report(self, venue: Account, *, after: bytes = b"", limit: int = 100) -> Viewed[VenueReport]:
-        """What became of a venue's instructions: counts of all, and a page of lines."""
+        """The outcomes of a venue's instructions: totals and one page of lines."""
         return await self.view(VenueReport, "venue_report", venue, after, limit)
 
     @checked
     async def orders(self, *, after: bytes = b"") -> Viewed[OrderList]:
-        """The orders of authority by identifier, a page of up to 1,000."""
+        """Regulatory orders by identifier, in pages of up to 1,000."""
         return await self.view(OrderList, "orders", after)
 
     @checked
@@ -411,7 +411,7 @@ class Questions(Failover):
 
     @checked
     async def breaks(self, asset: AssetName = b"", *, with_closed: bool = False) -> Viewed[Breaks]:
-        """Mirrors (one, or all) that do not hold what their registers outside do; ``with_closed``: or did not."""
+        """Mirrors (one or all) that disagree with their external registers; ``with_closed`` adds resolved breaks."""
         return await self._joined(Breaks, BreaksPage, "breaks", asset, with_closed)
 
     @checked
@@ -421,12 +421,12 @@ class Questions(Failover):
 
     @checked
     async def actions(self, asset: AssetName) -> Viewed[Actions]:
-        """The corporate actions of an asset: what it pays to whom, when, and what happens next."""
+        """An asset's corporate actions, with their payments, dates and next step."""
         return await self._joined(Actions, ActionsPage, "actions", asset)
 
     @checked
     async def income(self, party: Account) -> Viewed[Income]:
-        """What the accounts of a party are due from corporate actions that are announced and not paid yet."""
+        """A party's entitlements from corporate actions that are announced but not yet paid."""
         return await self._joined(Income, IncomePage, "income", party)
 
     @checked
@@ -452,7 +452,7 @@ class Questions(Failover):
 
     @checked
     async def losses(self, market: str, member: Account) -> Viewed[Losses]:
-        """The claims on a member that did not perform, and what its cover paid of them."""
+        """The claims on a defaulted member, and the amounts that its cover paid."""
         return await self._joined(Losses, LossesPage, "losses", market, member)
 
     @checked
@@ -485,12 +485,12 @@ class Questions(Failover):
 
     @checked
     async def settled(self, height: int, *, skip: int = 0) -> Viewed[Settled]:
-        """What instructions, escrows, payments and crossings moved in the block of a height, a page of up to 1,000."""
+        """A block's movements by instructions, escrows, payments and crossings, in pages of up to 1,000."""
         return await self.view(Settled, "settled", height, skip)
 
     @checked
     async def fail_rules(self, calendar: str) -> Viewed[FailRules]:
-        """What a late trade costs in a market, how often it is tried again, and when it is bought in."""
+        """A market's rules for settlement fails: penalties, retries and buy-ins."""
         return await self.view(FailRules, "fail_rules", calendar)
 
     @checked
@@ -510,7 +510,7 @@ class Questions(Failover):
 
     @checked
     async def posted_draft(self, draft: Digest) -> Viewed[DraftLine]:
-        """A draft on the ledger, with who has signed it and who is missing."""
+        """A posted draft, with its present and missing signatures."""
         return await self.view(DraftLine, "posted_draft", draft)
 
     @checked
@@ -525,7 +525,7 @@ class Questions(Failover):
 
     @checked
     async def shortages(self, operations: Sequence[bytes]) -> Viewed[Shortages]:
-        """Who lacks what for these operations (canonical arrays) in one transaction, as the state is now."""
+        """The shortfalls that these operations (canonical arrays) would meet in one transaction now."""
         return await self.view(Shortages, "shortages", tuple(operations))
 
     @checked
@@ -544,12 +544,12 @@ class Questions(Failover):
         return await self.view(Directory, "directory", after)
 
     async def readers(self) -> Viewed[Readers]:
-        """Whether everybody reads everything in this network, and who has decided what about that."""
+        """Whether the network is open or closed, and each register keeper's decision."""
         return await self.view(Readers, "readers")
 
     @checked
     async def signers(self, operations: Sequence[bytes]) -> Viewed[Signers]:
-        """Which accounts have to sign these operations (canonical arrays), as the state is now."""
+        """The accounts that must sign these operations (canonical arrays) in the current state."""
         return await self.view(Signers, "signers", tuple(operations))
 
 

@@ -1,4 +1,4 @@
-"""The client's way to records that have retired from the state: it asks the index of a node."""
+"""Fetches records that have retired from the state, from a node's index."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ async def history_of(client: Questions, height: int) -> AsyncIterator[Earlier]:
                 await trio.sleep(_PAUSE_S)
             past.of = await past.moment(reached)
         if past is None or waiting.cancelled_caught:
-            what = f"records have retired up to height {height}, and no index has come so far"
+            what = f"records have retired up to height {height}, and no index has reached that height"
             raise RequestFailed(what, hint="Ask again when it has caught up", code="index_behind")
         yield past
     finally:

@@ -1,4 +1,4 @@
-"""Which of the keys at hand sign for some accounts."""
+"""Selects the local keys that sign for accounts."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ async def policy_keys(client: Client, account: bytes) -> list[bytes]:
 async def keys_for(
     client: Client, accounts: Iterable[bytes], keypairs: Iterable[Keypair], names: Names
 ) -> list[Keypair]:
-    """The keys that the present policies of these accounts ask for. InvalidInput ``no_key`` or ``suspended``."""
+    """Return the keys in these accounts' current policies. Raises InvalidInput ``no_key`` or ``suspended``."""
     by_public = {keypair.public_key: keypair for keypair in keypairs}
     signing: dict[bytes, Keypair] = {}
     for account in accounts:
@@ -41,7 +41,7 @@ async def keys_for(
                 raise InvalidInput(f"the guardians of {name} have suspended its keys", hint=hint, code="suspended")
             raise InvalidInput(
                 f"{name} has to sign, and its keys are not here",
-                hint="Give its keys, too, or make a draft for it to sign",
+                hint="Add its keys, or make a draft for it to sign",
                 code="no_key",
             )
         signing.update({key: by_public[key] for key in held})

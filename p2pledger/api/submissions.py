@@ -1,4 +1,4 @@
-"""Transactions that a client hands in, and what its node tells of them until they are final and before."""
+"""Submits transactions, and receives their progress and final outcomes from the node."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ _QUEUED_BYTES: Final = 4 * 1_048_576
 
 @dataclass(frozen=True, slots=True)
 class Submission:
-    """One code per transaction: 0 = kept and on its way. ``retry_after_ms`` goes with *busy*."""
+    """One code per transaction, where 0 means accepted. ``retry_after_ms`` accompanies *busy*."""
 
     codes: tuple[int, ...]
     retry_after_ms: int
@@ -123,14 +123,14 @@ class Settlements(_Stream[Outcome]):
 
 
 class Progressions(_Stream[News]):
-    """Everything about the own transactions: ``async for news in await client.follow()``, one tuple a message."""
+    """Progress reports: ``async for news in await client.follow()``, one tuple per message."""
 
     def _items(self, message: Settled) -> tuple[News, ...]:
         return tuple(News(None, outcome) for outcome in outcomes_of(message))
 
 
 class Submissions(Questions):
-    """What a client hands in, and what it hears of that."""
+    """The part of the client that submits transactions and receives their outcomes."""
 
     def __init__(self, session: Session, genesis: Genesis) -> None:
         super().__init__(session, genesis)
@@ -149,9 +149,9 @@ class Submissions(Questions):
         self._followers: list[Progressions] = []
 
     async def submit(self, transactions: Sequence[bytes]) -> Submission:
-        """Hand signed transactions to the node, in as few messages as they fit. One code for each, in their order.
+        """Submit signed transactions in as few messages as possible, and return one code for each.
 
-        ConnectionLost leaves it open which of them the node has taken; to submit them again does no harm.
+        After ConnectionLost it is unknown which ones the node accepted. Resubmitting them is safe.
         """
         self.check_loop()
         groups = groups_of(transactions)
@@ -187,7 +187,7 @@ class Submissions(Questions):
                 del self._outcomes[identifier]
 
     def settlements(self) -> Settlements:
-        """Outcomes from now on of what this client submits."""
+        """Return a stream of the final outcomes of this client's transactions, from now on."""
         settlements = Settlements(self)
         if self._is_lost and not self._is_resting:
             settlements.end()
@@ -196,7 +196,7 @@ class Submissions(Questions):
         return settlements
 
     async def follow(self) -> Progressions:
-        """What becomes of the transactions that this client submits from now on, also before they are final."""
+        """Return a stream of the progress of this client's transactions from now on, also before they are final."""
         self.check_loop()
         await self._wake()
         progressions = Progressions(self)
@@ -211,9 +211,9 @@ class Submissions(Questions):
 
     @checked
     async def wait_settled(self, ids: Iterable[bytes], timeout_s: float) -> Mapping[bytes, Outcome]:
-        """The outcomes of these transactions, by id, when all are final. TimedOut names how many are not.
+        """Wait until these transactions are final, and return their outcomes by id. Raises TimedOut.
 
-        What was told and is not in memory any more is looked up: in the index of the node, or in the blocks.
+        Outcomes that are no longer in memory are looked up in the node's index or blocks.
         """
         self.check_loop()
         missing, found = _ids(ids), dict[bytes, Outcome]()
@@ -236,7 +236,7 @@ class Submissions(Questions):
                     left_to_read -= 1
             await self._told(missing, found)
             return found
-        why = f"{left_to_read:,} blocks were not read yet in which they may stand" if left_to_read else ""
+        why = f"{left_to_read:,} blocks that may contain them have not been searched yet" if left_to_read else ""
         raise TimedOut(
             f"{len(missing)} of {len(missing) + len(found)} transactions were not final within {timeout_s:g} s",
             why=why,
@@ -275,7 +275,7 @@ class Submissions(Questions):
         self._forgotten = range(known.start, min(known.stop, height + 1))
 
     def forget(self, stream: _Stream[Any]) -> None:
-        """Nobody reads this stream any more."""
+        """Stop feeding a stream."""
         if stream in self._listeners:
             self._listeners.remove(stream)
         if stream in self._followers:
@@ -340,7 +340,7 @@ def _ids(ids: Iterable[bytes]) -> set[bytes]:
 
 
 def groups_of(transactions: Sequence[bytes]) -> list[tuple[bytes, ...]]:
-    """In their order, each group small enough for one message. InvalidInput for one that never fits."""
+    """Split transactions into groups that each fit one message. Raises InvalidInput for one that is too large."""
     given = tuple(transactions)
     is_one_group = len(given) <= MAX_SUBMITTED and set(map(type, given)) == {bytes}
     if is_one_group and sum(map(len, given)) + 5 * len(given) <= _SUBMIT_BYTES:
@@ -350,10 +350,12 @@ def groups_of(transactions: Sequence[bytes]) -> list[tuple[bytes, ...]]:
     size_bytes = 0
     for transaction in given:
         if type(transaction) is not bytes:
-            hint = "Give a list of what Transaction.sign returns"
-            raise InvalidInput(f"{repr(transaction)[:60]} is no signed transaction", hint=hint, code="bad_field")
+            hint = "Give a list of results of Transaction.sign"
+            raise InvalidInput(f"{repr(transaction)[:60]} is not a signed transaction", hint=hint, code="bad_field")
         if len(transaction) > _SUBMIT_BYTES:
-            raise InvalidInput(f"a transaction of {len(transaction)} bytes fits no message", code="too_large")
+            raise InvalidInput(
+                f"a transaction of {len(transaction)} bytes is too large for a message", code="too_large"
+            )
         if group and (len(group) == MAX_SUBMITTED or size_bytes + len(transaction) > _SUBMIT_BYTES):
             groups.append(tuple(group))
             group, size_bytes = [], 0

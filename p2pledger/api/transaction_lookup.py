@@ -32,9 +32,9 @@ _Receipt: TypeAlias = tuple[bytes, int, int, int]
 
 
 async def judged(client: Questions, outcome: Outcome, signed: bytes) -> Outcome:
-    """With the height up to which the same bytes may still settle, where the ledger does not remember a refusal.
+    """Add ``open_until`` to a refusal that the ledger does not record.
 
-    A copy that came too late says nothing of those before it.
+    If this copy has expired, look up whether an earlier one was executed.
     """
     if outcome.ok or not outcome.height:
         return outcome
@@ -48,7 +48,7 @@ async def judged(client: Questions, outcome: Outcome, signed: bytes) -> Outcome:
 
 
 async def from_blocks(client: Questions, identifier: bytes, signed: bytes) -> Outcome:
-    """What became of a transaction that the ledger has forgotten: from the blocks in which it could stand."""
+    """Search the blocks in which a transaction was valid for its outcome."""
     valid_until = SignedTransaction.decode(signed, limit_bytes=len(signed)).transaction.valid_until
     known, told = await from_index(client, (identifier,))
     found = told.get(identifier, Outcome(identifier, 0, 0, int(Reason.EXPIRED), WHOLE_TRANSACTION))
@@ -61,9 +61,9 @@ async def from_blocks(client: Questions, identifier: bytes, signed: bytes) -> Ou
 
 
 async def from_index(client: Questions, wanted: Collection[bytes]) -> tuple[int, dict[bytes, Outcome]]:
-    """What the index of the client's node says, by id, and up to which height that is all there is.
+    """Return the height of the node's index, and the outcomes that it has, by id.
 
-    Height 0 where the node has no index, or none that answers soon.
+    The height is 0 if there is no index, or it does not answer promptly.
     """
     ids, found, height = tuple(wanted), dict[bytes, Outcome](), 0
     with trio.move_on_after(_INDEX_WITHIN_S), allow_stale():  # The caller reads the blocks above that height.
@@ -89,7 +89,7 @@ async def from_index(client: Questions, wanted: Collection[bytes]) -> tuple[int,
 
 
 async def outcomes_in(client: Questions, height: int, wanted: Collection[bytes]) -> dict[bytes, Outcome]:
-    """By id, what the block of a height says of transactions that are wanted."""
+    """Return the outcomes of the wanted transactions in the block of a height, by id."""
     answer = await client.block(height)
     block = Block.decode(answer.block)
     found: dict[bytes, Outcome] = {}

@@ -1,9 +1,8 @@
-"""Zones by name: what the clocks of a place will show, as the dated offsets that a calendar of the ledger carries.
+"""Converts the name of a time zone to the dated UTC offsets that a ledger calendar holds.
 
-A ledger knows no zones: nodes whose machines know different rules of summer time would settle at different times. So
-whoever makes a calendar looks the zone up, on his own machine, and the calendar says when the clocks change and to
-which offset from UTC. It reaches as far as a calendar has room for, which is 128 years where there are two changes a
-year. When a state changes its rules, the calendar is set anew.
+The ledger knows no zones, since nodes with different daylight saving rules would settle at different times. The author
+of a calendar looks the zone up locally instead. A calendar has room for 128 years at two changes a year, and must be
+set again when a country changes its rules.
 """
 
 from __future__ import annotations
@@ -49,9 +48,9 @@ class ZoneOffsets:
 
 
 def offsets_of(name: str, since_ms: int) -> ZoneOffsets:
-    """The offsets of a zone of the IANA database such as ``Europe/Berlin``, from a time on.
+    """Return the offsets of an IANA zone such as ``Europe/Berlin``, from a time on.
 
-    InvalidInput ``unknown_zone`` where this machine does not know it, or knows no zones at all.
+    Raises InvalidInput ``unknown_zone`` if this machine does not know it.
     """
     zone = _zone(name)
     # In UTC: the difference of two moments of one zone would be that of the clocks on the wall.
@@ -97,7 +96,7 @@ def _zone(name: str) -> ZoneInfo:
         known = available_timezones()
     if not known:
         raise InvalidInput(
-            f"this machine has no data about zones, so it does not know when the clocks of {asked[:80]!r} change",
+            f"this machine has no time zone data, so it cannot look up {asked[:80]!r}",
             hint="Install them (Debian, Ubuntu: apt-get install tzdata; anywhere: pip install tzdata), or give the "
             "offset from UTC, and its changes, yourself",
             code="unknown_zone",
@@ -108,7 +107,7 @@ def _zone(name: str) -> ZoneInfo:
         return ZoneInfo(same)
     cities = sorted(zone for zone in known if zone.lower().rpartition("/")[2] == wanted.rpartition("/")[2])
     near = cities or get_close_matches(asked, sorted(known), 1)
-    hint = f"Did you mean {near[0]}?" if near else "Zones are called after cities, such as Europe/Berlin, Asia/Shanghai"
+    hint = f"Did you mean {near[0]}?" if near else "Zones are named after cities, such as Europe/Berlin, Asia/Shanghai"
     raise InvalidInput(
         f"there is no zone {asked[:80]!r}",
         hint=hint,
@@ -117,9 +116,9 @@ def _zone(name: str) -> ZoneInfo:
 
 
 def with_offsets(operation: str, fields: Mapping[str, Any], since_ms: int) -> tuple[dict[str, Any], str]:
-    """(the fields of an operation, a sentence about its zone): in *set_calendar*, `zone` stands for the offsets.
+    """Replace the ``zone`` field of *set_calendar* by its offsets. Return the fields and a note for the user.
 
-    Without a zone the fields come back as they are, and the sentence is empty. InvalidInput where neither is there.
+    Without a zone the fields are unchanged and the note is empty. Raises InvalidInput if there is no offset either.
     """
     given = dict(fields)
     if operation.replace("-", "_") != ZONED:

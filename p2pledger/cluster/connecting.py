@@ -1,4 +1,4 @@
-"""``p2pledger.connect``: a program reaches a running market."""
+"""``p2pledger.connect``: opens a connection to a running market."""
 
 from __future__ import annotations
 
@@ -35,16 +35,15 @@ async def connect(
     outbox: str | Path = "",
     node_key: bytes | None = None,
 ) -> AsyncIterator[Ledger]:
-    """A market that runs, by the ``directory`` of a cluster or an institution, with the keys there; or a node
-    anywhere, by ``host``, ``port``, ``genesis`` and ``keys`` (files, or the values themselves).
+    """Connect by the ``directory`` of a cluster or institution, or by ``host``, ``port``, ``genesis`` and ``keys``.
 
-    ``member``: as whom to ask; in a directory any if none is named, elsewhere the owner of the first key. ``node``: the
-    only one to talk to. ``outbox``: the file that keeps transactions over the end of the program. ``node_key``: the
-    public key of the node at ``host``, needed where it is not in the genesis. Without ``node`` and ``node_key``, the
-    client learns of the other validators and moves to one when its node is lost or not current.
+    A directory supplies its own keys. ``genesis`` and ``keys`` are files or values. ``member`` is the party to connect
+    as; by default the directory's operator, or the owner of the first key. ``outbox`` is a file that keeps transactions
+    across restarts. ``node`` names the only node to use. ``node_key`` is the public key of the node at ``host``, needed
+    if it is not in the genesis. Without these two, the client moves to another validator when its node is lost or not
+    current.
 
-    InvalidInput if neither way is given whole, BadConfiguration for files that are not what they should be,
-    CannotConnect if no node answers.
+    Raises InvalidInput for incomplete arguments, BadConfiguration for invalid files, and CannotConnect.
     """
     if directory and not (host or port or genesis):
         remote = Remote(Path(directory))

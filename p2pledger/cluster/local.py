@@ -316,18 +316,18 @@ class Cluster:
         return self._nodes.names
 
     def ps(self) -> tuple[NodeState, ...]:
-        """All nodes as they are now."""
+        """Return the current state of every node."""
         return self._nodes.states()
 
     def node(self, name: str) -> Node:
-        """The process of a node. InvalidInput, with a suggestion, for a name that none has."""
+        """Return a node's process. Raises InvalidInput, with a suggestion, for an unknown name."""
         return self._nodes.named(name)
 
     def log_path(self, name: str) -> Path:
         return self.node(name).log
 
     async def kill(self, name: str) -> None:
-        """SIGKILL: the node gets no chance to write anything. A ``restart`` that waits for it hears of it at once."""
+        """Kill a node with SIGKILL, so that it writes nothing more. A pending ``restart`` fails at once."""
         node = self.node(name)
         node.strike()
         async with self._nodes.changing:
@@ -335,15 +335,15 @@ class Cluster:
             self._nodes.save_state()
 
     async def stop(self, name: str) -> None:
-        """Stops a node in good order."""
+        """Stop a node gracefully."""
         async with self._nodes.changing:
             await self.node(name).stop()
             self._nodes.save_state()
 
     async def restart(self, name: str) -> str:
-        """Starts a node again, stopping it first if it runs; returns when it has caught up.
+        """Restart a node, and wait until it has caught up.
 
-        Where too few others are there for that it returns when the node runs, with a sentence that names the missing.
+        Without a quorum it returns as soon as the node runs, with a sentence that names the missing nodes.
         """
         async with self._nodes.changing:
             node = self.node(name)
@@ -387,25 +387,24 @@ class Cluster:
         raise TimedOut(what, hint="It continues. To wait again, advance by 0s")
 
     async def snapshot(self, name: str = "") -> Snapshot:
-        """Keeps the world as it is, for ``restore``: what all nodes have stored, their clocks, the faults in force.
+        """Save all stores, clocks and active faults for ``restore``.
 
             opened = await cluster.snapshot()  # once, after the opening
             ...
             await cluster.restore(opened)  # between two tests
 
-        All nodes come to rest at one final height for it, and go on. A snapshot with a ``name`` stays in the directory;
-        without one it goes with this object. InvalidInput if a node does not run, or the name is taken;
-        P2PLedgerError ``disk`` if there is no room, ``timeout`` if transactions keep coming.
+        The nodes pause briefly at one final height. A snapshot with a ``name`` stays in the directory; others are
+        deleted with the cluster. Raises InvalidInput if a node is down or the name is taken, and P2PLedgerError
+        ``disk``, or ``timeout`` if transactions keep arriving.
         """
         return await self._worlds.keep(name)
 
     async def restore(self, snapshot: Snapshot | str) -> Snapshot:
-        """Puts everything back to a snapshot, or to the one of this name: blocks, votes, clocks and faults.
+        """Reset blocks, votes, clocks and faults to a snapshot, given as an object or by name.
 
-        All nodes go back together, without a new process for those that run. What was on its way is gone. The clients
-        of this cluster go on, and forget what has not happened; those of other programs should connect anew.
-
-        InvalidInput if there is no such snapshot; P2PLedgerError ``disk`` if there is no room, and nothing changes.
+        Running nodes keep their processes, and pending transactions are lost. This cluster's clients continue; those of
+        other programs should reconnect. Raises InvalidInput for an unknown snapshot, or P2PLedgerError ``disk`` without
+        changing anything.
         """
         return await self._worlds.go_back(snapshot if isinstance(snapshot, str) else snapshot.name)
 
@@ -413,46 +412,46 @@ class Cluster:
 
     @property
     def faults(self) -> tuple[str, ...]:
-        """What is in force, a sentence each."""
+        """The active faults, one sentence each."""
         return self._nodes.faults_in_force()
 
     @property
     def ahead_ms(self) -> int:
-        """How far the clocks of the nodes are ahead of the machine's, because the ledger that goes on is."""
+        """How far the nodes' clocks are ahead of the machine's."""
         return self._nodes.ahead_ms
 
     def cut(self, *groups: Sequence[str]) -> None:
-        """Cuts the network: nodes of different groups have no sessions with each other until ``heal``. Clients do.
+        """Partition the nodes into groups until ``heal``. A single group is cut off from all others.
 
-        One group alone is cut off from all others.
+        Clients are not affected.
         """
         self._nodes.faults.cut([[self.node(name).name for name in group] for group in groups], self.nodes)
         self._nodes.tell_faults()
 
     def delay(self, one: str, other: str, delay_ms: float) -> None:
-        """From now on it takes so much longer from each of two nodes to the other than the manifest says."""
+        """Add latency in both directions between two nodes, on top of the manifest's."""
         self._nodes.faults.delay(self.node(one).name, self.node(other).name, delay_ms)
         self._nodes.tell_faults()
 
     def bandwidth(self, name: str, bandwidth_mbit: float) -> None:
-        """From now on this is the uplink of a node; 0: without a bound."""
+        """Set a node's uplink bandwidth; 0 means unlimited."""
         self._nodes.faults.bandwidth(self.node(name).name, bandwidth_mbit)
         self._nodes.tell_faults()
 
     def skew(self, name: str, skew_ms: float) -> None:
-        """From now on the clock of a node is so far ahead of the machine's, or behind it."""
+        """Offset a node's clock. A negative value puts it behind."""
         self._nodes.faults.skew(self.node(name).name, skew_ms)
         self._nodes.tell_faults()
 
     def pause(self, name: str) -> None:
-        """The process of a node stands still, and its sessions stay open, until ``heal`` or ``restart``."""
+        """Suspend a node's process, with its sessions open, until ``heal`` or ``restart``."""
         self.node(name).pause()
         self._nodes.save_state()
 
     def heal(self) -> None:
-        """Ends a cut, delays, other bandwidths and skews, and lets paused nodes go on. Nobody is started again.
+        """End all partitions, delays, bandwidth limits, skews and pauses.
 
-        What all clocks are ahead because the ledger is (``ahead_ms``) is no fault, and stays.
+        It restarts no node, and advanced clocks stay ahead.
         """
         for node in self._nodes:
             node.resume()
@@ -463,7 +462,7 @@ class Cluster:
     # --- clients ----------------------------------------------------------------------------------------------------
 
     def address(self, name: str) -> tuple[str, int]:
-        """Where a node listens. CannotConnect if it does not."""
+        """Return a node's host and port. Raises CannotConnect if it is not running."""
         node = self.node(name)
         if not node.is_running or not node.port:
             raise CannotConnect(f"node {name} is not running", hint=f"Start it again: restart {name}")
@@ -472,11 +471,10 @@ class Cluster:
     def connect(
         self, member: str = "", node: str = "", *, oversees: bool = False
     ) -> AbstractAsyncContextManager[Client]:
-        """``async with cluster.connect("broker-1") as client``: a client of a member at a node.
+        """Open a client as a party: ``async with cluster.connect("broker-1") as client``.
 
-        The first node that runs if none is named; any member if none is named. Where that node is lost, the client goes
-        on with another one, unless it was named. Outside of ``with`` use ``client``. ``oversees``: with the key of the
-        node, as its operator, who reads everything in a closed network, too.
+        The defaults are any member and the first running node. The client moves to another node unless one was named.
+        With ``oversees`` it uses the node's own key, which reads everything even in a closed network.
         """
         owner = member or next(iter(self.consortium.member_keys))
         place = node or next((one.name for one in self._nodes if one.is_running), self.nodes[0])
@@ -532,12 +530,12 @@ class Cluster:
                 self._clients.discard(client)
 
     async def client(self, member: str = "", node: str = "", *, oversees: bool = False) -> Client:
-        """A client as of ``connect`` that lasts as long as the cluster."""
+        """Like ``connect``, but the client lasts as long as the cluster."""
         client: Client = await self._nursery.start(self._hold, self.connect(member, node, oversees=oversees))
         return client
 
     async def ledger(self, member: str = "", node: str = "") -> Ledger:
-        """The same with names, texts and decimal numbers; everybody's keys sign."""
+        """Like ``client``, but return a ``Ledger``. All the cluster's keys can sign."""
         client, keypairs = await self.client(member, node), self.consortium.member_keys.values()
         return Ledger(client, keypairs, lambda: self.ahead_ms, key_files=lambda: load_keys(self.directory))
 
@@ -555,7 +553,7 @@ class Cluster:
     async def open_ledger(
         self, plans: Sequence[AssetPlan], holdings: Mapping[tuple[str, str], int], *, timeout_s: float = 60.0
     ) -> None:
-        """Defines assets and issues units, (asset, member) -> units. P2PLedgerError with the reason of a refusal."""
+        """Define assets and issue ``holdings``, given as units by (asset, member). A refusal raises P2PLedgerError."""
         async with self.connect() as client:
             height = (await client.status()).final_height
             valid_until = height + self.genesis.parameters.replay_window // 2

@@ -732,9 +732,9 @@ class Node:
         if self._due is None or self._due[0] is not version:
             self._due = version, next_work_ms(version)
         due_ms, skipped = self._due[1], self._skipped
-        if skipped is None or tip.block.header.time_ms >= skipped.end_ms:
+        if skipped is None or self.final_block.header.time_ms >= skipped.end_ms:
             return due_ms
-        return skipped.end_ms if due_ms is None else min(due_ms, skipped.end_ms)  # A block records the new time.
+        return skipped.end_ms if due_ms is None else min(due_ms, skipped.end_ms)  # A final block records the new time.
 
     def skip_time(self, start_ms: int, end_ms: int) -> None:
         """Run the tasks of this period at their due times, when the clock has jumped over it (``skipped_time.py``)."""

@@ -244,6 +244,11 @@ class Driver:
         """Compare the timer with the clock again at the next checkpoint. An idle node would sleep through a jump."""
         self._wake()
 
+    def fire_timer(self) -> None:
+        """Step the peer with ``TimerFired`` at the next checkpoint, after its deadlines have changed outside a step."""
+        self._timer_ms = 0
+        self._wake()
+
     def stop(self) -> None:
         """Step no more; ``run`` returns when everything that was asked for is stored."""
         self._is_stopping = True

@@ -133,6 +133,7 @@ class RunningServer:
     def skip_time(self, start_ms: int, end_ms: int) -> None:
         """Announce a jump of the clock, so that the tasks of this period run at their due times."""
         self._peer.skip_time(start_ms, end_ms)
+        self._driver.fire_timer()
 
     async def probe(self) -> None:
         """Ask the peers once whether this node is current."""

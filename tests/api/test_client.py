@@ -317,7 +317,7 @@ async def test_a_stranger_is_refused_with_a_hint(tmp_path: Path) -> None:
 async def test_another_genesis_is_refused_with_a_hint(tmp_path: Path) -> None:
     other = genesis_of(1, name="other")
     async with running(make_directory(tmp_path, GENESIS, 0)) as [server]:
-        with pytest.raises(NodeRefused, match="another network than the genesis"):
+        with pytest.raises(NodeRefused, match="different networks"):
             async with connect(server, other):
                 pass
 

@@ -186,7 +186,7 @@ async def test_an_outbox_keeps_what_is_open_and_refuses_other_files(tmp_path: Pa
     assert again.transactions == {identifier: orders[identifier] for identifier in others}
     again.close()
     (tmp_path / "letter").write_text("Dear Sir or Madam, please find enclosed")
-    with pytest.raises(BadConfiguration, match="this is no outbox"):
+    with pytest.raises(BadConfiguration, match="this is not an outbox"):
         Outbox(tmp_path / "letter")
     assert (tmp_path / "letter").read_text().startswith("Dear Sir")
 

@@ -134,7 +134,7 @@ async def test_a_ledger_makes_signs_and_settles_them(tmp_path: Path) -> None:
             await stranger.do("issue", asset="CNY@BANK", target="bank", amount="12.50")
         draft = await stranger.draft("issue", asset="CNY@BANK", target="bank", amount="12.50")
         assert draft.missing == ("bank",)
-        with pytest.raises(InvalidInput, match="none of the keys that are here"):
+        with pytest.raises(InvalidInput, match="none of the local keys"):
             await stranger.sign(draft)
         with pytest.raises(InvalidInput, match="signatures are missing: bank"):
             await stranger.submit(draft)

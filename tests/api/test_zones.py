@@ -59,8 +59,8 @@ def test_every_hour_of_years_has_the_offset_of_the_zone(name: str) -> None:
         ("Europe/Belrin", "Did you mean Europe/Berlin?"),
         ("Berlin", "Did you mean Europe/Berlin?"),
         ("new york", "Did you mean America/New_York?"),
-        ("../../etc/passwd", "Zones are called after cities"),
-        ("", "Zones are called after cities"),
+        ("../../etc/passwd", "Zones are named after cities"),
+        ("", "Zones are named after cities"),
     ],
 )
 def test_a_name_that_is_no_zone_is_answered_with_the_nearest(name: str, hint: str) -> None:
@@ -82,7 +82,7 @@ def no_zones() -> Iterator[None]:
 
 
 def test_a_machine_without_zones_says_so(no_zones: None) -> None:
-    with pytest.raises(InvalidInput, match="this machine has no data about zones") as refused:
+    with pytest.raises(InvalidInput, match="this machine has no time zone data") as refused:
         offsets_of("Europe/Berlin", NOW_MS)
     assert "install tzdata" in refused.value.hint
 

@@ -45,8 +45,8 @@ def test_operations_are_drafted_too_and_wrong_files_are_named(
     nobody = p2pledger("draft", "sign", path, *place)
     assert (nobody.code, "missing: broker-2" in nobody.talk) == (2, True)
     stranger = p2pledger("draft", "sign", path, "broker-3", *place)
-    assert (stranger.code, "nobody asks for the key" in stranger.talk) == (2, True)
+    assert (stranger.code, "does not need the key" in stranger.talk) == (2, True)
     path.write_bytes(path.read_bytes().decode("utf-8", "replace").encode())
     saved = p2pledger("draft", "show", path, *place)
-    assert (saved.code, "an editor saves it as text" in saved.talk) == (2, True)
+    assert (saved.code, "an editor damages it" in saved.talk) == (2, True)
     assert str(path) in saved.talk

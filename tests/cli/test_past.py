@@ -153,7 +153,7 @@ def test_every_command_says_at_a_height_what_it_said_then(p2pledger: Command, cl
         ("999999", 0, "height 999999 is not final yet; the newest one answers"),
         ("0", 0, "after the block of height 0"),
         ("1999-12-31", 0, "before the first block; that one answers"),
-        ("soon", 2, "'soon' is no height and no time"),
+        ("soon", 2, "'soon' is not a height or a time"),
         ("2026-03-02 17:00", 2, "lacks its offset from UTC"),
         ("01/02/2026", 2, "write the year first"),
     ],

@@ -86,7 +86,7 @@ def test_a_node_cannot_show_other_operations(cluster: sync.Cluster, monkeypatch:
         return replace(answer, statement=replace(answer.statement, operations=answer.statement.operations[:1]))
 
     monkeypatch.setattr(Client, "posted_draft", without_payment)
-    with pytest.raises(PeerFault, match="does not fit its identifier"):
+    with pytest.raises(PeerFault, match="does not match its identifier"):
         ledger.posted(posted.id)
 
 
@@ -99,7 +99,7 @@ def test_a_node_cannot_hide_operations_by_a_status(cluster: sync.Cluster, monkey
         return replace(answer, statement=replace(answer.statement, status="executed", operations=()))
 
     monkeypatch.setattr(Client, "posted_draft", as_executed)
-    with pytest.raises(PeerFault, match="does not fit its identifier"):
+    with pytest.raises(PeerFault, match="does not match its identifier"):
         ledger.sign_posted(posted.id, by="broker-2")
 
 
@@ -124,7 +124,7 @@ def test_commands(cluster: sync.Cluster, p2pledger: Command, tmp_path: Path) -> 
     post = ("draft", "post", file, "--by", "broker-5", *place)
     for deadline, words in {
         "8": "no unit",
-        "soon": "no deadline",
+        "soon": "not a deadline",
         "31d": "30 days",
         "2001-01-01T00:00Z": "passed",
     }.items():

@@ -11,6 +11,7 @@ from p2pledger.cluster.clocks import target_ms
 from p2pledger.cluster.control import request
 from p2pledger.cluster.snapshots import restore_at_rest
 from p2pledger.cluster.supervisor import supervise
+from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.text.dates import DAY_MS, time_text
 
@@ -32,10 +33,18 @@ def test_the_past_and_unclear_times_are_refused(when: str) -> None:
 
 
 @pytest.mark.slow
+async def test_an_engine_that_rests_before_finality_makes_the_new_time_final() -> None:
+    async with Cluster(2, seed=7, engine="poa", processes=False, opening=False) as cluster:
+        time_ms, client = await cluster.fast_forward("2d"), await cluster.client()
+        assert Block.decode((await client.block(await client.final_height())).block).header.time_ms >= time_ms
+
+
+@pytest.mark.slow
 async def test_tasks_have_run_and_the_clocks_stay_ahead(tmp_path: Path) -> None:
     async with Cluster(2, seed=7, directory=tmp_path, processes=False) as cluster, trio.open_nursery() as nursery:
         await nursery.start(supervise, cluster)
         await cluster.snapshot("opened")
+        await cluster.fast_forward("1s")  # The nodes are idle, and no task is due.
         ledger = await cluster.ledger("broker-1")
         before = await ledger.holdings("broker-1")
         expires = time_text(await cluster.fast_forward("1h") + DAY_MS)

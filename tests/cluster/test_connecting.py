@@ -66,7 +66,7 @@ async def test_a_market_is_traded_on_as_people_speak_of_it(tmp_path: Path) -> No
             for wrong, why in (
                 (ledger.transfer("broker-1", "broker-2", MONEY, 0.1), "a float is not exact"),  # type: ignore[arg-type]
                 (ledger.transfer("broker-9", "broker-2", MONEY, 1), "there is no account 'broker-9'"),
-                (ledger.trade("broker-1", "broker-2", BOND, 1, price="5012.50"), "is no price"),
+                (ledger.trade("broker-1", "broker-2", BOND, 1, price="5012.50"), "is not a price"),
                 (ledger.do("transfer", source="broker-1"), "is missing"),
                 (ledger.do("trade", seller="broker-1"), "field buyer is missing"),
                 (ledger.do("transfr", source="broker-1"), "Did you mean transfer"),

@@ -120,7 +120,7 @@ def test_a_member_of_a_closed_network_gets_what_concerns_it(run: Command) -> Non
         (["register", "--at", "999999"], 0, "is not final yet"),
         (["blocks", "--from", "999999"], 0, "0 files written"),
         (["blocks", "--from", "9", "--to", "3"], 2, "--from 9 is after --to 3"),
-        (["blocks", "--from", "soon"], 2, "no height and no time"),
+        (["blocks", "--from", "soon"], 2, "not a height or a time"),
         (["ledger", "--as", "broker-1"], 2, "may not read the whole ledger"),
         (["ledger", "--asset", BOND], 2, "cannot be filtered"),
         (["movements", "--proofs"], 2, "Export the table ledger"),
