@@ -101,7 +101,7 @@ def test_a_draft_of_a_contract_shows_its_terms(p2pledger: Command, place: Place,
     sides = ("--by", "broker-5", "--with", "broker-6", *place)
     written = p2pledger("contract", "agree", saved(tmp_path / "loan.json"), "--draft", draft, *sides)
     assert written.code == 0
-    assert "Interest rate a year" in p2pledger("draft", "show", draft, *place).data
+    assert "Annual interest rate" in p2pledger("draft", "show", draft, *place).data
 
 
 def test_a_bond_is_handed_to_the_ledger_with_its_term_sheet(p2pledger: Command, place: Place, tmp_path: Path) -> None:
@@ -110,4 +110,4 @@ def test_a_bond_is_handed_to_the_ledger_with_its_term_sheet(p2pledger: Command, 
     assert p2pledger(*service, "--by", "CCDC", "--publisher", "CSDC", "--publisher", "ICBC", "--simulate").code == 0
     foreign = p2pledger(*service, "--by", "broker-1")
     assert (foreign.code, "the issuer announces" in foreign.talk) == (1, True)
-    assert "Interest rate a year" in p2pledger(*service, "--by", "CCDC", "--draft", draft).data
+    assert "Annual interest rate" in p2pledger(*service, "--by", "CCDC", "--draft", draft).data

@@ -101,7 +101,7 @@ def test_the_sheet_speaks_two_languages_and_has_one_hash(p2pledger: Command, tmp
     shown = p2pledger("contract", "show", file)
     assert shown.code == 0
     for text in (
-        "Interest paid         every 6 months",
+        "Interest frequency     every 6 months",
         "付息周期    每6个月",
         "cycleOfInterestPayment  P6ML1",
         "<b>甲银行</b> %s",
@@ -118,7 +118,7 @@ def test_diff_says_what_differs_in_words_and_in_money(p2pledger: Command, tmp_pa
     saved(signed, {"b": BOND | {"nominalInterestRate": "0.035"}})
     done = p2pledger("contract", "diff", draft, signed)
     assert done.code == 0
-    assert "Interest rate a year  3 %         3.5 %" in done.data
+    assert "Annual interest rate  3 %         3.5 %" in done.data
     assert done.data.splitlines()[-1].split() == ["in", "all", "CNY", "15.00", "17.50", "2.50"]
     values = p2pledger("contract", "diff", draft, signed, "--json").values
     assert [line["term"] for line in values["terms"]] == ["nominalInterestRate"]

@@ -564,7 +564,7 @@ def test_both_sides_see_their_contracts_and_whoever_is_needed_has_a_task() -> No
         assert answer.accounts == (account(side),)
         assert [line.contract for line in lines] == [identifier, later]
         assert lines[0].pledged == (UnitsLine(account("alice"), SHARE, 0, 7),)
-        assert (lines[0].status, lines[0].next) == ("running", "it goes on by itself at 2026-03-03T00:00:00Z")
+        assert (lines[0].status, lines[0].next) == ("running", "the next event is at 2026-03-03T00:00:00Z")
     assert told(world, Contracts, "contracts", account("carol")).lines == ()
     run(world, later, at(TODAY + 29, 1))
     world.wait_until(at(TODAY + 30))

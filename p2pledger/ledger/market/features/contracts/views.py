@@ -113,7 +113,7 @@ def _next(read: Reading, row: ContractRow) -> str:
     if row.ended_ms:
         return ""
     is_running = row.status is ContractStatus.RUNNING
-    own = f"it goes on by itself at {time_text(row.next_ms)}" if is_running else needed_by(read, row)[1]
+    own = f"the next event is at {time_text(row.next_ms)}" if is_running else needed_by(read, row)[1]
     margin = read.books.row(MarginRow, MarginRow.key(row.terms.id))
     return own if margin is None else f"{own}; {margin_needs(read, row, margin)[1]}"
 
