@@ -156,7 +156,7 @@ def say_refusal(code: int, rule: str, operation: str = "", lacks: Iterable[str] 
         rule = re.sub(r"^leg \d+$", "", rule)  # the number of a leg says nothing beside that
     if rule:
         say(f"  rule:  {rule}")
-    otherwise = f"docs/reference/operations.md says what {operation or 'each operation'} needs and refuses"
+    otherwise = f"docs/reference/operations.md lists the preconditions and refusals of {operation or 'each operation'}"
     say(f"  next:  {_NEXT.get(Reason(code).title, otherwise)}")
 
 
@@ -364,7 +364,7 @@ def _leave(error: BaseException, *, as_json: bool) -> NoReturn:
     if isinstance(cause, UnicodeEncodeError) and re.search("[\ud800-\udfff]", cause.object):
         # Python keeps bytes of the command line that it cannot read as halves of letters, which nothing can store.
         cause = InvalidInput(
-            f"{cause.object[:80]!r} is no text in the encoding of this terminal",
+            f"{cause.object[:80]!r} is not valid text in this terminal's encoding",
             hint="Set the terminal, and LANG, to UTF-8",
             code="not_text",
         )

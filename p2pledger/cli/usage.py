@@ -79,7 +79,7 @@ def native_money(text: str) -> int:
     except InvalidInput as error:
         raise typer.BadParameter(str(error)) from None
     if not amount:
-        raise typer.BadParameter("0 is no amount of native money to move")
+        raise typer.BadParameter("an amount of native money must not be 0")
     return amount
 
 

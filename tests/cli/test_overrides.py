@@ -42,7 +42,7 @@ def test_a_bad_setting_is_refused_by_name(
     ("line", "message"),
     [
         ("bench capacity --set block_bytes=1000000", "sets block_bytes itself"),
-        ("demo --scenario joint_bond_ledger --set batch_delay_ms=5", "a scenario says itself what runs"),
+        ("demo --scenario joint_bond_ledger --set batch_delay_ms=5", "a scenario defines its own run"),
         ("cluster up --no-explorer --set block_work=500000", "only a vote can set block_work"),
         ("demo --set elastic=1", "proposal make --set elastic=VALUE"),
         ("sim predict --set block_work=500000", "only a vote can set block_work"),

@@ -39,7 +39,7 @@ def test_a_name_is_printed_whatever_the_terminal_can_show(
 def test_bytes_that_are_no_text_are_told_as_such(p2pledger_process: Command, tmp_path: Path) -> None:
     done = p2pledger_process("keys", "new", tmp_path / "key.json", "--name", os.fsdecode("Zürich".encode("cp1252")))
     assert done.code == 2
-    assert "is no text in the encoding of this terminal" in done.talk
+    assert "is not valid text in this terminal's encoding" in done.talk
     assert "UTF-8" in done.talk
     assert not list(tmp_path.iterdir())
 

@@ -268,7 +268,7 @@ def test_a_copy_of_a_validator_does_not_vote_until_it_is_declared_moved(market: 
     market.start("copy")
     assert market.nodes["copy"].wait(PATIENCE_S) == 3
     assert "an older vote log was put back" in market.said("copy")
-    assert "cannot be taken back" in market.tried("copy", "node", "rekey").talk
+    assert "cannot be undone" in market.tried("copy", "node", "rekey").talk
     new_key = market.at("copy", "node", "rekey", "--yes")["node_key"]
     assert new_key in (market.home / "copy" / "admission.toml").read_text()
     assert old_key in next(market.folder("copy").glob("retired-*/node.key")).read_text()

@@ -16,7 +16,7 @@ def capacity(
     as_json: JsonOption = False,
     at: AtOption = "",
 ) -> None:
-    """Show what a block may hold. With elastic capacity also how full blocks are, attestations and decisions.
+    """Show the block limits. With elastic capacity, also show block usage, latency attestations and adjustments.
 
     \b
     Example: p2pledger network capacity

@@ -44,13 +44,13 @@ _File = Annotated[
     Path | None, typer.Argument(metavar="[FILE]", help="The changes, in TOML (docs/operating/governance.md).")
 ]
 _Number = Annotated[str, typer.Argument(metavar="NUMBER", help="The proposal's number, or a prefix of its identifier.")]
-_By = Annotated[str, typer.Option("--by", metavar="MEMBER", help="Who signs.")]
+_By = Annotated[str, typer.Option("--by", metavar="MEMBER", help="The member that signs.")]
 _Set = Annotated[
     list[str] | None, typer.Option("--set", metavar="NAME=VALUE", help="A parameter to change, instead of a file.")
 ]
-_Title = Annotated[str, typer.Option("--title", help="What it is about, if the file does not say so.")]
+_Title = Annotated[str, typer.Option("--title", help="The proposal's title, if the file has none.")]
 _UnknownRules = Annotated[
-    bool, typer.Option("--unknown-rules", help="Support a rules version that this program cannot execute.")
+    bool, typer.Option("--unknown-rules", help="Accept a rules version that this program cannot execute.")
 ]
 
 
@@ -81,7 +81,7 @@ def make(
     draft: DraftOption = None,
     accept_risk: AcceptRiskOption = False,
 ) -> None:
-    """Put changes to the vote. This is no vote for them yet.
+    """Submit a proposal for a vote. Proposing does not count as voting for it.
 
     \b
     Example: p2pledger network proposal make --set due_per_block=2048 --by CCDC
@@ -104,7 +104,7 @@ def make(
 def vote(
     proposal: _Number,
     choice: Annotated[
-        str, typer.Argument(metavar="VOTE", help="yes, no, abstain, or options with commas between them, best first.")
+        str, typer.Argument(metavar="VOTE", help="yes, no, abstain, or comma-separated options in order of preference.")
     ],
     by: _By,
     unknown_rules: _UnknownRules = False,
@@ -115,7 +115,7 @@ def vote(
     draft: DraftOption = None,
     accept_risk: AcceptRiskOption = False,
 ) -> None:
-    """Vote on a proposal, once.
+    """Vote on a proposal. Each member votes once.
 
     \b
     Example: p2pledger network proposal vote 1 yes --by CSDC
@@ -148,7 +148,7 @@ def withdraw(
     as_json: JsonOption = False,
     draft: DraftOption = None,
 ) -> None:
-    """Take back an open proposal of your own.
+    """Withdraw your own open proposal.
 
     \b
     Example: p2pledger network proposal withdraw 1 --by CCDC
@@ -197,9 +197,9 @@ def decree(
 def show(
     proposal: _Number,
     wait: Annotated[
-        bool, typer.Option("--wait", help="Wait until it is in force; exit code 1 if it ends otherwise.")
+        bool, typer.Option("--wait", help="Wait until the proposal is in force; exit code 1 if it ends otherwise.")
     ] = False,
-    timeout: Annotated[float, typer.Option("--timeout", min=0.1, help="Seconds to wait at most.")] = 600.0,
+    timeout: Annotated[float, typer.Option("--timeout", min=0.1, help="The timeout of --wait, in seconds.")] = 600.0,
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     node: NodeOption = "",
     as_json: JsonOption = False,
@@ -300,7 +300,7 @@ def _written(file: Path | None, settings: Sequence[str], title: str) -> Proposal
 
     if (file is None) != bool(settings) or not all("=" in setting for setting in settings):
         raise InvalidInput(
-            "name either a file or --set NAME=VALUE", hint="docs/operating/governance.md shows both", code="usage"
+            "give either a file or --set NAME=VALUE", hint="docs/operating/governance.md shows both", code="usage"
         )
     if file is not None:
         loaded = ProposalFile.load(file)
@@ -319,7 +319,7 @@ def _require_known_rules(options: Iterable[Option]) -> None:
         if isinstance(change, ActivateRules) and change.version > NEWEST_RULES:
             raise InvalidInput(
                 f"this program does not know rules version {change.version}",
-                why="every node that runs it would stop, and no vote could take that back",
+                why="every node that runs this program would stop, and no vote could reverse that",
                 hint="Install the newer program first, or pass --unknown-rules",
                 code="unknown_rules",
             )

@@ -20,11 +20,11 @@ if TYPE_CHECKING:
 
 __all__ = ["app"]
 
-app = typer.Typer(help="Who reads what, and how that changes.", no_args_is_help=True)
+app = typer.Typer(help="Show and change who may read the ledger.", no_args_is_help=True)
 
 KeepersArgument = Annotated[
     list[str] | None,
-    typer.Argument(metavar="KEEPER", help="A member that keeps a register; if none is named, all whose keys are here."),
+    typer.Argument(metavar="KEEPER", help="A register keeper; by default all keepers whose keys are in the directory."),
 ]
 
 
@@ -37,7 +37,7 @@ def show(
     as_json: JsonOption = False,
     at: AtOption = "",
 ) -> None:
-    """Show whether the network is open, and what you may read. It also lists the vote of each register's keeper.
+    """Show whether the network is open, and your read access. It also lists the vote of each register keeper.
 
     \b
     Example: p2pledger network readers show --as broker-1
@@ -68,10 +68,11 @@ def close(
 ) -> None:
     """Vote to restrict each member to its own data.
 
-    The network closes once more than half of the keepers have voted for it.
+    The network closes once more than half of the register keepers have voted for it, together or one by one, each with
+    its own key.
 
-    Keepers may decide together or one by one, each with its own key. Brokers then see their own accounts, custodians
-    those that they keep, depositories their registers, regulators, auditors and the nodes everything.
+    Brokers then see their own accounts, custodians the accounts in their custody, and depositories their registers.
+    Regulators, auditors and nodes see everything.
 
     \b
     Examples: p2pledger network readers close
@@ -93,7 +94,7 @@ def open_again(
 ) -> None:
     """Vote to let every member read everything.
 
-    The network opens unless more than half of the keepers still want it closed.
+    The network opens unless more than half of the register keepers still vote to keep it closed.
 
     \b
     Example: p2pledger network readers open CSDC

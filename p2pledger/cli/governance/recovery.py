@@ -27,12 +27,14 @@ __all__ = ["app"]
 
 app = typer.Typer(help="Replace lost or stolen keys.", no_args_is_help=True)
 
-ByOption = Annotated[list[str], typer.Option("--by", metavar="WHO", help="Who signs; repeat it for each.")]
+ByOption = Annotated[list[str], typer.Option("--by", metavar="WHO", help="A signer; may be repeated.")]
 NewKeyOption = Annotated[
     list[str], typer.Option("--new-key", metavar="KEY", help="A public key, or its key file; may be repeated.")
 ]
-NeededOption = Annotated[int, typer.Option("--keys-needed", min=1, help="How many of the new keys must sign.")]
-HoursOption = Annotated[int, typer.Option("--lock-hours", min=0, help="The time lock before new keys take effect.")]
+NeededOption = Annotated[int, typer.Option("--keys-needed", min=1, help="The number of new keys that must sign.")]
+HoursOption = Annotated[
+    int, typer.Option("--lock-hours", min=0, help="The time lock, in hours, before new keys take effect.")
+]
 
 
 @app.command()
@@ -44,7 +46,7 @@ def show(
     reader: LookOption = "",
     as_json: JsonOption = False,
 ) -> None:
-    """Show the keys of an account, its guardians, and its latest recovery.
+    """Show an account's keys, guardians and latest recovery.
 
     \b
     Example: p2pledger account recovery show broker-1
@@ -61,14 +63,15 @@ def show(
 def set_guardians(
     who: WhoArgument,
     guardian: Annotated[
-        list[str] | None, typer.Option("--guardian", metavar="WHO", help="Repeat it for each guardian.")
+        list[str] | None, typer.Option("--guardian", metavar="WHO", help="A guardian; may be repeated.")
     ] = None,
     threshold: Annotated[
-        int | None, typer.Option("--threshold", min=0, help="How many must agree; more than half if not given.")
+        int | None,
+        typer.Option("--threshold", min=0, help="The number of guardians that must agree; by default more than half."),
     ] = None,
     lock_hours: HoursOption = 48,
     may_suspend: Annotated[
-        bool, typer.Option("--may-suspend", help="Let them switch your keys off during the time lock.")
+        bool, typer.Option("--may-suspend", help="Let the guardians suspend your keys during the time lock.")
     ] = False,
     none: Annotated[bool, typer.Option("--none", help="Remove all guardians.")] = False,
     directory: DirectoryOption = DEFAULT_DIRECTORY,
@@ -77,13 +80,13 @@ def set_guardians(
     draft: DraftOption = None,
     as_json: JsonOption = False,
 ) -> None:
-    """Name the guardians of an account. A later change waits for the time lock in force.
+    """Set the guardians of an account. A later change takes effect only after the current time lock.
 
     \b
     Example: p2pledger account recovery set broker-1 --guardian CCDC --guardian CSDC --guardian ICBC
     """
     if none == bool(guardian):
-        raise InvalidInput("it is not clear who the guardians are", hint="Give --guardian, or --none", code="usage")
+        raise InvalidInput("no guardians are given", hint="Give --guardian, or --none", code="usage")
     majority = len(guardian) // 2 + 1 if guardian else 0
     fields = {
         "guardians": _listed(guardian or ()),
@@ -101,14 +104,14 @@ def start(
     new_key: NewKeyOption,
     by: ByOption,
     keys_needed: NeededOption = 1,
-    suspend: Annotated[bool, typer.Option("--suspend", help="Switch the present keys off at once.")] = False,
+    suspend: Annotated[bool, typer.Option("--suspend", help="Suspend the current keys immediately.")] = False,
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     node: NodeOption = "",
     timeout: TimeoutOption = 60.0,
     draft: DraftOption = None,
     as_json: JsonOption = False,
 ) -> None:
-    """As guardians, give an account new keys after its time lock.
+    """As guardians, replace an account's keys. The new keys take effect after the account's time lock.
 
     \b
     Example: p2pledger account recovery start broker-1 --new-key new.json --by CCDC --by CSDC
@@ -134,7 +137,7 @@ def order(
     draft: DraftOption = None,
     as_json: JsonOption = False,
 ) -> None:
-    """As two regulators, give an account new keys after a time lock.
+    """As two regulators, replace an account's keys. The new keys take effect after a time lock.
 
     \b
     Example: p2pledger account recovery order broker-1 --new-key new.json --by CSRC --by court --document ruling.pdf
@@ -161,7 +164,9 @@ def cancel(
     draft: DraftOption = None,
     as_json: JsonOption = False,
 ) -> None:
-    """Cancel a pending recovery. Signed by the account and one guardian, by enough guardians, or by two regulators.
+    """Cancel a pending recovery.
+
+    The signers are the account and one guardian, or the threshold of guardians, or two regulators.
 
     \b
     Example: p2pledger account recovery cancel broker-1 --by broker-1 --by ICBC
@@ -212,7 +217,7 @@ def _policy(keys: Sequence[str], needed: int) -> str:
             found.append(key)
         else:
             hint = "Copy the line 'public key' of: p2pledger keys show FILE"
-            raise InvalidInput(f"{key[:8]}... is no Ed25519 public key", hint=hint, code="bad_field")
+            raise InvalidInput(f"{key[:8]}... is not an Ed25519 public key", hint=hint, code="bad_field")
     return f"{needed} of {', '.join(found)}"
 
 

@@ -24,7 +24,7 @@ _Sections: TypeAlias = dict[str, dict[str, dict[str, Any]]]
 def rulebook(
     at: AtOption = "",
     since: Annotated[
-        str, typer.Option("--since", metavar="HEIGHT|TIME", help="Print only what differs from this height or time.")
+        str, typer.Option("--since", metavar="HEIGHT|TIME", help="Print only the changes since this height or time.")
     ] = "",
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     node: NodeOption = "",

@@ -23,9 +23,9 @@ if TYPE_CHECKING:
 
 __all__ = ["app"]
 
-app = typer.Typer(help="By which rules blocks are executed, and how that changes.", no_args_is_help=True)
+app = typer.Typer(help="Show and upgrade the rules version.", no_args_is_help=True)
 
-FileArgument = Annotated[Path, typer.Argument(help="The file of the proposal.")]
+FileArgument = Annotated[Path, typer.Argument(help="The proposal file.")]
 
 
 @app.command()
@@ -66,7 +66,10 @@ def show(directory: DirectoryOption = DEFAULT_DIRECTORY, node: NodeOption = "", 
     end = (standing.epoch + 1) * blocks
     say(f"height {standing.height:,}, epoch {standing.epoch:,}, which ends with height {end:,}")
     if any(version not in RULES_VERSIONS for version, _ in standing.to_come):
-        say("this program does not know what is to come: its nodes stop before that height; install a newer one")
+        say(
+            "this program does not know the scheduled version, so its nodes will stop before that height; "
+            "install a newer one"
+        )
 
 
 @app.command()
@@ -74,7 +77,10 @@ def show(directory: DirectoryOption = DEFAULT_DIRECTORY, node: NodeOption = "", 
 def propose(
     file: FileArgument,
     epoch: Annotated[
-        int | None, typer.Option("--epoch", min=1, help="From which epoch on.", show_default="the one after the next")
+        int | None,
+        typer.Option(
+            "--epoch", min=1, help="The epoch in which the version takes effect.", show_default="the one after the next"
+        ),
     ] = None,
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     node: NodeOption = "",
@@ -82,7 +88,7 @@ def propose(
 ) -> None:
     """Write a proposal for the next rules version. The file must not exist.
 
-    Every node should run a program that knows the version before it is submitted: others stop when it comes.
+    Upgrade every node before you submit it: a node that does not know the version stops when it takes effect.
 
     \b
     Example: p2pledger network rules propose rules.json
@@ -107,10 +113,12 @@ def propose(
         )
     earliest = max([standing.epoch + EPOCHS_AHEAD, *(since + 1 for _, since in standing.to_come)])
     if epoch is not None and epoch < earliest:
-        raise InvalidInput(f"epoch {epoch} is too early", hint=f"The first that is open: {earliest}", code="bad_epoch")
+        raise InvalidInput(
+            f"epoch {epoch} is too early", hint=f"The earliest possible epoch is {earliest}", code="bad_epoch"
+        )
     if epoch is not None and epoch >= 2**64:
         raise InvalidInput(
-            f"epoch {epoch} will never come", hint=f"The first that is open: {earliest}", code="bad_epoch"
+            f"epoch {epoch} will never come", hint=f"The earliest possible epoch is {earliest}", code="bad_epoch"
         )
     genesis = remote.consortium.genesis
     proposal = RulesProposal(genesis.network_id, NEWEST_RULES, earliest if epoch is None else epoch)
@@ -122,11 +130,11 @@ def propose(
 @command
 def approve(
     file: FileArgument,
-    validator: Annotated[str, typer.Argument(help="Who approves: a validator whose node key lies here.")],
+    validator: Annotated[str, typer.Argument(help="The approving validator, whose node key is in the directory.")],
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     as_json: JsonOption = False,
 ) -> None:
-    """Sign a proposal with a validator's node key. Nothing runs or is sent: the key may lie on another machine.
+    """Sign a proposal with a validator's node key. This works offline, so each key can stay on its own machine.
 
     \b
     Example: p2pledger network rules approve rules.json CCDC
@@ -145,7 +153,9 @@ def submit(
     file: FileArgument,
     payer: Annotated[
         str,
-        typer.Option("--payer", help="The member who hands it in; CCDC if not given. Nobody under rules version 1."),
+        typer.Option(
+            "--payer", help="The member that submits and pays; by default CCDC. Unused under rules version 1."
+        ),
     ] = "",
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     node: NodeOption = "",
@@ -154,10 +164,10 @@ def submit(
     max_fee: MaxFeeOption = None,
     as_json: JsonOption = False,
 ) -> None:
-    """Hand in a proposal that a quorum has approved.
+    """Submit a proposal that a quorum has approved.
 
-    Under rules version 1 the file goes into the directory of each node, which reads it while it runs. A node on another
-    machine needs it there too, as rules.json.
+    Under rules version 1 the file is copied to each node's directory, where the running node reads it. Copy it
+    yourself, as rules.json, to nodes on other machines.
 
     \b
     Example: p2pledger network rules submit rules.json
@@ -192,7 +202,7 @@ def submit(
             tell_time_lock(remote, node, rules_message(proposal.network_id, proposal.version, proposal.epoch))
         return
     if payer:
-        say(f"--payer {payer} has no effect: under rules version 1 a file is read, and nobody hands it in or pays")
+        say(f"--payer {payer} has no effect: under rules version 1 the nodes read a file, and no transaction is sent")
     require_quorum(proposal, standing)
     names = [] if simulate else lay_out(proposal, directory)
     height = proposal.epoch * remote.consortium.genesis.parameters.epoch_blocks + 1
@@ -201,7 +211,7 @@ def submit(
         emit("p2pledger.rules.submitted/1", values)
         return
     print(f"rules version {proposal.version} comes into force with height {height:,}")
-    say(f"the proposal would be laid out for {directory}" if simulate else f"read by {', '.join(names)}")
+    say(f"the proposal would be copied to the nodes in {directory}" if simulate else f"read by {', '.join(names)}")
 
 
 def _show(proposal: RulesProposal, file: Path, consortium: Consortium, as_json: bool) -> None:

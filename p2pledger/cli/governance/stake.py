@@ -30,24 +30,26 @@ if TYPE_CHECKING:
 
 __all__ = ["app", "delegate", "delegates_app", "undelegate"]
 
-app = typer.Typer(help="Native money behind those who produce blocks.", no_args_is_help=True)
-delegates_app = typer.Typer(help="Who produces blocks under dpos.", no_args_is_help=True)
+app = typer.Typer(help="Stake native money on block producers.", no_args_is_help=True)
+delegates_app = typer.Typer(help="Elect block producers (dpos).", no_args_is_help=True)
 
 KeyArgument = Annotated[str, typer.Argument(metavar="KEY", help="A node's name, or a key of 64 hexadecimal digits.")]
-AmountArgument = Annotated[int, typer.Argument(parser=native_money, metavar="AMOUNT", help="Native money.")]
-MemberArgument = Annotated[str, typer.Argument(help="Whose native money; such as broker-1.")]
-StakeArgument = Annotated[str, typer.Argument(metavar="ID", help="The stake's id, as stake show prints it.")]
+AmountArgument = Annotated[
+    int, typer.Argument(parser=native_money, metavar="AMOUNT", help="The amount of native money.")
+]
+MemberArgument = Annotated[str, typer.Argument(help="The owner of the native money, such as broker-1.")]
+StakeArgument = Annotated[str, typer.Argument(metavar="ID", help="The identifier, as 'network stake show' prints it.")]
 
 
 @delegates_app.callback()
 def delegates() -> None:
-    """Who produces blocks under dpos."""
+    """Elect block producers (dpos)."""
 
 
 @app.command("show")
 @list_command
 def stake_show(
-    member: Annotated[str, typer.Argument(help="A member or a node; everybody if not given.")] = "",
+    member: Annotated[str, typer.Argument(help="A member or a node; by default all.")] = "",
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     node: NodeOption = "",
     as_json: JsonOption = False,
@@ -135,7 +137,7 @@ def stake_add(
     max_fee: MaxFeeOption = None,
     as_json: JsonOption = False,
 ) -> None:
-    """Stake native money behind a producer's key.
+    """Stake native money on a block producer's key.
 
     \b
     Example: p2pledger network stake add broker-1 5000 VENUE-A
@@ -155,7 +157,7 @@ def stake_remove(
     max_fee: MaxFeeOption = None,
     as_json: JsonOption = False,
 ) -> None:
-    """Take a whole stake back.
+    """Withdraw a whole stake.
 
     \b
     Example: p2pledger network stake remove broker-1 ID
@@ -175,7 +177,7 @@ def delegate(
     max_fee: MaxFeeOption = None,
     as_json: JsonOption = False,
 ) -> None:
-    """Vote for a delegate with native money (dpos). It counts from the next election on.
+    """Vote for a delegate with native money (dpos). The vote counts from the next election.
 
     \b
     Example: p2pledger network delegates vote broker-1 5000 VENUE-A
@@ -194,7 +196,7 @@ def undelegate(
     max_fee: MaxFeeOption = None,
     as_json: JsonOption = False,
 ) -> None:
-    """Take a vote for a delegate back, with its money (dpos).
+    """Withdraw a vote for a delegate, and its money (dpos).
 
     \b
     Example: p2pledger network delegates unvote broker-1 ID
@@ -207,9 +209,10 @@ def undelegate(
 def delegates_show(
     directory: DirectoryOption = DEFAULT_DIRECTORY, node: NodeOption = "", as_json: JsonOption = False
 ) -> None:
-    """Show the delegates, their record in this epoch, and their order. The order is recomputed from the state.
+    """Show the delegates, their performance and their schedule.
 
-    The order that comes out is compared with who wrote the final blocks of this round: exit code 1 if it differs.
+    The schedule is recomputed from the state, and compared with the producers of this round's final blocks. Exit code 1
+    if they differ.
 
     \b
     Example: p2pledger network delegates show
@@ -238,7 +241,7 @@ def delegates_show(
 
     height, tables, headers = trio.run(run)
     if not height:
-        raise InvalidInput("no block is final yet", hint="Try again in some seconds", code="not_ready")
+        raise InvalidInput("no block is final yet", hint="Try again in a few seconds", code="not_ready")
     state = TableReader({**tables, Table.SHARED: {}})  # Without the ranking, an election reads the stakes.
     schedule = Schedule.read(state, parameters)
     # Worked out here, from the seed and the keys alone: the same as anybody else would.

@@ -38,9 +38,9 @@ __all__ = ["app", "validator_sets"]  # noqa: F822 (moved)
 if not TYPE_CHECKING:
     __getattr__ = moved_names(__name__)
 
-app = typer.Typer(help="Who keeps the ledger, and how that changes.", no_args_is_help=True)
+app = typer.Typer(help="Show and change the validator set.", no_args_is_help=True)
 
-FileArgument = Annotated[Path, typer.Argument(help="The file of the proposal.")]
+FileArgument = Annotated[Path, typer.Argument(help="The proposal file.")]
 
 
 @app.command()
@@ -106,10 +106,10 @@ def show(directory: DirectoryOption = DEFAULT_DIRECTORY, node: NodeOption = "", 
 def attendance(
     directory: DirectoryOption = DEFAULT_DIRECTORY, node: NodeOption = "", as_json: JsonOption = False
 ) -> None:
-    """Show each validator's made, missed and withheld proposals. The counts are those of one node since its start.
+    """Show each validator's made, missed and withheld proposals.
 
-    A turn is excused if that node has no reason to blame its validator. Ask several nodes before a vote
-    (docs/operating/monitoring.md).
+    The counts are one node's observations since its start. A leader's turn is excused if that node has no reason to
+    blame the leader. Ask several nodes before a vote (docs/operating/monitoring.md).
 
     \b
     Example: p2pledger network validators attendance --node CCDC
@@ -147,11 +147,14 @@ def attendance(
 def propose(
     file: FileArgument,
     add: Annotated[
-        list[str] | None, typer.Option("--add", metavar="NAME=KEY[:WEIGHT]", help="Seat this one; may be repeated.")
+        list[str] | None, typer.Option("--add", metavar="NAME=KEY[:WEIGHT]", help="Add a validator; may be repeated.")
     ] = None,
-    remove: Annotated[list[str] | None, typer.Option("--remove", metavar="NAME", help="May be repeated.")] = None,
+    remove: Annotated[
+        list[str] | None, typer.Option("--remove", metavar="NAME", help="Remove a validator; may be repeated.")
+    ] = None,
     weight: Annotated[
-        list[str] | None, typer.Option("--weight", metavar="NAME=WEIGHT", help="May be repeated.")
+        list[str] | None,
+        typer.Option("--weight", metavar="NAME=WEIGHT", help="Change a validator's weight; may be repeated."),
     ] = None,
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     node: NodeOption = "",
@@ -175,7 +178,7 @@ def propose(
     remote = Remote(directory)
     genesis = remote.consortium.genesis
     if genesis.engine != "simplex":
-        raise InvalidInput(f"validators do not change so under {genesis.engine}", code="wrong_engine")
+        raise InvalidInput(f"this command cannot change the validators under {genesis.engine}", code="wrong_engine")
     _, epoch, sets, _ = trio.run(validator_sets, remote, node)
     seats = changed(sets[-1][1].members, add or [], remove or [], weight or [])
     proposal = Proposal(genesis.network_id, epoch + EPOCHS_AHEAD, seats)
@@ -188,11 +191,11 @@ def propose(
 @command
 def approve(
     file: FileArgument,
-    validator: Annotated[str, typer.Argument(help="Who approves: a validator whose node key lies here.")],
+    validator: Annotated[str, typer.Argument(help="The approving validator, whose node key is in the directory.")],
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     as_json: JsonOption = False,
 ) -> None:
-    """Sign a proposal with a validator's node key. Nothing runs or is sent: the key may lie on another machine.
+    """Sign a proposal with a validator's node key. This works offline, so each key can stay on its own machine.
 
     \b
     Example: p2pledger network validators approve change.json CCDC
@@ -208,7 +211,7 @@ def approve(
 @command
 def submit(
     file: FileArgument,
-    payer: Annotated[str, typer.Option("--payer", help="The member who hands it in.")] = "CCDC",
+    payer: Annotated[str, typer.Option("--payer", help="The member that submits the proposal.")] = "CCDC",
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     node: NodeOption = "",
     simulate: SimulateOption = False,
@@ -217,7 +220,7 @@ def submit(
     as_json: JsonOption = False,
     accept_risk: AcceptRiskOption = False,
 ) -> None:
-    """Hand in a proposal that a quorum has approved.
+    """Submit a proposal that a quorum has approved.
 
     \b
     Example: p2pledger network validators submit change.json
@@ -265,6 +268,7 @@ def _show(proposal: Proposal, file: Path, remote: Remote | None, as_json: bool) 
     if remote is not None:
         blocks = remote.consortium.genesis.parameters.epoch_blocks
         say(
-            f"{file}: it can be handed in until height {(proposal.epoch - 1) * blocks:,}, and holds from the next epoch"
+            f"{file}: it can be submitted until height {(proposal.epoch - 1) * blocks:,}, and takes effect in "
+            "the next epoch"
         )
     say(f"{file} has {counted(len(approved), 'approval')}; next: approve it for a quorum, then submit it")

@@ -58,7 +58,9 @@ class ResultFormat(StrEnum):
 def export(
     names: Annotated[
         list[str],
-        typer.Argument(metavar="TABLE...", help="trades, postings, holdings, movements, register and more; or all."),
+        typer.Argument(
+            metavar="TABLE...", help="The tables, such as trades, postings, holdings, movements or register; or all."
+        ),
     ],
     first: FromOption = "",
     last: ToOption = "",
@@ -70,7 +72,7 @@ def export(
         typer.Option("--out", parser=str, metavar="PATH", help="The folder, or with --follow s3://BUCKET/PREFIX."),
     ] = Path("export"),
     proofs: Annotated[
-        bool, typer.Option("--proofs", help="Prove each row of the register, for verify --export.")
+        bool, typer.Option("--proofs", help="Add a proof for each row of the register, for 'verify --export'.")
     ] = False,
     dry: Annotated[bool, typer.Option("--dry", help="Print the columns, and write nothing.")] = False,
     directory: DirectoryOption = DEFAULT_DIRECTORY,
@@ -80,16 +82,24 @@ def export(
     follow: Annotated[bool, typer.Option("--follow", help="Keep a Parquet data set current until stopped.")] = False,
     every_s: Annotated[
         int | None,
-        typer.Option("--every", metavar="SECONDS", min=1, help="With --follow: add files this often; else hourly."),
+        typer.Option(
+            "--every",
+            metavar="SECONDS",
+            min=1,
+            help="With --follow: the interval between new files; by default an hour.",
+        ),
     ] = None,
-    once: Annotated[bool, typer.Option("--once", help="With --follow: end when the data set is current.")] = False,
-    no_hold: Annotated[bool, typer.Option("--no-hold", help="With --follow: pruning does not wait for it.")] = False,
+    once: Annotated[bool, typer.Option("--once", help="With --follow: exit when the data set is current.")] = False,
+    no_hold: Annotated[
+        bool, typer.Option("--no-hold", help="With --follow: do not hold back pruning for this export.")
+    ] = False,
     take_over: Annotated[
         bool, typer.Option("--take-over", help="With --follow: replace the export of another node.")
     ] = False,
 ) -> None:
-    """Write tables of the ledger to files, one for each 1,000 blocks. Files that exist are skipped. With --follow,
-    keep a data set current in a folder or on S3-compatible storage (docs/integrating/export-and-sql.md).
+    """Export ledger tables, in one file per 1,000 blocks. Existing files are skipped.
+
+    With --follow, keep a data set current in a folder or on S3-compatible storage (docs/integrating/export-and-sql.md).
 
     Needs a cluster with an index: p2pledger cluster up --index.
 
@@ -136,8 +146,8 @@ def export(
     if every_s or once or no_hold or take_over or re.match(r"\w+://", str(out)):
         raise InvalidInput("--every, --once, --no-hold, --take-over and s3:// need --follow", code="usage")
     if proofs and tables != [TABLES["register"]]:
-        hint = "Export the table ledger beside the others: 'p2pledger verify --export' checks them against it"
-        raise InvalidInput("--proofs is for the table register alone", hint=hint, code="usage")
+        hint = "Export the table ledger too: 'p2pledger verify --export' checks the other tables against it"
+        raise InvalidInput("--proofs applies only to the table register", hint=hint, code="usage")
     done: list[dict[str, Any]] = []
     with selected(directory, node, reader, first, last, asset, party) as (_, source):
         if proofs:
@@ -171,8 +181,8 @@ def _provable(source: Source) -> Source:
 
     engine, last = source.past.genesis.engine, source.selection.last
     if engine != "simplex":
-        hint = "Export the table ledger beside it instead"
-        raise InvalidInput(f"under {engine} nobody signs that a block is final", hint=hint, code="wrong_engine")
+        hint = "Export the table ledger with it instead"
+        raise InvalidInput(f"blocks have no finality certificates under {engine}", hint=hint, code="wrong_engine")
     if not 0 < last == source.past.finals.newest():
         return source
     say(f"height {last} can be proved only after the next block; height {last - 1} answers")
@@ -196,7 +206,7 @@ def _describe(tables: Sequence[DataTable], *, as_json: bool) -> None:
 @command
 def sql(
     query: Annotated[
-        str | None, typer.Argument(help="One SELECT; - reads it from stdin. Without it the tables are listed.")
+        str | None, typer.Argument(help="One SELECT statement, or - for stdin. Omit it to list the tables.")
     ] = None,
     first: FromOption = "",
     last: ToOption = "",
@@ -210,8 +220,9 @@ def sql(
     reader: LookOption = "",
     as_json: JsonOption = False,
 ) -> None:
-    """Query the ledger in SQL, read-only. The tables are those of export; the dialect is DuckDB's
-    (docs/integrating/export-and-sql.md).
+    """Query the ledger in SQL, read-only.
+
+    The tables are those of 'report export', and the dialect is DuckDB's (docs/integrating/export-and-sql.md).
 
     Needs a cluster with an index: p2pledger cluster up --index.
 

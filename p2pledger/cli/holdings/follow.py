@@ -25,11 +25,11 @@ def follow(
         typer.Option(
             "--after",
             metavar="PLACE",
-            help="The cursor of the last event that you have, a height, or 'now'; the beginning if not given.",
+            help="Start after an event's cursor, a height, or 'now'; by default at the beginning.",
         ),
     ] = "",
     until: Annotated[
-        str, typer.Option("--until", metavar="HEIGHT", help="Where to end: a height, or 'now'; never if not given.")
+        str, typer.Option("--until", metavar="HEIGHT", help="Stop at a height, or at 'now'; by default never.")
     ] = "",
     asset: Annotated[str, typer.Option("--asset", help="Only movements of this asset, such as CNY@ICBC.")] = "",
     reader: ReaderOption = "",

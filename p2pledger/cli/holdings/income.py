@@ -33,13 +33,13 @@ __all__ = ["actions", "income"]
 
 @list_command
 def actions(
-    asset: Annotated[str, typer.Argument(metavar="ASSET", help="Such as CND100000017@CSDC.")],
+    asset: Annotated[str, typer.Argument(metavar="ASSET", help="The asset, such as CND100000017@CSDC.")],
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     node: NodeOption = "",
     as_json: JsonOption = False,
     at: AtOption = "",
 ) -> None:
-    """List what an asset pays to its holders, when, and what happens next.
+    """List an asset's corporate actions, with their dates and next steps.
 
     \b
     Example: p2pledger asset action list CND100000017@CSDC
@@ -90,7 +90,7 @@ def income(
     reader: LookOption = "",
     at: AtOption = "",
 ) -> None:
-    """Show what a party is due from what it holds: interest and dividends that are announced and not paid yet.
+    """List the announced, unpaid interest and dividends on a party's holdings.
 
     \b
     Example: p2pledger party income broker-2

@@ -28,12 +28,12 @@ if TYPE_CHECKING:
     from p2pledger.primitives.responses.views import SettledLine
     from p2pledger.primitives.schema.forms import Operation
 
-block_app = typer.Typer(help="Look at blocks.", no_args_is_help=True)
+block_app = typer.Typer(help="Inspect blocks.", no_args_is_help=True)
 
 
 @block_app.callback()
 def block() -> None:
-    """Look at blocks."""
+    """Inspect blocks."""
 
 
 @list_command
@@ -45,7 +45,7 @@ def holdings(
     reader: LookOption = "",
     at: AtOption = "",
 ) -> None:
-    """Show what a member holds: free, and locked. Without --at it also shows its native money, if it has any.
+    """Show a member's free and locked holdings. Without --at, also show its native money, if it has any.
 
     \b
     Examples: p2pledger holdings broker-1

@@ -10,12 +10,12 @@ from p2pledger.cli.shared.views import AtOption, emit_statement, read_view
 
 __all__ = ["money_app"]
 
-money_app = typer.Typer(help="The money on the ledger.", no_args_is_help=True)
+money_app = typer.Typer(help="Authorise and attest money, and pay across banks.", no_args_is_help=True)
 
 
 @money_app.callback()
 def money() -> None:
-    """The money on the ledger."""
+    """Authorise and attest money, and pay across banks."""
 
 
 @money_app.command("supply")

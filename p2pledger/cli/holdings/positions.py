@@ -47,7 +47,7 @@ def positions(
     reader: LookOption = "",
     at: AtOption = "",
 ) -> None:
-    """Show what a party or an account holds, by bucket: what for, and which orders lie on it.
+    """Show a party's or an account's holdings by bucket, with their encumbrances and regulatory orders.
 
     \b
     Example: p2pledger account positions broker-1
@@ -88,8 +88,8 @@ def positions(
 
 @list_command
 def holders(
-    asset: Annotated[str, typer.Argument(metavar="ASSET", help="Such as CND100000017@CSDC.")],
-    after: Annotated[str, typer.Option("--after", metavar="ACCOUNT", help="Go on behind this one.")] = "",
+    asset: Annotated[str, typer.Argument(metavar="ASSET", help="The asset, such as CND100000017@CSDC.")],
+    after: Annotated[str, typer.Option("--after", metavar="ACCOUNT", help="Start the page after this account.")] = "",
     limit: Annotated[int, typer.Option("--limit", min=1, max=1_000, help="Lines per page; --csv has all pages.")] = 100,
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     node: NodeOption = "",
@@ -97,7 +97,7 @@ def holders(
     reader: LookOption = "",
     at: AtOption = "",
 ) -> None:
-    """List who holds an asset, in the order of their accounts; at the end of a record day, for instance.
+    """List the holders of an asset, sorted by account. With --at, list them as of a record date, for example.
 
     \b
     Examples: p2pledger asset holders CND100000017@CSDC
@@ -168,7 +168,7 @@ def investor(
     as_json: JsonOption = False,
     at: AtOption = "",
 ) -> None:
-    """Show one investor over all registers, what omnibus accounts hold for him among it; to those entitled.
+    """Show an investor's holdings across all registers, including omnibus accounts. The reader must be entitled.
 
     \b
     Example: p2pledger party investor broker-1 --as CCDC
@@ -200,14 +200,14 @@ def investor(
 @list_command
 def look_through(
     who: WhoArgument,
-    asset: Annotated[str, typer.Argument(metavar="ASSET", help="Such as CNE100000007@CSDC.")],
+    asset: Annotated[str, typer.Argument(metavar="ASSET", help="The asset, such as CNE100000007@CSDC.")],
     reader: ReaderOption,
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     node: NodeOption = "",
     as_json: JsonOption = False,
     at: AtOption = "",
 ) -> None:
-    """Show who stands behind an omnibus holding; to those entitled.
+    """List the beneficial owners of an omnibus holding. The reader must be entitled.
 
     \b
     Example: p2pledger account look-through ACCOUNT CNE100000007@CSDC --as CSDC

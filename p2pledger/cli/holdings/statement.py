@@ -40,7 +40,7 @@ _NO_CAUSE: Final = ("",) * 5
 def statement(
     who: WhoArgument,
     first: Annotated[str, typer.Option("--from", metavar="DAY", help="The first day, such as 2026-03-01.")],
-    last: Annotated[str, typer.Option("--to", metavar="DAY", help="The last day; up to now if not given.")] = "",
+    last: Annotated[str, typer.Option("--to", metavar="DAY", help="The last day; by default up to now.")] = "",
     asset: Annotated[str, typer.Option("--asset", help="Only this asset, such as CNY@ICBC.")] = "",
     as_csv: CsvOption = False,
     directory: DirectoryOption = DEFAULT_DIRECTORY,
@@ -50,8 +50,8 @@ def statement(
 ) -> None:
     """Print a statement of account: opening balances, movements with their causes, and closing balances.
 
-    A day ends by the calendar of the register. The movements are checked against the state of the ledger at both ends:
-    exit code 1 if they do not add up. Needs a cluster with an index: p2pledger cluster up --index.
+    Days follow the register's calendar. The movements are reconciled with the ledger's opening and closing state: exit
+    code 1 if they do not add up. Needs a cluster with an index: p2pledger cluster up --index.
 
     \b
     Examples: p2pledger statement broker-1 --from 2026-03-01 --to 2026-03-31

@@ -23,27 +23,32 @@ from p2pledger.cli.shared.overrides import SetOption, read_overrides
 if TYPE_CHECKING:
     from p2pledger.bench.coupon import Phase
 
-app = typer.Typer(help="Measure what runs here.", no_args_is_help=True)
+app = typer.Typer(help="Run benchmarks on this machine.", no_args_is_help=True)
 
 
 @app.callback()
 def bench() -> None:
-    """Measure what runs here, beside every peer that is installed."""
+    """Run benchmarks on this machine."""
 
 
 @app.command("core")
 @command
 def bench_core(
     rounds: Annotated[
-        int, typer.Option("--rounds", min=1, max=10_000, help="Runs of each; minimum and median count.")
+        int,
+        typer.Option(
+            "--rounds", min=1, max=10_000, help="Runs of each measurement; the minimum and the median are reported."
+        ),
     ] = 11,
     accounts: Annotated[
-        int, typer.Option("--accounts", min=2, max=10**9, help="Accounts of the large state.")
+        int, typer.Option("--accounts", min=2, max=10**9, help="The number of accounts in the large state.")
     ] = 1_000_000,
     scale: Annotated[
-        float, typer.Option("--scale", min=0.001, max=1e4, help="Multiplies all other amounts of work.")
+        float, typer.Option("--scale", min=0.001, max=1e4, help="A factor for all other workload sizes.")
     ] = 1.0,
-    only: Annotated[str, typer.Option("--only", metavar="WORD", help="Only sections whose name contains it.")] = "",
+    only: Annotated[
+        str, typer.Option("--only", metavar="WORD", help="Run only the sections whose name contains this word.")
+    ] = "",
     level: Annotated[list[str] | None, typer.Option("--level", help="Only this CPU level; may be repeated.")] = None,
     as_json: JsonOption = False,
 ) -> None:
@@ -111,7 +116,9 @@ def bench_core(
 @app.command("contracts")
 @command
 def bench_contracts(
-    count: Annotated[int, typer.Option("--count", min=1, max=10**7, help="Contracts of each kind.")] = 1_000,
+    count: Annotated[
+        int, typer.Option("--count", min=1, max=10**7, help="The number of contracts of each type.")
+    ] = 1_000,
     as_json: JsonOption = False,
 ) -> None:
     """Measure the projection of 30-year contracts on one core.
@@ -139,13 +146,15 @@ def bench_day(
     ],
     members: Annotated[
         list[int] | None,
-        typer.Option("--members", min=2, max=1_000, help="Accounts that trade; may be repeated. Default: 16 and 100."),
+        typer.Option(
+            "--members", min=2, max=1_000, help="The number of trading accounts; may be repeated. Default: 16 and 100."
+        ),
     ] = None,
     cycle_minutes: Annotated[
         int, typer.Option("--cycle-minutes", min=15, max=1_440, help="The length of a netting cycle.")
     ] = 180,
-    limit: Annotated[int | None, typer.Option("--limit", min=1, help="Only the first so many trades.")] = None,
-    seed: Annotated[int, typer.Option("--seed", help="Sellers, buyers and sizes come from this number.")] = 1,
+    limit: Annotated[int | None, typer.Option("--limit", min=1, help="Replay only this many trades.")] = None,
+    seed: Annotated[int, typer.Option("--seed", help="The random seed for sellers, buyers and sizes.")] = 1,
     as_json: JsonOption = False,
 ) -> None:
     """Settle a real trading day, gross and in netting cycles.
@@ -175,7 +184,7 @@ def bench_day(
 def bench_coupon(
     holders: Annotated[int, typer.Option("--holders", min=1, max=10**9, help="Accounts that hold the bond.")] = 100_000,
     transfers: Annotated[
-        int, typer.Option("--transfers", min=1, max=100_000, help="Transfers of the bond in each block between.")
+        int, typer.Option("--transfers", min=1, max=100_000, help="Transfers of the bond in each intervening block.")
     ] = 500,
     as_json: JsonOption = False,
 ) -> None:
@@ -237,12 +246,17 @@ def _print_phases(schema: str, phases: list[Phase], as_json: bool) -> None:
 @command
 def bench_finality(
     rates: Annotated[
-        str, typer.Option("--rates", metavar="R,R,...", help="Trades per second of each row; fixed intervals.")
+        str,
+        typer.Option(
+            "--rates", metavar="R,R,...", help="Offered trades per second, at fixed intervals; one result row for each."
+        ),
     ] = "100,500,1000,2000",
     arrivals: Annotated[
         list[str] | None,
         typer.Option(
-            "--arrivals", metavar="HOW", help="A row with other arrivals: poisson:R, ramp:A-B, burst:R,N, trace:FILE."
+            "--arrivals",
+            metavar="HOW",
+            help="Add a row with another arrival pattern: poisson:R, ramp:A-B, burst:R,N or trace:FILE.",
         ),
     ] = None,
     workload: Annotated[
@@ -255,25 +269,28 @@ def bench_finality(
         ),
     ] = "dvp",
     validators: Annotated[
-        int, typer.Option("--validators", "-n", min=1, max=40, help="Validators, each a process.")
+        int, typer.Option("--validators", "-n", min=1, max=40, help="The number of validator processes.")
     ] = 4,
-    engine: Annotated[str, typer.Option("--engine", help="simplex, pow, pos, dpos or poa.")] = "simplex",
+    engine: Annotated[
+        str, typer.Option("--engine", help="The consensus engine: simplex, pow, pos, dpos or poa.")
+    ] = "simplex",
     seconds: Annotated[
-        float, typer.Option("--seconds", min=0.5, max=1e6, help="Length of the window, warm-up included.")
+        float,
+        typer.Option("--seconds", min=0.5, max=1e6, help="The length of a run in seconds, including the warm-up."),
     ] = 20.0,
     warmup: Annotated[
-        float, typer.Option("--warmup", min=0.0, max=1e6, help="Seconds at its beginning that do not count.")
+        float, typer.Option("--warmup", min=0.0, max=1e6, help="The warm-up in seconds, which is not measured.")
     ] = 3.0,
     limit: Annotated[
         float, typer.Option("--limit", min=0.1, max=1e9, help="Seconds after which a client stops waiting.")
     ] = 10.0,
     retries: Annotated[
-        bool, typer.Option("--retries/--no-retries", help="Whether orders that a node is too busy for are sent again.")
+        bool, typer.Option("--retries/--no-retries", help="Whether to resend transactions that a busy node rejects.")
     ] = True,
     runs: Annotated[
         int, typer.Option("--runs", min=1, max=10_000, help="Repetitions of each row, each in a fresh process.")
     ] = 3,
-    seed: Annotated[int, typer.Option("--seed", help="Of trades and moments.")] = 1,
+    seed: Annotated[int, typer.Option("--seed", help="The random seed for trades and arrivals.")] = 1,
     network: NetworkOption = None,
     out: OutOption = None,
     as_json: JsonOption = False,
@@ -321,19 +338,30 @@ def bench_finality(
 def bench_gossip(
     load: Annotated[
         list[str] | None,
-        typer.Option("--load", metavar="SIZE@HOW", help="A row: bytes and arrivals, such as 1000@poisson:200."),
+        typer.Option(
+            "--load", metavar="SIZE@HOW", help="Add a row: payload bytes and arrival pattern, such as 1000@poisson:200."
+        ),
     ] = None,
-    nodes: Annotated[int, typer.Option("--nodes", "-n", min=2, max=1_000, help="Nodes, all in one process.")] = 8,
-    degree: Annotated[int, typer.Option("--degree", min=0, max=998, help="Neighbours of each; 0: everybody.")] = 0,
-    seconds: Annotated[float, typer.Option("--seconds", min=0.5, max=1e6, help="The window, warm-up included.")] = 10.0,
-    warmup: Annotated[float, typer.Option("--warmup", min=0.0, max=1e6, help="Its first seconds, not counted.")] = 1.0,
+    nodes: Annotated[
+        int, typer.Option("--nodes", "-n", min=2, max=1_000, help="The number of nodes, all in one process.")
+    ] = 8,
+    degree: Annotated[
+        int, typer.Option("--degree", min=0, max=998, help="Neighbours per node; 0 for a full mesh.")
+    ] = 0,
+    seconds: Annotated[
+        float,
+        typer.Option("--seconds", min=0.5, max=1e6, help="The length of a run in seconds, including the warm-up."),
+    ] = 10.0,
+    warmup: Annotated[
+        float, typer.Option("--warmup", min=0.0, max=1e6, help="The warm-up in seconds, which is not measured.")
+    ] = 1.0,
     limit: Annotated[
-        float, typer.Option("--limit", min=0.1, max=1e9, help="Seconds after which a payload is lost.")
+        float, typer.Option("--limit", min=0.1, max=1e9, help="Seconds after which a payload counts as lost.")
     ] = 10.0,
     runs: Annotated[
         int, typer.Option("--runs", min=1, max=10_000, help="Repetitions of each row, each in a fresh process.")
     ] = 3,
-    seed: Annotated[int, typer.Option("--seed", help="Of payloads, moments and neighbours.")] = 1,
+    seed: Annotated[int, typer.Option("--seed", help="The random seed for payloads, arrivals and neighbours.")] = 1,
     out: OutOption = None,
     as_json: JsonOption = False,
 ) -> None:
@@ -359,23 +387,35 @@ def bench_gossip(
 @app.command("capacity")
 @command
 def bench_capacity(
-    quick: Annotated[bool, typer.Option("--quick", help="Short probes: indicative, in minutes.")] = False,
-    sizes: Annotated[str, typer.Option("--sizes", metavar="B,B,...", help="Bytes that a block may name.")] = "",
+    quick: Annotated[
+        bool, typer.Option("--quick", help="Use short probes, which give indicative results in minutes.")
+    ] = False,
+    sizes: Annotated[
+        str, typer.Option("--sizes", metavar="B,B,...", help="The block sizes to measure, in bytes.")
+    ] = "",
     objective: Annotated[
-        float, typer.Option("--objective", metavar="MS", min=0.001, max=1e9, help="The 99th percentile to keep.")
+        float, typer.Option("--objective", metavar="MS", min=0.001, max=1e9, help="The objective for p99 latency.")
     ] = 1500.0,
-    workload: Annotated[str, typer.Option("--workload", metavar="NAME", help="What is traded.")] = "dvp",
+    workload: Annotated[
+        str, typer.Option("--workload", metavar="NAME", help="The workload, as for 'bench finality'.")
+    ] = "dvp",
     validators: Annotated[
-        int, typer.Option("--validators", "-n", min=1, max=40, help="Validators, each a process.")
+        int, typer.Option("--validators", "-n", min=1, max=40, help="The number of validator processes.")
     ] = 4,
-    engine: Annotated[str, typer.Option("--engine", help="simplex, pow, pos, dpos or poa.")] = "simplex",
+    engine: Annotated[
+        str, typer.Option("--engine", help="The consensus engine: simplex, pow, pos, dpos or poa.")
+    ] = "simplex",
     interval: Annotated[
         int,
         typer.Option(
-            "--block-ms", metavar="MS", min=0, max=3_600_000, help="Time between blocks; 0: as a local network has it."
+            "--block-ms",
+            metavar="MS",
+            min=0,
+            max=3_600_000,
+            help="The block interval; 0 for a local network's default.",
         ),
     ] = 0,
-    seed: Annotated[int, typer.Option("--seed", help="Of trades and moments.")] = 1,
+    seed: Annotated[int, typer.Option("--seed", help="The random seed for trades and arrivals.")] = 1,
     network: NetworkOption = None,
     out: OutOption = None,
     as_json: JsonOption = False,
@@ -427,14 +467,18 @@ def bench_capacity(
 @app.command("storage")
 @command
 def bench_storage(
-    trades: Annotated[int, typer.Option("--trades", min=1, max=10**9, help="How many are settled.")] = 20_000,
-    workload: Annotated[str, typer.Option("--workload", metavar="NAME", help="What is traded.")] = "dvp",
+    trades: Annotated[int, typer.Option("--trades", min=1, max=10**9, help="The number of trades to settle.")] = 20_000,
+    workload: Annotated[
+        str, typer.Option("--workload", metavar="NAME", help="The workload, as for 'bench finality'.")
+    ] = "dvp",
     validators: Annotated[
-        int, typer.Option("--validators", "-n", min=1, max=40, help="Validators, each a process.")
+        int, typer.Option("--validators", "-n", min=1, max=40, help="The number of validator processes.")
     ] = 4,
-    engine: Annotated[str, typer.Option("--engine", help="simplex, pow, pos, dpos or poa.")] = "simplex",
+    engine: Annotated[
+        str, typer.Option("--engine", help="The consensus engine: simplex, pow, pos, dpos or poa.")
+    ] = "simplex",
     runs: Annotated[int, typer.Option("--runs", min=1, max=10_000, help="Repetitions, each in a fresh process.")] = 3,
-    seed: Annotated[int, typer.Option("--seed", help="Of the trades.")] = 1,
+    seed: Annotated[int, typer.Option("--seed", help="The random seed for the trades.")] = 1,
     out: OutOption = None,
     as_json: JsonOption = False,
     set_options: SetOption = None,
@@ -455,14 +499,19 @@ def bench_storage(
 @app.command("year")
 @command
 def bench_year(
-    days: Annotated[int, typer.Option("--days", min=1, max=2_500, help="Business days.")] = 50,
+    days: Annotated[int, typer.Option("--days", min=1, max=2_500, help="The number of business days.")] = 50,
     trades: Annotated[int, typer.Option("--trades", min=10, max=5_000_000, help="Trades a day.")] = 300,
     retention: Annotated[
         int,
-        typer.Option("--retention", min=0, max=2_500, help="Business days that finished records stay; 0: for ever."),
+        typer.Option(
+            "--retention", min=0, max=2_500, help="Business days for which finished records are retained; 0 for ever."
+        ),
     ] = 2,
     duplicate_window: Annotated[
-        int, typer.Option("--duplicate-window", min=1, max=2_500, help="Calendar days that their identifiers stay.")
+        int,
+        typer.Option(
+            "--duplicate-window", min=1, max=2_500, help="Calendar days for which their identifiers are retained."
+        ),
     ] = 30,
     index: Annotated[bool, typer.Option("--index/--no-index", help="Keep the index, and time the reports.")] = True,
     measure_every: Annotated[
@@ -476,7 +525,7 @@ def bench_year(
         ),
     ] = 0,
     runs: Annotated[int, typer.Option("--runs", min=1, max=100, help="Repetitions of the compared restarts.")] = 3,
-    seed: Annotated[int, typer.Option("--seed", help="Of keys and trades.")] = 1,
+    seed: Annotated[int, typer.Option("--seed", help="The random seed for keys and trades.")] = 1,
     out: OutOption = None,
     as_json: JsonOption = False,
 ) -> None:
@@ -501,7 +550,7 @@ def bench_year(
 def bench_all(
     out: Annotated[Path | None, typer.Option("--out", metavar="DIR", help="A folder for all results.")] = None,
     runs: Annotated[int, typer.Option("--runs", min=1, max=10_000, help="Repetitions of each row.")] = 3,
-    seed: Annotated[int, typer.Option("--seed", help="Of everything.")] = 1,
+    seed: Annotated[int, typer.Option("--seed", help="The random seed.")] = 1,
 ) -> None:
     """Run the gossip, finality, storage and quick capacity benchmarks. Each writes its own folder.
 
@@ -559,7 +608,9 @@ def bench_surge(
     block_bytes: Annotated[
         int, typer.Option("--block-bytes", min=16_384, max=1_048_576, help="The capacity before the vote.")
     ] = 65_536,
-    seconds: Annotated[float, typer.Option("--seconds", min=1, max=600, help="How long the load lasts.")] = 30.0,
+    seconds: Annotated[
+        float, typer.Option("--seconds", min=1, max=600, help="The duration of the load, in seconds.")
+    ] = 30.0,
     as_json: JsonOption = False,
 ) -> None:
     """Overload four validators, and vote for four times the capacity. Exit code 1 if a trade did not settle.
@@ -599,10 +650,10 @@ def bench_surge(
 @command
 def bench_compare(
     before: Annotated[Path, typer.Argument(help="A result folder.")],
-    after: Annotated[Path, typer.Argument(help="Another one of the same kind.")],
+    after: Annotated[Path, typer.Argument(help="Another result folder of the same benchmark.")],
     as_json: JsonOption = False,
 ) -> None:
-    """Set two results side by side. Exit code 1 where the second one is worse beyond the intervals of both.
+    """Compare two results. Exit code 1 if the second is worse by more than the intervals of both.
 
     \b
     Example: p2pledger bench compare before after
@@ -642,8 +693,12 @@ def bench_report(folder: Annotated[Path, typer.Argument(help="A result folder.")
 @command
 def bench_links(
     network: NetworkOption = None,
-    samples: Annotated[int, typer.Option("--samples", min=5, max=10**6, help="Small frames on each way.")] = 41,
-    kernel: Annotated[bool, typer.Option("--kernel/--no-kernel", help="Beside netem and tbf, where permitted.")] = True,
+    samples: Annotated[
+        int, typer.Option("--samples", min=5, max=10**6, help="The number of small frames in each direction.")
+    ] = 41,
+    kernel: Annotated[
+        bool, typer.Option("--kernel/--no-kernel", help="Compare with the kernel's netem and tbf, where permitted.")
+    ] = True,
     as_json: JsonOption = False,
 ) -> None:
     """Check that shaped links match their manifest.

@@ -24,7 +24,8 @@ __all__ = ["NetworkOption", "OutOption", "Watched", "folder_of", "read_network",
 _TITLE_WIDTH = 14
 """Letters in a line of a column's title: long titles stand in several lines, so that a row fits a terminal."""
 NetworkOption = Annotated[
-    Path | None, typer.Option("--network", metavar="FILE", help="A network.toml by which the links are shaped.")
+    Path | None,
+    typer.Option("--network", metavar="FILE", help="A network.toml that sets the links' latency, bandwidth and loss."),
 ]
 OutOption = Annotated[
     Path | None, typer.Option("--out", metavar="DIR", help="The result folder; a new one by default.")

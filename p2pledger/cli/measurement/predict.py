@@ -21,7 +21,13 @@ _IDLE_LOAD = 1.0
 def predict(
     validators: Annotated[
         list[int] | None,
-        typer.Option("--validators", "-n", min=1, max=200, help="Each has a machine; repeatable. Default: 30."),
+        typer.Option(
+            "--validators",
+            "-n",
+            min=1,
+            max=200,
+            help="The number of validators, each on its own machine; may be repeated. Default: 30.",
+        ),
     ] = None,
     regions: Annotated[
         str | None,
@@ -34,14 +40,14 @@ def predict(
         int, typer.Option("--rate", min=1, max=20_000, help="Trades per second at which the latency is predicted.")
     ] = 100,
     objective: Annotated[
-        int, typer.Option("--objective", metavar="MS", min=1, max=10_000, help="The 99th percentile to keep.")
+        int, typer.Option("--objective", metavar="MS", min=1, max=10_000, help="The objective for p99 latency.")
     ] = 1_500,
     seconds: Annotated[int, typer.Option("--seconds", min=1, max=60, help="Simulated seconds after the warm-up.")] = 4,
     check: Annotated[
         bool, typer.Option("--check", help="Also run real clusters of 4 and 7, and print the prediction's error.")
     ] = False,
     runs: Annotated[int, typer.Option("--runs", min=1, max=20, help="Runs of each real cluster.")] = 1,
-    seed: Annotated[int, typer.Option("--seed", help="Of keys, trades and links.")] = 1,
+    seed: Annotated[int, typer.Option("--seed", help="The random seed for keys, trades and links.")] = 1,
     as_json: JsonOption = False,
     set_options: SetOption = None,
 ) -> None:
@@ -108,7 +114,7 @@ def report_text(report: Report, rate: int, objective_ms: int) -> str:
     if any(row.p99_ms is None for row in report.predictions):
         lines.append("Trades did not settle within 10 s: the offered rate is beyond the capacity. Lower --rate.")
     elif not all(row.capacity.trades_per_s for row in report.predictions):
-        lines.append(f"Without a capacity, the objective is missed at {rate:,} trades/s already.")
+        lines.append(f"Where no capacity is shown, the objective is missed even at {rate:,} trades/s.")
     if report.cluster_checks:
         lines.append("\nChecked against real clusters that share this machine's cores, over the same links")
         lines.append(

@@ -20,14 +20,21 @@ if TYPE_CHECKING:
     from p2pledger.sim.evidence import Violation
     from p2pledger.sim.run import Outcome
 
-EngineOption = Annotated[str, typer.Option("--engine", help="simplex, pow, pos, dpos or poa.")]
-PlantOption = Annotated[str, typer.Option("--plant", metavar="FAULT", help="Plant a fault, to see that it is found.")]
+EngineOption = Annotated[str, typer.Option("--engine", help="The consensus engine: simplex, pow, pos, dpos or poa.")]
+PlantOption = Annotated[
+    str, typer.Option("--plant", metavar="FAULT", help="Inject a known bug, to test that the checks find it.")
+]
 BeyondOption = Annotated[
-    bool, typer.Option("--beyond", help="More villains than the engine survives: two ledgers, but never silently.")
+    bool,
+    typer.Option(
+        "--beyond", help="Use more Byzantine nodes than the engine tolerates: a fork may occur, but must be detected."
+    ),
 ]
 BusinessOption = Annotated[
     bool | None,
-    typer.Option("--business/--no-business", help="Market business under the newest rules; by default every 7th seed."),
+    typer.Option(
+        "--business/--no-business", help="Add market operations under the newest rules; by default for every 7th seed."
+    ),
 ]
 SecondsOption = Annotated[
     int | None,
@@ -35,21 +42,21 @@ SecondsOption = Annotated[
         "--seconds",
         min=1,
         max=10**6,
-        help="Simulated seconds with orders and faults; 4, or 32 for chains; more with business.",
+        help="Simulated seconds of load and faults. Default: 4, or 32 for chain engines; more with --business.",
     ),
 ]
-app = typer.Typer(help="Run nodes in a seeded world.", no_args_is_help=True)
+app = typer.Typer(help="Run nodes in a deterministic simulation.", no_args_is_help=True)
 
 
 @app.callback()
 def sim() -> None:
-    """Run nodes in a seeded world with faults, and judge what they did."""
+    """Run nodes in a deterministic simulation with faults, and check their behaviour."""
 
 
 @app.command()
 @command
 def run(
-    seed: Annotated[int | None, typer.Option("--seed", min=0, help="One seed; 1 if nothing is given.")] = None,
+    seed: Annotated[int | None, typer.Option("--seed", min=0, help="A single seed; by default 1.")] = None,
     seeds: Annotated[str, typer.Option("--seeds", metavar="A..B", help="All seeds from A to B.")] = "",
     seconds: SecondsOption = None,
     engine: EngineOption = "simplex",
@@ -57,11 +64,15 @@ def run(
     beyond: BeyondOption = False,
     business: BusinessOption = None,
     transcript: Annotated[
-        Path | None, typer.Option("--trace", help="Write what happens to this file, one line an event.")
+        Path | None, typer.Option("--trace", help="Write a trace to this file, one event per line.")
     ] = None,
     network: Annotated[
         Path | None,
-        typer.Option("--network", metavar="FILE", help="What lies between the nodes (docs/operating/benchmarks.md)."),
+        typer.Option(
+            "--network",
+            metavar="FILE",
+            help="A network.toml that sets the links' latency, bandwidth and loss (docs/operating/benchmarks.md).",
+        ),
     ] = None,
     as_json: JsonOption = False,
 ) -> None:
@@ -129,23 +140,32 @@ def run(
 @app.command()
 @command
 def model(
-    views: Annotated[int, typer.Option("--views", min=1, max=8, help="How many views.")] = 3,
-    faulty: Annotated[int, typer.Option("--faulty", min=0, max=2, help="How many of the four are faulty.")] = 1,
+    views: Annotated[int, typer.Option("--views", min=1, max=8, help="The number of views.")] = 3,
+    faulty: Annotated[
+        int, typer.Option("--faulty", min=0, max=2, help="The number of Byzantine validators among the four.")
+    ] = 1,
     condensed: Annotated[
-        bool, typer.Option("--condensed", help="Keep of past views their certificates only: the same verdict, sooner.")
+        bool,
+        typer.Option(
+            "--condensed", help="Keep only the certificates of past views. The verdict is the same, and comes sooner."
+        ),
     ] = False,
     any_order: Annotated[
-        bool, typer.Option("--any-order", help="Explore votes in all orders, not view by view: a check of the search.")
+        bool,
+        typer.Option("--any-order", help="Explore votes in every order, not view by view, to cross-check the search."),
     ] = False,
     without: Annotated[
-        str, typer.Option("--without", metavar="RULE", help="Honest validators break this rule; see below.")
+        str,
+        typer.Option(
+            "--without", metavar="RULE", help="Let honest validators omit this rule; the description lists the rules."
+        ),
     ] = "",
     as_json: JsonOption = False,
 ) -> None:
     """Explore every state of a small model of Simplex. It checks that no two conflicting blocks become final.
 
-    Four validators, every choice of the faulty ones. Exit code 1 if a property is broken, with a shortest run.
-    Rules that can be left out: one-block, parent, gap, exclusive, quorum.
+    The model has four validators, and tries every choice of the Byzantine ones. Exit code 1, with a shortest
+    counterexample, if a property is violated. The rules for --without are one-block, parent, gap, exclusive and quorum.
 
     \b
     Examples: p2pledger bench sim model
@@ -245,7 +265,9 @@ def model(
 def campaign(
     seeds: Annotated[str, typer.Option("--seeds", metavar="A..B", help="All seeds from A to B.")],
     engine: EngineOption = "simplex",
-    jobs: Annotated[int, typer.Option("--jobs", min=0, max=4_096, help="Processes; 0: one for each core.")] = 0,
+    jobs: Annotated[
+        int, typer.Option("--jobs", min=0, max=4_096, help="The number of processes; 0 for one per core.")
+    ] = 0,
     seconds: SecondsOption = None,
     plant: PlantOption = "",
     beyond: BeyondOption = False,
@@ -316,9 +338,13 @@ def _tell(progress: Progress) -> None:
 @app.command()
 @command
 def views(
-    validators: Annotated[int, typer.Option("--validators", min=1, max=1_000, help="How many, of equal weight.")] = 30,
-    count: Annotated[int, typer.Option("--views", min=3, max=10**6, help="How many views to live through.")] = 50,
-    delay_ms: Annotated[int, typer.Option("--delay-ms", min=1, max=49_999, help="What every message takes.")] = 10,
+    validators: Annotated[
+        int, typer.Option("--validators", min=1, max=1_000, help="The number of validators, all of equal weight.")
+    ] = 30,
+    count: Annotated[int, typer.Option("--views", min=3, max=10**6, help="The number of views to simulate.")] = 50,
+    delay_ms: Annotated[
+        int, typer.Option("--delay-ms", min=1, max=49_999, help="The delay of every message, in milliseconds.")
+    ] = 10,
     as_json: JsonOption = False,
 ) -> None:
     """Measure the cost of a Simplex view with many validators. It reports network delays, processor time and bytes.
@@ -366,13 +392,14 @@ def views(
 @app.command()
 @command
 def engines(
-    trades: Annotated[int, typer.Option("--trades", min=1, max=100_000, help="How many trades.")] = 2_000,
-    seed: Annotated[int, typer.Option("--seed", min=0, help="Trades and worlds come from this number.")] = 1,
+    trades: Annotated[int, typer.Option("--trades", min=1, max=100_000, help="The number of trades.")] = 2_000,
+    seed: Annotated[int, typer.Option("--seed", min=0, help="The random seed for trades and simulations.")] = 1,
     as_json: JsonOption = False,
 ) -> None:
     """Settle the same trades under every engine, and compare holdings. Exit code 1 if they differ.
 
-    The root is the one over the securities tables: native money, rewards, stakes and what the engines note are theirs.
+    The compared root covers the securities tables. Native money, rewards, stakes and engine records differ by engine,
+    and are excluded.
 
     \b
     Examples: p2pledger bench sim engines --trades 200
@@ -423,15 +450,15 @@ def engines(
 @app.command()
 @command
 def baseline(
-    trades: Annotated[int, typer.Option("--trades", min=1, max=100_000, help="How many sales.")] = 200,
-    seed: Annotated[int, typer.Option("--seed", min=0, help="Trades and world come from this number.")] = 1,
+    trades: Annotated[int, typer.Option("--trades", min=1, max=100_000, help="The number of sales.")] = 200,
+    seed: Annotated[int, typer.Option("--seed", min=0, help="The random seed for trades and the simulation.")] = 1,
     as_json: JsonOption = False,
 ) -> None:
     """Compare a sale across depositories with custody transfer.
 
     It sells bonds in another depository's market, at T+1 and on one ledger, and compares the times.
 
-    Exit code 1 if books do not add up or differ.
+    Exit code 1 if the books do not reconcile, or differ.
 
     \b
     Examples: p2pledger bench sim baseline

@@ -15,20 +15,24 @@ from p2pledger.cli.shared.overrides import SetOption, read_overrides
 @command
 def tune(
     rate: Annotated[float, typer.Option("--rate", help="Trades per second.")],
-    objective: Annotated[float, typer.Option("--objective", metavar="MS", help="The latency to stay within.")],
+    objective: Annotated[float, typer.Option("--objective", metavar="MS", help="The latency objective.")],
     percentile: Annotated[
-        float, typer.Option("--percentile", help="Per cent of the trades that must meet the objective.")
+        float, typer.Option("--percentile", help="The percentage of trades that must meet the objective.")
     ] = 99.0,
-    budget: Annotated[float, typer.Option("--budget", metavar="SECONDS", help="The longest that it may take.")] = 600.0,
-    workload: Annotated[str, typer.Option("--workload", metavar="NAME", help="As for 'bench finality'.")] = "dvp",
-    arrivals: Annotated[str, typer.Option("--arrivals", help="poisson or fixed.")] = "poisson",
+    budget: Annotated[float, typer.Option("--budget", metavar="SECONDS", help="The time limit of the search.")] = 600.0,
+    workload: Annotated[
+        str, typer.Option("--workload", metavar="NAME", help="The workload, as for 'bench finality'.")
+    ] = "dvp",
+    arrivals: Annotated[str, typer.Option("--arrivals", help="The arrival pattern: poisson or fixed.")] = "poisson",
     validators: Annotated[
-        int, typer.Option("--validators", "-n", min=1, max=40, help="Validators, each a process.")
+        int, typer.Option("--validators", "-n", min=1, max=40, help="The number of validator processes.")
     ] = 4,
     network: NetworkOption = None,
     set_options: SetOption = None,
-    by: Annotated[str, typer.Option("--by", metavar="MEMBER", help="The member in the printed proposal.")] = "CCDC",
-    seed: Annotated[int, typer.Option("--seed", help="Of trades and arrivals.")] = 1,
+    by: Annotated[
+        str, typer.Option("--by", metavar="MEMBER", help="The proposer to name in the printed proposal.")
+    ] = "CCDC",
+    seed: Annotated[int, typer.Option("--seed", help="The random seed for trades and arrivals.")] = 1,
     out: OutOption = None,
     as_json: JsonOption = False,
 ) -> None:

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from p2pledger.cluster.directory import ClusterState, NodeState
     from p2pledger.primitives.chain.genesis import Genesis
 
-app = typer.Typer(help="Run a consortium on this machine.", no_args_is_help=True)
+app = typer.Typer(help="Run a development network on this machine.", no_args_is_help=True)
 
 NodeArgument = Annotated[str, typer.Argument(help="The node's name, such as VENUE-A.")]
 
@@ -25,61 +25,70 @@ NodeArgument = Annotated[str, typer.Argument(help="The node's name, such as VENU
 @command
 def up(
     validators: Annotated[
-        int | None, typer.Option("--validators", "-n", min=1, max=40, help="How many validators; 4 for a new cluster.")
+        int | None,
+        typer.Option("--validators", "-n", min=1, max=40, help="The number of validators; 4 for a new cluster."),
     ] = None,
-    seed: Annotated[int | None, typer.Option("--seed", help="Make DEV KEYS from this number.")] = None,
+    seed: Annotated[int | None, typer.Option("--seed", help="Derive DEV KEYS from this seed.")] = None,
     engine: Annotated[
-        str, typer.Option("--engine", help="simplex, pow, pos, dpos or poa; the profile's own if not given.")
+        str,
+        typer.Option(
+            "--engine", help="The consensus engine: simplex, pow, pos, dpos or poa; by default the profile's."
+        ),
     ] = "",
     profile: Annotated[
         str, typer.Option("--profile", help="consortium (simplex), private (poa) or public (pow, with fees).")
     ] = "",
     network: Annotated[
-        str, typer.Option("--network", metavar="FILE", help="What lies between the nodes: latency, bandwidth, loss.")
+        str,
+        typer.Option(
+            "--network", metavar="FILE", help="A network.toml that sets the links' latency, bandwidth and loss."
+        ),
     ] = "",
     degree: Annotated[
         int,
-        typer.Option("--degree", min=0, max=64, help="With how many others a node has sessions; 0 for all others."),
+        typer.Option("--degree", min=0, max=64, help="Peers per node; 0 for a full mesh."),
     ] = 0,
     trace: Annotated[
-        bool, typer.Option("--trace", help="Let the nodes note when what happened to each batch and block.")
+        bool, typer.Option("--trace", help="Record the time of each stage of every batch and block.")
     ] = False,
     directory: DirectoryOption = DEFAULT_DIRECTORY,
-    detach: Annotated[bool, typer.Option("--detach", help="Leave it running in the background.")] = False,
+    detach: Annotated[bool, typer.Option("--detach", help="Run the cluster in the background.")] = False,
     ready_fd: Annotated[int, typer.Option("--ready-fd", min=-1, max=2**31 - 1, hidden=True)] = -1,
     as_json: JsonOption = False,
     rules: Annotated[
-        int | None, typer.Option("--rules", help="The rules version with which a new ledger begins; the newest.")
+        int | None, typer.Option("--rules", help="The rules version of a new ledger; by default the newest.")
     ] = None,
     scenario: Annotated[
         str,
         typer.Option(
             "--scenario",
             metavar="NAME",
-            help="Begin with the members of a scenario: central bank, regulators, operator. No step is played.",
+            help="Start with a scenario's members (central bank, regulators, operator), without running its steps.",
         ),
     ] = "",
     index: Annotated[
         bool | None,
         typer.Option(
             "--index/--no-index",
-            help="Keep the past. A new cluster with an explorer does; an old one stays as it was.",
+            help="Keep a history index. By default a new cluster with an explorer does, and an existing one keeps "
+            "its setting.",
         ),
     ] = None,
     explorer: Annotated[
         bool | None,
-        typer.Option("--explorer/--no-explorer", help="Serve the explorer on this machine; on where it is installed."),
+        typer.Option(
+            "--explorer/--no-explorer", help="Serve the explorer on this machine; by default if it is installed."
+        ),
     ] = None,
     explorer_port: Annotated[
-        int, typer.Option("--explorer-port", min=0, max=65_535, help="The port of the explorer; 0 takes a free one.")
+        int, typer.Option("--explorer-port", min=0, max=65_535, help="The explorer's port; 0 picks a free one.")
     ] = 0,
     settings: SetOption = None,
 ) -> None:
-    """Start a cluster, or go on with the one in the directory. Ctrl-C ends it in good order.
+    """Start a cluster, or resume the one in the directory. Ctrl-C stops it cleanly.
 
-    A node that cannot be started is named and left out, as long as the others are a quorum.
-    The directory keeps a copy of the manifest that --network names (docs/operating/benchmarks.md); "none" takes it
-    away.
+    A node that cannot start is reported and skipped, provided that the others form a quorum. The directory keeps a copy
+    of the --network manifest (docs/operating/benchmarks.md); --network none removes it.
 
     \b
     Examples: p2pledger cluster up --seed 7
@@ -100,12 +109,12 @@ def up(
 
     _, new_engine = chosen(profile, engine)
     if degree == 1:
-        raise InvalidInput("a network in which each node has one session falls apart", hint="2 or more", code="usage")
+        raise InvalidInput("a network with one peer per node is not connected", hint="2 or more", code="usage")
     is_asked_for = explorer or (explorer is None and explorer_port > 0)
     if is_asked_for:
         require_installed()
         if index is False:
-            raise InvalidInput("the explorer reads the index", hint="Leave out --no-index", code="usage")
+            raise InvalidInput("the explorer needs the index", hint="Leave out --no-index", code="usage")
     has_explorer = explorer is not False and is_installed()
     if index is None and has_explorer and (is_asked_for or not is_cluster(directory)):
         index = True
@@ -275,7 +284,9 @@ def _detach(directory: Path, plan: _Plan, as_json: bool) -> None:
         error.exit_code = int(answer["exit_code"])
         raise error
     if not line:
-        raise P2PLedgerError("the cluster did not start", where=str(log), hint="The log says why", code="node_failed")
+        raise P2PLedgerError(
+            "the cluster did not start", where=str(log), hint="The log gives the cause", code="node_failed"
+        )
     # It runs on by itself: nobody waits for it, and that is no fault.
     process.returncode = 0
     state = running_state(directory)
@@ -406,8 +417,8 @@ def _warn(state: ClusterState, genesis: Genesis, health: dict[str, tuple[str, st
             say(f"  next:  when that is repaired, p2pledger cluster restart {node.name}")
         elif node.is_alive and node.votes is False:
             say(
-                f"warning: {node.name} does not vote: its vote log (votes.db) was lost, so it may have voted before "
-                "and cannot know what. It only observes until the validators give it a new key"
+                f"warning: {node.name} does not vote: its vote log (votes.db) was lost, so a new vote could "
+                "contradict an earlier one. It only observes until the validators give it a new key"
             )
         elif node.name in health and health[node.name][0] not in HEALTHY:
             say(f"warning: {node.name} is not healthy: {health[node.name][1]}")
@@ -451,8 +462,8 @@ def ps(directory: DirectoryOption = DEFAULT_DIRECTORY, as_json: JsonOption = Fal
 def logs(
     node: NodeArgument,
     directory: DirectoryOption = DEFAULT_DIRECTORY,
-    lines: Annotated[int, typer.Option("--lines", "-n", min=1, help="How many of the last lines.")] = 40,
-    follow: Annotated[bool, typer.Option("--follow", "-f", help="Go on until Ctrl-C.")] = False,
+    lines: Annotated[int, typer.Option("--lines", "-n", min=1, help="The number of lines to show.")] = 40,
+    follow: Annotated[bool, typer.Option("--follow", "-f", help="Keep printing new lines until Ctrl-C.")] = False,
     as_json: JsonOption = False,
 ) -> None:
     """Show the last lines of a node's log."""
@@ -486,16 +497,16 @@ def logs(
 @app.command()
 @command
 def kill(node: NodeArgument, directory: DirectoryOption = DEFAULT_DIRECTORY, as_json: JsonOption = False) -> None:
-    """Kill a node with SIGKILL, as a power cut of its process would."""
+    """Kill a node with SIGKILL, to simulate a crash."""
     ask(directory, "kill", node, as_json)
 
 
 @app.command()
 @command
 def restart(node: NodeArgument, directory: DirectoryOption = DEFAULT_DIRECTORY, as_json: JsonOption = False) -> None:
-    """Start a node again; returns when it has caught up with the others.
+    """Restart a node, and wait until it has caught up.
 
-    Where too few of the others run for that, it returns as soon as the node runs, and names those that are missing.
+    If too few other nodes are running for that, the command returns once the node runs, and lists the missing nodes.
     """
     ask(directory, "restart", node, as_json)
 

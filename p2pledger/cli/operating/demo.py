@@ -19,39 +19,48 @@ _T = TypeVar("_T")
 
 @command
 def demo(
-    validators: Annotated[int, typer.Option("--validators", "-n", min=1, max=40, help="How many validators.")] = 4,
-    seconds: Annotated[float, typer.Option("--seconds", min=0.1, max=1e6, help="How long trades fall due.")] = 20.0,
+    validators: Annotated[int, typer.Option("--validators", "-n", min=1, max=40, help="The number of validators.")] = 4,
+    seconds: Annotated[
+        float, typer.Option("--seconds", min=0.1, max=1e6, help="The duration of the trading, in seconds.")
+    ] = 20.0,
     rate: Annotated[
-        float | None, typer.Option("--rate", min=0.1, max=1e6, help="Trades a second; 200 if not given, 500 of a tape.")
+        float | None,
+        typer.Option("--rate", min=0.1, max=1e6, help="Trades per second; by default 200, or 500 with --trades."),
     ] = None,
     trades: Annotated[
-        Path | None, typer.Option("--trades", metavar="DIR", help="Play a real tape: Xetra one-minute bars, *.csv.gz.")
+        Path | None,
+        typer.Option("--trades", metavar="DIR", help="Replay real market data: Xetra one-minute bars, *.csv.gz."),
     ] = None,
-    limit: Annotated[
-        int | None, typer.Option("--limit", min=1, help="At most so many trades; a tape is played up to there.")
-    ] = None,
-    seed: Annotated[int, typer.Option("--seed", help="Trades and DEV KEYS come from this number.")] = 1,
-    kill: Annotated[bool, typer.Option("--kill", help="Kill a validator in the middle and restart it later.")] = False,
+    limit: Annotated[int | None, typer.Option("--limit", min=1, help="Stop after this many trades.")] = None,
+    seed: Annotated[int, typer.Option("--seed", help="The random seed for trades and DEV KEYS.")] = 1,
+    kill: Annotated[
+        bool, typer.Option("--kill", help="Kill a validator during the run, and restart it later.")
+    ] = False,
     partition: Annotated[
-        bool, typer.Option("--partition", help="Cut the network into halves in the middle and heal it later.")
+        bool, typer.Option("--partition", help="Partition the network into halves during the run, and heal it later.")
     ] = False,
     engine: Annotated[
-        str, typer.Option("--engine", help="simplex, pow, pos, dpos or poa; the profile's own if not given.")
+        str,
+        typer.Option(
+            "--engine", help="The consensus engine: simplex, pow, pos, dpos or poa; by default the profile's."
+        ),
     ] = "",
     profile: Annotated[
         str, typer.Option("--profile", help="consortium (simplex), private (poa) or public (pow, with fees).")
     ] = "",
     directory: Annotated[
-        Path | None, typer.Option("--directory", "-d", help="Keep the ledger here; a temporary folder if not given.")
+        Path | None,
+        typer.Option("--directory", "-d", help="Keep the ledger in this directory; by default a temporary one."),
     ] = None,
     scenario: Annotated[
-        str, typer.Option("--scenario", metavar="NAME", help="Play a scenario instead: its name, or its path.")
+        str, typer.Option("--scenario", metavar="NAME", help="Run a scenario instead, given by name or path.")
     ] = "",
     as_json: JsonOption = False,
     explorer: Annotated[
         bool | None,
         typer.Option(
-            "--explorer/--no-explorer", help="Serve the explorer meanwhile; on where installed, off with --json."
+            "--explorer/--no-explorer",
+            help="Serve the explorer during the run; by default if it is installed, but not with --json.",
         ),
     ] = None,
     stay: Annotated[
@@ -61,7 +70,7 @@ def demo(
 ) -> None:
     """Run the joint bond ledger: trades settle by delivery versus payment, and all books are compared at the end.
 
-    A scenario is played step by step, each with the outcome that it should have; exit code 1 if one differs.
+    A scenario runs step by step, and each outcome is compared with the expected one: exit code 1 if one differs.
 
     \b
     Examples: p2pledger demo
@@ -85,7 +94,7 @@ def demo(
         raise InvalidInput(f"--stay goes only with --scenario {venues.NAME}", code="usage")
     if scenario:
         if kill or partition or trades or limit or engine or profile or set_options:
-            raise InvalidInput("a scenario says itself what runs: only --directory and --json go with it", code="usage")
+            raise InvalidInput("a scenario defines its own run: only --directory and --json go with it", code="usage")
         if scenario == venues.NAME:
             _play_venues(validators, seed, directory, as_json=as_json, explorer=explorer, stay=stay)
         else:

@@ -15,7 +15,9 @@ from p2pledger.cli.output import command, emit, say, table
 def doctor(
     directory: Annotated[
         Path | None,
-        typer.Option("--directory", "-d", help="Whose disk and network to check; the current folder's if not given."),
+        typer.Option(
+            "--directory", "-d", help="The directory whose disk and network to check; by default the current one."
+        ),
     ] = None,
     as_json: JsonOption = False,
     network: Annotated[

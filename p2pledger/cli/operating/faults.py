@@ -10,7 +10,7 @@ from p2pledger.cli.operating.cluster import ask
 from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption
 from p2pledger.cli.output import command
 
-app = typer.Typer(help="Let something go wrong, and set it right again.", no_args_is_help=True)
+app = typer.Typer(help="Inject and heal network and process faults.", no_args_is_help=True)
 
 NodeArgument = Annotated[str, typer.Argument(help="The node's name, such as VENUE-A.")]
 
@@ -20,7 +20,10 @@ NodeArgument = Annotated[str, typer.Argument(help="The node's name, such as VENU
 def partition(
     groups: Annotated[
         list[str],
-        typer.Argument(metavar="A,B [C,D]...", help="Names with commas between; one group: against all others."),
+        typer.Argument(
+            metavar="A,B [C,D]...",
+            help="Groups of comma-separated node names. A single group is cut off from all other nodes.",
+        ),
     ],
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     as_json: JsonOption = False,
@@ -40,11 +43,13 @@ def partition(
 def delay(
     one: NodeArgument,
     other: Annotated[str, typer.Argument(help="Another node.")],
-    delay_ms: Annotated[float, typer.Argument(metavar="MS", help="Milliseconds more, one way; 0 ends it.")],
+    delay_ms: Annotated[
+        float, typer.Argument(metavar="MS", help="The added one-way delay in milliseconds; 0 removes it.")
+    ],
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     as_json: JsonOption = False,
 ) -> None:
-    """Let it take so much longer from each of two nodes to the other."""
+    """Add latency between two nodes, in both directions."""
     ask(directory, "delay", one, as_json, other=other, amount=delay_ms)
 
 
@@ -52,7 +57,7 @@ def delay(
 @command
 def bandwidth(
     node: NodeArgument,
-    bandwidth_mbit: Annotated[float, typer.Argument(metavar="MBIT", help="Megabits a second; 0: without a bound.")],
+    bandwidth_mbit: Annotated[float, typer.Argument(metavar="MBIT", help="Megabits per second; 0 for no limit.")],
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     as_json: JsonOption = False,
 ) -> None:
@@ -70,7 +75,7 @@ def pause(node: NodeArgument, directory: DirectoryOption = DEFAULT_DIRECTORY, as
 @app.command()
 @command
 def kill(node: NodeArgument, directory: DirectoryOption = DEFAULT_DIRECTORY, as_json: JsonOption = False) -> None:
-    """Kill a node with SIGKILL, as cluster kill does."""
+    """Kill a node with SIGKILL, as 'cluster kill' does."""
     ask(directory, "kill", node, as_json)
 
 
@@ -86,12 +91,16 @@ def restart(node: NodeArgument, directory: DirectoryOption = DEFAULT_DIRECTORY, 
 def skew(
     node: NodeArgument,
     skew_ms: Annotated[
-        float, typer.Argument(metavar="MS", help="Milliseconds ahead of the machine's time, or behind it.")
+        float,
+        typer.Argument(
+            metavar="MS",
+            help="The offset from the machine's clock in milliseconds; negative for a clock that is behind.",
+        ),
     ],
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     as_json: JsonOption = False,
 ) -> None:
-    """Let the clock of a node be wrong. It jumps ahead, and goes back by running at half speed.
+    """Skew a node's clock. It jumps forward, but moves back by running at half speed.
 
     \b
     Examples: p2pledger cluster fault skew VENUE-A 400
@@ -103,5 +112,5 @@ def skew(
 @app.command()
 @command
 def heal(directory: DirectoryOption = DEFAULT_DIRECTORY, as_json: JsonOption = False) -> None:
-    """End partitions, delays, other bandwidths, skews and pauses. Nodes that were killed are not started again."""
+    """End all partitions, delays, limits, skews and pauses. Killed nodes are not restarted."""
     ask(directory, "heal", "", as_json)

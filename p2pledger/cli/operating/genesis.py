@@ -27,15 +27,19 @@ FoundingArgument = Annotated[Path, typer.Argument(help="The founding file.")]
 @command
 def draft(
     file: Annotated[Path, typer.Argument(help="The founding file to write; it must not exist.")],
-    cards: Annotated[list[Path], typer.Argument(help="The founders' cards. A file may hold many.")],
-    name: Annotated[str, typer.Option("--name", help="What the network is called.")],
+    cards: Annotated[
+        list[Path], typer.Argument(help="The founders' cards, from 'node init'. A file may hold several.")
+    ],
+    name: Annotated[str, typer.Option("--name", help="The network's name.")],
     settings: SetOption = None,
-    profile: Annotated[str, typer.Option("--profile", help="consortium, private or public.")] = "consortium",
-    engine: Annotated[str, typer.Option("--engine", help="The profile's own if not given.")] = "",
+    profile: Annotated[
+        str, typer.Option("--profile", help="The profile: consortium, private or public.")
+    ] = "consortium",
+    engine: Annotated[str, typer.Option("--engine", help="The consensus engine; by default the profile's.")] = "",
     as_json: JsonOption = False,
     accept_risk: AcceptRiskOption = False,
 ) -> None:
-    """Write a founding file from the founders' cards. It can be edited until somebody signs it.
+    """Write a founding file from the founders' cards. It can be edited until the first founder signs it.
 
     \b
     Example: p2pledger network genesis draft founding.toml cards/*.toml --name bonds --set epoch_blocks=100
@@ -74,7 +78,7 @@ def show(file: FoundingArgument, as_json: JsonOption = False) -> None:
 @command
 def sign(
     file: FoundingArgument,
-    out: Annotated[Path | None, typer.Option("--out", help="The file to write; NAME.signature if not given.")] = None,
+    out: Annotated[Path | None, typer.Option("--out", help="The file to write; by default NAME.signature.")] = None,
     directory: InstitutionOption = DEFAULT_DIRECTORY,
     as_json: JsonOption = False,
     accept_risk: AcceptRiskOption = False,
@@ -103,7 +107,9 @@ def assemble(
     out: Annotated[Path, typer.Option("--out", help="The network file to write.")] = Path("network.json"),
     as_json: JsonOption = False,
 ) -> None:
-    """Make the network file. Exit code 1, with names, while a signature is missing or founders disagree.
+    """Combine the signatures into the network file.
+
+    Exit code 1 if a signature is missing or founders signed different files; the founders concerned are listed.
 
     \b
     Example: p2pledger network genesis assemble founding.toml *.signature

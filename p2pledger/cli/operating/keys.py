@@ -13,7 +13,7 @@ from p2pledger.cli.output import command, emit, say
 if TYPE_CHECKING:
     from p2pledger.cluster.keyfiles import KeyFile
 
-app = typer.Typer(help="Make, protect and show key files.", no_args_is_help=True)
+app = typer.Typer(help="Create, encrypt and inspect key files.", no_args_is_help=True)
 
 KeyArgument = Annotated[Path, typer.Argument(help="A member's key file, or the node.key of a node.")]
 NewKeyArgument = Annotated[Path, typer.Argument(help="The key file to create, or with --name a folder for it.")]
@@ -27,7 +27,7 @@ def new(
     name: NameOption = "",
     seed: Annotated[int | None, typer.Option("--seed", help="Derive a DEV KEY, which anybody can compute.")] = None,
     as_json: JsonOption = False,
-    encrypted: Annotated[bool, typer.Option("--encrypt", help="Protect it with a passphrase.")] = False,
+    encrypted: Annotated[bool, typer.Option("--encrypt", help="Encrypt the key with a passphrase.")] = False,
 ) -> None:
     """Create a key file, readable by its owner only.
 
@@ -58,7 +58,8 @@ def new(
 def encrypt(
     path: KeyArgument,
     new_passphrase_file: Annotated[
-        Path | None, typer.Option("--new-passphrase-file", metavar="FILE", help="Holds the new passphrase.")
+        Path | None,
+        typer.Option("--new-passphrase-file", metavar="FILE", help="A file that contains the new passphrase."),
     ] = None,
     as_json: JsonOption = False,
 ) -> None:

@@ -21,11 +21,13 @@ __all__ = ["app"]
 
 app = typer.Typer(help="Run the node of one institution.", no_args_is_help=True)
 
-AddressOption = Annotated[str, typer.Option("--address", metavar="HOST:PORT", help="Where others reach a validator.")]
-ListenOption = Annotated[
-    str, typer.Option("--listen", metavar="HOST:PORT", help="Where the node listens; its address if not given.")
+AddressOption = Annotated[
+    str, typer.Option("--address", metavar="HOST:PORT", help="The address at which other nodes reach this validator.")
 ]
-EncryptOption = Annotated[bool, typer.Option("--encrypt", help="Protect the new keys by passphrases.")]
+ListenOption = Annotated[
+    str, typer.Option("--listen", metavar="HOST:PORT", help="The address to listen on; by default --address.")
+]
+EncryptOption = Annotated[bool, typer.Option("--encrypt", help="Encrypt the new keys with passphrases.")]
 MemberKeyOption = Annotated[
     Path | None, typer.Option("--member-key", metavar="FILE", help="An existing key file to use as the member key.")
 ]
@@ -34,27 +36,32 @@ MemberKeyOption = Annotated[
 @app.command()
 @command
 def init(
-    name: Annotated[str, typer.Argument(help="The name of the institution: of its member and of its node.")],
+    name: Annotated[str, typer.Argument(help="The institution's name, used for both its member and its node.")],
     address: AddressOption = "",
     listen: ListenOption = "",
     kind: Annotated[
         str, typer.Option("--kind", help="validator, regulator, reader (read-only node) or client (no node).")
     ] = "validator",
-    roles: Annotated[list[str] | None, typer.Option("--role", help="Such as bank; may be repeated.")] = None,
-    registers: Annotated[
-        list[str] | None, typer.Option("--register", metavar="CODE", help="One that it keeps; may be repeated.")
+    roles: Annotated[
+        list[str] | None, typer.Option("--role", help="A role of the member, such as bank; may be repeated.")
     ] = None,
-    region: Annotated[str, typer.Option("--region", help="Where the node stands.")] = "",
+    registers: Annotated[
+        list[str] | None,
+        typer.Option("--register", metavar="CODE", help="A register that the member keeps; may be repeated."),
+    ] = None,
+    region: Annotated[str, typer.Option("--region", help="The region in which the node runs.")] = "",
     metrics: Annotated[
-        str, typer.Option("--metrics", metavar="HOST:PORT", help="Serve /health and /metrics there.")
+        str, typer.Option("--metrics", metavar="HOST:PORT", help="Serve /health and /metrics at this address.")
     ] = "",
-    index: Annotated[bool, typer.Option("--index", help="Keep an index, for the past, reports and explorer.")] = False,
+    index: Annotated[
+        bool, typer.Option("--index", help="Keep a history index, which past queries, reports and the explorer need.")
+    ] = False,
     member_key: MemberKeyOption = None,
     encrypt: EncryptOption = False,
     directory: InstitutionOption = DEFAULT_DIRECTORY,
     as_json: JsonOption = False,
 ) -> None:
-    """Make an institution's keys, and its public card.
+    """Create an institution's keys and its public card. The card describes the institution to the other members.
 
     \b
     Example: p2pledger node init Alpha --role bank --address ledger.alpha.example:7400 -d alpha
@@ -79,18 +86,22 @@ def init(
 def join(
     file: Annotated[Path, typer.Argument(help="The network file.")],
     genesis_hash: Annotated[
-        str, typer.Option("--genesis-hash", metavar="HEX", help="Refuse a file with another genesis.")
+        str,
+        typer.Option("--genesis-hash", metavar="HEX", help="Refuse a network file whose genesis has a different hash."),
     ] = "",
     from_snapshot: Annotated[
         bool, typer.Option("--from-snapshot", help="Start from a certified snapshot, not from the genesis.")
     ] = False,
     keep: Annotated[
-        int | None, typer.Option("--keep", min=0, metavar="BLOCKS", help="Prune older blocks; 0 keeps all.")
+        int | None,
+        typer.Option(
+            "--keep", min=0, metavar="BLOCKS", help="Keep this many blocks, and prune older ones; 0 keeps all."
+        ),
     ] = None,
     directory: InstitutionOption = DEFAULT_DIRECTORY,
     as_json: JsonOption = False,
 ) -> None:
-    """Take a network's genesis and addresses. A newcomer also gets the proposal that admits it.
+    """Install a network's genesis and addresses. For a new member, also write the proposal that admits it.
 
     \b
     Example: p2pledger node join network.json -d alpha
@@ -110,7 +121,7 @@ def join(
     if network.genesis.restarts and not genesis_hash and not (directory / GENESIS_FILE).exists():
         raise InvalidInput(
             "this file holds a restart of the network, which the founders' signatures do not cover",
-            hint="Ask a member for the genesis hash, not by the way the file came, and pass it as --genesis-hash",
+            hint="Get the genesis hash from a member over a separate channel, and pass it as --genesis-hash",
             code="usage",
         )
     settings: dict[str, Any] = {"from_snapshot": True} if from_snapshot else {}
@@ -139,7 +150,7 @@ def join(
             say(f"warning: a founder with another key is called {card.name}; if that is not you, choose another name")
     _show("join", institution, as_json, genesis_hash=found.hex(), proposal=proposal and str(proposal))
     if not genesis_hash:
-        say("compare the genesis hash with a member's, by another way than the file came")
+        say("compare the genesis hash with a member's, over a separate channel")
     _say_next(institution, proposal)
 
 
@@ -149,7 +160,7 @@ def run(
     verify: Annotated[bool, typer.Option("--verify", help="First check all stored blocks, as 'verify' does.")] = False,
     directory: InstitutionOption = DEFAULT_DIRECTORY,
 ) -> None:
-    """Run the node until Ctrl-C or SIGTERM. It says what it waits for, and how far it is."""
+    """Run the node until Ctrl-C or SIGTERM. It reports its progress, and anything that it is waiting for."""
     from p2pledger.cluster.institution import Institution
     from p2pledger.primitives.errors import BadConfiguration, NodeStopped
     from p2pledger.server.config import load_config, load_genesis
@@ -177,15 +188,15 @@ def run(
 @command
 def status(
     wait: Annotated[
-        float, typer.Option("--wait", min=0, metavar="SECONDS", help="Wait so long for it to be healthy.")
+        float, typer.Option("--wait", min=0, metavar="SECONDS", help="Wait up to this long for the node to be healthy.")
     ] = 0,
     compare: Annotated[
-        bool, typer.Option("--compare/--no-compare", help="Whether to ask the other validators for their roots.")
+        bool, typer.Option("--compare/--no-compare", help="Whether to compare state roots with the other validators.")
     ] = True,
     directory: InstitutionOption = DEFAULT_DIRECTORY,
     as_json: JsonOption = False,
 ) -> None:
-    """Show how the node is doing. Exit code 1 unless it is voting or following, with the others' state root."""
+    """Show the node's health. Exit code 1 unless it is voting or following, and its state root matches the others'."""
     from dataclasses import asdict
     from functools import partial
 
@@ -247,7 +258,7 @@ def invite(
     directory: InstitutionOption = DEFAULT_DIRECTORY,
     as_json: JsonOption = False,
 ) -> None:
-    """Write a network file with today's validators. It admits nobody. A running cluster can write one, too."""
+    """Write a network file with the current validators. The file admits no member. This also works on a cluster."""
     import trio
 
     from p2pledger.cluster.status import invitation
@@ -269,7 +280,7 @@ def backup(
     directory: InstitutionOption = DEFAULT_DIRECTORY,
     as_json: JsonOption = False,
 ) -> None:
-    """Write a backup, also of a running node. It holds no key and no vote log.
+    """Write a backup, even of a running node. It contains no key and no vote log.
 
     \b
     Example: p2pledger node backup alpha.backup -d alpha
@@ -319,12 +330,12 @@ def restore(
 @app.command()
 @command
 def rekey(
-    yes: Annotated[bool, typer.Option("--yes", help="Confirm it: there is no way back.")] = False,
+    yes: Annotated[bool, typer.Option("--yes", help="Confirm this irreversible step.")] = False,
     encrypt: EncryptOption = False,
     directory: InstitutionOption = DEFAULT_DIRECTORY,
     as_json: JsonOption = False,
 ) -> None:
-    """Give a stopped node a new key, which has to be voted in. Its blocks stay."""
+    """Give a stopped node a new key. The key has to be voted in. The node keeps its blocks."""
     from p2pledger.cluster import backups
     from p2pledger.cluster.institution import Institution
     from p2pledger.primitives.errors import InvalidInput
@@ -332,9 +343,9 @@ def rekey(
     institution = Institution.load(directory)
     if not yes:
         raise InvalidInput(
-            f"a new node key for {institution.card.name} cannot be taken back",
-            why="the other validators must be a quorum to vote it in, or the network stops for good (as with fewer "
-            "than four of equal weight); under poa the seat is lost",
+            f"a new node key for {institution.card.name} cannot be undone",
+            why="the other validators must form a quorum to vote it in, or the network halts permanently (as with "
+            "fewer than four of equal weight); under poa the seat is lost",
             hint="If you are sure, add --yes",
             code="usage",
         )
@@ -360,15 +371,14 @@ def moved(directory: InstitutionOption = DEFAULT_DIRECTORY) -> None:
 @app.command("clear-stop")
 @command
 def clear_stop(
-    node: Annotated[str, typer.Argument(help="One node of a local cluster; all of them if not given.")] = "",
-    yes: Annotated[bool, typer.Option("--yes", help="Confirm that the cause has been dealt with.")] = False,
+    node: Annotated[str, typer.Argument(help="One node of a local cluster; by default all.")] = "",
+    yes: Annotated[bool, typer.Option("--yes", help="Confirm that the cause has been resolved.")] = False,
     directory: InstitutionOption = DEFAULT_DIRECTORY,
 ) -> None:
     """Allow a node to start again after a safety stop.
 
-    A node stops for safety when it sees a fork or a differing state root.
-
-    Without --yes it only gives the reason for the stop.
+    A node stops for safety when it sees a fork or a differing state root. Without --yes the command only prints the
+    reason for the stop.
     """
     from p2pledger.cluster.consortium import node_directory, suggestion
     from p2pledger.cluster.institution import stored_nodes
@@ -393,9 +403,9 @@ def clear_stop(
 @app.command("report-stop")
 @command
 def report_stop(directory: InstitutionOption = DEFAULT_DIRECTORY) -> None:
-    """Serve /health and /metrics during a safety stop. It ends when the stop is cleared.
+    """Serve /health and /metrics during a safety stop. It exits when the stop is cleared.
 
-    It ends at once if there is no such stop, or if the node has no address for metrics.
+    It exits at once if there is no safety stop, or if the node has no metrics address.
     """
     import trio
 

@@ -22,12 +22,14 @@ _MAX_NAMES: Final = 40
 
 PlanArgument = Annotated[Path, typer.Argument(help="The restart file.")]
 AcceptRiskOption = Annotated[
-    bool, typer.Option("--accept-risk", help="Go on despite the risk that the command names, such as lost trades.")
+    bool, typer.Option("--accept-risk", help="Proceed despite the reported risk, such as lost trades.")
 ]
 HashOption = Annotated[
     str,
     typer.Option(
-        "--genesis-hash", metavar="HEX", help="The new hash, from a survivor; needed without an up-to-date node."
+        "--genesis-hash",
+        metavar="HEX",
+        help="The new genesis hash, from a surviving validator; required without an up-to-date node.",
     ),
 ]
 
@@ -36,11 +38,11 @@ HashOption = Annotated[
 @command
 def report(
     file: Annotated[Path, typer.Argument(help="The report to write; it must not exist.")],
-    yes: Annotated[bool, typer.Option("--yes", help="Confirm it: there is no way back.")] = False,
+    yes: Annotated[bool, typer.Option("--yes", help="Confirm this irreversible step.")] = False,
     directory: InstitutionOption = DEFAULT_DIRECTORY,
     as_json: JsonOption = False,
 ) -> None:
-    """Report what a stopped node finalised and voted to finalise. It never runs on the old chain again.
+    """Report a stopped node's final blocks and finalise votes. The node can never run on the old chain again.
 
     \b
     Example: p2pledger network restart report Alpha.report --yes -d alpha
@@ -123,12 +125,14 @@ def show(file: PlanArgument, directory: InstitutionOption = DEFAULT_DIRECTORY, a
 @command
 def sign(
     file: PlanArgument,
-    out: Annotated[Path | None, typer.Option("--out", help="The file to write; NAME.approval if not given.")] = None,
+    out: Annotated[Path | None, typer.Option("--out", help="The file to write; by default NAME.approval.")] = None,
     keys: Annotated[
         list[Path] | None, typer.Option("--key", metavar="FILE", help="Sign with these keys, not the member key.")
     ] = None,
     genesis_hash: HashOption = "",
-    replace: Annotated[bool, typer.Option("--replace", help="Sign although a rival restart was signed here.")] = False,
+    replace: Annotated[
+        bool, typer.Option("--replace", help="Sign even though a competing restart was signed here.")
+    ] = False,
     directory: InstitutionOption = DEFAULT_DIRECTORY,
     as_json: JsonOption = False,
     accept_risk: AcceptRiskOption = False,
@@ -183,13 +187,14 @@ def accept(
     file: PlanArgument,
     genesis_hash: HashOption = "",
     genesis: Annotated[
-        Path | None, typer.Option("--genesis", metavar="FILE", help="Change only this genesis file, of a program.")
+        Path | None,
+        typer.Option("--genesis", metavar="FILE", help="Update only this genesis file, which a client program uses."),
     ] = None,
     directory: InstitutionOption = DEFAULT_DIRECTORY,
     as_json: JsonOption = False,
     accept_risk: AcceptRiskOption = False,
 ) -> None:
-    """Accept a signed restart. From then on, the old chain is refused here.
+    """Accept a signed restart. From then on, this directory refuses the old chain.
 
     \b
     Example: p2pledger network restart accept signed.restart --genesis-hash HASH -d alpha

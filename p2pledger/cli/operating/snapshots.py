@@ -16,16 +16,16 @@ __all__ = ["restore", "snapshot"]
 
 @list_command
 def snapshot(
-    name: Annotated[str, typer.Argument(help="What to call it: letters, digits, spaces and any of _ . + -")] = "",
-    listed: Annotated[bool, typer.Option("--list", help="Only show the snapshots that there are.")] = False,
-    delete: Annotated[bool, typer.Option("--delete", help="Delete the snapshot of this name.")] = False,
+    name: Annotated[str, typer.Argument(help="The snapshot's name: letters, digits, spaces and any of _ . + -")] = "",
+    listed: Annotated[bool, typer.Option("--list", help="List the existing snapshots.")] = False,
+    delete: Annotated[bool, typer.Option("--delete", help="Delete the named snapshot.")] = False,
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     as_json: JsonOption = False,
 ) -> None:
-    """Keep a running cluster as it is, under a name, for cluster restore.
+    """Save a running cluster under a name, for 'cluster restore'.
 
-    All nodes come to rest at one final height for a moment, and go on. Their blocks, votes and clocks are kept in the
-    cluster's directory.
+    All nodes pause briefly at the same final height. Their blocks, votes and clocks are saved in the cluster's
+    directory.
 
     \b
     Examples: p2pledger cluster snapshot opening
@@ -41,8 +41,8 @@ def snapshot(
 
     load_genesis(directory)
     if bool(name) == listed:
-        hint = "Such as: p2pledger cluster snapshot opening"
-        raise InvalidInput("name a snapshot, or ask for the --list", hint=hint, code="usage")
+        hint = "For example: p2pledger cluster snapshot opening"
+        raise InvalidInput("give a snapshot's name, or --list", hint=hint, code="usage")
     if delete:
         remove(directory, name)
     elif name:
@@ -56,10 +56,10 @@ def restore(
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     as_json: JsonOption = False,
 ) -> None:
-    """Put a cluster back to a snapshot: all its nodes, with their blocks, votes and clocks.
+    """Reset a cluster to a snapshot: all its nodes, with their blocks, votes and clocks.
 
-    What came after the snapshot is lost. One node alone cannot go back, for it would contradict its own votes. Programs
-    that are connected should connect anew.
+    Everything after the snapshot is lost. A single node cannot be restored, because it would contradict its own votes.
+    Connected programs should reconnect.
 
     \b
     Example: p2pledger cluster restore opening
@@ -74,7 +74,7 @@ def restore(
         return
     restore_at_rest(directory, name)
     _show(directory, as_json)
-    say(f"The cluster does not run. When it starts, it goes on from {name!r}")
+    say(f"The cluster is not running. It will start from {name!r}")
 
 
 def _show(directory: Path, as_json: bool) -> None:

@@ -20,7 +20,7 @@ from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 
 __all__ = ["app"]
 
-app = typer.Typer(help="Show what nodes keep on disk, and prune old blocks.", no_args_is_help=True)
+app = typer.Typer(help="Show disk use, and prune old blocks.", no_args_is_help=True)
 
 _MIB = 1_048_576
 
@@ -54,11 +54,11 @@ def show(directory: DirectoryOption = DEFAULT_DIRECTORY, as_json: JsonOption = F
 @command
 def prune(
     node: Annotated[str, typer.Argument(help="The node's name.")],
-    keep: Annotated[int, typer.Option("--keep", min=1, metavar="BLOCKS", help="How many of the newest blocks stay.")],
+    keep: Annotated[int, typer.Option("--keep", min=1, metavar="BLOCKS", help="The number of recent blocks to keep.")],
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     as_json: JsonOption = False,
 ) -> None:
-    """Delete the old blocks of a stopped node, once. Only an archive can give them back.
+    """Delete the old blocks of a stopped node, once. They can be recovered only from an archive node.
 
     \b
     Example: p2pledger node storage prune VENUE-A --keep 100000
@@ -99,7 +99,7 @@ def prune(
 def prune_index(
     node: Annotated[str, typer.Argument(help="The node's name.")],
     keep_days: Annotated[
-        int, typer.Option("--keep-days", min=1, metavar="DAYS", help="How many days of history stay.")
+        int, typer.Option("--keep-days", min=1, metavar="DAYS", help="The number of days of history to keep.")
     ],
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     as_json: JsonOption = False,

@@ -21,28 +21,32 @@ app = typer.Typer(invoke_without_command=True)
 def web(
     context: typer.Context,
     host: Annotated[str, typer.Option("--host", help="The address to listen on.")] = "127.0.0.1",
-    port: Annotated[int, typer.Option("--port", min=0, max=65_535, help="0 takes a free one.")] = 8_080,
+    port: Annotated[int, typer.Option("--port", min=0, max=65_535, help="The port; 0 picks a free one.")] = 8_080,
     names: Annotated[
-        list[str] | None, typer.Option("--name", help="A name by which browsers reach it; may be repeated.")
+        list[str] | None, typer.Option("--name", help="A host name that browsers use for this server; may be repeated.")
     ] = None,
-    prefix: Annotated[str, typer.Option("--prefix", help="Below which path a proxy shows it, such as /ledger.")] = "",
+    prefix: Annotated[
+        str, typer.Option("--prefix", help="The path under which a reverse proxy serves it, such as /ledger.")
+    ] = "",
     proxies: Annotated[
         list[str] | None,
-        typer.Option("--proxy", metavar="ADDRESS", help="A proxy whose X-Forwarded-* headers count; may be repeated."),
+        typer.Option(
+            "--proxy", metavar="ADDRESS", help="A proxy whose X-Forwarded-* headers are trusted; may be repeated."
+        ),
     ] = None,
     members_only: Annotated[
         bool | None,
         typer.Option(
             "--members-only/--anybody",
-            help="Whether a reader needs a member's token. He does with --host, --name, --prefix or --proxy.",
+            help="Whether readers need a member's token. By default they do with --host, --name, --prefix or --proxy.",
         ),
     ] = None,
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     node: NodeOption = "",
 ) -> None:
-    """Serve the explorer and the HTTP interface.
+    """Serve the explorer and the HTTP API.
 
-    It runs beside a node that keeps an index, until Ctrl-C (docs/integrating/http-api.md).
+    It runs until Ctrl-C, beside a node that keeps an index (docs/integrating/http-api.md).
 
     \b
     Example: p2pledger node web --port 8080
@@ -88,13 +92,15 @@ def web(
 @app.command()
 @command
 def token(
-    who: Annotated[str, typer.Option("--as", metavar="NAME", help="The member as which one reads; his key is here.")],
-    minutes: Annotated[int, typer.Option("--minutes", min=1, max=1_440, help="For how long it is good.")] = 60,
+    who: Annotated[
+        str, typer.Option("--as", metavar="NAME", help="The member to read as; its key must be in the directory.")
+    ],
+    minutes: Annotated[int, typer.Option("--minutes", min=1, max=1_440, help="The token's lifetime.")] = 60,
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     node: NodeOption = "",
     as_json: JsonOption = False,
 ) -> None:
-    """Write a token for the HTTP interface of a node. It reads as this member, and signs nothing.
+    """Create a token for a node's HTTP API. The token grants the member's read access, and cannot sign.
 
     \b
     Example: p2pledger node web token --as broker-1

@@ -38,7 +38,7 @@ FilesOption = Annotated[
 ]
 ListOption = Annotated[
     Path | None,
-    typer.Option("--list", metavar="FILE", help="The exceptions list; in the cluster's directory if not given."),
+    typer.Option("--list", metavar="FILE", help="The exceptions list; by default in the cluster's directory."),
 ]
 _STATUSES: Final = ("open", "acknowledged", "cleared")
 _DIGITS: Final = 12
@@ -53,7 +53,7 @@ def _opened(path: Path | None, directory: Path, network_id: bytes | None = None)
 
 @list_command
 def rules(names: RulesArgument = None, files: FilesOption = None, as_json: JsonOption = False) -> None:
-    """List the audit rules, or print the SQL of some.
+    """List the audit rules, or print the SQL of the named ones.
 
     \b
     Example: p2pledger audit rules round-trip
@@ -83,8 +83,8 @@ def check(
 ) -> None:
     """Run the audit rules over the whole ledger.
 
-    What they find goes to the exceptions list. Exit code 1 while an exception is open, 2 if a rule cannot be run.
-    Needs a cluster with an index (docs/integrating/export-and-sql.md).
+    Findings are added to the exceptions list. Exit code 1 while an exception is open, 2 if a rule cannot be run. Needs
+    a cluster with an index (docs/integrating/export-and-sql.md).
 
     \b
     Example: p2pledger audit check --rules our-rules.toml
@@ -131,8 +131,8 @@ def _require_rule(found: ExceptionsList, rule: str) -> None:
 
 @list_command
 def exceptions(
-    rule: Annotated[str, typer.Option("--rule", help="Only those of this rule.")] = "",
-    everything: Annotated[bool, typer.Option("--all", help="Also those that are acknowledged or cleared.")] = False,
+    rule: Annotated[str, typer.Option("--rule", help="Only the exceptions of this rule.")] = "",
+    everything: Annotated[bool, typer.Option("--all", help="Include acknowledged and cleared exceptions.")] = False,
     path: ListOption = None,
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     as_json: JsonOption = False,
@@ -169,17 +169,18 @@ def exceptions(
 
 @command
 def acknowledge(
-    by: Annotated[str, typer.Option("--by", metavar="NAME", help="Who has looked into it.")],
-    note: Annotated[str, typer.Option("--note", help="Why it is in order.")],
+    by: Annotated[str, typer.Option("--by", metavar="NAME", help="The person or team that investigated.")],
+    note: Annotated[str, typer.Option("--note", help="The reason why the exceptions are acceptable.")],
     identifiers: Annotated[
-        list[str] | None, typer.Argument(metavar="[EXCEPTION]...", help="As 'audit exceptions' shows them.")
+        list[str] | None,
+        typer.Argument(metavar="[EXCEPTION]...", help="Identifiers, as 'audit exceptions' prints them."),
     ] = None,
-    rule: Annotated[str, typer.Option("--rule", help="All open exceptions of this rule instead.")] = "",
+    rule: Annotated[str, typer.Option("--rule", help="Acknowledge all open exceptions of this rule instead.")] = "",
     path: ListOption = None,
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     as_json: JsonOption = False,
 ) -> None:
-    """Note that exceptions were looked into.
+    """Record that exceptions were investigated.
 
     \b
     Example: p2pledger audit acknowledge 3fa9c1d27b04 --by "internal audit" --note "a gift, deed 17"

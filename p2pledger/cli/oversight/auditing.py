@@ -6,9 +6,9 @@ import typer
 
 __all__ = ["app"]
 
-app = typer.Typer(help="Trace and check what happened.", no_args_is_help=True)
+app = typer.Typer(help="Run audit rules, and trace who did what.", no_args_is_help=True)
 
 
 @app.callback()
 def audit() -> None:
-    """Trace and check what happened."""
+    """Run audit rules, and trace who did what."""

@@ -33,7 +33,7 @@ orders_app = typer.Typer(help="Regulatory orders.", no_args_is_help=True)
 @orders_app.command("table")
 @command
 def orders_table(as_json: JsonOption = False) -> None:
-    """Print what each power of an order does to units in each bucket.
+    """Print the effect of each order power on each bucket.
 
     \b
     Example: p2pledger account orders table
@@ -58,7 +58,7 @@ def orders_list(
     as_json: JsonOption = False,
     reader: LookOption = "",
     at: AtOption = "",
-    party: Annotated[str, typer.Option("--party", help="Only those that name this party or apply to everybody.")] = "",
+    party: Annotated[str, typer.Option("--party", help="Only orders that name this party or apply to everybody.")] = "",
 ) -> None:
     """List regulatory orders with their subject, authority and status.
 

@@ -17,12 +17,12 @@ if TYPE_CHECKING:
 
 __all__ = ["permissions_app"]
 
-permissions_app = typer.Typer(help="Who may do what.", no_args_is_help=True)
+permissions_app = typer.Typer(help="Set and explain permissions.", no_args_is_help=True)
 
 
 @permissions_app.callback()
 def permissions() -> None:
-    """Who may do what."""
+    """Set and explain permissions."""
 
 
 @permissions_app.command("explain")
@@ -30,14 +30,14 @@ def permissions() -> None:
 def permissions_explain(
     who: Annotated[str, typer.Option("--who", help="A party's name, or an account.")],
     what: Annotated[str, typer.Option("--what", help="An operation, such as describe.")],
-    asset: Annotated[str, typer.Option("--asset", help="On which asset, such as CND100000017@CCDC.")] = "",
-    amount: Annotated[str, typer.Option("--amount", help="Of how much of it.")] = "",
+    asset: Annotated[str, typer.Option("--asset", help="The operation's asset, such as CND100000017@CCDC.")] = "",
+    amount: Annotated[str, typer.Option("--amount", help="The operation's amount of that asset.")] = "",
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     node: NodeOption = "",
     as_json: JsonOption = False,
     at: AtOption = "",
 ) -> None:
-    """Say whether somebody may do something, and by which rule. Exit code 1 if not.
+    """Explain whether a party may send an operation. It shows the deciding rule. Exit code 1 if the party may not.
 
     \b
     Example: p2pledger party permissions explain --who CSDC --what describe --asset CND100000017@CCDC

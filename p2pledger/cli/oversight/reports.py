@@ -28,7 +28,7 @@ __all__ = ["app"]
 app = typer.Typer(help="Report trades, venues, fails and exposure.", no_args_is_help=True)
 
 AssetOption = Annotated[str, typer.Option("--asset", help="Only this ISIN, or ISIN@REGISTER.")]
-PartyOption = Annotated[str, typer.Option("--party", metavar="NAME", help="Only where this party is one side.")]
+PartyOption = Annotated[str, typer.Option("--party", metavar="NAME", help="Only rows in which this party is one side.")]
 
 
 def _party(source: Source, text: str) -> bytes:
@@ -85,8 +85,8 @@ def venues(
 ) -> None:
     """Show how long each venue waits for outcomes.
 
-    Median and 99th percentile in seconds, until the node knows that an instruction has settled or first failed: from
-    its entry, and from the time at which it was due.
+    The figures are the median and the 99th percentile, in seconds, until the node knows that an instruction has settled
+    or first failed. They are measured both from its entry and from its due time.
 
     \b
     Example: p2pledger report venues --from 2026-03-02
@@ -102,7 +102,7 @@ def venues(
 @app.command("fails")
 @command
 def settlement_fails(
-    each: Annotated[bool, typer.Option("--each", help="List the instructions instead of sums.")] = False,
+    each: Annotated[bool, typer.Option("--each", help="List each instruction instead of totals.")] = False,
     first: FromOption = "",
     last: ToOption = "",
     directory: DirectoryOption = DEFAULT_DIRECTORY,
@@ -111,9 +111,10 @@ def settlement_fails(
     as_json: JsonOption = False,
     as_csv: CsvOption = False,
 ) -> None:
-    """Add up settlement fails by party, reason and age.
+    """Total settlement fails by party, reason and age.
 
-    Without --from it covers what is still failing. With it, also the fails that settled late or were cancelled since.
+    Without --from it covers instructions that are still failing. With --from it also covers fails that have since
+    settled late or been cancelled.
 
     \b
     Examples: p2pledger report fails --at 2026-03-02
@@ -143,7 +144,7 @@ def exposure(
     as_json: JsonOption = False,
     as_csv: CsvOption = False,
 ) -> None:
-    """Show what parties owe each other.
+    """Show the exposure between counterparties.
 
     \b
     Example: p2pledger report exposure --party broker-1 --at 2026-03-02
@@ -164,7 +165,9 @@ def transactions(
     mic: Annotated[
         list[str] | None, typer.Option("--mic", metavar="VENUE=MIC", help="A venue's ISO 10383 code; may be repeated.")
     ] = None,
-    only_fields: Annotated[bool, typer.Option("--fields", help="List all 65 fields and what is known.")] = False,
+    only_fields: Annotated[
+        bool, typer.Option("--fields", help="List all 65 fields, and whether the ledger knows each.")
+    ] = False,
     first: FromOption = "",
     last: ToOption = "",
     directory: DirectoryOption = DEFAULT_DIRECTORY,
@@ -216,7 +219,9 @@ def transactions(
         for given in mic or ():
             venue, _, code = given.rpartition("=")
             if not venue or not mic_is_valid(code):
-                raise InvalidInput(f"{given!r} is no venue with a MIC", hint="Write it as VENUE-A=XSHG", code="usage")
+                raise InvalidInput(
+                    f"{given!r} is not a venue with a MIC", hint="Write it as VENUE-A=XSHG", code="usage"
+                )
             mics[party_text(source.read.known, _party(source, venue))] = code
         firm, unknown = _party(source, party), tuple(field for field in FIELDS if field.known == "no")
         settled = trades(source.past, source.read, source.after, asset=_assets(source, asset), party=firm)

@@ -46,7 +46,9 @@ def trail(
     what: Annotated[
         str, typer.Argument(help="An ISIN, a party, or the reference or id of an instruction or contract.")
     ],
-    kind: Annotated[str, typer.Option("--kind", help="instrument, party, instruction or contract.")] = "",
+    kind: Annotated[
+        str, typer.Option("--kind", help="The kind of subject: instrument, party, instruction or contract.")
+    ] = "",
     proof: Annotated[Path | None, typer.Option("--proof", help="Also write a file that proves the trail.")] = None,
     first: FromOption = "",
     last: ToOption = "",
@@ -117,13 +119,13 @@ def _write(source: Source, what: str, kind: str, path: Path) -> ProvedTrail:
 def verify(
     path: Annotated[Path, typer.Argument(metavar="FILE", help="A file from 'audit trail --proof'.")],
     genesis: Annotated[
-        str, typer.Option("--genesis", metavar="HASH", help="The hash of the genesis; the cluster's if not given.")
+        str, typer.Option("--genesis", metavar="HASH", help="The genesis hash; by default the cluster's.")
     ] = "",
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     as_json: JsonOption = False,
     as_csv: CsvOption = False,
 ) -> None:
-    """Check the proof of a trail offline, and print the trail. Exit code 1 if the file proves nothing.
+    """Verify the proof of a trail offline, and print the trail. Exit code 1 if the proof is invalid.
 
     \b
     Example: p2pledger audit verify bond.trail --genesis HASH

@@ -19,19 +19,19 @@ if TYPE_CHECKING:
 
 __all__ = ["venue_app"]
 
-venue_app = typer.Typer(help="What venues have sent.", no_args_is_help=True)
+venue_app = typer.Typer(help="Authorise trading venues, and report their instructions.", no_args_is_help=True)
 
 
 @venue_app.callback()
 def venue_callback() -> None:
-    """What venues have sent."""
+    """Authorise trading venues, and report their instructions."""
 
 
 @venue_app.command("report")
 @list_command
 def venue_report(
     venue: Annotated[str, typer.Argument(help="The venue's name.")],
-    after: Annotated[str, typer.Option("--after", metavar="ID", help="Go on behind this one.")] = "",
+    after: Annotated[str, typer.Option("--after", metavar="ID", help="Start the page after this instruction.")] = "",
     limit: Annotated[int, typer.Option("--limit", min=1, max=1_000, help="Lines per page; --csv has all pages.")] = 100,
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     node: NodeOption = "",

@@ -27,11 +27,11 @@ Found = TypeVar("Found")
 def certificate(
     height: Annotated[int, typer.Option("--height", min=1, help="The block to prove final.")],
     out: Annotated[Path, typer.Option("--out", help="The file to write.")],
-    node: Annotated[str, typer.Argument(help="Whose store to read; the first validator's if not given.")] = "",
+    node: Annotated[str, typer.Argument(help="The node whose store to read; by default the first validator.")] = "",
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     as_json: JsonOption = False,
 ) -> None:
-    """Write a file that proves a block final to whoever knows the genesis.
+    """Write a file that proves a block final. Anyone who knows the genesis can verify it.
 
     \b
     Examples: p2pledger proof certificate --height 7 --out block-7.final

@@ -27,12 +27,12 @@ if TYPE_CHECKING:
 
 __all__ = ["app"]
 
-app = typer.Typer(help="Reorganisations, forks, and who signed twice.", no_args_is_help=True)
+app = typer.Typer(help="Inspect reorganisations, forks and equivocation.", no_args_is_help=True)
 
 
 @app.callback()
 def fork() -> None:
-    """Reorganisations, forks, and who signed twice."""
+    """Inspect reorganisations, forks and equivocation."""
 
 
 @app.command()
@@ -40,7 +40,7 @@ def fork() -> None:
 def show(
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     node: NodeOption = "",
-    touched: Annotated[bool, typer.Option("--trades", help="List the transactions that fell out, too.")] = False,
+    touched: Annotated[bool, typer.Option("--trades", help="Also list the reverted transactions.")] = False,
     as_json: JsonOption = False,
 ) -> None:
     """Show a node's head and its recent reorganisations.
@@ -151,7 +151,7 @@ def evidence(
 @command
 def compare(
     one: Annotated[Path, typer.Argument(metavar="A", help="Your node's folder: DIRECTORY/nodes/NAME.")],
-    other: Annotated[Path, typer.Argument(metavar="B", help="Another node's folder, or a copy without its key.")],
+    other: Annotated[Path, typer.Argument(metavar="B", help="Another node's folder, or a copy of it without the key.")],
     as_json: JsonOption = False,
 ) -> None:
     """Compare the final chains of two nodes.
@@ -208,4 +208,4 @@ def _print_fork(found: Divergence) -> None:
     if signers:
         say("--json has the two statements of each validator, for: p2pledger network validators report")
     else:
-        say("these two stores convict nobody")
+        say("these two stores contain no evidence of equivocation")

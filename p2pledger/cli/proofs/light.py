@@ -24,11 +24,13 @@ if TYPE_CHECKING:
 
 __all__ = ["app"]
 
-app = typer.Typer(help="Check headers and holdings without a node of your own.", no_args_is_help=True)
+app = typer.Typer(help="Check headers and holdings as a light client.", no_args_is_help=True)
 
 _T = TypeVar("_T")
 _STATE = Path("light.state")
-StateOption = Annotated[Path, typer.Option("--state", metavar="FILE", help="Keeps what was checked before.")]
+StateOption = Annotated[
+    Path, typer.Option("--state", metavar="FILE", help="The file that stores the results of earlier checks.")
+]
 NodeOption = Annotated[
     str, typer.Option("--node", help="The node to ask: its name, or with --genesis [NODE_KEY@]HOST:PORT.")
 ]
@@ -41,7 +43,9 @@ KeyOption = Annotated[Path | None, typer.Option("--key", metavar="FILE", help="A
 @app.command()
 @command
 def header(
-    height: Annotated[int | None, typer.Argument(min=1, max=2**62, help="The newest if not given.")] = None,
+    height: Annotated[
+        int | None, typer.Argument(min=1, max=2**62, help="The block's height; by default the newest.")
+    ] = None,
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     node: NodeOption = "",
     genesis: GenesisOption = None,
@@ -49,7 +53,7 @@ def header(
     state: StateOption = _STATE,
     as_json: JsonOption = False,
 ) -> None:
-    """Check a header and all changes of validators before it. Exit code 1 if the node lies.
+    """Verify a header, and all earlier validator changes. Exit code 1 if the node's answer is invalid.
 
     \b
     Example: p2pledger proof light header --genesis genesis.bin --node 127.0.0.1:7400 --key broker-1.json
@@ -77,7 +81,7 @@ def header(
 @command
 def holding(
     who: Annotated[str, typer.Argument(metavar="WHO", help="A party's name, or an account in hexadecimal.")],
-    asset: Annotated[str, typer.Argument(help="Such as CNE100000007@CSDC.")],
+    asset: Annotated[str, typer.Argument(help="The asset, such as CNE100000007@CSDC.")],
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     node: NodeOption = "",
     genesis: GenesisOption = None,
@@ -85,7 +89,7 @@ def holding(
     state: StateOption = _STATE,
     as_json: JsonOption = False,
 ) -> None:
-    """Check what an account holds of an asset. Exit code 1 if the node lies.
+    """Verify an account's holding of an asset. Exit code 1 if the node's answer is invalid.
 
     \b
     Example: p2pledger proof light holding broker-1 CNE100000007@CSDC

@@ -28,7 +28,7 @@ app = typer.Typer(help="Prove holdings and retired records to counterparties.", 
 @command
 def holdings(
     who: Annotated[str, typer.Argument(metavar="WHO", help="A party's name, or an account in hexadecimal.")],
-    asset: Annotated[str, typer.Argument(help="Such as CNE100000007@CSDC.")],
+    asset: Annotated[str, typer.Argument(help="The asset, such as CNE100000007@CSDC.")],
     out: Annotated[Path, typer.Option("--out", help="The file to write.")],
     certificate: Annotated[
         Path | None,
@@ -79,7 +79,7 @@ def holdings(
 def record(
     what: Annotated[str, typer.Argument(help="The identifier of a record of any kind, or an instruction's reference.")],
     out: Annotated[Path | None, typer.Option("--out", help="Also write the file that proves it.")] = None,
-    by: Annotated[str, typer.Option("--by", metavar="WHO", help="Who made the instruction.")] = "",
+    by: Annotated[str, typer.Option("--by", metavar="WHO", help="The party that entered the instruction.")] = "",
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     node: NodeOption = "",
     reader: LookOption = "",
@@ -134,21 +134,23 @@ def _tell_record(
             print(visible(f"{indent}  {values}"))
     print(visible(f"signed by {', '.join(finality.signers)}"))
     print(f"genesis {finality.genesis_hash.hex()}")
-    say("Amounts are in smallest units: 10050 is 100.50 of a money with two decimals.")
+    say("Amounts are in smallest units: 10050 is 100.50 of a currency with two decimals.")
 
 
 @app.command("verify")
 @command
 def verify_proof(
-    path: Annotated[Path, typer.Argument(metavar="FILE", help="The file.")],
-    amount: Annotated[str, typer.Option("--amount", help="Whether so much is unencumbered.")] = "",
+    path: Annotated[Path, typer.Argument(metavar="FILE", help="The proof file.")],
+    amount: Annotated[str, typer.Option("--amount", help="Also check that this amount is unencumbered.")] = "",
     genesis: Annotated[
-        str, typer.Option("--genesis", metavar="HASH", help="The hash of the genesis; the cluster's if not given.")
+        str, typer.Option("--genesis", metavar="HASH", help="The genesis hash; by default the cluster's.")
     ] = "",
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     as_json: JsonOption = False,
 ) -> None:
-    """Check such a file, offline. Exit code 1 if it proves nothing, or if the amount is not unencumbered.
+    """Verify a proof of a holding or a record offline.
+
+    Exit code 1 if the proof is invalid, or if --amount is not unencumbered.
 
     \b
     Example: p2pledger proof verify holding.proof --amount 500 --genesis HASH
@@ -162,7 +164,7 @@ def verify_proof(
     known = known_genesis(genesis, directory)
     if is_record_proof(read_proof(path)):
         if amount:
-            raise InvalidInput(f"{path} proves a record, and no holding", hint="Leave out --amount", code="usage")
+            raise InvalidInput(f"{path} proves a record, not a holding", hint="Leave out --amount", code="usage")
         proved = checked(path, lambda data: check_record(data, known), "p2pledger.proof.verify/1", as_json)
         about = {"file": str(path), "ok": True, "genesis_known": known is not None}
         _tell_record("p2pledger.proof.verify/1", proved, about, as_json)
@@ -194,7 +196,7 @@ def verify_proof(
         how = "as known here" if known is not None else "compare it with the one that you know"
         print(f"  signed by {', '.join(found.finality.signers)}")
         print(f"  genesis {found.finality.genesis_hash.hex()} ({how})")
-        say("It was so after that block; whoever needs it to stay so has the units locked.")
+        say("The proof holds as of that block. Lock the units if they must stay available.")
     if not ok:
         raise SystemExit(1)
 

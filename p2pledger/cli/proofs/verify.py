@@ -22,24 +22,27 @@ if not TYPE_CHECKING:
 
 @command
 def verify(
-    node: Annotated[str, typer.Argument(help="A node's name; all nodes of the cluster if not given.")] = "",
+    node: Annotated[str, typer.Argument(help="A node's name; by default all nodes of the cluster.")] = "",
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     certificate: Annotated[
-        Path | None, typer.Option("--certificate", help="Check this proof that a block is final instead of stores.")
+        Path | None, typer.Option("--certificate", help="Verify this finality certificate instead of stores.")
     ] = None,
     genesis_hash: Annotated[
         str,
-        typer.Option("--genesis-hash", metavar="HEX", help="The network's, for files; else the directory's."),
+        typer.Option(
+            "--genesis-hash", metavar="HEX", help="The genesis hash, for verifying files; by default the directory's."
+        ),
     ] = "",
     as_json: JsonOption = False,
     export: Annotated[
-        Path | None, typer.Option("--export", metavar="FOLDER", help="Check what export wrote instead of stores.")
+        Path | None,
+        typer.Option("--export", metavar="FOLDER", help="Verify the output of 'report export' instead of stores."),
     ] = None,
 ) -> None:
-    """Check stored data offline: checksums, linkage, certificates, signatures, and all blocks executed again.
+    """Verify stored data offline: checksums, linkage, certificates and signatures. All blocks are re-executed.
 
-    Exit code 1 if anything is wrong; the damaged block is named. The store of a running node is copied to TMPDIR
-    first. With --certificate a file is checked instead, which needs only the hash of the genesis.
+    Exit code 1 if anything is wrong; the damaged block is named. The store of a running node is copied to TMPDIR first.
+    With --certificate a file is checked instead, which needs only the genesis hash.
     """
     from p2pledger.primitives.errors import InvalidInput
     from p2pledger.verification.stores import Audit, audit_directory

@@ -31,6 +31,6 @@ def check_export(out: Path, known: Trusted, *, as_json: bool) -> None:
     if genesis_hash:
         say(f"genesis {genesis_hash.hex()} ({'as known here' if known else 'compare it with the one that you know'})")
     if not found.is_signed:
-        say(f"nobody signs finality under this engine: compare block {block} of height {found.height} with a node")
+        say(f"this engine has no finality certificates: compare block {block} of height {found.height} with a node")
     if not ok:
         raise SystemExit(1)

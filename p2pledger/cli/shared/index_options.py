@@ -43,10 +43,10 @@ ToOption = Annotated[
 ]
 AssetOption = Annotated[str, typer.Option("--asset", help="Only rows about this asset, such as CND100000017@CSDC.")]
 PartyOption = Annotated[str, typer.Option("--party", help="Only rows about this party, or about one account.")]
-IndexOption = Annotated[str, typer.Option("--node", help="Whose index to read; the first one if not given.")]
-SecondsOption = Annotated[int, typer.Option("--seconds", min=1, max=86_400, help="How long a query may run.")]
+IndexOption = Annotated[str, typer.Option("--node", help="The node whose index to read; by default the first.")]
+SecondsOption = Annotated[int, typer.Option("--seconds", min=1, max=86_400, help="The time limit of a query.")]
 MemoryOption = Annotated[
-    int, typer.Option("--memory", metavar="MIB", min=256, max=2**20, help="How much memory a query may take.")
+    int, typer.Option("--memory", metavar="MIB", min=256, max=2**20, help="The memory limit of a query.")
 ]
 
 _CATCH_UP: Final = "Let its node run, and ask again"

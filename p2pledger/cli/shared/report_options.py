@@ -30,7 +30,10 @@ __all__ = ["CsvOption", "FromOption", "Source", "ToOption", "one_format", "opene
 
 FromOption = Annotated[str, typer.Option("--from", metavar="HEIGHT|TIME", help="The first height, time or day.")]
 ToOption = Annotated[
-    str, typer.Option("--to", "--at", metavar="HEIGHT|TIME", help="The last height, time or day; else the newest.")
+    str,
+    typer.Option(
+        "--to", "--at", metavar="HEIGHT|TIME", help="The last height, time or day; by default the newest block."
+    ),
 ]
 
 _PAGE: Final = 1_000

@@ -10,7 +10,8 @@ import typer
 from p2pledger.cli.output import say
 
 AcceptRiskOption = Annotated[
-    bool, typer.Option("--accept-risk", help="Go on although the network could become unable to make blocks or vote.")
+    bool,
+    typer.Option("--accept-risk", help="Proceed even if the network could become unable to produce blocks or vote."),
 ]
 
 

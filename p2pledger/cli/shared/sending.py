@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 __all__ = ["Ending", "MaxFeeOption", "SimulateOption", "TimeoutOption", "ended", "finish", "send"]
 
 SimulateOption = Annotated[
-    bool, typer.Option("--simulate", help="Only ask what would happen; nothing is sent to the ledger.")
+    bool, typer.Option("--simulate", help="Simulate the transaction; nothing is sent to the ledger.")
 ]
 MaxFeeOption = Annotated[
     int | None,
@@ -34,11 +34,11 @@ MaxFeeOption = Annotated[
         "--max-fee",
         min=0,
         max=2**64 - 1,
-        help="The most native money to pay; the network's fee if not given.",
+        help="The maximum fee in native money; by default the network's fee.",
         metavar="N",
     ),
 ]
-TimeoutOption = Annotated[float, typer.Option("--timeout", min=0.1, help="Seconds to wait until it is final.")]
+TimeoutOption = Annotated[float, typer.Option("--timeout", min=0.1, help="Seconds to wait for finality.")]
 
 
 @dataclass(frozen=True, slots=True)
@@ -131,8 +131,8 @@ async def ended(
         error.where = ", ".join(filter(None, (f"transaction {transaction.id.hex()}", error.where)))
         if error.code in ("timeout", "timed_out", "connection_lost"):
             error.hint = (
-                f"It may still become final. Look with: p2pledger tx show {transaction.id.hex()} "
-                f"--valid-until {transaction.valid_until}"
+                f"It may still become final. Check with: p2pledger tx show {transaction.id.hex()} --valid-until "
+                f"{transaction.valid_until}"
             )
         raise
     seconds = 0.0 if simulate else time.monotonic() - begun

@@ -50,7 +50,9 @@ _T = TypeVar("_T")
 WhoArgument = Annotated[
     str, typer.Argument(metavar="WHO", help="A party's name, or 12 to 64 hexadecimal digits of an account.")
 ]
-ReaderOption = Annotated[str, typer.Option("--as", metavar="NAME", help="Read as this member, whose key must be here.")]
+ReaderOption = Annotated[
+    str, typer.Option("--as", metavar="NAME", help="Read as this member, whose key must be in the directory.")
+]
 LookOption = Annotated[
     str, typer.Option("--as", metavar="NAME", help="Read as this member; a closed network shows only its own data.")
 ]

@@ -57,18 +57,22 @@ __all__ = ["agree", "listed", "portfolio", "service", "status"]
 
 PublishersOption = Annotated[
     list[str] | None,
-    typer.Option("--publisher", metavar="NAME", help="Who tells prices and rates; repeat it for whoever is next."),
+    typer.Option(
+        "--publisher", metavar="NAME", help="A publisher of prices and rates; repeat it to add fallbacks, in order."
+    ),
 ]
 GreatestAgeOption = Annotated[
-    int, typer.Option("--greatest-age", min=0, max=10_000, help="Days for which a price or rate stays good.")
+    int, typer.Option("--greatest-age", min=0, max=10_000, help="The maximum age of a price or rate, in days.")
 ]
 
 
 @command
 def agree(
     file: FileArgument,
-    by: Annotated[str, typer.Option("--by", metavar="NAME", help="The member from whose side the terms are written.")],
-    other: Annotated[str, typer.Option("--with", metavar="NAME", help="The other side.")],
+    by: Annotated[
+        str, typer.Option("--by", metavar="NAME", help="The member from whose perspective the terms are written.")
+    ],
+    other: Annotated[str, typer.Option("--with", metavar="NAME", help="The counterparty.")],
     publishers: PublishersOption = None,
     greatest_age: GreatestAgeOption = 5,
     directory: DirectoryOption = DEFAULT_DIRECTORY,
@@ -79,10 +83,10 @@ def agree(
     as_json: JsonOption = False,
     draft: DraftOption = None,
 ) -> None:
-    """Begin a contract between two members, by the terms in a file. From then on the ledger pays what is due.
+    """Enter into a contract between two members, with the terms in a file. The ledger then makes its payments.
 
-    Currencies in it are assets of the ledger, such as CNY@ICBC. Both sign: with their keys in the directory, or each
-    on his own machine, with --draft.
+    Its currencies are ledger assets, such as CNY@ICBC. Both members sign, either with their keys in the directory or on
+    their own machines, with --draft.
 
     \b
     Example: p2pledger contract agree loan.json --by broker-1 --with broker-2
@@ -94,7 +98,7 @@ def agree(
 
     remote, terms = Remote(directory), _terms_in(file)
     if terms.given.get("initialExchangeDate", terms.statusDate + 1) <= terms.statusDate:
-        say("initialExchangeDate is not after statusDate: the ledger takes the principal for paid")
+        say("initialExchangeDate is not after statusDate: the ledger treats the principal as already paid")
     one, two, *believed = (remote.consortium.account(name) for name in (by, other, *(publishers or ())))
     operation = AgreeContract(one, two, os.urandom(16), terms.encode(), tuple(believed), greatest_age)
     identifier = operation.id.hex()
@@ -109,12 +113,14 @@ def agree(
 def service(
     file: FileArgument,
     asset: Annotated[str, typer.Option("--asset", help="The bond, such as CND100000017@CSDC.")],
-    by: Annotated[str, typer.Option("--by", metavar="NAME", help="Its issuer, whose money the ledger draws.")],
-    per: Annotated[str, typer.Option("--per", metavar="UNITS", help="For how many units the terms are written.")],
+    by: Annotated[str, typer.Option("--by", metavar="NAME", help="The bond's issuer, whose account is debited.")],
+    per: Annotated[str, typer.Option("--per", metavar="UNITS", help="The number of units to which the terms refer.")],
     record_days: Annotated[
-        int, typer.Option("--record-days", min=1, max=30, help="Business days from a record day to its payment.")
+        int, typer.Option("--record-days", min=1, max=30, help="Business days from a record date to its payment date.")
     ] = 1,
-    rounding: Annotated[str, typer.Option("--rounding", help="Of each coupon: down, half_up or half_even.")] = "down",
+    rounding: Annotated[
+        str, typer.Option("--rounding", help="The rounding of each coupon: down, half_up or half_even.")
+    ] = "down",
     publishers: PublishersOption = None,
     greatest_age: GreatestAgeOption = 5,
     directory: DirectoryOption = DEFAULT_DIRECTORY,
@@ -125,9 +131,9 @@ def service(
     as_json: JsonOption = False,
     draft: DraftOption = None,
 ) -> None:
-    """Let the ledger pay a bond's coupons and instalments to its holders, and redeem it, by the terms in a file.
+    """Let the ledger service a bond, with the terms in a file: coupons, instalments and redemption.
 
-    The issuer and the bond's depository sign. `p2pledger asset action list ASSET` shows the next payment.
+    The issuer and the bond's depository sign. 'p2pledger asset action list ASSET' shows the next payment.
 
     \b
     Example: p2pledger contract service bond.json --asset CND100000017@CSDC --by CCDC --per 100
@@ -169,7 +175,7 @@ def listed(
     reader: LookOption = "",
     at: AtOption = "",
 ) -> None:
-    """List what a member has agreed upon with others, and what happens next.
+    """List a member's contracts and their next events.
 
     \b
     Example: p2pledger contract list broker-1
@@ -194,7 +200,7 @@ def status(
     reader: LookOption = "",
     at: AtOption = "",
 ) -> None:
-    """Show one contract on the ledger: its terms, what secures it, and what is still to be paid.
+    """Show a contract on the ledger: its terms, collateral and remaining cash flows.
 
     \b
     Example: p2pledger contract status ID
@@ -221,9 +227,9 @@ def status(
         events = [
             event for event in _projected(line, Observed().assuming(values_of(assume)), calendars) if event.payoff
         ]
-        print_flows(f"What {by} gets from {other}", terms, events)
+        print_flows(f"Cash flows to {by} from {other}", terms, events)
     except InvalidInput as error:
-        say(f"what is still to be paid is not known: {error}")
+        say(f"the remaining cash flows are not known: {error}")
     print(listing([line], *_columns(names)))
 
 
@@ -231,16 +237,16 @@ def status(
 def portfolio(
     who: WhoArgument,
     assume: AssumeOption = None,
-    asset: Annotated[str, typer.Option("--asset", help="Only contracts that pay this, such as CNY@ICBC.")] = "",
+    asset: Annotated[str, typer.Option("--asset", help="Only contracts that pay this asset, such as CNY@ICBC.")] = "",
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     node: NodeOption = "",
     as_json: JsonOption = False,
     reader: LookOption = "",
     at: AtOption = "",
 ) -> None:
-    """Add up by month what a member will get and pay under all of its contracts.
+    """Sum the cash flows of all of a member's contracts by month.
 
-    Contracts that depend on a rate or a price need it by --assume. Those that cannot be added up are named.
+    Give the rates and prices on which contracts depend with --assume. Contracts that cannot be projected are listed.
 
     \b
     Example: p2pledger contract portfolio broker-1 --assume SHIBOR-3M=0.018

@@ -38,11 +38,15 @@ __all__ = ["AssumeOption", "FileArgument", "app", "only_contract", "print_flows"
 
 app = typer.Typer(help="Read, check, compare and project standard contracts.", no_args_is_help=True)
 
-FileArgument = Annotated[Path, typer.Argument(metavar="FILE", help="A JSON file with contracts by their names.")]
-UntilOption = Annotated[str, typer.Option("--until", metavar="DATE", help="Look no further, such as 2035-12-31.")]
+FileArgument = Annotated[Path, typer.Argument(metavar="FILE", help="A JSON file of contracts, keyed by name.")]
+UntilOption = Annotated[
+    str, typer.Option("--until", metavar="DATE", help="Project only up to this date, such as 2035-12-31.")
+]
 AssumeOption = Annotated[
     list[str] | None,
-    typer.Option("--assume", metavar="CODE=VALUE", help="A price or rate until the file has one; may be repeated."),
+    typer.Option(
+        "--assume", metavar="CODE=VALUE", help="Assume a price or rate until the file gives one; may be repeated."
+    ),
 ]
 
 
@@ -54,9 +58,11 @@ def contract() -> None:
 @app.command()
 @command
 def example(
-    kind: Annotated[str, typer.Argument(metavar="TYPE", help="Such as PAM, ANN or SWPPV; all if not given.")] = "",
+    kind: Annotated[
+        str, typer.Argument(metavar="TYPE", help="A contract type, such as PAM, ANN or SWPPV; by default all.")
+    ] = "",
 ) -> None:
-    """Print a file with a contract of a type, to begin with.
+    """Print an example contract to start from.
 
     \b
     Example: p2pledger contract example ANN > loans.json
@@ -75,7 +81,7 @@ def example(
 
 @app.command()
 @list_command
-def terms(word: Annotated[str, typer.Argument(help="Only terms with this word in them.")] = "") -> None:
+def terms(word: Annotated[str, typer.Argument(help="Only terms that contain this word.")] = "") -> None:
     """List the contract terms, and their meanings.
 
     \b
@@ -116,11 +122,11 @@ def flows(
     node: NodeOption = "",
     reader: LookOption = "",
 ) -> None:
-    """Show what each contract of a file pays, and when.
+    """Project the cash flows of each contract in a file.
 
-    A positive amount is received, a negative one is paid. A contract with an error is named, and the others are shown;
-    the exit code is 2 then. With --json the object has the events of each contract under its name. A calendar other
-    than NC and MF is read from the ledger in --directory.
+    A positive amount is received, and a negative one is paid. A contract with an error is reported and the others are
+    shown, with exit code 2. With --json the object has each contract's events under its name. A calendar other than NC
+    and MF is read from the ledger in --directory.
 
     \b
     Examples: p2pledger contract flows loans.json --until 2030-12-31
@@ -252,7 +258,7 @@ def show(file: FileArgument, as_json: JsonOption = False) -> None:
 @command
 def diff(
     first: Annotated[Path, typer.Argument(metavar="FILE", help="A JSON file with one contract.")],
-    second: Annotated[Path, typer.Argument(metavar="OTHER", help="Another one.")],
+    second: Annotated[Path, typer.Argument(metavar="OTHER", help="The file to compare it with.")],
     until: UntilOption = "",
     assume: AssumeOption = None,
     as_json: JsonOption = False,
@@ -260,7 +266,7 @@ def diff(
     node: NodeOption = "",
     reader: LookOption = "",
 ) -> None:
-    """Say how two contracts differ, in words and in money.
+    """Compare the terms and cash flows of two contracts.
 
     \b
     Example: p2pledger contract diff draft.json signed.json
@@ -322,7 +328,9 @@ def diff(
         ]
         print(f"\n{table(('day', '', left, right, 'more'), amounts, right=(left, right, 'more'))}")
     else:
-        print(f"\nWhat they pay cannot be compared: {unknown}" if unknown else "\nThey pay the same on the same days.")
+        print(
+            f"\nTheir cash flows cannot be compared: {unknown}" if unknown else "\nThey pay the same on the same days."
+        )
 
 
 async def ledger_calendars(client: Questions) -> dict[str, BusinessDays]:

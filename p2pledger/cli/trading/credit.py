@@ -29,14 +29,15 @@ __all__ = ["app"]
 app = typer.Typer(help="Credit lines, limits and committed positions.", no_args_is_help=True)
 
 _ADVICE: Final = {
-    "ok": "This is advice. For a promise the venue reserves the units: p2pledger market credit reserve",
+    "ok": "This check is only advisory. For a guarantee, the venue reserves the units: p2pledger market credit reserve",
     "holding": "The account has too few free units and no credit line: p2pledger market credit set-limit",
-    "commitment": "Too little is left of what is set aside for the venue: p2pledger market credit commit",
-    "credit_line": "Too little is left of the credit line. Settlement frees it, or the broker raises it",
-    "venue_limit": "Too little is left of the venue's limit. Settlement frees it, or the venue raises it",
-    "restricted": "An order reaches the account or the asset, the member is expelled, or the asset cannot be traded",
+    "commitment": "Too few of the units committed to the venue remain: p2pledger market credit commit",
+    "credit_line": "Too little of the credit line remains. Settlement frees it, or the broker can raise it",
+    "venue_limit": "Too little of the venue's limit remains. Settlement frees it, or the venue can raise it",
+    "restricted": "A regulatory order applies to the account or the asset, the member is expelled, or the asset "
+    "cannot be traded",
     "not_authorised": "The account has not authorised the venue: p2pledger market venue authorise",
-    "venue_off": "The depository has not switched the venue on for this asset: p2pledger market venue enable",
+    "venue_off": "The depository has not enabled the venue for this asset: p2pledger market venue enable",
     "unknown": "The account or the asset does not exist",
 }
 
@@ -44,14 +45,14 @@ _ADVICE: Final = {
 @app.command()
 @list_command
 def show(
-    who: Annotated[str, typer.Argument(metavar="[WHO]", help="A party or an account; everybody if not given.")] = "",
+    who: Annotated[str, typer.Argument(metavar="[WHO]", help="A party or an account; by default all.")] = "",
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     node: NodeOption = "",
     as_json: JsonOption = False,
     reader: LookOption = "",
     at: AtOption = "",
 ) -> None:
-    """List a party's limits and committed positions, and their use. It includes those that the party has granted.
+    """List a party's limits and committed positions, and their use. It includes limits that the party has granted.
 
     \b
     Example: p2pledger market credit show broker-1
@@ -96,9 +97,9 @@ def show(
 @command
 def check(
     who: WhoArgument,
-    asset: Annotated[str, typer.Argument(metavar="ASSET", help="What it would give: the security, or the money.")],
-    amount: Annotated[str, typer.Argument(metavar="AMOUNT", help="In units of the asset.")],
-    venue: Annotated[str, typer.Option("--venue", metavar="NAME", help="Where it would trade.")],
+    asset: Annotated[str, typer.Argument(metavar="ASSET", help="The asset to deliver: the security, or the cash.")],
+    amount: Annotated[str, typer.Argument(metavar="AMOUNT", help="The amount, in units of the asset.")],
+    venue: Annotated[str, typer.Option("--venue", metavar="NAME", help="The venue of the trade.")],
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     node: NodeOption = "",
     as_json: JsonOption = False,

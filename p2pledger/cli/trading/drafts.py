@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 __all__ = ["app"]
 
-app = typer.Typer(help="Let others sign a transaction, too.", no_args_is_help=True)
+app = typer.Typer(help="Collect several parties' signatures for a transaction.", no_args_is_help=True)
 
 FileArgument = Annotated[Path, typer.Argument(metavar="FILE", help="The draft.")]
 DraftArgument = Annotated[Path, typer.Argument(metavar="FILE", help="A draft's file, or its ID on the ledger.")]
@@ -38,7 +38,7 @@ def show(
     node: NodeOption = "",
     as_json: JsonOption = False,
 ) -> None:
-    """Show a draft's operations, its signers, and who is missing.
+    """Show a draft's operations, and who has and has not signed.
 
     \b
     Example: p2pledger draft show trade.draft
@@ -54,7 +54,8 @@ def show(
 def sign(
     file: DraftArgument,
     who: Annotated[
-        list[str] | None, typer.Argument(metavar="WHO", help="Members who sign; their keys are in the directory.")
+        list[str] | None,
+        typer.Argument(metavar="WHO", help="The members that sign; their keys must be in the directory."),
     ] = None,
     key: posted_drafts.KeyOption = None,
     directory: DirectoryOption = DEFAULT_DIRECTORY,
@@ -85,7 +86,7 @@ def sign(
     if not who and not key:
         missing = ", ".join(draft.missing) or "nobody"
         hint = "Name a member, or a key file with --key"
-        raise InvalidInput("it is not clear who signs", why=f"missing: {missing}", hint=hint, code="usage")
+        raise InvalidInput("no signer is given", why=f"missing: {missing}", hint=hint, code="usage")
     named = [keypair for name in who or () for keypair in keys_named(draft, name, directory)]
     draft.sign(*named, *[KeyFile.load(each).keypair for each in key or ()]).save(file)
     tell_draft(draft, file, as_json=as_json)
@@ -100,7 +101,7 @@ def merge(
     node: NodeOption = "",
     as_json: JsonOption = False,
 ) -> None:
-    """Put the signatures of copies into one file.
+    """Merge the signatures of several copies into one file.
 
     \b
     Example: p2pledger draft merge trade.draft from-broker-2.draft
@@ -123,7 +124,7 @@ def send(
     timeout: TimeoutOption = 60.0,
     as_json: JsonOption = False,
 ) -> None:
-    """Send a draft that all have signed, and wait until it is final. Sending it again does no harm.
+    """Send a fully signed draft, and wait until it is final. Sending it again is safe.
 
     \b
     Example: p2pledger draft send trade.draft

@@ -29,25 +29,31 @@ def import_files(
     dry_run: Annotated[
         bool, typer.Option("--dry-run", help="Check every row against the ledger; send nothing.")
     ] = False,
-    show: Annotated[bool, typer.Option("--show", help="Print the rows as they are read; needs no ledger.")] = False,
+    show: Annotated[bool, typer.Option("--show", help="Print the parsed rows; needs no ledger.")] = False,
     template: Annotated[
         Path | None,
         typer.Option("--template", metavar="PATH", help="Write empty tables: to NAME.xlsx, a folder, or - to print."),
     ] = None,
     sample: Annotated[
-        Path | None, typer.Option("--sample", metavar="PATH", help="Write filled tables: to NAME.xlsx or a folder.")
+        Path | None, typer.Option("--sample", metavar="PATH", help="Write sample tables: to NAME.xlsx or a folder.")
     ] = None,
     decimal: Annotated[
-        str, typer.Option("--decimal", metavar=".|,", help="The decimal separator, if the numbers do not show it.")
+        str, typer.Option("--decimal", metavar=".|,", help="The decimal separator, if the numbers are ambiguous.")
     ] = "",
     dates: Annotated[
-        str, typer.Option("--dates", metavar="dmy|mdy", help="The order in 01/02/2026, if the dates do not show it.")
+        str,
+        typer.Option(
+            "--dates", metavar="dmy|mdy", help="The order of day and month in 01/02/2026, if the dates are ambiguous."
+        ),
     ] = "",
     encoding: Annotated[
-        str, typer.Option("--encoding", metavar="NAME", help="Of CSV files that are not Unicode, such as gb18030.")
+        str,
+        typer.Option(
+            "--encoding", metavar="NAME", help="The encoding of CSV files that are not Unicode, such as gb18030."
+        ),
     ] = "",
     ignore: Annotated[
-        list[str] | None, typer.Option("--ignore", metavar="NAME", help="A column or sheet to leave out; repeatable.")
+        list[str] | None, typer.Option("--ignore", metavar="NAME", help="A column or sheet to ignore; may be repeated.")
     ] = None,
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     node: NodeOption = "",

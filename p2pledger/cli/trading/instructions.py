@@ -58,10 +58,10 @@ instruction_app = typer.Typer(help="Settlement instructions.", no_args_is_help=T
 InstructionArgument = Annotated[
     str,
     typer.Argument(
-        metavar="INSTRUCTION", help="Its reference; or its identifier, of which the first digits are enough."
+        metavar="INSTRUCTION", help="The instruction's reference, its identifier, or a unique prefix of the identifier."
     ),
 ]
-ByOption = Annotated[str, typer.Option("--by", metavar="WHO", help="Only what this party has instructed.")]
+ByOption = Annotated[str, typer.Option("--by", metavar="WHO", help="Only instructions that this party entered.")]
 
 
 def instruction_table(names: Names, lines: Sequence[ReasonLine]) -> str:
@@ -195,9 +195,9 @@ def instruction_simulate(
     reader: LookOption = "",
     at: AtOption = "",
 ) -> None:
-    """Say what settling an instruction at its time would give. Exit code 1 if it would be refused.
+    """Simulate settling an instruction at its due time. Exit code 1 if it would be refused.
 
-    Of a locked one this is what it will give, whatever lies between, save an order of authority.
+    For a locked instruction the result is certain, unless a regulatory order intervenes.
 
     \b
     Example: p2pledger instruction simulate T-1 --by broker-1
@@ -231,18 +231,22 @@ def instruction_simulate(
 @instruction_app.command("list")
 @list_command
 def instruction_list(
-    who: Annotated[str, typer.Option("--party", metavar="WHO", help="Only those in which it takes part.")] = "",
-    after: Annotated[str, typer.Option("--after", metavar="ID", help="Go on behind this one.")] = "",
+    who: Annotated[
+        str, typer.Option("--party", metavar="WHO", help="Only instructions in which this party takes part.")
+    ] = "",
+    after: Annotated[str, typer.Option("--after", metavar="ID", help="Start the page after this instruction.")] = "",
     limit: Annotated[int, typer.Option("--limit", min=1, max=1_000, help="Lines per page; --csv has all pages.")] = 100,
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     node: NodeOption = "",
     as_json: JsonOption = False,
     by: ByOption = "",
-    reference: Annotated[str, typer.Option("--reference", metavar="TEXT", help="Only those with this reference.")] = "",
+    reference: Annotated[
+        str, typer.Option("--reference", metavar="TEXT", help="Only instructions with this reference.")
+    ] = "",
     reader: LookOption = "",
     at: AtOption = "",
 ) -> None:
-    """List instructions: where each stands, and why.
+    """List instructions with their status and reason.
 
     \b
     Example: p2pledger instruction list --party broker-1

@@ -50,8 +50,8 @@ _NOTATION: Final = (
 
 ZoneOption: Final = typer.Option(
     "--zone",
-    help="A place such as Europe/Berlin, for --utc-offset and --offset-changes: its summer time is written into the "
-    "calendar, day by day, for as long as there is room.",
+    help="A time zone such as Europe/Berlin, instead of --utc-offset and --offset-changes. Its daylight "
+    "saving changes are written into the calendar, as many as fit.",
 )
 
 SignOption = Annotated[

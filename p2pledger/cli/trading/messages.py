@@ -30,16 +30,19 @@ if TYPE_CHECKING:
 
 __all__ = ["app"]
 
-app = typer.Typer(help="Take and give ISO 20022 messages.", no_args_is_help=True)
+app = typer.Typer(help="Receive and write ISO 20022 messages.", no_args_is_help=True)
 out_app = typer.Typer(help="Write advices, confirmations and statements.", no_args_is_help=True)
 app.add_typer(out_app, name="out")
 
 MemberOption = Annotated[
-    str, typer.Option("--as", metavar="NAME", help="Act as this member: with its key alone, on its messages alone.")
+    str, typer.Option("--as", metavar="NAME", help="Act as this member, using only its key and its messages.")
 ]
-ForOption = Annotated[str, typer.Option("--for", metavar="WHO", help="The side that gets it; else who instructed.")]
-OutOption = Annotated[Path | None, typer.Option("--out", help="The file to write; stdout if not given.")]
-InstructionArgument = Annotated[str, typer.Argument(help="A TxId, a reference, or the first digits of an identifier.")]
+ForOption = Annotated[
+    str,
+    typer.Option("--for", metavar="WHO", help="The party that receives the message; by default the instructing party."),
+]
+OutOption = Annotated[Path | None, typer.Option("--out", help="The file to write; by default stdout.")]
+InstructionArgument = Annotated[str, typer.Argument(help="A TxId, a reference, or a prefix of an identifier.")]
 NumberArgument = Annotated[int, typer.Argument(help="The message's number in the queue.")]
 
 
@@ -86,8 +89,8 @@ def take(
 ) -> None:
     """Enter instructions (sese.023) and cancellations (sese.020).
 
-    A file may hold many messages. A message enters once, however often it comes. What does not fit goes to the
-    exceptions queue: exit code 1.
+    A file may hold many messages. A message is entered only once, however often it arrives. Rejected messages go to the
+    exceptions queue, with exit code 1.
 
     \b
     Example: p2pledger message in sell.xml --as broker-1
@@ -161,14 +164,14 @@ def _outcome_text(done: Processed) -> str:
 @command
 def queue(
     with_closed: Annotated[
-        bool, typer.Option("--all", help="Also what entered, or was dismissed or replaced.")
+        bool, typer.Option("--all", help="Include entered, dismissed and replaced messages.")
     ] = False,
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     member: MemberOption = "",
     as_json: JsonOption = False,
     as_csv: CsvOption = False,
 ) -> None:
-    """List the messages that have not entered, and why.
+    """List the messages that were not entered, with the reasons.
 
     \b
     Example: p2pledger message queue --all
@@ -196,7 +199,7 @@ def show(
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     member: MemberOption = "",
 ) -> None:
-    """Write a message as it came, to correct it.
+    """Write a queued message as received, for correction.
 
     \b
     Example: p2pledger message show 3 --out sell.xml
@@ -208,14 +211,14 @@ def show(
 @app.command()
 @command
 def retry(
-    numbers: Annotated[list[int] | None, typer.Argument(help="Numbers in the queue.")] = None,
-    everything: Annotated[bool, typer.Option("--all", help="All open messages.")] = False,
+    numbers: Annotated[list[int] | None, typer.Argument(help="Message numbers in the queue.")] = None,
+    everything: Annotated[bool, typer.Option("--all", help="Retry all open messages.")] = False,
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     node: NodeOption = "",
     member: MemberOption = "",
     as_json: JsonOption = False,
 ) -> None:
-    """Try queued messages again.
+    """Retry queued messages.
 
     \b
     Example: p2pledger message retry 3 4
@@ -226,7 +229,7 @@ def retry(
         chosen = list(map(box.get, numbers) if numbers else filter(box.may_see, box.inbox.messages()))
         for message in chosen:
             if message.status not in ("open", "entered"):
-                hint = "To enter it all the same, send it again with 'p2pledger message in'"
+                hint = "To enter it anyway, send it again with 'p2pledger message in'"
                 raise InvalidInput(f"message {message.number} was {message.status}", hint=hint, code="not_open")
         _process(box, [message.number for message in chosen], directory, node, as_json)
 
@@ -234,13 +237,13 @@ def retry(
 @app.command()
 @command
 def dismiss(
-    numbers: Annotated[list[int], typer.Argument(help="Numbers in the queue.")],
-    note: Annotated[str, typer.Option("--note", help="Why; it is kept with the message.")] = "",
+    numbers: Annotated[list[int], typer.Argument(help="Message numbers in the queue.")],
+    note: Annotated[str, typer.Option("--note", help="The reason, which is stored with the message.")] = "",
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     member: MemberOption = "",
     as_json: JsonOption = False,
 ) -> None:
-    """Take messages out of the queue, and keep them.
+    """Dismiss queued messages. They stay on record.
 
     \b
     Example: p2pledger message dismiss 3 --note 'sent in error'
@@ -257,7 +260,7 @@ def dismiss(
 @app.command("example")
 @command
 def write_example(
-    receive: Annotated[bool, typer.Option("--receive", help="The buyer's side instead of the seller's.")] = False,
+    receive: Annotated[bool, typer.Option("--receive", help="Write the buyer's side instead of the seller's.")] = False,
     out: OutOption = None,
 ) -> None:
     """Write a sese.023 that a new cluster accepts today.
@@ -380,7 +383,9 @@ def cancellation(
 @command
 def confirmation(
     instruction: InstructionArgument,
-    part: Annotated[int, typer.Option("--part", min=0, help="Which part, from 1 on, if it settles in parts.")] = 0,
+    part: Annotated[
+        int, typer.Option("--part", min=0, help="The part, counted from 1, of an instruction that settles in parts.")
+    ] = 0,
     who: ForOption = "",
     out: OutOption = None,
     directory: DirectoryOption = DEFAULT_DIRECTORY,
@@ -430,7 +435,7 @@ def holdings(
 def transactions(
     who: WhoArgument,
     first: Annotated[str, typer.Option("--from", metavar="DAY", help="The first day, such as 2026-03-01.")],
-    last: Annotated[str, typer.Option("--to", metavar="DAY", help="The last day; up to now if not given.")] = "",
+    last: Annotated[str, typer.Option("--to", metavar="DAY", help="The last day; by default up to now.")] = "",
     out: OutOption = None,
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     node: NodeOption = "",

@@ -27,11 +27,13 @@ if TYPE_CHECKING:
 
 __all__ = ["app"]
 
-app = typer.Typer(help="Netting: cycles, caps and cover, defaults.", no_args_is_help=True)
+app = typer.Typer(help="Run netting cycles: members, cover and defaults.", no_args_is_help=True)
 
 _Paged = TypeVar("_Paged", "CycleNets", "CycleLegs")
-MarketArgument = Annotated[str, typer.Argument(metavar="MARKET", help="The name of its calendar.")]
-CycleOption = Annotated[int, typer.Option("--cycle", min=0, max=2**32 - 1, help="Its number; 0 is the newest.")]
+MarketArgument = Annotated[str, typer.Argument(metavar="MARKET", help="The market, named like its calendar.")]
+CycleOption = Annotated[
+    int, typer.Option("--cycle", min=0, max=2**32 - 1, help="The cycle's number; 0 for the newest.")
+]
 _MODES = {"gross": "gross", "cash": "securities at once and cash net", "both": "securities and cash net"}
 
 
@@ -103,16 +105,16 @@ def show(
 def nets(
     market: MarketArgument,
     cycle: CycleOption = 0,
-    party: Annotated[str, typer.Option("--party", help="Only the nets of this party.")] = "",
+    party: Annotated[str, typer.Option("--party", help="Only the net positions of this party.")] = "",
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     node: NodeOption = "",
     as_json: JsonOption = False,
     reader: LookOption = "",
     at: AtOption = "",
 ) -> None:
-    """List gross and net of a cycle by asset and account.
+    """List a cycle's gross and net amounts by asset and account.
 
-    Of an open cycle these are the amounts to fund before it closes.
+    For an open cycle these are the amounts to fund before it closes.
 
     \b
     Example: p2pledger netting nets XNET --party broker-1
@@ -147,7 +149,9 @@ def nets(
 def legs(
     market: MarketArgument,
     cycle: CycleOption = 0,
-    removed: Annotated[bool, typer.Option("--removed", help="Only those of removed instructions.")] = False,
+    removed: Annotated[
+        bool, typer.Option("--removed", help="Only the legs of instructions that were removed from the cycle.")
+    ] = False,
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     node: NodeOption = "",
     as_json: JsonOption = False,
@@ -155,7 +159,7 @@ def legs(
     at: AtOption = "",
     party: Annotated[str, typer.Option("--party", help="Only the legs of this party.")] = "",
 ) -> None:
-    """List the legs of a cycle, and who was short.
+    """List the legs of a cycle, and the parties that were short.
 
     \b
     Example: p2pledger netting legs XNET --cycle 1 --removed

@@ -31,9 +31,9 @@ def obligations(
     reader: LookOption = "",
     at: AtOption = "",
 ) -> None:
-    """List the open debts of a party, and the debts to it. The ledger collects them from the debtor's free units.
+    """List a party's payables and receivables. The ledger collects them from the debtor's free units.
 
-    To end one yourself: p2pledger market obligation pay, set-off or write-off.
+    To close one yourself: p2pledger market obligation pay, set-off or write-off.
 
     \b
     Example: p2pledger market obligation list broker-1

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
 __all__ = ["app"]
 
-app = typer.Typer(help="Penalties for late trades.", no_args_is_help=True)
+app = typer.Typer(help="Set and list penalties for settlement fails.", no_args_is_help=True)
 
 
 @app.command("list")
@@ -38,7 +38,7 @@ def listed(
     reader: LookOption = "",
     at: AtOption = "",
 ) -> None:
-    """List the penalties that a party pays and gets, day by day. A venue sees those on its trades.
+    """List the daily penalties that a party pays and receives. A venue sees the penalties on its trades.
 
     \b
     Example: p2pledger market penalties list broker-1
@@ -98,7 +98,7 @@ def rules(
     reader: LookOption = "",
     at: AtOption = "",
 ) -> None:
-    """Show a market's penalty rates, retries and buy-in day. `p2pledger market penalties set-rules` sets them.
+    """Show a market's penalty rates, retries and buy-in day. 'p2pledger market penalties set-rules' sets them.
 
     \b
     Example: p2pledger market penalties rules XETRA

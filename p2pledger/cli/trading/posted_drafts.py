@@ -38,18 +38,19 @@ KeyOption = Annotated[list[Path] | None, typer.Option("--key", metavar="FILE", h
 @command
 def post(
     file: Annotated[Path, typer.Argument(metavar="FILE", help="An unsigned draft, as --draft writes it.")],
-    by: Annotated[str, typer.Option("--by", metavar="WHO", help="Who posts it.")],
+    by: Annotated[str, typer.Option("--by", metavar="WHO", help="The member that posts the draft.")],
     deadline: Annotated[
-        str, typer.Option("--deadline", help="A span such as 30m, 8h or 3d, or a time with its offset.")
+        str,
+        typer.Option("--deadline", help="The deadline: a duration such as 30m, 8h or 3d, or a time with its offset."),
     ] = "24h",
-    unsigned: Annotated[bool, typer.Option("--unsigned", help="Do not sign it yet.")] = False,
+    unsigned: Annotated[bool, typer.Option("--unsigned", help="Post the draft without signing it.")] = False,
     key: KeyOption = None,
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     node: NodeOption = "",
     timeout: TimeoutOption = 60.0,
     as_json: JsonOption = False,
 ) -> None:
-    """Put a draft on the ledger for others to sign. If it asks you and others, this signs for you.
+    """Post a draft on the ledger for others to sign. If it needs your signature and others', this also signs it.
 
     \b
     Example: p2pledger draft post trade.draft --by broker-1 --deadline 8h
@@ -71,7 +72,7 @@ def post(
 @list_command
 def listed(
     who: WhoArgument,
-    ended: Annotated[bool, typer.Option("--all", help="Also those that were executed, declined or expired.")] = False,
+    ended: Annotated[bool, typer.Option("--all", help="Include executed, declined and expired drafts.")] = False,
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     node: NodeOption = "",
     as_json: JsonOption = False,
@@ -101,14 +102,14 @@ def listed(
 def decline(
     identifier: Annotated[str, typer.Argument(metavar="ID", help="A draft on the ledger.")],
     who: WhoArgument,
-    reason: Annotated[str, typer.Option("--reason", help="Why, for the others to read.")] = "",
+    reason: Annotated[str, typer.Option("--reason", help="The reason, which the other signers can read.")] = "",
     key: KeyOption = None,
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     node: NodeOption = "",
     timeout: TimeoutOption = 60.0,
     as_json: JsonOption = False,
 ) -> None:
-    """Decline a draft on the ledger, or withdraw your own. That ends it for everybody.
+    """Decline a draft on the ledger, or withdraw your own. This ends the draft for all signers.
 
     \b
     Example: p2pledger draft decline ID broker-2 --reason "wrong price"

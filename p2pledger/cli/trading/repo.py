@@ -87,7 +87,7 @@ def listed(
 @app.command()
 @command
 def show(
-    identifier: Annotated[str, typer.Argument(metavar="ID", help="The identifier of the repo, or its first digits.")],
+    identifier: Annotated[str, typer.Argument(metavar="ID", help="The repo's identifier, or a unique prefix.")],
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     node: NodeOption = "",
     as_json: JsonOption = False,

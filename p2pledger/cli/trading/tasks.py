@@ -44,7 +44,7 @@ def tasks(
     reader: LookOption = "",
     at: AtOption = "",
 ) -> None:
-    """Show what waits for a party, the most urgent first: to be covered, affirmed, let go, cancelled, paid, explained.
+    """List the actions that a party must take, most urgent first: cover, affirm, release, cancel, pay or explain.
 
     \b
     Example: p2pledger party tasks broker-2
@@ -65,7 +65,7 @@ def tasks(
         ("id", lambda line: plain_of(line.reference)),
     )
     if any(line.what == "cover" for line in lines):
-        say("what is not there in time is tried again on each business day, until the day that is named")
+        say("an instruction that is not covered in time is retried on each business day, until the date shown")
     if any(line.what == "sign_draft" for line in lines):
         say("'p2pledger draft show ID' shows a draft; 'draft sign ID WHO' or 'draft decline ID WHO' answers it")
     if any(line.what == "check_recovery" for line in lines):
@@ -79,16 +79,14 @@ def tasks(
 
 @list_command
 def breaks(
-    asset: Annotated[str, typer.Option("--asset", help="Only of this mirror, such as CND100000017@CCDC.")] = "",
-    with_closed: Annotated[
-        bool, typer.Option("--all", help="Also those after which the registers agreed again.")
-    ] = False,
+    asset: Annotated[str, typer.Option("--asset", help="Only this mirror asset, such as CND100000017@CCDC.")] = "",
+    with_closed: Annotated[bool, typer.Option("--all", help="Include resolved breaks.")] = False,
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     node: NodeOption = "",
     as_json: JsonOption = False,
     at: AtOption = "",
 ) -> None:
-    """List the mirrors that do not hold what their registers outside the ledger do, by their last reconciliation.
+    """List the mirrors whose total differed from their external register's at the last reconciliation.
 
     \b
     Example: p2pledger asset link breaks

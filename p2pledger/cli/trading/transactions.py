@@ -24,10 +24,10 @@ app = typer.Typer(help="Send transactions.", no_args_is_help=True)
 @app.command(cls=AmountCommand)
 @command
 def transfer(
-    source: Annotated[str, typer.Argument(metavar="FROM", help="Who gives.")],
-    target: Annotated[str, typer.Argument(metavar="TO", help="Who receives.")],
-    asset: Annotated[str, typer.Argument(help="Such as CNE100000007@CSDC or CNY@ICBC.")],
-    amount: Annotated[str, typer.Argument(help="In whole units, with decimals where the asset has them.")],
+    source: Annotated[str, typer.Argument(metavar="FROM", help="The sender.")],
+    target: Annotated[str, typer.Argument(metavar="TO", help="The receiver.")],
+    asset: Annotated[str, typer.Argument(help="The asset, such as CNE100000007@CSDC or CNY@ICBC.")],
+    amount: Annotated[str, typer.Argument(help="The amount in units, with decimals if the asset has them.")],
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     node: NodeOption = "",
     simulate: SimulateOption = False,
@@ -36,7 +36,7 @@ def transfer(
     as_json: JsonOption = False,
     draft: DraftOption = None,
 ) -> None:
-    """Transfer units of an asset. Signed with the giver's key from the cluster's directory.
+    """Transfer units of an asset. It is signed with the sender's key from the cluster's directory.
 
     \b
     Example: p2pledger tx transfer broker-1 broker-2 CNE100000007@CSDC 100
@@ -57,12 +57,12 @@ def transfer(
 @app.command(cls=AmountCommand)
 @command
 def trade(
-    seller: Annotated[str, typer.Argument(help="Who gives the security.")],
-    buyer: Annotated[str, typer.Argument(help="Who pays.")],
-    security: Annotated[str, typer.Argument(help="Such as CNE100000007@CSDC.")],
-    quantity: Annotated[str, typer.Argument(help="Units of the security.")],
-    money: Annotated[str, typer.Argument(help="Such as CNY@ICBC.")],
-    price: Annotated[str, typer.Argument(help="The money for all of it, such as 1050.25.")],
+    seller: Annotated[str, typer.Argument(help="The party that delivers the security.")],
+    buyer: Annotated[str, typer.Argument(help="The party that pays the cash.")],
+    security: Annotated[str, typer.Argument(help="The security, such as CNE100000007@CSDC.")],
+    quantity: Annotated[str, typer.Argument(help="The quantity of the security.")],
+    money: Annotated[str, typer.Argument(help="The cash asset, such as CNY@ICBC.")],
+    price: Annotated[str, typer.Argument(help="The total settlement amount, such as 1050.25.")],
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     node: NodeOption = "",
     simulate: SimulateOption = False,
@@ -102,9 +102,9 @@ def trade(
 @app.command()
 @command
 def pay(
-    source: Annotated[str, typer.Argument(metavar="FROM", help="Who pays.")],
-    target: Annotated[str, typer.Argument(metavar="TO", help="A member, or a node: 'node NAME'.")],
-    amount: Annotated[int, typer.Argument(parser=native_money, metavar="AMOUNT", help="Native money.")],
+    source: Annotated[str, typer.Argument(metavar="FROM", help="The payer.")],
+    target: Annotated[str, typer.Argument(metavar="TO", help="The payee: a member, or a node as 'node NAME'.")],
+    amount: Annotated[int, typer.Argument(parser=native_money, metavar="AMOUNT", help="The amount of native money.")],
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     node: NodeOption = "",
     simulate: SimulateOption = False,
@@ -113,7 +113,7 @@ def pay(
     as_json: JsonOption = False,
     draft: DraftOption = None,
 ) -> None:
-    """Pay native money, in which fees are paid and which is staked.
+    """Pay native money, which is used for fees and staking.
 
     \b
     Example: p2pledger tx pay broker-1 broker-2 500
@@ -134,8 +134,10 @@ def pay(
 @app.command()
 @command
 def finality(
-    asset: Annotated[str, typer.Argument(help="Such as CNE100000007@CSDC.")],
-    confirmations: Annotated[int, typer.Argument(min=0, help="Blocks above it; 0: only what the engine calls final.")],
+    asset: Annotated[str, typer.Argument(help="The asset, such as CNE100000007@CSDC.")],
+    confirmations: Annotated[
+        int, typer.Argument(min=0, help="The number of later blocks required; 0 relies on the engine's finality alone.")
+    ],
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     node: NodeOption = "",
     simulate: SimulateOption = False,
@@ -238,7 +240,7 @@ def show(
         print(f"not found  {wanted.hex()}")
         say(f"not on the ledger at height {final_height} as valid until height {valid_until}")
         if final_height < valid_until:
-            say("it may still become final; is --valid-until the height that was told when it was sent?")
+            say("it may still become final; is --valid-until the height that was printed when it was sent?")
         else:
             say("it can no longer become final; one that was final long ago is not remembered under its id")
     else:
