@@ -119,6 +119,20 @@ def test_a_trade_that_a_cycle_removed_settles_when_a_gross_market_delivers():
     assert (state(world, trades[1]).settlement, debtors(world)) == (Settlement.SETTLED, set())
 
 
+def test_a_removed_trade_settles_when_the_seller_and_then_the_buyer_is_funded():
+    world = market()
+    world.do(SetNetting(account("operator"), "TARGET", NettingMode.BOTH), "operator")
+    legs = [leg("alice", "bob", SHARE, 1_500), leg("bob", "alice", CASH, 100)]
+    [trade] = agreed(world, [("alice", "bob", legs, "TARGET")])
+    run(world, at(TODAY, 14, 30))
+    world.do([Transfer(BOB, ALICE, CASH, world.free("bob", CASH)), Issue(SHARE, ALICE, 500)], "bob", "issuer")
+    run(world, at(TODAY, 15))
+    assert (state(world, trade).settlement, debtors(world)) == (Settlement.FAILING, {ALICE})
+    world.do(Transfer(ALICE, BOB, CASH, 100), "alice")
+    run(world, at(TODAY, 17))
+    assert (state(world, trade).settlement, debtors(world)) == (Settlement.SETTLED, set())
+
+
 def test_a_part_passes_down_a_chain_and_opposite_trades_do_not_loop():
     world = market()
     allow(world)

@@ -418,7 +418,7 @@ def _attempt(books: Books, place: BlockContext, identifier: bytes, row: Instruct
 
 def fail_after_part(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, refusal: Refused) -> int:
     """As ``mark_failing``, but first settles gross what is covered, if the sides allow it. Returns the added cost."""
-    if row.is_locked or _short_at(refusal) is None or not _settles_in_part(books, place, identifier, row):
+    if row.is_locked or short_leg_of(refusal) is None or not _settles_in_part(books, place, identifier, row):
         mark_failing(books, place, identifier, row, refusal)
         return 0
     # The rest is tried at once, to learn who is short of it. That need not be the same side.
@@ -428,7 +428,7 @@ def fail_after_part(books: Books, place: BlockContext, identifier: bytes, row: I
     return row.leg_count
 
 
-def _short_at(refusal: Refused) -> int | None:
+def short_leg_of(refusal: Refused) -> int | None:
     """Return the leg whose deliverer is short; None for any other cause."""
     is_short = refusal.reason in (Reason.INSUFFICIENT_FREE, Reason.INSUFFICIENT_ALLOCATION)
     return refusal.index if is_short and isinstance(refusal, LegRefused) else None
@@ -470,7 +470,7 @@ def mark_failing(books: Books, place: BlockContext, identifier: bytes, row: Inst
         return
     elif refusal.reason is not Reason.TOO_EARLY:
         row = replace(row, settlement=Settlement.FAILING)
-        short_leg, day = _short_at(refusal), open_day(calendar, place.time_ms)
+        short_leg, day = short_leg_of(refusal), open_day(calendar, place.time_ms)
         note_fail(books, place, identifier, row, short_leg)
         if short_leg is not None:
             wait_for_units(books, place, identifier, row, short_leg)

@@ -13,9 +13,10 @@ from p2pledger.ledger.market.features.settlement.fails.waiting import (
     holding_id,
     keep_waiting,
     queue_heads,
+    wait_for_units,
 )
 from p2pledger.ledger.market.features.settlement.rows import InstructionRow, LegRow, legs_of, put_instruction, with_due
-from p2pledger.ledger.market.features.settlement.settling import settle_instruction
+from p2pledger.ledger.market.features.settlement.settling import settle_instruction, short_leg_of
 from p2pledger.ledger.market.holdings.backlog import backlog_of
 from p2pledger.ledger.market.holdings.due import DueKind, is_scheduled, schedule
 from p2pledger.ledger.rule import BlockContext, Refused
@@ -65,8 +66,10 @@ def _retry(books: Books, place: BlockContext, identifier: bytes) -> int:
         mark = books.mark()
         try:
             settle_instruction(books, place, identifier, row, 0)
-        except Refused:
+        except Refused as refusal:
             books.back_to(mark)
+            if (short_leg := short_leg_of(refusal)) is not None:
+                wait_for_units(books, place, identifier, row, short_leg)
     for holding in dict.fromkeys(holding_id(leg.asset, leg.taker) for leg in legs):
         schedule(books, place.as_of_ms, DueKind.RETRY_FUNDED, holding)
     return len(legs)
