@@ -64,31 +64,27 @@ _LAST_WORDS_S = 5.0
 
 
 class Cluster:
-    """A consortium of validator processes, from ``async with`` to its end.
+    """A local network of validators that runs for the duration of an ``async with`` block.
 
         async with Cluster(validators=4, seed=7) as cluster:
             client = await cluster.client("broker-1")
 
-    ``validators``: how many (CCDC, CSDC, VENUE-A, VENUE-B, ...), or their names.
-    ``profile``: public, private or consortium (the default); ``engine``: simplex, pow, pos, dpos or poa, the profile's
-    own if none is given.
-    ``seed``: DEV KEYS from this number, which anybody can compute; without it the keys are random.
-    ``directory``: where everything is kept; a cluster that is there already goes on. Without it a temporary directory
-    is used and removed at the end.
-    ``network``: the file of a manifest that says what lies between the nodes (``p2pledger.network.topology``), of which
-    the directory keeps a copy; without one a cluster that is there goes on with its own; "none" ends that.
-    ``trace``: whether the nodes write down when what happened to each batch and block (``p2pledger.network.tracing``).
-    ``degree``: with how many others each node has sessions, all else is relayed; 0: with everybody.
-    ``opening``: whether a new ledger gets sample assets that the brokers hold: money, a bond, a share.
-    ``rules``: the rules version with which a new network begins, the newest if none is given.
-    ``processes``: False runs all nodes in this process, in a thread of their own. They are there in a fraction of a
-    second, and have the same disks, sockets and TLS; but they cannot be paused, nor killed as hard, and share one core.
-    ``index``: the node beside which the past is kept by account (``Ledger.events``); True: the first one; False: none;
-    None: what the directory had.
-    ``overrides``: single parameters of the genesis by name, such as ``{"block_interval_ms": 40}``.
+    ``validators``: their number (CCDC, CSDC, VENUE-A, VENUE-B, ...) or their names.
+    ``profile``: public, private or consortium (the default).
+    ``engine``: simplex, pow, pos, dpos or poa; by default the profile's.
+    ``seed``: derives development keys, which anybody can compute. Without it the keys are random.
+    ``directory``: holds all files, and an existing cluster there is resumed. The default is a temporary directory.
+    ``network``: a manifest of latencies and bandwidths, which the directory keeps for later runs; "none" removes it.
+    ``trace``: whether the nodes record the timings of each batch and block.
+    ``degree``: the number of peers of each node, which relay for the others; 0 connects all nodes.
+    ``opening``: whether the brokers of a new ledger get sample assets: money, a bond and a share.
+    ``rules``: the first rules version of a new network; by default the newest.
+    ``processes``: False runs all nodes in one thread of this process, with real files, sockets and TLS. They start in a
+    fraction of a second, but share one core, and cannot be paused or killed as abruptly.
+    ``index``: the node that keeps the history index. True means the first, False none, and None the stored setting.
+    ``overrides``: genesis parameters by name, such as ``{"block_interval_ms": 40}``.
 
-    InvalidInput (``directory_in_use``) if another process has the directory; NodeFailed if fewer nodes
-    than a quorum come up.
+    Raises InvalidInput ``directory_in_use``, or NodeFailed if fewer nodes than a quorum start.
     """
 
     def __init__(
