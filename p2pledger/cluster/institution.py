@@ -4,9 +4,9 @@ card.toml        its name, roles, public keys and address
 keys/NAME.json   its member key, which signs transactions and votes on proposals
 nodes/NAME/      its node: node key, config.json, store and log
 network.json     the network file by which it joined
-contacts.json    the validators that its commands have learnt of, if it has no node
+contacts.json    the validators that its commands have discovered, if it has no node
 genesis.bin      the genesis from that file
-admission.toml   the proposal by which a member gets it admitted, if it needs one
+admission.toml   the proposal to admit it, which a member submits; only if it needs one
 """
 
 from __future__ import annotations

@@ -183,11 +183,11 @@ def holding_under(finality: Finality, holder: bytes, held: bytes, proved: Sequen
 def _obstacles(asset: Asset, account: Account, owner: Account | None, nature: str) -> tuple[str, ...]:
     """Why nothing of the holding is unencumbered, in sentences."""
     found: Sequence[tuple[bool, str]] = (
-        (bool(asset.flags & AssetFlag.ORDERED), "the asset is under an order of authority"),
-        (bool(account.flags & AccountFlag.ORDERED), "the account is under an order of authority"),
-        (owner is not None and bool(owner.flags & AccountFlag.ORDERED), "its owner is under an order of authority"),
+        (bool(asset.flags & AssetFlag.ORDERED), "the asset is under a regulatory order"),
+        (bool(account.flags & AccountFlag.ORDERED), "the account is under a regulatory order"),
+        (owner is not None and bool(owner.flags & AccountFlag.ORDERED), "its owner is under a regulatory order"),
         (bool(asset.flags & AssetFlag.INACTIVE), "the asset is not active"),
-        (bool(asset.flags & AssetFlag.QUARANTINED), "the money's bank is in quarantine"),
+        (bool(asset.flags & AssetFlag.QUARANTINED), "the issuing bank is in quarantine"),
         (bool(account.flags & AccountFlag.OMNIBUS), "the account holds for others: title is with its beneficiaries"),
         (nature == "mirror", "the holding mirrors another register and carries no title"),
     )

@@ -1,18 +1,18 @@
-"""What lies in the directory of one node.
+"""The files in a node's directory.
 
-genesis.bin     the agreement, canonical; its hash names the network
+genesis.bin     the canonical genesis; its hash identifies the network
 node.key        the node key as JSON: {"public_key": hex, "seed": hex}; mode 0600, anything wider is refused
-config.json     name, where to listen, where the peers are
+config.json     the node's name, listen address, peers and other settings
 never_voted     present until the first start: this key has never voted anywhere
 serve-parties   admits registered parties as clients; only in a development cluster
-network.toml    what lies between the nodes, if config.json names it
-rules.json      the next rules version and who has approved it, if there is one
-contacts.json   where the validators listen; only in the node of an institution
-original, voted_view    tell the files of such a validator from a copy
-ended_chain, later_vote    keep it from voting: after a report for a restart, or a vote that its log lacks
+network.toml    the links' latency, bandwidth and loss, if config.json names the file
+rules.json      a proposed rules version with its approvals, if any
+contacts.json   the validators' addresses; only in an institution's node
+original, voted_view    distinguish the original files of an institution's validator from a copy
+ended_chain, later_vote    stop the node from voting, after a restart report or a vote that its log lacks
 votes.db-records    the newest votes and blocks; present while the node runs, and after a crash
-scrub.json    the position and the findings of the check for damage
-votes.db, chain.db, snapshots/, index/, addresses.bin, lock, node.log, trace.csv, timings.bin      made by the node
+scrub.json    the progress and findings of the integrity check
+votes.db, chain.db, snapshots/, index/, addresses.bin, lock, node.log, trace.csv, timings.bin      created by the node
 """
 
 from __future__ import annotations
@@ -104,14 +104,14 @@ class PeerAddress:
 
 @dataclass(frozen=True, slots=True)
 class ServerConfig:
-    """``listen_port`` 0 takes a free port at every start; peers may be told anew while it runs."""
+    """``listen_port`` 0 picks a free port at every start; peers may be told anew while it runs."""
 
     directory: Path
     name: str
     """The node's display name: 1 to 64 bytes."""
     listen_host: str = "127.0.0.1"
     listen_port: int = 0
-    """0 takes a free port at every start."""
+    """0 picks a free port at every start."""
     peers: tuple[PeerAddress, ...] = ()
     """Other nodes to connect to, each with a key, a host and a port."""
     snapshot_every: int = 2_000
@@ -131,7 +131,7 @@ class ServerConfig:
     index: bool = False
     """Whether to keep an index of history by account, row and transaction."""
     index_port: int = 0
-    """Where the index listens; 0 takes a free port at every start."""
+    """Where the index listens; 0 picks a free port at every start."""
     from_snapshot: bool = False
     """Whether a node without blocks starts from a peer's snapshot instead of the genesis."""
     max_snapshot_mib: int = UNSET
@@ -147,17 +147,17 @@ class ServerConfig:
     metrics: str = ""
     """HOST:PORT at which /health and /metrics are served; disabled if empty."""
     mempool_bytes: int = 16_777_216
-    """The most bytes of transactions that are in no batch yet; at least 4 MiB."""
+    """The maximum bytes of transactions that are in no batch yet; at least 4 MiB."""
     session_queue_bytes: int = 16_777_216
-    """The most bytes queued for sending in one session; at least 4 MiB."""
+    """The maximum bytes queued for sending in one session; at least 4 MiB."""
     max_sessions: int = 1_024
-    """The most sessions with nodes and clients together: 16 to 1,024."""
+    """The maximum number of sessions with nodes and clients together: 16 to 1,024."""
     workers: int = 2
-    """The most threads that check batches, execute blocks and answer views: 1 to 64."""
+    """The maximum number of threads that check batches, execute blocks and answer views: 1 to 64."""
     index_keep_days: int = 0
     """The index keeps the history of at least this many days and prunes older history; 0 keeps all."""
     max_sessions_per_address: int = 256
-    """The most inbound sessions from one address: 1 to 1,024. The node's own machine is exempt."""
+    """The maximum number of inbound sessions from one address: 1 to 1,024. The node's own machine is exempt."""
 
     @property
     def serves_parties(self) -> bool:

@@ -1,13 +1,13 @@
-"""How a node is doing, in one word and one sentence.
+"""A node's health, in one word and one sentence.
 
-voting        it has a seat, hears a quorum and has caught up; or it produces blocks by work or stake
-following     it has caught up, and is not meant to vote
-waiting       the network has not admitted it, or has given it no seat
-connecting    it hears from too few validators: they are not connected, or have not answered for 15 s
-catching_up   the others have final blocks that it lacks
-observing     it has a seat, and does not vote: its vote log is lost, or it needs a restart
-stalled       work has waited for half a minute or more, and no block has become final
-damaged       it works, but an old block or a snapshot on its disk is damaged
+voting        the node is a validator, reaches a quorum and has caught up; or it produces blocks by work or stake
+following     the node has caught up, and is not meant to vote
+waiting       the network has not admitted the node, or has not made it a validator
+connecting    the node reaches too few validators: they are not connected, or have not answered for 15 s
+catching_up   other nodes have final blocks that this node lacks
+observing     the node is a validator, but does not vote: its vote log is lost, or it needs a restart
+stalled       work has been pending for 30 s or more, and no block has become final
+damaged       the node works, but an old block or a snapshot on its disk is damaged
 """
 
 from __future__ import annotations

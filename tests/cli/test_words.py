@@ -81,8 +81,8 @@ def test_a_code_is_told_with_its_meaning_and_both_values(p2pledger: Command, pla
 
 
 def test_each_code_is_explained(p2pledger: Command) -> None:
-    assert "CLAC  your counterparty has too few securities for it\n" in p2pledger("instruction", "codes").data
-    assert p2pledger("instruction", "codes", "--json").values["codes"]["FUTU"] == "it waits for its settlement day"
+    assert "CLAC  your counterparty has insufficient securities\n" in p2pledger("instruction", "codes").data
+    assert p2pledger("instruction", "codes", "--json").values["codes"]["FUTU"] == "awaiting the settlement date"
 
 
 def test_who_lacks_what_is_said_by_refusals_and_tasks(p2pledger: Command, place: Place) -> None:

@@ -108,9 +108,9 @@ def test_holding_nothing_is_proved_too(world: World) -> None:
 @pytest.mark.parametrize(
     ("scope", "obstacle"),
     [
-        ({"account": ALICE}, "the account is under an order of authority"),
-        ({"party": ALICE}, "the account is under an order of authority"),
-        ({"asset": BOND, "catches_later": True}, "the asset is under an order of authority"),
+        ({"account": ALICE}, "the account is under a regulatory order"),
+        ({"party": ALICE}, "the account is under a regulatory order"),
+        ({"asset": BOND, "catches_later": True}, "the asset is under a regulatory order"),
     ],
 )
 def test_an_order_is_seen_in_the_file_and_its_release_as_well(
@@ -136,7 +136,7 @@ def test_an_order_over_the_owner_reaches_his_other_accounts(world: World) -> Non
     assert (found.owner, found.free, found.is_unencumbered(10)) == (ALICE, 10, True)
     world.do(by_authority(power=Power.FREEZE, party=ALICE, catches_later=True), "regulator", "court")
     found = proved(world, other, BOND)
-    assert "its owner is under an order of authority" in found.obstacles
+    assert "its owner is under a regulatory order" in found.obstacles
     assert not found.is_unencumbered(10)
 
 
@@ -159,7 +159,7 @@ def test_other_reasons_for_which_a_holding_is_not_at_somebodys_disposal(world: W
     )
     with_money(world)
     world.do(Quarantine(account("pboc"), OTHER_CASH, True, bytes(32)), "pboc")
-    assert proved(world, account("dave"), OTHER_CASH).obstacles == ("the money's bank is in quarantine",)
+    assert proved(world, account("dave"), OTHER_CASH).obstacles == ("the issuing bank is in quarantine",)
 
 
 def test_rows_of_others_prove_nothing(world: World) -> None:

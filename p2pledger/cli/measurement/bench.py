@@ -744,7 +744,7 @@ def bench_links(
         print(table(("from", "to", *numbers, ""), delays, right=numbers))
         rates = [
             (row.source, ", ".join(row.targets), f"{row.manifest_mbit:.1f}", f"{row.measured_mbit:.1f}",
-             f"{row.deviation:+.1%}", ("ok" if row.is_right else "WRONG") if row.is_judged else "not judged: loss")
+             f"{row.deviation:+.1%}", ("ok" if row.is_right else "WRONG") if row.is_judged else "not checked: loss")
             for row in report.rates
         ]  # fmt: skip
         numbers = ("manifest Mbit/s", "Mbit/s", "off by")

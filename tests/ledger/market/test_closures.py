@@ -261,7 +261,7 @@ def test_what_moves_says_so_before_and_after() -> None:
         told = seen(world, InstructionReasons, "instruction_reasons", identifier)
         line = told.told.line
         assert (line.code, line.rule, line.due_ms) == ("FUTU", "2020-01-31 closed: State mourning", at(MONDAY, 14))
-        assert told.why == f"it waits for its settlement day; {why}"
+        assert told.why == f"awaiting the settlement date; {why}"
         [listed] = seen(world, ReasonList, "instruction_list", account("bob"), b"", "", b"", 10).lines
         assert (listed.line, listed.why) == (line, told.why)
         for name in ("alice", "bob"):

@@ -86,15 +86,15 @@ def entered(world: World, *made: Instruct) -> None:
         (
             {"legs": [leg("alice", "bob", BOND, 10), leg("bob", "alice", OTHER_CASH, 1_000)]},
             "DMON",
-            "the money differs, CNY@ICBC against CNY@CMBC",
+            "the cash legs differ, CNY@ICBC against CNY@CMBC",
         ),
         (
             {"legs": [leg("alice", "bob", BOND, 10), leg("bob", "carol", CASH, 1_000)]},
             "DMON",
-            "the money differs: CNY@ICBC goes from or to somebody else",
+            "the cash legs differ: CNY@ICBC has another deliverer or receiver",
         ),
-        ({"trade_day": TODAY - 1}, "DTRD", "the trade days differ, 2026-03-02 against 2026-03-01"),
-        ({"settle_day": TODAY + 1}, "DDAT", "the settlement days differ, 2026-03-02 against 2026-03-03"),
+        ({"trade_day": TODAY - 1}, "DTRD", "the trade dates differ, 2026-03-02 against 2026-03-01"),
+        ({"settle_day": TODAY + 1}, "DDAT", "the settlement dates differ, 2026-03-02 against 2026-03-03"),
         ({"calendar": "TARGET"}, "DDAT", "the calendars differ, none against TARGET"),
         ({"reference": "T-2"}, "IIND", "the references differ, T-1 against T-2"),
     ],
@@ -131,7 +131,7 @@ def test_what_the_counterparty_took_back_is_compared_no_more(world: World) -> No
     assert reasons(world, mine.id).told.line.code == "DMON"
     world.do(Cancel(theirs.id, BOB), "bob")
     assert reasons(world, mine.id).told.line.code == "CMIS"
-    assert reasons(world, theirs.id).why == "its makers cancelled it"
+    assert reasons(world, theirs.id).why == "its instructing parties cancelled it"
 
 
 # --- who is in the way ------------------------------------------------------------------------------------------------
@@ -141,7 +141,7 @@ def test_each_side_reads_its_own_code_for_a_hold(world: World) -> None:
     trade = matched(world)
     world.do(SetHold(trade, BOB, True), "bob")
     assert codes(world, trade) == {"alice": "PRCY", "bob": "PREA"}
-    assert reasons(world, trade).why == "held back by bob"
+    assert reasons(world, trade).why == "put on hold by bob"
 
 
 @pytest.mark.parametrize(
@@ -169,7 +169,7 @@ def test_who_has_enough_by_now_is_not_said_to_lack_anything(world: World) -> Non
     world.wait_until(reasons(world, trade).told.line.due_ms)
     world.do(Issue(BOND, ALICE, 4_000), "issuer")
     told = reasons(world, trade)
-    assert (told.why, told.short) == ("alice lacked DE0005140008@CSDC, and has enough by now", ())
+    assert (told.why, told.short) == ("alice lacked DE0005140008@CSDC, but now has enough", ())
 
 
 def test_an_order_and_a_rule_are_named(world: World) -> None:
@@ -186,7 +186,7 @@ def test_what_the_ledger_ended_by_itself_says_why(world: World) -> None:
     alone, short = instruct("alice", dvp(), "bob"), matched(world, dvp(quantity=5_000))
     entered(world, part, alone)
     run(world, world.now_ms + 30 * DAY_MS)
-    assert reasons(world, part.id).why == "only 1 of its 2 legs came in time"
+    assert reasons(world, part.id).why == "only 1 of its 2 legs arrived in time"
     assert reasons(world, alone.id).why == "the ledger cancelled it: not matched in time"
     told = reasons(world, short)
     assert (told.told.line.code, told.why) == (

@@ -447,9 +447,9 @@ def write_down_before(books: Books, asset: bytes, account: bytes, units: int, cu
 
 
 class RecordGuard:
-    """Writes down what an account held before its first movement after a record day. It objects to nothing.
+    """Records an account's holding before its first movement after a record date. It refuses nothing.
 
-    asks        never; it is told of the movements of an asset whose record day has ended
+    asks        never; it only observes the movements of an asset whose record date has ended
     refuses     nothing
     """
 
@@ -473,7 +473,7 @@ class RecordGuard:
 
 
 class MaturityGuard:
-    """Keeps the units of a bond in the register in which their redemption is paid in, and lets no others in.
+    """Keeps a matured bond's units in the register where their redemption is funded, and admits no others.
 
     asks        when units of a matured bond are issued, or cross between registers
     refuses     inactive

@@ -113,9 +113,9 @@ def reserve(books: Books, account: bytes, asset: bytes, change: int | None = Non
 
 
 class DebtGuard:
-    """Reserves the units that reach a debtor, and has them collected.
+    """Reserves the units that a debtor receives, so that they can be collected.
 
-    asks        when free units leave an account that has an open obligation in their asset
+    asks        when free units leave an account that has an open obligation in that asset
     refuses     insufficient_free
     """
 

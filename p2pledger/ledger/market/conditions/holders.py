@@ -259,9 +259,9 @@ def withdraw(books: Books, asset: bytes, account: bytes, amount: int) -> None:
 
 
 class HolderGuard:
-    """Judges who comes to hold an asset, and counts.
+    """Validates and counts the new holders of an asset.
 
-    asks        when units of an asset with rules about its holders enter an account
+    asks        when units of an asset with holder rules enter an account
     refuses     ineligible, holder_limit
     """
 

@@ -124,7 +124,7 @@ def judge(books: Books, asset: bytes) -> Asset:
 
 
 class InstrumentGuard:
-    """Nothing new begins with an instrument that is not active.
+    """Refuses new business in an inactive instrument.
 
     asks        when units of an inactive instrument leave or enter an account
     refuses     inactive
@@ -144,7 +144,7 @@ class InstrumentGuard:
 
 
 class IssueGuard:
-    """Of a described instrument only an accredited issuer issues, never more than the issue size, in all registers.
+    """Lets only an accredited issuer issue a described instrument, up to its issue size across all registers.
 
     asks        when units are issued
     refuses     not_accredited, above_issue_size

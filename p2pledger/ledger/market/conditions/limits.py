@@ -65,9 +65,9 @@ def require_within(books: Books, key: bytes, row: LimitRow, amount: int) -> None
 
 
 class TrustGuard:
-    """Keeps new units within the trust limit of who receives them. What is already owed to him always comes in.
+    """Keeps new units within the receiver's trust limit. Units that are already owed are always accepted.
 
-    asks        when units come to an account with a trust limit by a transfer, an offer, an issue or a payment
+    asks        when an account with a trust limit receives units by a transfer, an offer, an issue or a payment
     refuses     over_limit
     """
 

@@ -127,7 +127,7 @@ def in_proportion(shares: Mapping[bytes, int], loss: int) -> dict[bytes, int]:
 
 
 class OmnibusGuard:
-    """Lets the house dispose of its own part alone, and shares out what an order of authority takes.
+    """Lets the custodian dispose only of its own share, and apportions the units that a regulatory order seizes.
 
     asks        when free units leave an omnibus account
     refuses     insufficient_allocation

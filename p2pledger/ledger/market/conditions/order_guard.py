@@ -45,9 +45,9 @@ __all__ = ["ORDER_GUARD", "OrderGuard"]
 
 @dataclass(frozen=True, slots=True)
 class OrderGuard:
-    """Asked about the accounts and assets that an order reaches.
+    """Checks movements of the accounts and assets that are under a regulatory order.
 
-    asks        when units leave where an order of authority reaches
+    asks        when units leave a holding that is under a regulatory order
     refuses     order_stops
     """
 

@@ -307,7 +307,7 @@ def flags_at_birth(books: Books, asset: bytes) -> int:
 
 
 class PermissionGuard:
-    """Asks the permissions about plain operations on assets in their scope; those of the market ask for themselves.
+    """Checks the permissions of basic operations on assets in their scope. Market operations check their own.
 
     asks        when an asset in the scope of a permission is transferred, locked, issued or redeemed
     refuses     not_permitted

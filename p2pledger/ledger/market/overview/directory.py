@@ -28,8 +28,10 @@ _PRIVATE: Final[Mapping[int, Callable[[bytes], bool]]] = {
 
 
 def directory(read: Reading, fields: Fields) -> Directory:
-    """Parties with their names, and the accounts that were registered for them, in the order of accounts. Whose such an
-    account is, those learn who may read everything; others see their own among their positions."""
+    """Parties with their names, and their registered accounts, sorted by account.
+
+    Only readers with full access see the owners of these accounts; others find their own among their positions.
+    """
     after = optional(fields, "after")
     lines: dict[bytes, DirectoryLine] = {}
     for key, party in read.books.rows(Party, after=after or None):
@@ -46,7 +48,7 @@ def directory(read: Reading, fields: Fields) -> Directory:
 
 
 def signers(read: Reading, fields: Fields) -> Signers:
-    """Who must sign operations, as their rules say on this state. What cannot be said yet is left out.
+    """The required signers of operations in this state. Signers that cannot be determined yet are omitted.
 
     In a closed network, the sides of a contract, repo, limit or parked task are named only to one of them.
     """
@@ -72,6 +74,6 @@ def _must_sign(books: Books, operation: Operation) -> tuple[bytes, ...]:
 
 
 def readers(read: Reading, fields: Fields) -> Readers:
-    """Whether the network is open to all its readers, who decided what about that, and what the one who asks may do."""
+    """Whether the network is open or closed, the register keepers' votes, and the reader's access."""
     keepers = [KeeperLine(each, read.name(each), wants_closed(read.books, each)) for each in keepers_of(read.books)]
     return Readers(is_closed(read.books), tuple(keepers), read.scope.all_because)

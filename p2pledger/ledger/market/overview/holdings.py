@@ -1,9 +1,8 @@
-"""Who holds what: the positions of an account, an investor over all registers, the people behind an account.
+"""Views of holdings: an account's positions, an investor across all registers, and beneficial owners.
 
-Two of these views look through accounts to people, and answer only those whom ``custody.py`` entitles: the reader names
-an account of his, the key of his session must belong to its policy, and the answer names the entitlement under which it
-was given. An investor over all registers is shown as far as the entitlement of the reader goes, account by account and
-asset by asset.
+Two of these views look through accounts to their beneficiaries, and answer only readers that ``custody.py`` entitles.
+The reader names one of its accounts, whose policy must contain the session's key, and the response names the
+entitlement that was used. An investor's holdings are filtered by that entitlement, for each account and asset.
 """
 
 from __future__ import annotations
@@ -46,7 +45,7 @@ __all__ = ["investor", "look_through_account", "positions"]
 
 
 def positions(read: Reading, fields: Fields) -> Positions:
-    """Every holding of an account, or of all accounts of a party, taken apart by bucket."""
+    """Every holding of an account, or of all accounts of a party, by bucket."""
     subject = fields.binary("subject", 32)
     lines = tuple(_position_lines(read, subject, b""))
     return Positions(subject, read.owner_name(subject), lines)
@@ -106,7 +105,7 @@ def _held_line(held: Held) -> HeldLine:
 
 
 def investor(read: Reading, fields: Fields) -> Investor:
-    """A party over all registers: what stands in its own accounts, and its shares in the omnibus accounts of others."""
+    """A party's holdings across all registers: in its own accounts, and its shares of omnibus accounts."""
     reader, party = fields.binary("reader", 32), fields.binary("party", 32)
     read.require_account(party)
     read.require_reader(reader)
@@ -141,14 +140,14 @@ def investor(read: Reading, fields: Fields) -> Investor:
 
 
 def investor_page(read: Reading, fields: Fields) -> InvestorPage:
-    """A page of the holdings of a party over all registers, by asset."""
+    """A page of a party's holdings across all registers, by asset."""
     found = investor(read, fields)
     page = page_of(found.lines, lambda line: line.asset, cursor_of(fields), 5 * PAGE)
     return InvestorPage(found.party, found.name, found.seen_as, *page)
 
 
 def look_through_account(read: Reading, fields: Fields) -> Beneficiaries:
-    """Whose units are in an account: of everybody for those entitled, of himself for a beneficiary."""
+    """The beneficial owners of an account's units. An entitled reader sees all; a beneficiary sees only itself."""
     reader, account, asset = fields.binary("reader", 32), fields.binary("account", 32), fields.binary("asset", 16)
     read.require_account(account)
     read.require_reader(reader)

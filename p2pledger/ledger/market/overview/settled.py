@@ -24,8 +24,7 @@ __all__ = ["settled"]
 
 
 def settled(read: Reading, fields: Fields) -> Settled:
-    """What changed hands in the block of a height, as far as one may read it: up to a page of lines, behind the first
-    ``skip``."""
+    """A page of the readable movements that settled in the block at a height, after the first ``skip``."""
     height, skip = fields.integer("height"), fields.integer("skip")
     found = (
         [line for line in _settled_at(read, height) if read.scope.may_read_any(line[3:5], line[5])] if height else []
@@ -42,7 +41,7 @@ def _rows_at(read: Reading, index: Index[RowT], height: int) -> Iterator[tuple[b
 
 
 def _settled_at(read: Reading, height: int) -> Iterator[tuple[str, bytes, str, bytes, bytes, bytes, int]]:
-    """(what, identifier, name, giver, taker, asset, amount) of each movement."""
+    """Yield (kind, identifier, name, deliverer, receiver, asset, amount) for each movement."""
     for key, row in _rows_at(read, SETTLED_INSTRUCTIONS, height):
         if row.final.height == height and row.is_principal:
             name = row.reference or key.hex()[:8]

@@ -21,9 +21,9 @@ if not TYPE_CHECKING:
 
 
 def shortages(read: Reading, fields: Fields) -> Shortages:
-    """Who lacks what for these operations in one transaction: for the first that is refused for that reason.
+    """The shortages of the first of these operations that one transaction would refuse for lack of units.
 
-    Nobody is told who may not read all whose operations they are: by what comes next he would learn what others have.
+    The reader must have access to all accounts that send the operations, since the result would reveal their holdings.
     """
     operations = list(operations_of(fields))
     books, now = Books(read.version), read.place

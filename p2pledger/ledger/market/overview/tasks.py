@@ -19,7 +19,7 @@ _PAGE: Final = 5_000
 
 
 def tasks(read: Reading, fields: Fields) -> Tasks:
-    """The tasks of a party, the earliest deadline first."""
+    """A party's tasks, earliest deadline first."""
     party = fields.binary("party", 32)
     accounts = set(read.accounts_for("the tasks of", party))
     lines: list[TaskLine] = []
@@ -31,7 +31,7 @@ def tasks(read: Reading, fields: Fields) -> Tasks:
 
 
 def tasks_page(read: Reading, fields: Fields) -> TasksPage:
-    """A page of the tasks of a party, the earliest deadline first."""
+    """A page of a party's tasks, earliest deadline first."""
     found = tasks(read, fields)
     return TasksPage(found.party, found.name, found.time_ms, *page_of(found.lines, _position, cursor_of(fields), _PAGE))
 

@@ -97,17 +97,17 @@ __all__ = [
 GRACE_MS: Final = 30 * DAY_MS
 """How long after the payment time an underfunded action waits for the issuer's money."""
 _PIECE: Final = 128
-"""Holders that one item of due work looks at."""
+"""The number of holders that one run of a scheduled task processes."""
 _MOST_AT_ONCE: Final = 64
-"""Open corporate actions of one asset: each movement may have to write into all of them."""
+"""The maximum number of open corporate actions of one asset: each movement may have to write to all of them."""
 
 
 _EVERYBODY: Final = b"\xff" * 32
-"""No account is behind this one."""
+"""Sorts after every account."""
 
 
 def issuer_and_keeper(books: Books, terms: AnnounceAction | ServiceBond) -> Iterator[bytes]:
-    """Who signs for what an asset pays."""
+    """Return the accounts that sign for an asset's corporate actions."""
     yield terms.by
     register = books.register(register_of(terms.asset))
     if register is None:
@@ -139,13 +139,13 @@ def has_room(books: Books, asset: bytes) -> bool:
 
 
 def row_of(terms: AnnounceAction, calendar: CalendarRow) -> ActionRow:
-    """A new action, with its days as times."""
+    """Return the row of a new action, with its dates converted to times."""
     record_ms, ex_ms = calendar.time_ms(terms.record_day + 1, 0), calendar.time_ms(terms.first_ex_day, 0)
     return ActionRow(terms, record_ms, calendar.settlement_ms(terms.payment_day), ex_ms)
 
 
 def announce(books: Books, row: ActionRow) -> None:
-    """Writes an action that was judged, and puts its record day into the queue."""
+    """Write a validated action, and schedule its record date."""
     identifier, asset = row.terms.id, row.terms.asset
     books.put(ActionOf, ActionOf.key(asset, identifier), ActionOf())
     books.put(OpenAction, OpenAction.key(asset, identifier), OpenAction())
@@ -156,13 +156,13 @@ def announce(books: Books, row: ActionRow) -> None:
 
 
 def _withdraw(books: Books, place: BlockContext, identifier: bytes, row: ActionRow, operation: int) -> None:
-    """Ends an action whose record day has not ended."""
+    """End an action whose record date has not ended."""
     _forget_record_day(books, identifier, row)
     _end(books, place, identifier, row, ActionStatus.WITHDRAWN, operation)
 
 
 def withdraw_drawn(books: Books, place: BlockContext, asset: bytes, operation: int) -> None:
-    """Withdraws what a bond's terms have announced, unless its record day has ended."""
+    """Withdraw the action that a bond's terms have announced, unless its record date has ended."""
     for identifier in open_actions_of(books, asset):
         row = require_action(books, identifier)
         if row.is_drawn and row.status is ActionStatus.ANNOUNCED:
@@ -170,18 +170,18 @@ def withdraw_drawn(books: Books, place: BlockContext, asset: bytes, operation: i
 
 
 class AnnounceActionRule:
-    """Announces what an asset pays to its holders, or corrects that.
+    """Announces a corporate action of an asset, or corrects an announcement.
 
     who may     an account of the issuer's party, with the asset's depository
     signed by   by, then the asset's depository
-    needs       the asset, and money; terms that fit each other; a record day that has not ended, and a later payment
-                day that is a business day of the calendar; of an action that was announced before the same asset and,
-                if something was paid in, the same money; an ex day that is still to come; at most 64 open actions of
-                the asset, which are open until 20 business days after their holders were paid; for a redemption a
-                security without another one, and an amount without a rate that is rounded down
-    changes     the corporate action; its record day is in the queue
+    needs       the asset, and a cash asset; consistent terms; a record date that has not ended, and a later payment
+                date that is a business day of the calendar; for a correction the same asset and, once funded, the same
+                cash asset; an ex date in the future; at most 64 open actions of the asset (an action stays open for 20
+                business days after its payment); for a redemption, a security with no other redemption, and an amount
+                without a rate, rounded down
+    changes     the corporate action; its record date is scheduled
     refuses     (unknown_register), not_permitted, unknown_asset, wrong_money, unknown_calendar, action_closed,
-                bad_action (naming what does not fit)
+                bad_action (naming the invalid term)
     """
 
     def must_sign(self, books: Books, operation: AnnounceAction) -> Iterator[bytes]:
@@ -230,7 +230,7 @@ def _require_sound(row: ActionRow, calendar: CalendarRow, place: BlockContext) -
 
 
 def _require_ex_day(row: ActionRow, before: ActionRow | None, place: BlockContext) -> None:
-    """Trades are judged by it from the moment on in which it begins."""
+    """Validate the ex date, which applies to trades from the moment at which it begins."""
     terms = row.terms
     if terms.ex_day and terms.kind is not ActionKind.DIVIDEND:
         raise Refused(Reason.BAD_ACTION, rule="an ex day, and no dividend")
@@ -243,7 +243,7 @@ def _require_ex_day(row: ActionRow, before: ActionRow | None, place: BlockContex
 
 
 def _require_redemption(books: Books, terms: AnnounceAction) -> None:
-    """Units still change hands while they are redeemed: only if it is rounded down is the money enough for all."""
+    """Units still change hands during a redemption, so the funding suffices only if amounts are rounded down."""
     require_redeemable(books, terms.asset)
     if terms.year_days or terms.rounding is not Rounding.DOWN:
         raise Refused(Reason.BAD_ACTION, rule="a redemption has no rate, and is rounded down")
@@ -263,12 +263,12 @@ def _forget_record_day(books: Books, identifier: bytes, row: ActionRow) -> None:
 
 
 class WithdrawActionRule:
-    """Withdraws what was announced.
+    """Withdraws an announced corporate action.
 
     who may     the issuer, with the asset's depository
-    signed by   who announced it, then the asset's depository
-    needs       a corporate action whose record day has not ended
-    changes     it is withdrawn; what was paid in is free again
+    signed by   the announcing account, then the asset's depository
+    needs       a corporate action whose record date has not ended
+    changes     the action is withdrawn; its funding becomes free again
     refuses     (unknown_action), not_permitted, action_closed
     """
 
@@ -283,13 +283,13 @@ class WithdrawActionRule:
 
 
 class FundActionRule:
-    """Pays in what the holders of an asset are to get.
+    """Pays in the proceeds of a corporate action.
 
     who may     the issuer
-    signed by   who announced it
-    needs       a corporate action that is not being paid yet; its money, free in the account that announced it
-    changes     the amount moves from free to paid in; if the payment day has come and nothing is missing any more, the
-                holders are paid from the next block on
+    signed by   the announcing account
+    needs       a corporate action whose payment has not begun; enough of its cash asset free in the announcing account
+    changes     the amount moves from free to paid in; if the payment date has come and the action is now fully funded,
+                the holders are paid from the next block on
     refuses     (unknown_action), not_permitted, action_closed, wrong_money, zero_amount, insufficient_free, the guards
     """
 
@@ -454,7 +454,7 @@ def resume_actions(books: Books, place: BlockContext, reference: bytes) -> int:
 
 
 def _redeem(books: Books, place: BlockContext, identifier: bytes, row: ActionRow) -> int:
-    """Each holder costs two movements."""
+    """Redeem the next holders. Each costs two movements."""
     row, count = redeem_next(books, place, identifier, row, max(1, _piece(place) // 2))
     if circulating(books, row.terms.asset):
         put_action(books, identifier, row)
@@ -487,8 +487,11 @@ def _close(books: Books, identifier: bytes, asset: bytes) -> None:
 
 
 def _may_begin(books: Books, place: BlockContext, identifier: bytes, row: ActionRow) -> bool:
-    """Whether the holders are paid now. A day that was closed at short notice moves the payment to the next one; money
-    that is missing does when it comes (``FundActionRule``), can be drawn, or the grace period ends."""
+    """Return whether the holders are paid now.
+
+    A day that was closed at short notice moves the payment to the next one. Missing funding delays it until the money
+    arrives (``FundActionRule``), can be drawn, or the grace period ends.
+    """
     calendar = require_calendar(books, row.terms.calendar)
     day = calendar.day_of(row.pay_ms)
     following, _ = calendar.moved_on(day)
@@ -525,7 +528,7 @@ def _draw_available(books: Books, place: BlockContext, identifier: bytes, row: A
 def _end(
     books: Books, place: BlockContext, identifier: bytes, row: ActionRow, status: ActionStatus, operation: int
 ) -> None:
-    """What is left of the money goes back to who paid it in."""
+    """Return the remaining funding to the account that paid it in."""
     left, spot, payer = row.paid_in - row.paid, Spot(Bucket.PAID_IN, identifier), row.terms.by
     row = replace(row, status=status, ended_ms=place.time_ms)
     # The action has ended before its money is free, for an order may take that then.

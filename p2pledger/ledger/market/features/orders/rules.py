@@ -47,26 +47,26 @@ from p2pledger.primitives.schema.forms import Operation
 __all__ = ["RULES", "expire_order"]
 
 _MOST_SPREAD: Final = 512
-"""Most holdings over which one freeze is spread that does not catch later credits."""
+"""The maximum number of holdings in a freeze that does not catch later credits."""
 _ACCOUNTS_A_UNIT: Final = 16
 _MOST_APPEALS: Final = 64
-"""Most appeals against one order."""
+"""The maximum number of appeals against one order."""
 
 
 class OrderRule:
-    """Orders what happens to the holdings of a party, an account or everybody; or lifts such an order.
+    """Issues or lifts a regulatory order on the holdings of a party, an account or all holders.
 
-    who may     regulators, two of them, who are different parties
+    who may     two regulators that are different parties
     signed by   authority, then approver
-    needs       a scope: a party, an account (of that party, if both are named), an asset, or an asset of one of them;
-                without party and account only a freeze that catches later credits.
+    needs       a scope: a party, an account (of that party, if both are named), an asset, or one asset of a party or
+                account; without a party or account, only a freeze that catches later credits.
                 *freeze*: no quantity. *partial freeze*: an asset and a quantity. *clawback*, *forced transfer*: a
-                target outside the scope; an asset if there is a quantity. *release*: the order that it lifts, which
-                stands, and no terms of its own.
-                A moment of expiry, and one until which it can be appealed against, to come or 0.
-    changes     each unit in its scope as the table of powers says (docs/market/regulatory-orders.md); the order; flags
-                of the accounts, or the asset, that it reaches, as long as it does; its expiry in the queue
-    refuses     not_permitted, second_approver, identifier_used, order_expired, bad_order (naming what does not fit),
+                target outside the scope; an asset if there is a quantity. *release*: the order to lift, which must be
+                in force, and no terms of its own.
+                The expiry and the appeal deadline are in the future, or 0.
+    changes     each unit in scope, by the table of powers (docs/market/regulatory-orders.md); the order; the flags of
+                the affected accounts or asset, while the order applies; its expiry is scheduled
+    refuses     not_permitted, second_approver, identifier_used, order_expired, bad_order (naming the invalid field),
                 unknown_party, unknown_account, unknown_asset, unknown_order, order_ended, out_of_reach (naming bucket
                 and power), order_short, order_too_wide
     """
@@ -135,7 +135,7 @@ def _require_order(books: Books, identifier: bytes) -> OrderRow:
 
 
 def _require_approver(books: Books, operation: Order) -> None:
-    """Two regulators, of whom neither is the other, and who are not two accounts of one party."""
+    """Require two different regulators that are not accounts of the same party."""
     if not has_role(books, operation.approver, Role.REGULATOR):
         raise Refused(Reason.SECOND_APPROVER)
     if party_of(books, operation.approver) == party_of(books, operation.authority):
@@ -143,7 +143,7 @@ def _require_approver(books: Books, operation: Order) -> None:
 
 
 def _require_fitting(operation: Order) -> None:
-    """That the fields go together, whatever the books say; ``bad_order`` names what does not."""
+    """Require consistent fields, independently of the state; ``bad_order`` names the inconsistency."""
 
     def require(fits: bool, what: str) -> None:
         if not fits:
@@ -184,7 +184,7 @@ def _require_fitting(operation: Order) -> None:
 
 
 def _require_scope(books: Books, operation: Order) -> None:
-    """That what is named exists, and that the target is not in the scope."""
+    """Require that the named party, account and asset exist, and that the target is outside the scope."""
     if operation.party and books.read(Table.PARTIES, operation.party) is None:
         raise Refused(Reason.UNKNOWN_PARTY)
     if operation.account:
@@ -211,7 +211,7 @@ def _lift(books: Books, place: BlockContext, identifier: bytes, release: OrderRo
 
 
 def _freeze(books: Books, place: BlockContext, identifier: bytes, order: OrderRow) -> None:
-    """One row over the subject, if later credits are caught; else one over each holding that is there."""
+    """Write one row for the subject if later credits are caught, else one row for each existing holding."""
     quantity = order.quantity or EVERYTHING
     if order.party or order.account:
         subject, all_accounts = subject_of(order)
@@ -240,13 +240,12 @@ def _freeze(books: Books, place: BlockContext, identifier: bytes, order: OrderRo
 
 
 class AppealRule:
-    """Appeals against an order. It is recorded and stops nothing: whether the order is lifted is for regulators to say.
+    """Records an appeal against an order. The appeal does not suspend the order, which only regulators can lift.
 
-    who may     the party or the account that the order concerns; if it concerns everybody, the asset's issuer and
-                whoever holds it
+    who may     the affected party or account; for an order on all holders, the asset's issuer and any holder
     signed by   party
-    needs       an order that stands, or is executed and names a moment for appeals; that moment not passed; no appeal
-                of the same party before
+    needs       an order that is in force, or is executed and has an appeal deadline; that deadline has not passed; no
+                earlier appeal by the same party
     changes     the order has one more appeal
     refuses     unknown_order, not_permitted, order_ended, bad_appeal
     """

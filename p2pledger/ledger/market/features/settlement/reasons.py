@@ -49,47 +49,47 @@ from p2pledger.primitives.text.dates import day_text
 __all__ = ["COUNTERPARTY_CODES", "MEANINGS", "Standing", "moved_text"]
 
 COUNTERPARTY_CODES: Final[Mapping[str, str]] = MappingProxyType({"LACK": "CLAC", "MONY": "CMON", "PREA": "PRCY"})
-"""The code of whoever is in the way -> that of his counterparty."""
+"""The blocking side's code -> its counterparty's code."""
 
 _DIFFERENCES: Final[Mapping[str, str]] = MappingProxyType(
     {
         "securities": "the securities differ",
         "quantities": "the quantities differ",
-        "cash": "the money differs",
-        "trade_day": "the trade days differ",
-        "settle_day": "the settlement days differ",
+        "cash": "the cash legs differ",
+        "trade_day": "the trade dates differ",
+        "settle_day": "the settlement dates differ",
         "calendar": "the calendars differ",
         "amounts": "the amounts differ",
         "reference": "the references differ",
     }
 )
-"""Compared field -> what is said where it differs."""
+"""Matching field -> the explanation of a mismatch."""
 
 MEANINGS: Final[Mapping[str, str]] = MappingProxyType(
     {
         "CMIS": "the counterparty has neither affirmed the trade nor instructed it",
         "DSEC": "the securities differ from those of the counterparty's instruction",
         "DQUA": "the quantities differ",
-        "DMON": "the money, or its amounts, differ",
-        "DTRD": "the trade days differ",
-        "DDAT": "the settlement days, or their calendars, differ",
+        "DMON": "the cash legs or their amounts differ",
+        "DTRD": "the trade dates differ",
+        "DDAT": "the settlement dates or their calendars differ",
         "IIND": "the references differ",
-        "FUTU": "it waits for its settlement day",
-        "CYCL": "it waits for the next settlement time",
-        "PREA": "you hold it back",
-        "PRCY": "your counterparty holds it back",
-        "LACK": "you have too few securities for it",
-        "CLAC": "your counterparty has too few securities for it",
-        "MONY": "you have too little money for it",
-        "CMON": "your counterparty has too little money for it",
-        "LATE": "the cut-off of its settlement day has passed",
-        "SBLO": "an order of authority stops it",
-        "CANI": "its makers cancelled it, or one of them asks for that",
-        "CANS": "the ledger cancelled it: it was not matched or settled in time, or an order took what it moves",
-        "OTHR": "something else: a participant has not affirmed it, or a rule refuses it",
+        "FUTU": "awaiting the settlement date",
+        "CYCL": "awaiting the next settlement cycle",
+        "PREA": "you have put it on hold",
+        "PRCY": "your counterparty has put it on hold",
+        "LACK": "you have insufficient securities",
+        "CLAC": "your counterparty has insufficient securities",
+        "MONY": "you have insufficient cash",
+        "CMON": "your counterparty has insufficient cash",
+        "LATE": "the cut-off on its settlement date has passed",
+        "SBLO": "a regulatory order stops it",
+        "CANI": "its instructing parties cancelled it, or one of them has requested cancellation",
+        "CANS": "the ledger cancelled it: it was not matched or settled in time, or an order seized its units",
+        "OTHR": "another reason: a participant has not affirmed it, or a rule refuses it",
     }
 )
-"""Each code that is told, and what it means to who reads it."""
+"""Each reported code, and its meaning to the reader."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -176,15 +176,15 @@ class Standing:
                 return _Reason()
             case IsoReason.PREA:
                 holding = self._who("held")
-                return _Reason("PREA", f"held back by {self._names(holding)}", holding)
+                return _Reason("PREA", f"put on hold by {self._names(holding)}", holding)
             case IsoReason.LACK | IsoReason.MONY:
                 return self._lacking()
             case IsoReason.NMAT:
-                return _Reason("OTHR", self._unaffirmed() or "somebody who gives had not affirmed it")
+                return _Reason("OTHR", self._unaffirmed() or "a deliverer had not affirmed it")
             case IsoReason.LATE if row.processing is Processing.REJECTED:
-                return _Reason("LATE", f"only {row.legs_there} of its {row.leg_count} legs came in time")
+                return _Reason("LATE", f"only {row.legs_there} of its {row.leg_count} legs arrived in time")
             case IsoReason.SBLO:
-                return _Reason("SBLO", f"{rule or 'an order of authority'} stops it")
+                return _Reason("SBLO", f"{rule or 'a regulatory order'} stops it")
             case IsoReason.NARR:
                 return _Reason("OTHR", f"a rule refuses it{f': {rule}' if rule else ''}")
             case IsoReason.CANI if row.is_open:
@@ -192,7 +192,7 @@ class Standing:
             case IsoReason.CANI if count := self._pieces.allocations:
                 return _Reason("CANI", f"replaced by {count} allocation{'s' * (count > 1)}")
             case IsoReason.CANI:
-                return _Reason("CANI", "its makers cancelled it")
+                return _Reason("CANI", "its instructing parties cancelled it")
             case IsoReason.CANS:
                 what, _, last = rule.partition(": ")
                 last = f", the last reason was {_CORRECTED.get(last, last)}" if last else ""
@@ -224,7 +224,7 @@ class Standing:
         told = "; ".join(map(lacks_text, short))
         if not told:
             told = f"{who} lacked {asset_text(leg.asset)}"
-            told += ", and has enough by now" if self._read.scope.may_read(leg.giver, leg.asset) else ""
+            told += ", but now has enough" if self._read.scope.may_read(leg.giver, leg.asset) else ""
         if cause := _without_leg(row.rule):
             told += f" ({cause})"
         return _Reason(str(row.reason), told, (leg.giver,))
@@ -265,7 +265,7 @@ class Standing:
                     return _against(amount_text(one.amount, decimals), amount_text(two.amount, decimals))
         one_text, other_text = _assets_text(ours), _assets_text(others)
         if one_text == other_text:
-            return f": {one_text} goes from or to somebody else"
+            return f": {one_text} has another deliverer or receiver"
         return _against(one_text, other_text)
 
     def _is_visible(self, identifier: bytes, row: InstructionRow, leg: LegRow) -> bool:

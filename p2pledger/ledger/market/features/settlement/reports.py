@@ -95,7 +95,7 @@ def _instruction_tasks(
             what = f"{about} waits to be affirmed{_difference(read, identifier, row, account)}"
             yield TaskLine("affirm", identifier, account, deadline_ms, what)
         if said.held:
-            yield TaskLine("set_hold", identifier, account, deadline_ms, f"{about} is held back by you")
+            yield TaskLine("set_hold", identifier, account, deadline_ms, f"{about} is on hold at your request")
         if row.cancels and not said.cancels and row.matched is Matched.MATCHED:
             yield TaskLine("cancel", identifier, account, deadline_ms, f"{about} is asked to be cancelled")
     if takes_part and row.matched is Matched.MATCHED and not is_funded_net(read, row):
