@@ -9,18 +9,22 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, fields, make_dataclass, replace
+from datetime import date, datetime
 from decimal import Decimal
 from itertools import tee
 from typing import Any, Final
 
 from p2pledger.ledger.market.reading.access import Reading
 from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.text.dates import time_text
 from p2pledger.primitives.text.saved_tables import Table
+from p2pledger.primitives.text.typed_times import read_time
 from p2pledger.reports.trades import Trade
 from p2pledger.reports.transaction_report import FIELDS, ReportedTrade, is_debt, is_listed, transaction_report
 
 _LEI: Final = "[A-Z0-9]{18}[0-9]{2}"
 _DAY: Final = r"\d{4}-(0[1-9]|1[0-2])-(0[1-9]|[12]\d|3[01])"
+_DATES: Final = (11, 15, 20, 24, 54, 55)
 _NUMBERS: Final = (30, 33, 35, 38, 46, 51)
 _FORMATS: Final = {
     number: (re.compile(pattern, re.ASCII), words)
@@ -31,7 +35,7 @@ _FORMATS: Final = {
         ((5, 25, 64, 65), "(?i:true|false)", "true or false"),
         ((7, 12, 16, 21, 57, 59), "[A-Z0-9#]{1,50}", "a code in capitals and digits"),
         ((8, 17, 37, 58, 60), "[A-Z]{2}", "a country code"),
-        ((11, 15, 20, 24, 54, 55), _DAY, "a date such as 2026-03-02"),
+        (_DATES, _DAY, "a date such as 2026-03-02"),
         ((28,), rf"{_DAY}T\d\d:\d\d:\d\d(\.\d{{1,6}})?Z", "a time in UTC such as 2026-03-02T10:00:00Z"),
         ((29,), "DEAL|MTCH|AOTC", "DEAL, MTCH or AOTC"),
         (_NUMBERS, r"-?\d{1,18}(\.\d{1,17})?", "a number such as 5012.50"),
@@ -81,7 +85,8 @@ class Supplement:
                 )
             numbers[name] = number
         rows: dict[str, dict[int, str]] = {}
-        for line in replace(table, columns=("trade", *numbers)):
+        decimals = [name for name, number in numbers.items() if number in _NUMBERS]
+        for line in replace(table, columns=("trade", *numbers), decimals=decimals, allows_empty=True):
             key = line.cells["trade"]
             if key in rows:
                 raise table.fault(line.number, f"{key[:60] or 'the row for all trades'} is there twice")
@@ -89,6 +94,10 @@ class Supplement:
             for name, number in numbers.items():
                 pattern, words = _FORMATS.get(number, _FORMATS[5])
                 if cell := line.cells[name]:
+                    try:
+                        cell = _standard(number, cell)
+                    except ValueError as error:
+                        raise table.fault(line.number, f"column {name} must be {words}: {str(error)[:200]}") from None
                     if not pattern.fullmatch(cell):
                         raise table.fault(line.number, f"column {name} is {cell[:60]!r}, and must be {words}")
                     row[number] = cell.lower() if words == _FORMATS[5][1] else cell
@@ -97,6 +106,17 @@ class Supplement:
     def values_for(self, *keys: str) -> dict[int, str]:
         self.used.update(key for key in keys if key in self.rows)
         return {number: value for key in dict.fromkeys(keys) for number, value in self.rows.get(key, {}).items()}
+
+
+def _standard(number: int, cell: str) -> str:
+    """Return a date or time as the report writes it. ValueError if it is ambiguous or does not exist."""
+    if number in _DATES and (found := re.fullmatch(r"(\d{4})[-/.](\d\d?)[-/.](\d\d?)", cell, re.ASCII)):
+        return date(*map(int, found.groups())).isoformat()  # Dates of birth may be before 1970.
+    if number == 28:
+        if not _FORMATS[28][0].fullmatch(cell):
+            return cell if cell.isdecimal() else time_text(read_time(cell))
+        datetime.fromisoformat(cell)
+    return cell
 
 
 def completed_report(
@@ -108,6 +128,8 @@ def completed_report(
         given = supplement.values_for("", line.f41_instrument, trade.reference, line.f2_reference)
         if given.get(_EXCLUDE) == "true":
             continue
+        if line.f36_venue and 36 not in supplement.values_for(*filter(None, (trade.reference, line.f2_reference))):
+            given.pop(36, None)  # A default such as XOFF is not for trades of a venue whose MIC is known.
         values = {number: getattr(line, name) for number, name in _OF_LEDGER.items()}
         values |= {number: Decimal(value) if number in _NUMBERS else value for number, value in given.items()}
         missing = {*line.missing, *_ALWAYS_NEEDED} - given.keys()

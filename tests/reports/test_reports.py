@@ -111,12 +111,25 @@ def test_a_supplement_completes_a_transaction_report(market: Market, tmp_path: P
     assert "such as B-2" in done.talk
     for text, fault in (
         ("trade,f29\n,SELL", "column f29 is 'SELL'"),
+        ("trade,f28\n,2026-02-30T10:15:00Z", "column f28"),
+        ("trade,f28\n,2026-03-02 10:15", "lacks its offset"),
         ("trade,capacity\n,DEAL", "column 'capacity'"),
         ("trade,f29\nA,DEAL\nA,AOTC", "A is there twice"),
     ):
         path.write_text(text)
         done = market.run("report", "transactions", "--supplement", path)
         assert (done.code, done.data, fault in done.talk) == (2, "", True)
+
+
+def test_a_supplement_is_read_as_saved_and_its_defaults_keep_a_known_venue(market: Market, tmp_path: Path) -> None:
+    (path := tmp_path / "firm.csv").write_text(
+        "sep=;\r\ntrade;f11;f28;f33;f36\r\n;1965/3/2;;;XOFF\r\nB-1;;2026/3/2 10:15+08:00;1.099,25;\r\n;;;;\r\n",
+        encoding="utf-8-sig",
+    )
+    asked = "report", "transactions", "--party", "broker-1", "--mic", "VENUE-B=XSHG", "--supplement", path
+    lines = market.lines(*asked, of="f11_buyer_date_of_birth f28_trading_time f33_price f36_venue")
+    assert lines[0] == ("1965-03-02", "", "100.25", "XOFF")
+    assert lines[-1] == ("1965-03-02", "2026-03-02T02:15:00Z", "1099.25", "XSHG")
 
 
 @pytest.mark.parametrize("report", ["feed", "venues", "fails", "exposure", "transactions"])

@@ -55,7 +55,8 @@ class Line:
 class Table:
     """A table in ``text``, of the file ``where``. Errors are an InvalidInput that says ``wrong`` and names the line.
 
-    ``columns``: all that are needed; ``decimals`` and ``wholes`` are those among them that hold numbers.
+    ``columns``: all that are needed; ``decimals`` and ``wholes`` are those among them that hold numbers, whose
+    cells may be empty with ``allows_empty``.
     """
 
     text: str
@@ -65,6 +66,7 @@ class Table:
     wholes: Sequence[str] = ()
     wrong: str = "this is not a row of the table"
     code: str = "bad_table"
+    allows_empty: bool = False
 
     def __iter__(self) -> Iterator[Line]:
         """The rows, one at a time. InvalidInput for the first that is none."""
@@ -77,7 +79,8 @@ class Table:
                 raise self.fault(number, "it has more cells than the header has names", _POINT_OR_COMMA)
             cells = {name: row[place].strip() for name, place in places.items()}
             for name in (*self.decimals, *self.wholes):
-                cells[name] = self._number(number, name, cells[name], point)
+                if cells[name] or not self.allows_empty:
+                    cells[name] = self._number(number, name, cells[name], point)
             yield Line(number, cells)
 
     def header(self) -> list[str]:
