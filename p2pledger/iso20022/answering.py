@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from p2pledger.api.index import Earlier
 from p2pledger.api.queries import Questions
 from p2pledger.api.references import instruction_named
-from p2pledger.iso20022.entering import find_instruction, instruction_id, parts_of
+from p2pledger.iso20022.entering import find_instruction, instruction_id, parts_of, replacement_of
 from p2pledger.iso20022.inbox import Inbox, Message
 from p2pledger.iso20022.incoming import cancellation_in, entered_request
 from p2pledger.iso20022.outgoing import Recipient, cancellation_advice, confirmation, rejection, status_advice
@@ -77,6 +77,11 @@ class Answers:
         told, parts = reasons.told, await parts_of(self.client, reasons.told)
         if not 0 <= part <= len(parts):
             raise InvalidInput(f"{text} has no part {part}", why=f"it has {len(parts)}", code="not_settled")
+        if replacement_of(told) and parts and all(each.line.settlement == "settled" for each in parts):
+            # Allocations leave no rest, so the one that settled last completes the trade.
+            last = max(range(len(parts)), key=lambda at: (max(each.height for each in parts[at].moments), at))
+            if part in (0, last + 1):
+                return confirmation(told, parts[last], recipient, "PARC")
         if part:
             return confirmation(told, parts[part - 1], recipient, "PAIN")
         if parts and told.line.settlement != "settled":

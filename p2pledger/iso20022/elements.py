@@ -132,8 +132,11 @@ _PLACE: Final = choice(
     honoured("TpAndId", sequence(_PLACE_TYPE, honoured("Id", BIC))),
     honoured("Prtry", sequence(descriptive("Tp"), honoured("Id?", text(35)))),
 )
+_SETTLEMENT_QUANTITY: Final = honoured(
+    "SttlmQty", choice(honoured("Qty", _QUANTITY), refused("OrgnlAndCurFace", _NO_FACTOR, "DQUA"))
+)
 _QUANTITY_AND_ACCOUNT: Final = sequence(
-    honoured("SttlmQty", choice(honoured("Qty", _QUANTITY), refused("OrgnlAndCurFace", _NO_FACTOR, "DQUA"))),
+    _SETTLEMENT_QUANTITY,
     refused("DnmtnChc?", _BOOK_ENTRY, "PHYS"),
     descriptive("AcctOwnr?"),
     _ACCOUNT,
@@ -168,7 +171,8 @@ _PARAMETERS: Final = sequence(
         "every instruction is matched, settles by book entry before the cut-off, and can cause a market claim",
     ),
     only("PrtlSttlmInd?", codes("PART NPAR PARC PARQ"), "PART NPAR", "an instruction cannot choose a threshold"),
-    descriptive("BnfclOwnrsh? BlckTrad?"),
+    descriptive("BnfclOwnrsh?"),
+    _coded("BlckTrad?", "BLPA", "BLCH", "it would settle in addition to its parent; allocate the parent instead"),
     honoured("CCPElgblty?", _ELIGIBILITY),
     descriptive("DlvryRtrRsn?"),
     _coded("CshClrSys?", "GROS", "NETS", _MARKET_DECIDES, "CASY"),
@@ -195,7 +199,7 @@ _PARAMETERS: Final = sequence(
 )
 
 _DEPOSITORY: Final = sequence(
-    honoured("Id", choice(honoured("AnyBIC", BIC), _NAME, descriptive("Ctry"), _LEDGER)),
+    honoured("Id", choice(honoured("AnyBIC", BIC), _NAME, honoured("Ctry", Value(pattern="[A-Z]{2,2}")), _LEDGER)),
     descriptive("LEI? AltrnId? PrcgDt? PrcgId? AddtlInf?"),
 )
 _CHAIN: Final = sequence(
@@ -248,13 +252,20 @@ _CANCELLED: Final = choice(
     honoured("SctiesSttlmTxId", sequence(honoured("TxId", text(35)), _MOVEMENT)),
     refused("SctiesFincgTxId IntraPosMvmntId OthrTxId", "only a settlement instruction can be cancelled", "NRGN"),
 )
+_CANCELLED_TERMS: Final = sequence(
+    honoured("FinInstrmId", _SECURITY),
+    descriptive("TradDt? SttlmDt"),
+    _SETTLEMENT_QUANTITY,
+    descriptive("SttlmAmt? DgtlPmtSttlm? DlvrgSttlmPties? RcvgSttlmPties? Invstr?"),
+)
 _CANCELLATION: Final = sequence(
     honoured("AcctOwnrTxId", _CANCELLED),
     descriptive("AcctSvcrTxId?"),
     honoured("MktInfrstrctrTxId?", text(35)),
     descriptive("PrcrTxId? NonceId? AcctOwnr?"),
     _ACCOUNT,
-    descriptive("TxDtls? CxlRsn? FxCxl?"),
+    honoured("TxDtls?", _CANCELLED_TERMS),
+    descriptive("CxlRsn? FxCxl?"),
     refused("SplmtryData*", _EXTENSION),
 )
 

@@ -1,7 +1,10 @@
 """Puts the messages of the inbox on the ledger, each once.
 
-The identifier of an instruction follows from its account and the message's TxId. The ledger keeps identifiers for ever
-and refuses a used one. So a message enters once, whoever sends it, how often, and whatever became of the inbox.
+The identifier of an instruction follows from its account and the message's TxId. The ledger refuses a used identifier.
+So a message enters once, whoever sends it, how often, and whatever became of the inbox.
+
+With retention the ledger forgets an identifier after the duplicate window. It then refuses the old message for its
+trade date, and the inbox refuses other terms under the old TxId.
 """
 
 from __future__ import annotations
@@ -160,13 +163,17 @@ class Gateway:
         if request.on_hold:
             operations.append(SetHold(instruct.id, instruct.by, True))
         payer, keypairs = await self._signers(operations, message.sender)
-        if await self._has_entered(instruct.id, ask_index=False) and await self._is_there(request, instruct):
-            return False
+        is_known = self.inbox.origin_of(instruct.id) is not None
+        if is_known or await self._has_entered(instruct.id, ask_index=False):
+            if await self._is_there(request, instruct):
+                return False
         # From here on an earlier rejection is no longer true, whether or not the outcome is heard.
         self.inbox.mark_sent(message.number, request.tx_id)
         outcome = await self.client.transact(operations, payer, keypairs)
         if outcome.ok:
             return True
+        if is_known and outcome.code == Reason.BEFORE_WINDOW:  # It has retired, and no index remembers it.
+            return False
         if await self._is_there(request, instruct):  # Another process was faster.
             return False
         why = sentence_of(outcome.code) + (f" ({outcome.rule})" if outcome.rule else "")
@@ -206,9 +213,10 @@ class Gateway:
                 raise
             if origin is not None and first == request:
                 return True
-            what = f"TxId {request.tx_id} was used for instruction {instruct.id.hex()[:16]}, which has retired"
-            raise Rejected(what, hint="Give a new instruction a new TxId", code="REFE") from None
+            raise _used(request, instruct, "has retired") from None
         if found is None:
+            if first != request:
+                raise _used(request, instruct, "has other terms")
             return False
         # Parts that have settled were cut off its legs.
         amounts: Counter[tuple[bytes, bytes, bytes]] = Counter()
@@ -222,9 +230,9 @@ class Gateway:
             or (line.counterparty, line.reference) != (instruct.counterparty, instruct.reference)
             or (found.trade_day, line.settle_day) != (instruct.trade_day, instruct.settle_day)
             or (first.on_hold, first.allows_parts) != (request.on_hold, request.allows_parts)
+            or first.transaction_type != request.transaction_type
         ):
-            what = f"TxId {request.tx_id} was used for instruction {instruct.id.hex()[:16]}, which has other terms"
-            raise Rejected(what, hint="Give a new instruction a new TxId", code="REFE")
+            raise _used(request, instruct, "has other terms")
         return True
 
     async def _instruct(self, request: Request) -> Instruct:
@@ -264,6 +272,8 @@ class Gateway:
         found = await self._to_cancel(account, request)
         if _is_cancelled_by(found, account):
             return found.line.id, False
+        if why := replacement_of(found):
+            raise Rejected(f"instruction {request.tx_id} cannot be cancelled", why=why, code="OTHR")
         self.inbox.mark_sent(message.number, "")
         outcome = await self.client.transact([Cancel(found.line.id, account)], payer, keypairs)
         if outcome.ok:
@@ -295,10 +305,36 @@ class Gateway:
             "MktInfrstrctrTxId": ledger_id in ("", found.line.id[:16].hex()),
             "SctiesMvmntTp": any(account == (leg.giver if request.delivers else leg.taker) for leg in deliveries),
             "Pmt": not request.is_free or len(deliveries) == len(found.legs),
+            "TxDtls/FinInstrmId": any(leg.asset.startswith(request.isin.encode()) for leg in deliveries),
+            "TxDtls/SttlmQty": await self._has_quantity(found, request),
         }.items():
             if not agrees:
                 raise Rejected(f"{element} is not that of instruction {request.tx_id}", code="REFE")
         return found
+
+    async def _has_quantity(self, found: InstructionStatement, request: Cancellation) -> bool:
+        """Whether a request names the instructed or the open quantity. No request can cancel less than is open."""
+        if request.quantity is None:
+            return True
+        parts = await parts_of(self.client, found)
+        for leg in (each for each in found.legs if is_security(each.asset)):
+            face = self.settings.face_values.get(leg.asset[:12].decode(), 0) if request.is_face_amount else 1
+            settled = sum(each.amount for part in parts for each in part.legs if each.asset == leg.asset)
+            if request.quantity.scaleb(leg.decimals) in (leg.amount * face, (leg.amount + settled) * face):
+                return True
+        return False
+
+
+def _used(request: Request, instruct: Instruct, state: str) -> Rejected:
+    what = f"TxId {request.tx_id} was used for instruction {instruct.id.hex()[:16]}, which {state}"
+    return Rejected(what, hint="Give a new instruction a new TxId", code="REFE")
+
+
+def replacement_of(found: InstructionStatement) -> str:
+    """Return why a cancelled instruction can still settle, as allocations or novated sides; empty for any other."""
+    if found.line.processing == "cancelled" and found.line.rule.startswith("replaced by"):
+        return f"it was {found.line.rule}, which must be cancelled one by one"
+    return ""
 
 
 def is_security(asset: bytes) -> bool:

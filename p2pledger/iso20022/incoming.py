@@ -29,7 +29,8 @@ _MAX_FAULTS: Final = 5
 _TRUE: Final = ("true", "1")
 _FALSE: Final = ("false", "0")
 _ACCOUNT: Final = ("SfkpgAcct/Id", "BlckChainAdrOrWllt/Id")
-_PARTY: Final = ("Id/PrtryId/Id", "Id/AnyBIC", "Id/NmAndAdr/Nm", "Id/DgtlLdgrId")
+_PARTY: Final = ("Id/PrtryId/Id", "Id/AnyBIC", "Id/NmAndAdr/Nm", "Id/Ctry", "Id/DgtlLdgrId")
+_QUANTITY: Final = ("Unit", "FaceAmt", "DgtlTknUnit")
 _CASH: Final = ("CshAcct/Prtry", "CshAcct/IBAN", "CshAcct/BlckChainCshWllt/Id")
 _PLACE: Final = ("TpAndId/Id", "Prtry/Id", "DgtlLdgrId")
 _GROSS: Final = {
@@ -80,13 +81,19 @@ class Request:
 
 @dataclass(frozen=True, slots=True)
 class Cancellation:
-    """A request to cancel the instruction ``tx_id`` of ``account``. ``ledger_id`` is its ``MktInfrstrctrTxId``."""
+    """A request to cancel the instruction ``tx_id`` of ``account``. ``ledger_id`` is its ``MktInfrstrctrTxId``.
+
+    ``isin`` and ``quantity`` are those of the optional ``TxDtls``.
+    """
 
     tx_id: str
     account: str
     delivers: bool
     is_free: bool
     ledger_id: str
+    isin: str
+    quantity: Decimal | None
+    is_face_amount: bool
 
 
 @dataclass(frozen=True, slots=True)
@@ -170,12 +177,17 @@ def cancellation_in(body: bytes) -> Envelope | None:
 def read_cancellation(document: Element) -> Cancellation:
     """Rejected where a sese.020 breaks its schema or has a refused element."""
     root, under = _accepted(document), "AcctOwnrTxId/SctiesSttlmTxId/"
+    _require_one_account(root, "", "SAFE")
+    quantity = _text(root, *_QUANTITY, under="TxDtls/SttlmQty/Qty/")
     return Cancellation(
         tx_id=_needed(root, "REFE", "TxId", under=under),
         account=_needed(root, "SAFE", *_ACCOUNT),
         delivers=_text(root, "SctiesMvmntTp", under=under) == "DELI",
         is_free=_text(root, "Pmt", under=under) == "FREE",
         ledger_id=_text(root, "MktInfrstrctrTxId"),
+        isin=_text(root, "TxDtls/FinInstrmId/ISIN"),
+        quantity=Decimal(quantity) if quantity else None,
+        is_face_amount=bool(_all(root, "TxDtls/SttlmQty/Qty/FaceAmt")),
     )
 
 
@@ -183,10 +195,17 @@ def read_request(document: Element) -> Request:
     """Rejected where it breaks its schema, lacks what the ledger needs, or asks for what the ledger cannot do."""
     root = _accepted(document)
     request = _request(root)
+    _require_one_account(root, "QtyAndAcctDtls/", "SAFE")
+    _require_one_account(root, "RcvgSttlmPties/Pty1/" if request.delivers else "DlvrgSttlmPties/Pty1/", "ICAG")
     debtor = "CshPties/Dbtr/" if request.pays else "CshPties/Cdtr/"
     if len({normalised(_text(root, *_CASH, under=each)) for each in ("QtyAndAcctDtls/", debtor)} - {""}) > 1:
         raise Rejected(f"QtyAndAcctDtls/CshAcct and {debtor}CshAcct differ", code="CASH")
     return request
+
+
+def _require_one_account(root: Element, under: str, code: str) -> None:
+    if all(_all(root, under + each) for each in _ACCOUNT):
+        raise Rejected(f"{under}SfkpgAcct and BlckChainAdrOrWllt exclude each other", code=code)
 
 
 def entered_request(body: bytes) -> Request:
@@ -248,7 +267,7 @@ def _request(root: Element) -> Request:
         delivers=delivers,
         pays=pays,
         isin=_text(root, "FinInstrmId/ISIN") if other_ids else _needed(root, "DSEC", "FinInstrmId/ISIN"),
-        quantity=Decimal(_needed(root, "DQUA", "Unit", "FaceAmt", "DgtlTknUnit", under="QtyAndAcctDtls/SttlmQty/Qty/")),
+        quantity=Decimal(_needed(root, "DQUA", *_QUANTITY, under="QtyAndAcctDtls/SttlmQty/Qty/")),
         is_face_amount=bool(_all(root, "QtyAndAcctDtls/SttlmQty/Qty/FaceAmt")),
         amount=amount,
         currency=amounts[0].attrib["Ccy"] if amount else "",

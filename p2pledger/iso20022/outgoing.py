@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from decimal import Decimal
 from typing import Any, Final
 
-from p2pledger.iso20022.entering import denial_of, is_security
+from p2pledger.iso20022.entering import denial_of, is_security, replacement_of
 from p2pledger.iso20022.inbox import Message
 from p2pledger.iso20022.incoming import Envelope, Rejected, Request, read_cancellation
 from p2pledger.iso20022.schemas import official_faults, parse, write
@@ -98,6 +98,8 @@ def cancellation_advice(
     if found is None:
         status = "PdgCxl" if not message.code else "Dnd" if message.code in _DENIALS else "Rjctd"
         code, words = message.code if message.code in (*_DENIALS, *_REQUEST_FAULTS) else "OTHR", message.reason
+    elif words := replacement_of(found):
+        status, code = "Dnd", "OTHR"
     elif (found.line.processing, found.line.code) == ("cancelled", "CANI"):
         status, code, words = "Canc", "CANI", ""
     elif code := denial_of(found):
@@ -127,7 +129,12 @@ def status_advice(found: InstructionReasons, to: Recipient, *, is_overdue: bool 
     elif line.processing != "accepted":
         advice["PrcgSts"] = because("Canc" if line.processing == "cancelled" else "Rjctd")
     else:
-        advice["PrcgSts"] = {"PdgCxl": _reason("CONF", found.why)} if code == "CANI" else {"AckdAccptd": _NO_REASON}
+        if code != "CANI":
+            advice["PrcgSts/AckdAccptd"] = _NO_REASON
+        elif any(each.account == to.account and not each.wants_to_cancel for each in found.told.participants):
+            advice["PrcgSts/CxlReqd/AddtlRsnInf"] = found.why[:210]  # PdgCxl is for the recipient's own request.
+        else:
+            advice["PrcgSts/PdgCxl"] = _reason("CONF", found.why)
         advice["MtchgSts"] = {"Mtchd": {}} if line.matching == "matched" else because("Umtchd")
         if line.settlement == "settled":  # The standard has no code for it: sese.025 says it.
             advice["SttlmSts/Prtry/PrtrySts"] = {"Id": "SETT", "Issr": _ISSUER}

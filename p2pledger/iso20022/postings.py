@@ -5,21 +5,26 @@ A posting is a movement that changes the holding. Movements between the buckets 
 
 from __future__ import annotations
 
-from collections import Counter, defaultdict
+import re
+from collections import defaultdict
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from decimal import Decimal
+from functools import reduce
 from typing import Any, Final
 
-from p2pledger.api.account_statement import account_statement, entries_in
-from p2pledger.api.client import Client
+from p2pledger.api.account_statement import Span, account_statement, entries_in
+from p2pledger.api.client import Client, RequestFailed
 from p2pledger.api.events import Changed, Event, Moved, events_of
-from p2pledger.api.index import earlier
+from p2pledger.api.index import Earlier, earlier
 from p2pledger.iso20022.answering import Answers
 from p2pledger.iso20022.entering import is_security
+from p2pledger.iso20022.grammar import AMOUNT
 from p2pledger.iso20022.outgoing import Recipient, owner_and_account, references, side, written
 from p2pledger.iso20022.versions import POSTINGS
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
+from p2pledger.primitives.market.fails import part_id
 from p2pledger.primitives.names import asset_id, asset_text
 from p2pledger.primitives.responses.views import InstructionStatement, LegLine
 from p2pledger.primitives.text.dates import day_text, time_text
@@ -27,8 +32,10 @@ from p2pledger.primitives.text.typed_times import read_day
 
 MAX_POSTINGS: Final = 10_000
 _Content = dict[str, Any]
+_Business = tuple[bytes | None, str] | bytes | str
+_NET: Final = "net_settlement"
 _TYPES: Final = {
-    "trade_purchase": "TRAD", "trade_sale": "TRAD", "net_settlement": "NETT", "issue": "ISSU",
+    "trade_purchase": "TRAD", "trade_sale": "TRAD", _NET: "NETT", "issue": "ISSU",
     "internal_transfer": "OWNI", "account_porting": "PORT",
 }  # fmt: skip
 """The securities transaction type of a business cause, for postings without an instruction."""
@@ -51,6 +58,7 @@ async def statement_of_transactions(client: Client, answers: Answers, subject: b
     postings, reached, count = defaultdict[tuple[bytes, str], list[_Content]](list), opening.copy(), 0
     height = max((span.closing.height for span in spans), default=0)
     async with earlier(client, height) as past:
+        wholes = _Wholes(past, assets, {})
         for account in dict.fromkeys(account for account, _ in opening):
             async for block in entries_in(past, account, b"", spans):
                 events = events_of(account, block, 0, bytes.hex, assets.__getitem__)
@@ -64,7 +72,7 @@ async def statement_of_transactions(client: Client, answers: Answers, subject: b
                     if (count := count + 1) > MAX_POSTINGS:
                         what = f"the period has more than {MAX_POSTINGS:,} postings"
                         raise InvalidInput(what, hint="Choose a shorter one", code="not_expressible")
-                    writer = writer or await _Block.of(answers, account, events)
+                    writer = writer or await _Block.of(answers, wholes, account, events)
                     postings[account, moved.asset].append(await writer.posting(moved))
                     reached[account, moved.asset] += moved.change
     if reached != closing:
@@ -117,24 +125,58 @@ def _terms(leg: LegLine) -> tuple[str, str, str, Decimal]:
 
 
 @dataclass(frozen=True, slots=True)
+class _Wholes:
+    """Finds the instruction from which a part or an allocation was cut.
+
+    A piece keeps that instruction's block of entry, and its identifier follows from that instruction's and its number.
+    """
+
+    past: Earlier
+    assets: dict[bytes, tuple[str, int]]
+    entered: dict[tuple[bytes, int], set[bytes]]
+
+    async def of(self, account: bytes, piece: InstructionStatement) -> bytes:
+        """Return the piece's own identifier if it is none, or the index no longer has that block."""
+        suffix = re.search(r"(/[0-9]{1,9})+\Z", piece.line.reference)
+        numbers = [int(each) for each in suffix[0].split("/")[1:]] if suffix else []
+        height = next(each.height for each in piece.moments if each.name == "entry")
+        for whole in await self._entered_at(account, height) if numbers else ():
+            # The first numbers may belong to the instruction's own reference.
+            if any(reduce(part_id, numbers[at:], whole) == piece.line.id for at in range(len(numbers))):
+                return whole
+        return piece.line.id
+
+    async def _entered_at(self, account: bytes, height: int) -> set[bytes]:
+        if (account, height) not in self.entered:
+            found = self.entered[account, height] = set()
+            with suppress(RequestFailed):
+                span = Span(await self.past.moment(height - 1), await self.past.moment(height), ())
+                async for block in entries_in(self.past, account, b"", [span]):
+                    events = events_of(account, block, 0, bytes.hex, self.assets.__getitem__)
+                    found.update(each.identifier for each in events if isinstance(each, Changed) and not each.before)
+        return self.entered[account, height]
+
+
+@dataclass(frozen=True, slots=True)
 class _Block:
     """An account's events in one block.
 
     A movement does not always name its instruction, so ``settled`` finds it by the terms of a leg. Each leg explains
-    one movement. ``moves``: the other movements that change a holding, by their transaction or reference.
+    one movement. ``moves``: the movements that change a holding, by their business.
     """
 
     answers: Answers
+    wholes: _Wholes
     account: bytes
     settled: dict[tuple[str, str, str, Decimal], list[tuple[bytes | None, InstructionStatement]]]
-    moves: dict[bytes | str, list[Moved]]
+    moves: dict[_Business, list[Moved]]
 
     @classmethod
-    async def of(cls, answers: Answers, account: bytes, events: Sequence[Event]) -> _Block:
-        block, seen = cls(answers, account, defaultdict(list), defaultdict(list)), set[bytes]()
+    async def of(cls, answers: Answers, wholes: _Wholes, account: bytes, events: Sequence[Event]) -> _Block:
+        block, seen = cls(answers, wholes, account, defaultdict(list), defaultdict(list)), set[bytes]()
         for event in events:
             if isinstance(event, Moved) and event.change:
-                block.moves[event.transaction or event.reference].append(event)
+                block.moves[_business(event)].append(event)
             elif isinstance(event, Changed) and event.what == "instruction" and event.identifier not in seen:
                 if event.after.startswith("settled") and not event.before.startswith("settled"):
                     told = await answers.principal((await answers.client.instruction(event.identifier)).statement)
@@ -154,16 +196,18 @@ class _Block:
             payments = list(self._payments_beside(moved))
         else:
             own, to = await self.answers.own_side(told.line.id, "", self.account)
+            if (whole := await self.wholes.of(self.account, own.told)) != own.told.line.id:
+                own, to = await self.answers.own_side(whole, "", self.account)
             posting |= {**references(own.told, to), "CmonId": own.told.line.reference}
             payments = list(self._payments_of(told, moved, to))
         cause = moved.business_cause or moved.operation or moved.cause
-        activity = "CORP" if moved.cause == "redemption" else "SETT"
-        kind = (to.request and to.request.transaction_type) or (
-            "TRAD" if told else _TYPES.get(moved.business_cause, "")
-        )
+        activity, kind = "SETT", "SctiesTxTp/Cd"
+        code = (to.request and to.request.transaction_type) or ("TRAD" if told else _type_of(moved))
+        if moved.cause == "redemption":
+            activity, kind, code = "CORP", "CorpActnEvtTp/Cd", "REDM"
         posting["TxDtls"] = {
             "TxActvty/Cd": activity,
-            "SttlmTxOrCorpActnEvtTp/SctiesTxTp/Cd": kind,
+            f"SttlmTxOrCorpActnEvtTp/{kind}": code,
             "SctiesMvmntTp": "DELI" if moved.change < 0 else "RECE",
             "Pmt": "APMT" if payments else "FREE",
             "PstngQty/Qty": _quantity(moved.asset.partition("@")[0], moved.amount, to),
@@ -178,8 +222,12 @@ class _Block:
         return posting
 
     def _instruction_of(self, moved: Moved) -> InstructionStatement | None:
+        if moved.business_cause == _NET:  # A net may happen to equal one of its trades.
+            return None
         candidates = self.settled.get((moved.source, moved.target, moved.asset, moved.amount), [])
         fitting = [each for each in candidates if each[0] == moved.transaction and moved.operation != "transfer"]
+        if moved.cause_id:
+            fitting = [each for each in fitting if moved.cause_id in (each[1].line.id.hex(), each[1].pair.hex())]
         if not fitting:
             return None
         found = next((each for each in fitting if each[1].line.id.hex() == moved.reference), fitting[0])
@@ -195,14 +243,37 @@ class _Block:
             yield _amount(*_terms(leg)[2:], pays=pays) if len(told.legs) == len(payments) + 1 else None
 
     def _payments_beside(self, moved: Moved) -> Iterator[_Content | None]:
-        """Yield the money that moved the other way in the same transaction or for the same object."""
-        key = moved.transaction or moved.reference
-        together = self.moves[key] if key else []
-        kinds = Counter(is_security(asset_id(each.asset)) for each in together)
-        for each in together:
-            if not is_security(asset_id(each.asset)) and (each.change < 0) != (moved.change < 0):
-                yield _amount(each.asset, each.amount, pays=each.change < 0) if kinds[True] == 1 else None
+        """Yield the money that moved the other way for the same business; None where it is not for this alone."""
+        if moved.business_cause in ("free_delivery", "free_receipt") or not (key := _business(moved)):
+            return
+        money = [each for each in self.moves[key] if not is_security(asset_id(each.asset))]
+        if moved.business_cause == _NET:  # The net of the money is for all securities, and may go either way.
+            yield from (None for _ in money)
+            return
+        sums = defaultdict[str, Decimal](Decimal)
+        for each in money:
+            if (each.change < 0) != (moved.change < 0):
+                sums[each.asset] += each.amount
+        for asset, amount in sums.items():
+            yield _amount(asset, amount, pays=moved.change > 0) if len(self.moves[key]) == len(money) + 1 else None
 
 
-def _amount(money: str, amount: Decimal, *, pays: bool) -> _Content:
+def _business(moved: Moved) -> _Business:
+    """Return a key that the movements of one business share; empty if there is none."""
+    if subject := moved.cause_id or moved.cause_detail:
+        return moved.transaction, subject
+    return moved.transaction or moved.reference
+
+
+def _type_of(moved: Moved) -> str:
+    """Return the securities transaction type of a posting without an instruction; empty if the standard has none."""
+    if moved.business_cause in ("repo_opening", "repo_closing"):
+        return "REPU" if (moved.change < 0) == (moved.business_cause == "repo_opening") else "RVPO"
+    return _TYPES.get(moved.business_cause, "")
+
+
+def _amount(money: str, amount: Decimal, *, pays: bool) -> _Content | None:
+    """None for an amount that the standard cannot express, which must not cost the whole statement."""
+    if amount != round(amount, AMOUNT.decimals):
+        return None
     return {"Amt": {"@Ccy": money.partition("@")[0], "#": amount}, "CdtDbt": "DBIT" if pays else "CRDT"}

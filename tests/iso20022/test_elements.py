@@ -118,6 +118,8 @@ def after(element, inserted):
         ("SctiesTxTp", "<SttlmTxCond><Prtry><Id>ABCD</Id><Issr>X</Issr></Prtry></SttlmTxCond>", "SttlmTxCond/Prtry"),
         ("SctiesTxTp", "<PrtlSttlmInd>PARQ</PrtlSttlmInd><RtrLeg>1</RtrLeg>", "PARQ, SttlmParams/RtrLeg 1"),
         ("SttlmDt", "<TradTxCond><Cd>XCPN</Cd></TradTxCond>", "TradTxCond/Cd XCPN"),
+        ("SctiesTxTp", "<BlckTrad><Cd>BLCH</Cd></BlckTrad>", "BlckTrad/Cd BLCH"),
+        ("SfkpgAcct", "<BlckChainAdrOrWllt><Id>broker-3</Id></BlckChainAdrOrWllt>", "exclude each other"),
         ("CmonId", "<RcncltnInd>true</RcncltnInd>", "RcncltnInd true"),
         ("SttlmAmt", "<SplmtryData><Envlp><Plan/></Envlp></SplmtryData>", "SplmtryData"),
     ],

@@ -145,7 +145,7 @@ def _process(box: _Mailbox, numbers: Sequence[int], directory: Path, node: str, 
         emit("p2pledger.message.in/1", {"lines": [{"outcome": each.outcome, **plain(each.message)} for each in done]})
     if not numbers:
         say("there is no message to process")
-    if queued := sum(each.outcome == "queued" for each in done):
+    if queued := len({each.message.number for each in done if each.outcome == "queued"}):
         say(f"{counted(queued, 'message')} in the exceptions queue: p2pledger message queue")
         raise SystemExit(1)
 
