@@ -2,7 +2,7 @@
 
 python benchmarks/bench_index.py turns [--rate 6000] [--rounds 5]
     trades a second that four nodes settle when more are offered, with an index beside the first node and without
-    one, by turns
+    one, in alternating runs
 python benchmarks/bench_index.py pages [--movements 1000000]
     all movements of one account, written on a real node, then read by pages: the time for each tenth, and the
     memory of who reads and of the index

@@ -1,4 +1,4 @@
-"""The load of ``p2pledger bench finality`` on CometBFT, beside ours, by turns.
+"""The load of ``p2pledger bench finality`` on CometBFT, beside ours, in alternating runs.
 
     python benchmarks/peer_cometbft.py                  # needs go; CometBFT is its public module, and no dependency
     python benchmarks/peer_cometbft.py --arrivals 100 poisson:500 --seconds 15 --rounds 5

@@ -44,7 +44,7 @@ async def fetch_holding_proof(
     ``unknown_holding`` where account or asset do not exist; RequestFailed ``not_ready`` before the first block.
     """
     if genesis.engine != "simplex":
-        raise InvalidInput(f"under {genesis.engine} nobody signs that a block is final", code="wrong_engine")
+        raise InvalidInput(f"under {genesis.engine} blocks have no finality certificates", code="wrong_engine")
     owner = account
     for attempt in range(_ATTEMPTS):
         try:

@@ -278,7 +278,7 @@ def _balance(line: PositionLine, face_values: Mapping[str, Decimal]) -> _Content
         "SfkpgPlc/SfkpgPlcFrmt/Prtry": {"Tp": {"Id": "RGST", "Issr": _ISSUER}, "Id": _register(line.asset)},
         "BalBrkdwn": [
             {"SubBalTp/Cd": code, "Qty/Qty/Qty": quantity(units), "SubBalAddtlDtls": words}
-            for code, units, words in (*parts, ("RSTR", frozen, "held by an order of authority"))
+            for code, units, words in (*parts, ("RSTR", frozen, "held by a regulatory order"))
             if units
         ],
     }

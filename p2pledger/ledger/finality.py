@@ -220,7 +220,7 @@ def check_finality(data: bytes, genesis_hash: Trusted = None) -> Finality:
         raise PeerFault("the genesis in the file makes no sense", why=str(error), code="bad_genesis") from None
     genesis = require_trusted(genesis, genesis_hash)
     if genesis.engine != "simplex":
-        raise PeerFault(f"under {genesis.engine} nobody signs that a block is final", code="wrong_engine")
+        raise PeerFault(f"under {genesis.engine} blocks have no finality certificates", code="wrong_engine")
     sets = [genesis.validator_set, Validators(1, genesis.validator_set.members)]
     for turn in proof.turns:
         sets.append(check_turn(turn, genesis, sets))

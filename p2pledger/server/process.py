@@ -86,7 +86,7 @@ def _ask_for_death_signal() -> None:
 def main(arguments: Sequence[str] | None = None) -> int:
     """Run a node; its exit code."""
     parser = argparse.ArgumentParser(prog="python -m p2pledger.server", description="Run one node.")
-    parser.add_argument("directory", type=Path, help="the directory of the node")
+    parser.add_argument("directory", type=Path, help="the node's directory")
     parser.add_argument("--ready-fd", type=int, help="a descriptor to report to, one JSON object a line")
     parser.add_argument("--control-fd", type=int, help="a descriptor to read commands from; closing it stops the node")
     parser.add_argument("--index", action="store_true", help="keep a history index beside the node, from now on")

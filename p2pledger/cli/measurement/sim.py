@@ -300,7 +300,7 @@ def campaign(
     )
     progress, hours = report.progress, report.simulated_s / 3_600
     if report.interrupted:
-        say(f"interrupted after {progress.done:,} of {counted(progress.total, 'seed')}; this is what is known")
+        say(f"interrupted after {progress.done:,} of {counted(progress.total, 'seed')}; the results are partial")
     if as_json:
         emit(
             "p2pledger.campaign/1",

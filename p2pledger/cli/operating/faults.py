@@ -42,7 +42,7 @@ def partition(
 @command
 def delay(
     one: NodeArgument,
-    other: Annotated[str, typer.Argument(help="Another node.")],
+    other: Annotated[str, typer.Argument(help="The node at the other end.")],
     delay_ms: Annotated[
         float, typer.Argument(metavar="MS", help="The added one-way delay in milliseconds; 0 removes it.")
     ],

@@ -301,7 +301,7 @@ def backup(
 @app.command()
 @command
 def restore(
-    file: Annotated[Path, typer.Argument(help="A backup.")],
+    file: Annotated[Path, typer.Argument(help="The file that 'node backup' wrote.")],
     address: AddressOption = "",
     listen: ListenOption = "",
     member_key: MemberKeyOption = None,

@@ -159,7 +159,7 @@ def _reach(
     place = re.fullmatch(r"(?:([0-9a-fA-F]{64})@)?\[?([^@\[\]\s]+?)\]?:([0-9]{1,5})", node)
     if genesis is None or key is None or place is None or not 0 < int(place[3]) < 65_536:
         hint = "Give --genesis FILE, --key FILE and --node HOST:PORT together, or a --directory"
-        raise InvalidInput("it is not clear which node to ask", hint=hint, code="usage")
+        raise InvalidInput("the node to ask is not fully specified", hint=hint, code="usage")
     if not genesis.exists():
         raise InvalidInput(f"there is no file {genesis}", code="no_file")
     known, owner, node_key = load_genesis(genesis), KeyFile.load(key), bytes.fromhex(place[1] or "") or None

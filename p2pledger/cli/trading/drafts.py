@@ -22,7 +22,7 @@ __all__ = ["app"]
 
 app = typer.Typer(help="Collect several parties' signatures for a transaction.", no_args_is_help=True)
 
-FileArgument = Annotated[Path, typer.Argument(metavar="FILE", help="The draft.")]
+FileArgument = Annotated[Path, typer.Argument(metavar="FILE", help="The draft file.")]
 DraftArgument = Annotated[Path, typer.Argument(metavar="FILE", help="A draft's file, or its ID on the ledger.")]
 
 app.command()(posted_drafts.post)

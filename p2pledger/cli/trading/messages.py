@@ -140,7 +140,7 @@ def _process(box: _Mailbox, numbers: Sequence[int], directory: Path, node: str, 
         trio.run(run)
     finally:
         if left := len(numbers) - len(done):
-            say(f"{counted(left, 'message')} kept but not processed; go on with: p2pledger message retry --all")
+            say(f"{counted(left, 'message')} kept but not processed; continue with: p2pledger message retry --all")
     if as_json:
         emit("p2pledger.message.in/1", {"lines": [{"outcome": each.outcome, **plain(each.message)} for each in done]})
     if not numbers:
@@ -224,7 +224,7 @@ def retry(
     Example: p2pledger message retry 3 4
     """
     if bool(numbers) == everything:
-        raise InvalidInput("it is not clear what to retry", hint="Give numbers, or --all", code="usage")
+        raise InvalidInput("no message to retry is given", hint="Give numbers, or --all", code="usage")
     with _mailbox(directory, member) as box:
         chosen = list(map(box.get, numbers) if numbers else filter(box.may_see, box.inbox.messages()))
         for message in chosen:

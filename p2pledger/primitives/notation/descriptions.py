@@ -111,7 +111,7 @@ def expected(field: Field) -> str:
         case TimeMs():
             return "a time such as 2026-03-02T10:00:00+08:00"
         case Day():
-            return "a day such as 2026-03-02"
+            return "a date such as 2026-03-02"
         case Choice():
             return f"one of {', '.join(member.name.lower() for member in field.members)}"
         case Switch():

@@ -84,7 +84,7 @@ _T = TypeVar("_T")
 
 
 def pack(statement: object) -> bytes:
-    """The canonical bytes of a statement."""
+    """Return the canonical bytes of a response."""
     kind: Any = type(statement)
     return _packer(kind)(statement)
 
@@ -96,7 +96,7 @@ def _packer(kind: Any) -> Callable[[object], bytes]:
 
 
 def unpack(kind: type[_T], data: bytes) -> _T:
-    """The statement of this kind. PeerFault for whatever is none."""
+    """Decode a response of this kind. PeerFault for any other bytes."""
     values = decode(data, limit_bytes=MAX_RESPONSE_BYTES, what=kind.__name__)
     if type(values) is not tuple or not values or values[0] != 1:
         raise PeerFault(f"{kind.__name__} is not an array of version 1", code="malformed")
@@ -109,12 +109,12 @@ def unpack(kind: type[_T], data: bytes) -> _T:
 
 @dataclass(frozen=True, slots=True)
 class BucketLine:
-    """What of a holding stands in a bucket, and for what: the instruction, escrow, payment, offer or controller."""
+    """The part of a holding that is in one bucket for one instruction, escrow, payment, offer or controller."""
 
     bucket: str
     reference: bytes
     what: str
-    """What the reference is: controller, instruction, escrow, offer, payment; empty for the free part."""
+    """The kind of the reference: controller, instruction, escrow, offer or payment; empty for the free part."""
     amount: int
 
 
@@ -131,7 +131,7 @@ class HeldLine:
 
 @dataclass(frozen=True, slots=True)
 class PositionLine:
-    """One holding of one account. The amounts of its buckets add up to what it holds."""
+    """One holding of one account. The amounts of its buckets add up to the holding."""
 
     account: bytes
     asset: bytes
@@ -152,9 +152,9 @@ class Positions:
 
 @dataclass(frozen=True, slots=True)
 class InvestorLine:
-    """What an investor holds of one instrument in one register, over all of his accounts.
+    """An investor's holding of one instrument in one register, over all of its accounts.
 
-    ``held_for_him``: of that, what stands in omnibus accounts of others; ``is_mirror``: it carries no title.
+    ``held_for_him`` is the part in other parties' omnibus accounts. If ``is_mirror``, the holding carries no title.
     """
 
     instrument: bytes
@@ -172,13 +172,13 @@ class Investor:
     party: bytes
     name: str
     seen_as: str
-    """The reason for which the reader may see it."""
+    """The entitlement under which the reader sees it."""
     lines: tuple[InvestorLine, ...]
 
 
 @dataclass(frozen=True, slots=True)
 class ShareLine:
-    """Somebody and his part of a holding; the account's owner has what nobody else has a share in."""
+    """A beneficiary's share of a holding. Unallocated units belong to the account's owner."""
 
     party: bytes
     name: str
@@ -209,7 +209,7 @@ class LegLine:
 
 @dataclass(frozen=True, slots=True)
 class ParticipantLine:
-    """Somebody without whom an instruction cannot be locked: what he has said."""
+    """A participant whose consent an instruction needs before it is locked, and that participant's status."""
 
     account: bytes
     name: str
@@ -220,7 +220,7 @@ class ParticipantLine:
 
 @dataclass(frozen=True, slots=True)
 class MomentLine:
-    """entry, irrevocable or final: when, or height 0 while it has not come."""
+    """A moment of settlement finality (entry, irrevocable or final). Its height is 0 until it is reached."""
 
     name: str
     height: int
@@ -229,9 +229,9 @@ class MomentLine:
 
 @dataclass(frozen=True, slots=True)
 class InstructionLine:
-    """An instruction in a list: its three statuses, and the ISO 20022 code that says why they are as they are.
+    """An instruction in a list: its three statuses, and the ISO 20022 reason code that explains them.
 
-    ``rule`` names what is in the way, where something is. ``due_ms``: when it is tried next, or expires; 0: never.
+    ``rule`` names the blocking rule, if any. ``due_ms`` is the time of the next attempt or of its expiry; 0 for never.
     """
 
     id: bytes
@@ -249,10 +249,10 @@ class InstructionLine:
 
 @dataclass(frozen=True, slots=True)
 class InstructionStatement:
-    """All about one instruction. ``pair``: the one that it was matched with; empty: none.
+    """The details of one instruction. ``pair`` is the instruction that it matched, or empty.
 
-    ``rules_version`` is that of the rules under which it was locked, 0 before. ``stopped_by`` are regulatory orders
-    that reach what it moves. ``digest`` is what its participants affirm, over all legs. In a closed network ``legs``
+    ``rules_version`` is the version under which it was locked, or 0 before that. ``stopped_by`` lists the regulatory
+    orders on its units. Participants affirm ``digest``, which covers all legs. In a closed network ``legs``
     omits the fees of others, and so does ``digest``, which is then zeros unless the reader has yet to affirm.
     """
 
@@ -275,12 +275,12 @@ class InstructionStatement:
 class InstructionList:
     lines: tuple[InstructionLine, ...]
     next: bytes
-    """To go on from; empty where it was all."""
+    """The cursor of the next page; empty on the last page."""
 
 
 @dataclass(frozen=True, slots=True)
 class ShortLine:
-    """Somebody who has fewer units free than he needs."""
+    """An account that has fewer free units than it needs."""
 
     account: bytes
     name: str
@@ -292,14 +292,14 @@ class ShortLine:
 
 @dataclass(frozen=True, slots=True)
 class Shortages:
-    """Who lacks what for some operations; empty where nobody does, or something else is in the way."""
+    """The shortages of some operations; empty if there are none, or if the refusal has another cause."""
 
     lines: tuple[ShortLine, ...]
 
 
 @dataclass(frozen=True, slots=True)
 class SideLine:
-    """The code that one participant of an instruction reads. That of his counterparty may be another one."""
+    """The reason code as one participant of an instruction sees it. Its counterparty may see another."""
 
     account: bytes
     name: str
@@ -308,7 +308,7 @@ class SideLine:
 
 @dataclass(frozen=True, slots=True)
 class ReasonLine:
-    """An instruction in a list, and in words why it is where it is. The code in ``line`` is that of who asks."""
+    """An instruction in a list, with an explanation of its status. The code in ``line`` is the reader's."""
 
     line: InstructionLine
     why: str
@@ -318,13 +318,15 @@ class ReasonLine:
 class ReasonList:
     lines: tuple[ReasonLine, ...]
     next: bytes
-    """To go on from; empty where it was all."""
+    """The cursor of the next page; empty on the last page."""
 
 
 @dataclass(frozen=True, slots=True)
 class InstructionReasons:
-    """All about one instruction, and why it is where it is: in words, by the code that each participant reads, and who
-    lacks how much of what he gives (of one that is matched and not locked)."""
+    """The details of one instruction, with an explanation of its status and each participant's reason code.
+
+    If it is matched and not locked, the response also lists the deliverers' shortages.
+    """
 
     told: InstructionStatement
     why: str
@@ -348,7 +350,7 @@ class Forecast:
 
 @dataclass(frozen=True, slots=True)
 class TaskLine:
-    """Something that waits for a party: what, about which object, by when (0: no deadline)."""
+    """An action that a party must take: its kind, its object and its deadline (0 for none)."""
 
     what: str
     reference: bytes
@@ -370,10 +372,10 @@ class Tasks:
 
 @dataclass(frozen=True, slots=True)
 class MoneyLine:
-    """One asset of money. ``kind``: base, bank, or other, which nobody has authorised.
+    """One cash asset. ``kind`` is base, bank, or other (not authorised).
 
-    ``attested`` and ``as_of_ms`` are of the newest attestation, 0 where there is none; ``waiting`` is what waits for
-    reserves in payments. ``counts``: a mirror of money that lies elsewhere is shown and is no part of any total.
+    ``attested`` and ``as_of_ms`` come from the newest attestation, or are 0. ``waiting`` is the amount of payments that
+    are queued for reserves. ``counts`` is false for a mirror of external money, which is shown but is in no total.
     """
 
     asset: bytes
@@ -394,7 +396,7 @@ class MoneyLine:
 
 @dataclass(frozen=True, slots=True)
 class CurrencyLine:
-    """The totals of a currency: base money, of which ``reserves`` lie with banks, and the money of all banks."""
+    """The totals of a currency: base money, of which banks hold ``reserves``, and the money of all banks."""
 
     currency: str
     decimals: int
@@ -403,7 +405,7 @@ class CurrencyLine:
     bank_money: int
     held_by_public: int
     only_authorised: bool
-    """Whether nothing else may be paid with."""
+    """Whether payments must use authorised money."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -420,7 +422,7 @@ class VenueAsset:
 
 @dataclass(frozen=True, slots=True)
 class VenueReport:
-    """What a venue sent, and what became of it: ``settled``, ``failing`` and the rest with their codes."""
+    """A venue's instructions and their outcomes: ``settled``, ``failing`` and the rest, with their codes."""
 
     venue: bytes
     name: str
@@ -438,7 +440,7 @@ class OrderLine:
 
     id: bytes
     rule: str
-    """As refusals name it."""
+    """The order's name in refusals."""
     authority: bytes
     approver: bytes
     power: str
@@ -459,7 +461,7 @@ class OrderList:
 
 @dataclass(frozen=True, slots=True)
 class OrderRecord:
-    """An order, when it was made and ended (0: it stands), and for a release the order that it lifted."""
+    """An order, when it was issued and ended (0 while in force), and for a release the order that it lifted."""
 
     line: OrderLine
     entered_ms: int
@@ -473,14 +475,14 @@ class OrderRecord:
 class OrderRecords:
     lines: tuple[OrderRecord, ...]
     next: bytes
-    """To go on from; empty where it was all."""
+    """The cursor of the next page; empty on the last page."""
 
 
 @dataclass(frozen=True, slots=True)
 class BreakLine:
-    """A mirror that did not hold what its register outside did, by the statement about ``day``.
+    """A mirror whose total differed from its external register's statement for ``day``.
 
-    ``since_day`` is the first day of the statements in a row that did not agree; ``is_open``: no later one agreed.
+    ``since_day`` is the first of the consecutive days that differed. ``is_open`` means that no later statement agreed.
     """
 
     asset: bytes
@@ -502,9 +504,9 @@ class Breaks:
 
 @dataclass(frozen=True, slots=True)
 class SettledLine:
-    """Units that changed hands in a block by an object of the ledger: an instruction, an escrow, a payment, a crossing.
+    """Units that an instruction, escrow, payment or transfer between registers moved in a block.
 
-    ``name`` is what people call the object: the reference of an instruction, else how its identifier begins.
+    ``name`` is the object's display name: an instruction's reference, else the first digits of the identifier.
     """
 
     what: str
@@ -519,7 +521,7 @@ class SettledLine:
 
 @dataclass(frozen=True, slots=True)
 class Settled:
-    """``count`` is that of all lines, of which these are a part."""
+    """A page of a block's settled movements. ``count`` is their total number."""
 
     height: int
     count: int
@@ -528,7 +530,7 @@ class Settled:
 
 @dataclass(frozen=True, slots=True)
 class WeighedLine:
-    """A permission that was looked at: its effect, and why it does not apply (empty: it does)."""
+    """An evaluated permission: its effect, and why it does not apply (empty if it does)."""
 
     name: str
     effect: str
@@ -537,9 +539,9 @@ class WeighedLine:
 
 @dataclass(frozen=True, slots=True)
 class Decision:
-    """Whether somebody may do something: the rule that decides, why, and the permissions that were weighed.
+    """Whether a party may send an operation: the deciding rule, the reason, and the evaluated permissions.
 
-    ``article`` is the part of the rulebook under which the operation stands.
+    ``article`` is the article of the rulebook that governs the operation.
     """
 
     who: bytes
@@ -559,10 +561,10 @@ class Decision:
 
 @dataclass(frozen=True, slots=True)
 class ActionLine:
-    """What an asset pays: ``amount`` for ``per`` of it, times ``rate`` where there is one, in words.
+    """A corporate action, which pays ``amount`` for each ``per`` units, times ``rate`` if it has one.
 
-    ``due`` is what all holders get, and is known when they are written down; ``holders`` counts those who are and are
-    not paid yet. ``next`` says what happens next.
+    ``due`` is the total for all holders, known once they are recorded. ``holders`` counts the recorded holders that are
+    not paid yet. ``next`` describes the next step.
     """
 
     action: bytes
@@ -610,7 +612,7 @@ class IncomeLine:
 
 @dataclass(frozen=True, slots=True)
 class Income:
-    """What a party is due from what it holds or held."""
+    """The income that is due to a party on its current or former holdings."""
 
     party: bytes
     name: str
@@ -632,10 +634,10 @@ class UnitsLine:
 
 @dataclass(frozen=True, slots=True)
 class ContractLine:
-    """A contract: what was agreed, and how far it has come.
+    """A contract: its agreed terms and its progress.
 
     ``terms``, ``state`` and ``progress`` are canonical bytes, for ``p2pledger.contracts``. ``owed`` is overdue.
-    ``next`` says what happens next. Its schedule is that of ``rules_version``, where 0 means version 4. Only the
+    ``next`` describes the next event. Its schedule is that of ``rules_version``, where 0 means version 4. Only the
     views ``contracts_with_progress`` and ``contract_with_progress`` fill in ``rules_version`` and ``progress``.
     """
 
@@ -674,7 +676,7 @@ class DirectoryLine:
     lei: str
     country: str
     owner: bytes
-    """Whose account it is; the account itself where it is a party."""
+    """The account's owner; the account itself if it is a party."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -687,7 +689,7 @@ class Directory:
 
 @dataclass(frozen=True, slots=True)
 class Signers:
-    """The accounts whose policies the signatures on some operations have to satisfy, as the state is now."""
+    """The accounts that must sign some operations in the current state."""
 
     accounts: tuple[bytes, ...]
 
@@ -701,12 +703,12 @@ class KeeperLine:
 
 @dataclass(frozen=True, slots=True)
 class Readers:
-    """Who reads in a network: all, or each what concerns him, as more than half of the keepers of registers want."""
+    """Whether a network is open or closed to readers. More than half of the register keepers can close it."""
 
     is_closed: bool
     keepers: tuple[KeeperLine, ...]
     all_because: str
-    """Why whoever asks may read everything; empty where he may not."""
+    """Why the reader may read everything; empty if it may not."""
 
 
 Record = (
@@ -747,4 +749,4 @@ Record = (
     | Repos
     | Contracts
 )
-"""What a view answers."""
+"""The response of any view."""

@@ -132,7 +132,7 @@ def _certificate(past: Past, height: int) -> bytes | None:
 def provable_height(past: Past) -> int:
     """The newest height whose state a certified header carries. InvalidInput ``wrong_engine`` without certificates."""
     if past.genesis.engine != "simplex":
-        what = f"under {past.genesis.engine} nobody signs that a block is final"
+        what = f"under {past.genesis.engine} blocks have no finality certificates"
         raise InvalidInput(what, hint="The trail can be shown without a proof", code="wrong_engine")
     return next((height - 1 for height in range(past.finals.newest(), 0, -1) if _certificate(past, height)), 0)
 

@@ -172,7 +172,7 @@ class Follower:
         """Makes the state after the newest block of the index, or begins the index."""
         if self._index.height >= 0 and not self._is_of_this_chain():
             self._index.notes.append(
-                f"The index is made anew: the block of its height {self._index.height} is not final here"
+                f"The index is rebuilt: the block of its height {self._index.height} is not final here"
             )
             self._index.clear()
         self._stand(self._genesis.block, genesis_state(self._genesis))

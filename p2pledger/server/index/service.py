@@ -147,7 +147,7 @@ class Service:
         try:
             message = decode_message(payload)
             if not isinstance(message, Query):
-                raise PeerFault("the index takes questions only: submit to the node", code="malformed")
+                raise PeerFault("the index accepts only queries: submit to the node", code="malformed")
         except PeerFault as fault:
             self._hang_up(session, fault.code, str(fault))
             return
@@ -193,7 +193,7 @@ class Service:
         for start in range(0, len(ids), _OUTCOMES_AT_ONCE):
             lines += self._index.outcomes(ids[start : start + _OUTCOMES_AT_ONCE])
             if self._index.height < height:
-                raise _NoAnswer("index_starting", "the index is being made anew: ask again")
+                raise _NoAnswer("index_starting", "the index is being rebuilt: ask again")
             await trio.lowlevel.checkpoint()  # Others have questions, too.
         # An index that begins with a snapshot cannot say up to which height a transaction is in no block.
         return OutcomesAnswer(0 if self._index.base else height, tuple(lines))

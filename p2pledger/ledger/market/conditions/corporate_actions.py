@@ -77,7 +77,7 @@ class ActionStatus(IntEnum):
 
     ANNOUNCED = 0
     RECORDING = 1
-    """its record day has ended, and the holders are being written down"""
+    """its record date has ended, and the holders are being written down"""
     RECORDED = 2
     """it is known what each holder gets; it waits for the payment day, or for the issuer's money"""
     PAYING = 3
@@ -89,7 +89,7 @@ class ActionStatus(IntEnum):
 class ActionRow(PartRow):
     """A corporate action under its identifier, and how far it has come. It is kept when it has ended.
 
-    ``record_ms`` is the first moment after the record day, ``pay_ms`` when it is paid, ``ex_ms`` the first moment of
+    ``record_ms`` is the first moment after the record date, ``pay_ms`` when it is paid, ``ex_ms`` the first moment of
     the ex day. ``holders`` counts those who are written down and not paid yet, ``due`` is what all get together.
     ``ended_ms`` is 0 until it is paid or withdrawn.
     """
@@ -127,7 +127,7 @@ class ActionRow(PartRow):
         return income - income * self.paid_in // self.total_due if self.total else 0
 
     def is_recorded_by(self, time_ms: int) -> bool:
-        """Whether its record day had ended at this time."""
+        """Whether its record date had ended at this time."""
         return self.status is not ActionStatus.ANNOUNCED and time_ms >= self.record_ms
 
     @property
@@ -146,7 +146,7 @@ class ActionOf(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class RecordDay(PartRow):
-    """Under the end of a record day (8 bytes) that is still to come, and the corporate action: its key says all."""
+    """Under the end of a record date (8 bytes) that is still to come, and the corporate action: its key says all."""
 
     table: ClassVar[Table] = Table.CORPORATE_ACTIONS
     kind: ClassVar[int] = 3
@@ -164,7 +164,7 @@ class OpenAction(PartRow):
 @dataclass(frozen=True, slots=True)
 class Entitled(PartRow):
     """Under a corporate action and an account: for how many units this is due the income, and what it has got of that.
-    At first these are the units that it held when the record day ended; market claims pass on both.
+    At first these are the units that it held when the record date ended; market claims pass on both.
 
     Under the first 16 bytes of a ``customer`` as well: his share of these units. ``for_customers`` is what all
     customers of an account get of its money. It stops at 64 bits; ``wide_for_customers`` then gets the exact sum, in
@@ -369,7 +369,7 @@ def end_record_days(books: Books, place: BlockContext, budget: int = U64_MAX) ->
 def brings_claim(row: ActionRow, made_day: int, due_day: int, time_ms: int) -> bool:
     """Whether the income of what a trade moves now belongs to the other side than to the one that has it.
 
-    Before the record day has ended that is the buyer, since he will hold the units then; after it the seller.
+    Before the record date has ended that is the buyer, since he will hold the units then; after it the seller.
     """
     terms, is_over = row.terms, row.is_recorded_by(time_ms)
     if terms.kind is ActionKind.REDEMPTION:  # The units themselves carry the claim.

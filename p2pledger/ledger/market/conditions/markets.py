@@ -72,7 +72,7 @@ class MarketRow(PartRow):
 
     @property
     def pay_in_spot(self) -> Spot:
-        """Where net debits lie while a cycle closes. The due work of its cycles has the same reference."""
+        """Where net debits lie while a cycle closes. The scheduled task of its cycles has the same reference."""
         return Spot(Bucket.PAID_IN, self.id + _CYCLE)
 
 

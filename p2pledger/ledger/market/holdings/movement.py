@@ -72,7 +72,7 @@ class Note(NamedTuple):
 class Movement:
     """``source`` None: units come into being or arrive; ``target`` None: they cease to be or depart.
 
-    ``operation`` is the code of the operation that moves them; 0 where the ledger does so by itself (due work).
+    ``operation`` is the code of the operation that moves them; 0 where the ledger does so by itself (a scheduled task).
     """
 
     asset: bytes

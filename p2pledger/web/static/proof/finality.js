@@ -25,7 +25,7 @@ export function checkFinality(data, genesisHash) {
     throw new Refused("wrong_genesis", `the file is about ${other}, with the genesis ${hexOf(genesis.hash)}`);
   }
   if (genesis.engine !== "simplex") {
-    throw new Refused("wrong_engine", `under ${genesis.engine} nobody signs that a block is final`);
+    throw new Refused("wrong_engine", `under ${genesis.engine} blocks have no finality certificates`);
   }
   const sets = [genesis.validators, genesis.validators];
   for (const turn of fields.array()) sets.push(nextSet(new Fields(turn, "turn", 3), genesis, sets));
