@@ -169,7 +169,7 @@ REFUSED: list[tuple[f.Field, Any, str]] = [
     (f.ListOf("pairs", PAIR), "CNY@ICBC,1;CNY@ICBC,1.005", r"pairs 2\): |in pairs 2"),
     (f.ListOf("days", f.Day("day"), most=1), "2026-03-03,2026-03-02", "has 2 items, not 0 to 1"),
     (f.ListOf("days", f.Day("day"), ascending=True), "2026-03-03,2026-03-03", "duplicate"),
-    (f.ListOf("days", f.Day("day")), 7, "a list of 0 to 256, separated by commas, each a day"),
+    (f.ListOf("days", f.Day("day")), 7, "a list of 0 to 256, separated by commas, each a date"),
     (HALF_DAYS, "2026-12-24", "field cut_off_minute is missing"),
     (HALF_DAYS, "2026-12-24 noon", "a time of day such as 09:00"),
     (HALF_DAYS, "2026-12-24 12:30 11:00 10:00", "such as '2026-12-24 12:30'"),
