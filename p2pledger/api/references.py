@@ -33,6 +33,10 @@ _PREFIX: Final = re.compile("[0-9a-fA-F]{4,63}")
 _WHOLE: Final = re.compile("[0-9a-fA-F]{64}")
 _MOST_PAGES: Final = 10
 """Pages of instructions among which a mistyped reference is looked for."""
+_MAX_NAMESAKES: Final = 1_000
+"""Instructions with one reference among which a choice is made."""
+_DELIBERATE_DIGITS: Final = 8
+"""A reference of this many digits does not begin an identifier by chance."""
 _MOST_NAMED: Final = 5
 """Candidates that an error names."""
 _MAY_HAVE_RETIRED: Final = ". It may have retired: ask a node with an index that reaches back to that day"
@@ -86,9 +90,17 @@ async def line_named(client: Questions, kind: str, text: str) -> IdentifierLine:
 
 async def _matches(client: Questions, kind: str, digits: str) -> tuple[list[IdentifierLine], bool]:
     """Return the matches in the state and in the past, and whether the past could be searched."""
+    from p2pledger.api.connection import RequestFailed
     from p2pledger.api.retired import past_identifiers
 
-    lines = [] if kind == "block" else list((await client.identifiers(kind, digits)).statement.lines)
+    try:
+        lines = [] if kind == "block" else list((await client.identifiers(kind, digits)).statement.lines)
+    except RequestFailed as refusal:
+        if refusal.code != "unknown_view":
+            raise
+        hint = "Give all 64 digits" + " and --valid-until" * (kind == "transaction")
+        what = f"a node of an earlier release cannot look up a {kind} by {digits}"
+        raise InvalidInput(what, hint=hint, code="bad_field") from None
     past = [] if lines and _WHOLE.fullmatch(digits) else await past_identifiers(client, kind, digits)
     return lines + [line for line in past or () if all(line.id != each.id for each in lines)], past is not None
 
@@ -186,23 +198,17 @@ async def instruction_named(
 
     if _WHOLE.fullmatch(text):
         return bytes.fromhex(text)
-    lines = []
-    if 0 < len(text.encode()) <= 35:
-        after = b""
-        for _ in range(_MOST_PAGES):  # Without the indexes, a page may end at the row budget.
-            page = (await client.instruction_list(party, by=by, reference=text, after=after, limit=100)).statement
-            lines += [each.line for each in page.lines]
-            if not (after := page.next):
-                break
-    retired = [] if lines or len(text.encode()) > 63 else await retired_instructions(client, text, party, by)
-    if is_prefix(text):
-        lines += [line for line in await _instructions_beginning(client, text) if line not in lines]
-    live = {line.id for line in lines}
-    lines += [line for line in retired or () if line.id not in live]
+    lines = await _instructions_referenced(client, text, party, by)
+    is_long_prefix = is_prefix(text) and len(text) >= _DELIBERATE_DIGITS
+    is_answered = bool(lines) and not is_long_prefix
+    retired = [] if is_answered or len(text.encode()) > 63 else await retired_instructions(client, text, party, by)
+    begun = await _instructions_beginning(client, text) if is_prefix(text) else []
+    for line in (*begun, *(retired or ())):
+        if all(line.id != each.id for each in lines):
+            lines.append(line)
     count = len(lines)
     if any(line.reference == text for line in lines):
-        for is_meant in (rather, _is_open):
-            lines = list(filter(is_meant, lines)) or lines
+        lines = await _preferred(client, text, lines, party, by, rather)
         if either_side and len(lines) == 2 and (await client.instruction(lines[0].id)).statement.pair == lines[1].id:
             lines = lines[:1]
     senders = [(line.id, f"by {names.name_of(line.by) or line.by.hex()[:16]}") for line in lines]
@@ -225,6 +231,50 @@ async def instruction_named(
         hint="Give the first digits of one identifier. 'instruction show' and 'simulate' also take the sender, as --by",
         code="unknown_instruction",
     )
+
+
+async def _instructions_referenced(client: Questions, text: str, party: bytes, by: bytes) -> list[InstructionLine]:
+    """Without the indexes a page ends at the row budget, so even an empty one may have a successor."""
+    lines: list[InstructionLine] = []
+    after = b""
+    while 0 < len(text.encode()) <= 35:
+        page = (await client.instruction_list(party, by=by, reference=text, after=after, limit=100)).statement
+        lines += [each.line for each in page.lines]
+        if not (after := page.next):
+            break
+        if len(lines) >= _MAX_NAMESAKES:
+            what, hint = f"{text} names over {_MAX_NAMESAKES:,} instructions", "Give the identifier of one"
+            raise InvalidInput(what, hint=hint, code="unknown_instruction")
+    return lines
+
+
+async def _preferred(
+    client: Questions,
+    text: str,
+    lines: list[InstructionLine],
+    party: bytes,
+    by: bytes,
+    rather: Callable[[InstructionLine], bool],
+) -> list[InstructionLine]:
+    """Narrow down the matches of a text that is a reference, and perhaps also the prefix of other instructions.
+
+    Anybody can choose a reference that copies a prefix. So a long prefix never yields to a reference, and a reference
+    never to a prefix: both then remain, and the caller refuses them.
+    """
+    if len(text) >= _DELIBERATE_DIGITS and any(line.reference != text for line in lines):
+        return lines
+
+    async def may_be_meant(line: InstructionLine) -> bool:
+        if line.reference == text or not (party or by):
+            return True
+        before = (int.from_bytes(line.id) - 1).to_bytes(32)
+        page = await client.instruction_list(party, by=by, reference=line.reference, after=before, limit=1)
+        return any(each.line.id == line.id for each in page.statement.lines)
+
+    chosen = lines = [line for line in lines if await may_be_meant(line)]
+    for is_meant in (rather, _is_open):
+        chosen = list(filter(is_meant, chosen)) or chosen
+    return chosen if all(line.reference == text for line in chosen) else lines
 
 
 async def _instructions_beginning(client: Questions, digits: str) -> list[InstructionLine]:

@@ -2,14 +2,14 @@
 
 from contextlib import nullcontext
 from dataclasses import replace
-from functools import cache
+from functools import cache, partial
 
 import pytest
 import trio
 
 from p2pledger.api.connection import RequestFailed
 from p2pledger.api.queries import Questions
-from p2pledger.api.references import completed, identifier_named, record_kinds
+from p2pledger.api.references import completed, identifier_named, instruction_named, record_kinds
 from p2pledger.ledger.market.overview.identifiers import KINDS
 from p2pledger.ledger.market.overview.views import NoView, view
 from p2pledger.primitives.errors import InvalidInput
@@ -130,3 +130,55 @@ def test_a_node_key_is_named_by_a_prefix() -> None:
     assert made(crowded()[0], "stake", names, account="alice", amount="1", key=keys[1].hex()[:12]).key == keys[1]
     with pytest.raises(InvalidInput, match="names several keys"):
         names.node_key("00000000")
+
+
+def market_with(*instructions):
+    """Return a node that has these (sender, instruction)."""
+    world = house(alice={BOND: 1_000}, carol={BOND: 1_000})
+    for sender, instruction in instructions:
+        world.do(instruction, sender)
+    return Node(world)
+
+
+def test_a_reference_that_copies_a_prefix_captures_no_command() -> None:
+    wanted = instruct("alice", dvp(), "bob")
+    digits = wanted.id.hex()[:16]
+    node = market_with(("alice", wanted), ("carol", instruct("carol", dvp("carol", "bob"), "bob", reference=digits)))
+    node.world.do(NAMES["cancel"](wanted.id, ALICE), "alice")
+    with pytest.raises(InvalidInput, match="names 2 instructions"):
+        made(node, "affirm", account="bob", instruction=digits, legs="00" * 32)
+
+
+def test_a_short_reference_never_names_the_instruction_that_begins_with_it() -> None:
+    other = instruct("alice", dvp(), "bob")
+    digits = other.id.hex()[:4]
+    wanted = instruct("alice", dvp(), "bob", reference=digits)
+    node = market_with(("alice", other), ("alice", wanted))
+    node.world.do(NAMES["cancel"](wanted.id, ALICE), "alice")
+    with pytest.raises(InvalidInput, match="names 2 instructions"):
+        made(node, "cancel", by="alice", instruction=digits)
+
+
+def test_the_identifiers_of_other_parties_do_not_disturb_a_reference() -> None:
+    other = instruct("carol", dvp("carol", "dave"), "dave")
+    digits = other.id.hex()[:4]
+    wanted = instruct("alice", dvp(), "bob", reference=digits)
+    node = market_with(("carol", other), ("alice", wanted))
+    assert made(node, "affirm", account="bob", instruction=digits, legs="00" * 32).instruction == wanted.id
+    assert trio.run(partial(instruction_named, node, PARTIES, digits, by=ALICE)) == wanted.id
+
+
+class ReleasedNode(Node):
+    async def query(self, kind, name, arguments):
+        if name == "identifiers":
+            raise RequestFailed("there is no such view", code="unknown_view")
+        return await super().query(kind, name, arguments)
+
+
+def test_a_released_node_completes_only_instructions_and_says_so() -> None:
+    node, pairs = ReleasedNode(crowded()[0].world), crowded()[1]
+    trade, escrow = pairs["cancel"][0].id, pairs["return_escrow"][0].id
+    assert made(node, "cancel", by="alice", instruction=trade.hex()[:5]).instruction == trade
+    assert made(node, "return_escrow", by="alice", escrow=escrow.hex()).escrow == escrow
+    with pytest.raises(InvalidInput, match="all 64 digits"):
+        made(node, "return_escrow", by="alice", escrow=escrow.hex()[:8])
