@@ -223,6 +223,30 @@ def test_a_trade_on_a_day_that_was_closed_is_paid_on_the_next():
     assert assert_paid_as_foreseen(market, 3, "alice", "bob")["alice"] == {2: 1_000}
 
 
+def test_a_trade_matched_after_the_settlement_time_is_paid_on_the_next_day():
+    market = founded()
+    market.do(calendar(), "operator")
+    market.wait_until(at(TODAY, 15))
+    matched(market, settle_day=TODAY, calendar="TARGET")
+    assert assert_paid_as_foreseen(market, 3, "alice", "bob")["alice"] == {1: 1_000}
+
+
+def test_a_trade_on_a_new_holiday_is_paid_on_the_next_day():
+    market = founded()
+    market.do(calendar(), "operator")
+    matched(market, settle_day=TODAY + 1, calendar="TARGET")
+    market.do(calendar(holidays=(TODAY + 1,)), "operator")
+    assert assert_paid_as_foreseen(market, 3, "alice", "bob")["alice"] == {2: 1_000}
+
+
+def test_a_coupon_on_a_day_that_was_closed_is_paid_on_the_next():
+    market = servicing.market()
+    market.do(calendar(), "operator")
+    fund(market, announced(market, calendar="TARGET", record_day=TODAY + 1, payment_day=TODAY + 2), 30_000)
+    market.do(CloseDay(account("operator"), "TARGET", TODAY + 2, "typhoon"), "operator")
+    assert assert_paid_as_foreseen(market, 5, "alice", "bob")["alice"] == {3: 15_000}
+
+
 def test_committed_money_is_not_taken_from_the_free_balance_again():
     market = house.house(NettingMode.GROSS, alice={BOND: 10}, bob={CASH: 1_500})
     market.do(CommitUnits(account("bob"), house.SSE, CASH, 1_000), "bob")

@@ -6,6 +6,7 @@ from collections import Counter
 from collections.abc import Iterable, Iterator
 
 from p2pledger.contracts.running import State
+from p2pledger.ledger.market.conditions.calendars import require_calendar
 from p2pledger.ledger.market.conditions.corporate_actions import (
     ActionRow,
     ActionStatus,
@@ -75,7 +76,10 @@ def cash_flows(read: Reading, accounts: set[bytes]) -> Iterator[CashFlow | Unkno
 
     def flow(row: ActionRow, amount: int, source: str, earliest_day: int = 0) -> CashFlow:
         is_overdue = not row.ended_ms and bool(row.missing) and not row.total and row.pay_ms <= read.place.time_ms
-        day = max(earliest_day, calendar.day_of(row.pay_ms))
+        own_calendar = require_calendar(books, row.terms.calendar)
+        planned = own_calendar.day_of(row.pay_ms)
+        following, _ = own_calendar.moved_on(planned)  # The payment date may have been closed at short notice.
+        day = max(earliest_day, calendar.day_of(row.pay_ms) + following - planned)
         return CashFlow(row.terms.money, day, amount, source, amount < 0 or not is_overdue)
 
     income = Counter({row.terms.id: _income(read, row, accounts) for row in unpaid})

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator
 
 from p2pledger.ledger.books import Books
+from p2pledger.ledger.market.conditions.calendars import require_calendar
 from p2pledger.ledger.market.conditions.corporate_actions import ActionStatus
 from p2pledger.ledger.market.feature import (
     CashFlow,
@@ -215,10 +216,18 @@ def _own_sides(read: Reading, accounts: set[bytes]) -> Iterator[tuple[bytes, Ins
             yield item.reference, foreseen(books, row), legs
 
 
+def _expected_day(books: Books, row: InstructionRow) -> int:
+    """Return the business day of the first settlement attempt. A failing instruction stays overdue."""
+    day, calendar = max(row.settle_day, row.effective_day), require_calendar(books, row.calendar)
+    if row.due_kind in (DueKind.SETTLE, DueKind.RECYCLE) and row.settlement is not Settlement.FAILING:
+        day = max(day, calendar.day_of(row.due_ms))
+    return calendar.business_day_from(day)
+
+
 def cash_flows(read: Reading, accounts: set[bytes]) -> Iterator[CashFlow]:
     """Yield the legs of open instructions, the money committed to them, and unpaid penalties."""
     for identifier, row, legs in _own_sides(read, accounts):
-        day, is_matched = max(row.settle_day, row.effective_day), row.matched is Matched.MATCHED
+        day, is_matched = _expected_day(read.books, row), row.matched is Matched.MATCHED
         for leg in legs:
             yield CashFlow(
                 leg.asset, day, direction(accounts, leg.taker, leg.giver) * leg.amount, "instruction", is_matched
