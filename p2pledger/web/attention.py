@@ -1,14 +1,16 @@
 """Everything in the market that needs attention, by kind, as far as the reader may know it.
 
 Each kind has a row budget of its own, so a response costs the same in a market of any size, and a flood of one kind
-hides no other. A reader who may not read everything gets its own party's business, found through the indexes, and the
-public kinds.
+hides no other. A reader who may not read everything gets the business of its own party and its clients, found through
+the indexes, and the public kinds.
 """
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
+from functools import partial
 from itertools import chain, groupby
 from typing import Annotated, Final, TypeAlias
 
@@ -25,23 +27,35 @@ from p2pledger.ledger.market.features.netting.defaults import DefaultRow
 from p2pledger.ledger.market.features.obligations.rows import Obligation, is_retained
 from p2pledger.ledger.market.features.obligations.views import owed_by, owed_to
 from p2pledger.ledger.market.features.payments.indexes import WAITING_PAYMENTS
+from p2pledger.ledger.market.features.recovery.indexes import GUARDIANS_CHANGES, PENDING_RECOVERIES
 from p2pledger.ledger.market.features.repo.indexes import LATE_REPOS, REPO_DEBTS, WAITING_AGREEMENTS
 from p2pledger.ledger.market.features.settlement.indexes import UNPAID_PENALTIES, queued_instructions
-from p2pledger.ledger.market.features.settlement.rows import InstructionRow, Settlement
-from p2pledger.ledger.market.holdings.due import DueItem, Parked
+from p2pledger.ledger.market.features.settlement.rows import (
+    InstructionRow,
+    IsoReason,
+    Matched,
+    Processing,
+    Settlement,
+    require_instruction,
+)
+from p2pledger.ledger.market.features.settlement.views import concerns
+from p2pledger.ledger.market.holdings.due import DueItem, DueKind, Parked
 from p2pledger.ledger.tables import Table
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.schema.forms import within
 from p2pledger.primitives.text.dates import DAY_MS
-from p2pledger.web.instructions import IN_TIME, QUEUED, open_of
+from p2pledger.web.instructions import IN_TIME, QUEUED
 from p2pledger.web.network import validators
 from p2pledger.web.read_context import Look, TooLong
 from p2pledger.web.resources import Limit, Resource, read
 
 MAX_ROWS: Final = 10_000
 """Rows read for one kind."""
+MAX_INSTRUCTION_ROWS: Final = 250_000
+"""The same for the two kinds of instruction, which decode few of the rows. They are searched last."""
+_HINDRANCES: Final = re.compile("|".join(reason for reason in IsoReason if reason not in IN_TIME).encode())
 _RECENT_MS: Final = 30 * DAY_MS
 """How long a default is listed after its close-out. Its losses are listed until they are paid."""
 
@@ -80,9 +94,11 @@ class AttentionGroup:
 
 @dataclass(frozen=True, slots=True)
 class Attention:
-    """The most severe kind first. A kind is left out only if it is known to have no items."""
+    """The most severe kind first. A kind is left out only if it is known to have no items. If ``is_own_only``, the
+    search covered the public kinds and the accounts of the reader and its clients."""
 
     lines: tuple[AttentionGroup, ...]
+    is_own_only: bool = False
 
 
 _Own: TypeAlias = set[bytes] | None
@@ -149,26 +165,50 @@ def _penalties(look: Look, own: _Own) -> _Items:
         )
 
 
-def _failing_instructions(look: Look, own: _Own) -> _Items:
-    """Read the rows alone, since a view for each open instruction would spend the budget much sooner."""
-    queue: Iterable[DueItem] = (DueItem.of(key) for key, _ in queries.rows(look.read.version, Table.DUE))
+def _troubled_instructions(look: Look, own: _Own, *, is_failing: bool) -> _Items:
+    """Yield the failing instructions, or the unmatched and blocked ones.
+
+    The kind of its scheduled task shows whether an instruction is unmatched or has failed, so these are read first.
+    The many that await their first attempt follow, because one may be on hold. Their bytes are searched for a reason
+    before they are decoded.
+    """
+    read = look.read
+    tasks: Iterable[tuple[int, bytes]] = ((key[8], key[9:]) for key, _ in queries.rows(read.version, Table.DUE))
     if own is not None:
-        queue = queued_instructions(look.read, own) if own else ()
-    for item in queue:
-        row = look.read.books.row(InstructionRow, item.reference) if item.kind in QUEUED else None
-        if row is not None and row.is_open and row.is_principal and row.settlement is Settlement.FAILING:
-            if own is None or look.has("instruction", item.reference):
-                sides = row.by, row.counterparty
-                yield AttentionItem(
-                    "instruction", item.reference.hex(), row.reference, *sides, deadline_ms=row.expires_ms
-                )
+        tasks = ((each.kind, each.reference) for each in queued_instructions(read, own)) if own else ()
+
+    def candidates() -> Iterator[bytes]:
+        waiting = []
+        for kind, identifier in tasks:
+            if kind == DueKind.SETTLE:
+                waiting.append(identifier)
+            elif kind in QUEUED:
+                yield identifier
+        for identifier in () if is_failing else waiting:
+            if _HINDRANCES.search(read.version.get(Table.INSTRUCTIONS, identifier) or b""):
+                yield identifier
+
+    for identifier in candidates():
+        row = read.books.row(InstructionRow, identifier)
+        if row is None or not row.is_open or not row.is_principal:
+            continue
+        is_unmatched = row.processing is Processing.ACCEPTED and row.matched is Matched.UNMATCHED
+        has_failed = row.settlement is Settlement.FAILING
+        is_wanted = has_failed if is_failing else not has_failed and (is_unmatched or row.reason not in IN_TIME)
+        if is_wanted and concerns(read, identifier, row):
+            deadline_ms, sides = row.expires_ms, (row.by, row.counterparty)
+            if own and row.pair and row.counterparty in own:  # The reader knows it by its own reference.
+                identifier, row = row.pair, require_instruction(read.books, row.pair)
+            yield AttentionItem("instruction", identifier.hex(), row.reference, *sides, deadline_ms=deadline_ms)
 
 
-def _blocked_instructions(look: Look, own: _Own) -> _Items:
-    for _, found in open_of(look, own or ()) if own is None or own else ():
-        line = found.told.line
-        if line.settlement != "failing" and line.code not in IN_TIME:
-            yield AttentionItem("instruction", line.id.hex(), line.reference, line.by, line.counterparty)
+def _recoveries(look: Look, own: _Own) -> _Items:
+    """A change of keys or guardians that the owner did not ask for must be cancelled before its time lock ends."""
+    recoveries = ((key[1:33], row.effective_ms) for key, row in look.read.indexed(PENDING_RECOVERIES, own))
+    changes = ((key[1:33], row.effective_ms) for key, row in look.read.indexed(GUARDIANS_CHANGES, own))
+    for account, effective_ms in chain(recoveries, changes):
+        desk = min(own) if own and account not in own else account
+        yield AttentionItem("party", desk.hex(), "", account, deadline_ms=effective_ms)
 
 
 def _margin_calls(look: Look, own: _Own) -> _Items:
@@ -274,12 +314,13 @@ KINDS: Final[Mapping[str, tuple[str, Callable[[Look, _Own], _Items]]]] = {
     "obligation": ("critical", _obligations),
     "late_repo": ("critical", _late_repos),
     "late_contract": ("critical", _late_contracts),
-    "failing_instruction": ("critical", _failing_instructions),
+    "failing_instruction": ("critical", partial(_troubled_instructions, is_failing=True)),
+    "recovery": ("warning", _recoveries),
     "margin_call": ("warning", _margin_calls),
     "penalty": ("warning", _penalties),
     "queued_payment": ("warning", _queued_payments),
     "waiting_bond": ("warning", _waiting_bonds),
-    "blocked_instruction": ("warning", _blocked_instructions),
+    "blocked_instruction": ("warning", partial(_troubled_instructions, is_failing=False)),
     "order": ("warning", _orders),
     "proposal": ("notice", _proposals),
 }
@@ -290,17 +331,18 @@ def attention(look: Look, kind: Annotated[str, within(0, 32)] = "", limit: Limit
     if kind and kind not in KINDS:
         raise InvalidInput(f"there is no kind {kind!r}", hint=f"The kinds are {', '.join(KINDS)}", code="bad_field")
     own, groups = look.own_accounts(), []
-    for name in [kind] if kind else KINDS:
+    budgets = {name: MAX_INSTRUCTION_ROWS if name.endswith("_instruction") else MAX_ROWS for name in KINDS}
+    for name in [kind] if kind else sorted(KINDS, key=budgets.__getitem__):
         severity, find = KINDS[name]
         items: list[AttentionItem] = []
         is_complete = False
         with suppress(TooLong):
-            for item in find(look.limited(MAX_ROWS), own):
+            for item in find(look.limited(budgets[name]), own):
                 items.append(item)
             is_complete = True
         if items or not is_complete:
             groups.append(AttentionGroup(name, severity, len(items), is_complete, tuple(items[:limit])))
-    return Attention(tuple(groups))
+    return Attention(tuple(sorted(groups, key=lambda group: list(KINDS).index(group.kind))), own is not None)
 
 
 RESOURCES: Final[tuple[Resource, ...]] = (read("/attention", attention, "Market"),)

@@ -8,6 +8,7 @@ from itertools import groupby
 from typing import Annotated, Final
 
 from p2pledger.ledger.market.catalogue import FEATURES
+from p2pledger.ledger.market.conditions.orders import orders_over
 from p2pledger.ledger.market.feature import CashFlow, NotApplicable, UnknownFlows
 from p2pledger.ledger.market.reading.days import calendar_of
 from p2pledger.primitives.deferred import dataclass
@@ -47,12 +48,14 @@ class Rung:
 
 @dataclass(frozen=True, slots=True)
 class Ladder:
-    """The ladder of one money. ``opening`` is the free balance plus the money locked for instructions."""
+    """The ladder of one money. ``opening`` is the free balance plus the money locked for instructions. If it
+    ``is_under_order``, a regulatory order covers the money, and the balance may not be available."""
 
     asset: bytes
     decimals: int
     opening: int
     days: tuple[Rung, ...]
+    is_under_order: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,7 +91,13 @@ def ladder(look: Look, who: Account, days: Annotated[int, within(1, 36_500)] = 9
         if flow.amount and flow.day <= today + days:
             by_asset[flow.asset].append(flow)
     lines = [
-        Ladder(asset, look.decimals(asset), opening[asset], tuple(_rungs(opening[asset], by_asset[asset], today)))
+        Ladder(
+            asset,
+            look.decimals(asset),
+            opening[asset],
+            tuple(_rungs(opening[asset], by_asset[asset], today)),
+            any(orders_over(look.read.books, asset, account) for account in accounts),
+        )
         for asset in sorted({*opening, *by_asset})
         if look.asset(asset).kind is AssetKind.MONEY
     ]

@@ -17,6 +17,7 @@ from typing import Any, Final, TypeVar
 
 from p2pledger.ledger.books import Readable
 from p2pledger.ledger.market.conditions.markets import MarketRow
+from p2pledger.ledger.market.conditions.parties import Owner
 from p2pledger.ledger.market.features.retention.views import explained
 from p2pledger.ledger.market.overview.views import response_of
 from p2pledger.ledger.market.reading.access import NoView, Reading
@@ -28,7 +29,6 @@ from p2pledger.primitives.errors import InvalidInput, P2PLedgerError, PeerFault
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.notation.operations import value_of
 from p2pledger.primitives.responses.pages import joined
-from p2pledger.primitives.schema import fields
 from p2pledger.primitives.schema.forms import AssetName, Field
 from p2pledger.reports.known_names import names_of
 from p2pledger.server.config import ServerConfig
@@ -40,6 +40,7 @@ __all__ = ["ANSWER_S", "NO_KEY", "Look", "TooLong", "refusals"]
 _T = TypeVar("_T")
 ANSWER_S: Final = 10.0
 """The time limit of a request."""
+_MAX_OWNERS: Final = 100_000
 NO_KEY: Final = bytes(32)
 """The key of an anonymous reader."""
 
@@ -116,13 +117,20 @@ class Look:
         return other
 
     def own_accounts(self) -> set[bytes] | None:
-        """Return the readable accounts of the party that the token names; None for a reader of everything."""
+        """Return the accounts of the token's party, and those in its custody; None for a reader of everything.
+
+        No index lists accounts by custodian, so only the first ``_MAX_OWNERS`` registered accounts are searched.
+        """
         if self.scope.reads_all:
             return None
-        with suppress(InvalidInput, NoView):
-            party = self.value(fields.Account("party"), self.scope.name)
-            return set(filter(self.scope.may_read, self.read.accounts(party)))
-        return set()
+        found = set[bytes]()
+        for party in self.scope.parties():
+            with suppress(NoView):  # It did not exist yet at this height.
+                found.update(self.read.accounts(party))
+            with suppress(TooLong):
+                for account, _ in self.limited(_MAX_OWNERS).read.rows_with(Owner, party):
+                    found.add(account)
+        return set(filter(self.scope.may_read, found))
 
     def block(self, height: int) -> Block:
         return Block.decode(self.past.finals.block(height)) if height else self.past.genesis.block

@@ -8,10 +8,12 @@ import pytest
 from p2pledger.ledger.market.holdings.due import DueKind
 from p2pledger.ledger.market.reading.readers import Reader
 from p2pledger.primitives.chain.transactions import Issue
+from p2pledger.primitives.market.instructions import Leg, SetHold
 from p2pledger.primitives.market.money import Quarantine
 from p2pledger.primitives.market.netting import DeclareDefault
 from p2pledger.primitives.market.orders import Power
-from p2pledger.web import attention, members, repos
+from p2pledger.primitives.market.parties import AccountKind, RegisterAccount, Tier
+from p2pledger.web import attention, ladder, members, repos
 from p2pledger.web.read_context import Look
 from p2pledger.web.records import json_of
 from tests.ledger.market import (
@@ -20,6 +22,7 @@ from tests.ledger.market import (
     test_fails,
     test_margin,
     test_payments,
+    test_recovery,
     test_repos,
     test_servicing,
 )
@@ -32,7 +35,7 @@ from tests.ledger.market.test_mirrors import Reconcile, mirrored
 from tests.ledger.market.test_parked_tasks import break_task, escrow  # noqa: F401
 from tests.ledger.market.test_payments import short  # noqa: F401
 from tests.ledger.market.test_repos import world  # noqa: F401
-from tests.ledger.market.trading import TODAY, at, dvp, instruct
+from tests.ledger.market.trading import TODAY, at, dvp, instruct, matched
 from tests.ledger.small_market import key
 
 
@@ -168,12 +171,56 @@ def test_a_quarantine_a_break_an_order_and_a_parked_task(break_task):  # noqa: F
     assert (found["quarantine"], found["break"], found["order"]) == ([("icbc", "0")], [(None, "10")], [("dave", "0")])
 
 
+def test_a_hold_and_a_fail_are_found_among_more_trades_than_other_kinds_may_read(monkeypatch):
+    monkeypatch.setattr(attention, "MAX_ROWS", 30)
+    market = founded()
+    trades = [matched(market, settle_day=TODAY + 2) for _ in range(20)]
+    market.do(SetHold(trades[7], account("bob"), True), "bob")
+    matched(market, dvp(quantity=10**9), settle_day=TODAY + 1)
+    test_bonds.live(market, TODAY + 1)
+    for kind in ("failing_instruction", "blocked_instruction"):
+        [group] = attention.attention(look_at(market), kind).lines
+        assert (group.count, group.is_complete) == (1, True)
+    assert group.items[0].id == trades[7].hex()
+
+
+def test_a_pending_recovery_is_shown_to_its_owner_and_guardians():
+    market = founded()
+    market.do(test_recovery.GUARDIANS, "alice")
+    test_recovery.wait(market, 49)
+    market.do(test_recovery.START, "broker", "icbc")
+    close(market)
+    pending = {"recovery": [("alice", "0")]}
+    assert [reported(market, name) for name in ("regulator", "alice", "cmbc", "dave")] == [pending] * 3 + [{}]
+
+
+def test_a_custodian_sees_the_trouble_of_its_clients_and_is_told_its_scope():
+    market = founded()
+    pool, held = market.open("broker", "pool"), market.open("alice", "held")
+    upper = RegisterAccount(pool, account("broker"), account("csdc"), Tier.BROKER, AccountKind.OMNIBUS)
+    market.do(upper, "broker", "pool", "csdc")
+    entry = RegisterAccount(held, account("alice"), account("broker"), Tier.INVESTOR, AccountKind.OWN, pool)
+    market.do(entry, "alice", "held", "broker")
+    market.do(instruct("bob", (Leg(held, account("bob"), BOND, 1),)), "bob")
+    close(market)
+    assert [list(reported(market, name)) for name in ("broker", "dave")] == [["blocked_instruction"], []]
+    assert [attention.attention(look_at(market, name)).is_own_only for name in ("dave", "regulator")] == [True, False]
+
+
+def test_the_cash_ladder_says_that_its_balance_is_frozen():
+    market = founded()
+    market.do(by_authority(power=Power.FREEZE, account=account("alice"), asset=CASH), "regulator", "court")
+    for name, is_frozen in (("alice", True), ("bob", False)):
+        lines = ladder.ladder(look_at(market), account(name)).lines
+        assert [line.is_under_order for line in lines if line.asset == CASH] == [is_frozen]
+
+
 @pytest.mark.parametrize("max_rows", [1, 30])
 def test_a_kind_whose_budget_runs_out_says_so(monkeypatch, max_rows):
     market = founded()
     market.do([instruct("alice", dvp(), "bob") for _ in range(20)], "alice")
     assert attention.attention(look_at(market), "blocked_instruction").lines[0].count == 20
-    monkeypatch.setattr(attention, "MAX_ROWS", max_rows)
+    monkeypatch.setattr(attention, "MAX_INSTRUCTION_ROWS", max_rows)
     [group] = attention.attention(look_at(market), "blocked_instruction").lines
     assert not group.is_complete
     assert group.count < 20

@@ -220,9 +220,13 @@ class Reader:
             f"{self.name or self.key.hex()[:16]} may not read {what}. In this closed network members read only their "
             f"own data. An owner can pass on a proof, and the register keepers ({keepers}) can open the network"
         )
-        if not any(map(self._signs_for, self._named())):
+        if not self.parties():
             sentence += ". A regulator or auditor must connect under the name of its party"
         return NotEntitled(sentence)
+
+    def parties(self) -> list[bytes]:
+        """Return the accounts that the session is named after and signs for."""
+        return list(filter(self._signs_for, dict.fromkeys(self._named())))
 
     def _all_because(self, state: Readable) -> str:
         if not is_closed(self._books):

@@ -20,7 +20,7 @@ export default async function ({ id, signal }) {
 /** The health of nodes, drafts and refused messages have no past, so a past state shows the ledger's items alone. */
 export const readAlerts = () => Promise.all([get("attention"), ...(at() ? [] : [get("validators/health"), waitingDrafts(), refusedMessages()])]);
 
-export function alerts([{ lines }, health, drafts, messages]) {
+export function alerts([{ lines, is_own_only }, health, drafts, messages]) {
   const nodes = health ? [...(health.ok ? [] : [[health.node, health.state]]), ...health.unheard.map((name) => [name, "unheard"])] : [];
   const rows = [
     nodes.length > 0 && alert(address("network"), t("overview.nodes"), "bad", number(nodes.length), nodes.map(([name, state]) => [text(name), ": ", said("health", state)])),
@@ -33,8 +33,10 @@ export function alerts([{ lines }, health, drafts, messages]) {
     messages?.rows.length > 0 && alert(address("exceptions"), t("messages"), "warn", `${number(messages.rows.length)}${messages.more ? "+" : ""}`),
     drafts?.lines.length > 0 && alert(address("drafts"), t("overview.drafts"), "wait", number(drafts.lines.length)),
   ].filter(Boolean);
-  return rows.length ? h("ul", { class: "plain alerts" }, rows) : empty(mark("good", t("overview.nothing")));
+  return rows.length ? h("ul", { class: "plain alerts" }, rows) : nothing(is_own_only);
 }
+
+const nothing = (isOwnOnly) => empty(mark("good", isOwnOnly ? t("overview.nothing_own") : t("overview.nothing")));
 
 const alert = (target, title, kind, count, details = []) =>
   h("li", {}, h("div", {}, link(target, title), mark(kind, count)), h("div", { class: "details" }, details.filter(Boolean).map((each) => h("div", {}, each))));
@@ -47,8 +49,8 @@ const summary = (item) =>
   [subject(item), item.party && [account(item, "party"), item.counterparty && [item.target === "order" ? ` (${t("authority")}: ` : " → ", account(item, "counterparty"), item.target === "order" && ")"]], sum(item)]
     .filter(Boolean).map((each, place) => [place > 0 && " · ", each]);
 
-function itemTable({ lines: [group] }) {
-  if (!group) return empty(mark("good", t("overview.nothing")));
+function itemTable({ lines: [group], is_own_only }) {
+  if (!group) return nothing(is_own_only);
   const columns = [
     { head: t("about"), cell: subject, by: (item) => item.title },
     { head: t("party"), cell: (item) => item.party && account(item, "party"), by: (item) => item.party_name ?? "" },

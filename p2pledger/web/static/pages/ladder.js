@@ -17,6 +17,7 @@ export const ladders = ({ lines, left_out, left_out_bonds }) => [
 function ladder(line) {
   const rows = [{ day: t("now"), balance: line.opening, parts: [] }, ...line.days];
   return h("div", { class: "ladder" },
+    line.is_under_order && h("p", { class: "notice" }, asset(line.asset), " ", t("ladder.under_order")),
     h("h3", {}, asset(line.asset)),
     line.days.length > 0 && columns(t("ladder.plot"), rows.map((row) => ({ value: Number(row.balance), name: row.day, label: `${row.day}: ${number(row.balance)}` }))),
     table({
