@@ -88,4 +88,7 @@ def test_csv_has_all_pages_whole_identifiers_plain_numbers_and_no_formula(p2pled
     assert all(re.fullmatch(r"\d{4}-\d\d-\d\dT[\d:.]+Z", each) for each in deadlines)
     for words in ("cluster ps", "node storage show", "network validators show", "network validators attendance"):
         assert len(rows_of(p2pledger, *words.split(), *place)) == 2
+    totals = p2pledger("money", "supply", "--json", *place).values["totals"]
+    rows = rows_of(p2pledger, "money", "supply", "--totals", *place)
+    assert [row["currency"] for row in rows] == [each["currency"] for each in totals] != []
     assert rows_of(p2pledger, "party", "parked", "broker-1", *place) == []

@@ -35,6 +35,8 @@ def test_a_public_network_of_delegates(p2pledger: Command, tmp_path: Path) -> No
         stranger = p2pledger("undelegate", "broker-2", voted.values["stake"], "--simulate", *place)
         assert (stranger.code, "unknown_stake" in stranger.data) == (1, True)
         assert p2pledger("undelegate", "broker-1", voted.values["stake"], "--simulate", *place).code == 0
+        removed = p2pledger("network", "stake", "remove", "broker-1", voted.values["stake"][:8], "--simulate", *place)
+        assert (removed.code, f"is stake {voted.values['stake']}" in removed.talk) == (0, True)
         assert p2pledger("undelegate", "broker-1", "abc", *place).code == 2
         assert p2pledger("stake", "add", "broker-1", 5, "VENUE-Q", *place).code == 2
         paid = p2pledger("tx", "pay", "broker-1", "VENUE-A", 10**9, "--simulate", *place)

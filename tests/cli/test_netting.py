@@ -3,6 +3,7 @@
 import pytest
 
 from tests.cli.commands import Command
+from tests.cli.test_csv import rows_of
 
 
 @pytest.mark.slow
@@ -23,6 +24,10 @@ def test_a_market_is_set_up_and_read(p2pledger: Command, place: tuple[str, str])
     run("market close-cycle --market XCLI --cycle 1")
     assert "cycle 1 of XCLI" in str(run("market close-cycle --market XCLI --cycle 1", 1))
     assert "is closed" in str(run("netting nets XCLI --cycle 1 --party broker-3"))
+    assert [row["phase"] for row in rows_of(p2pledger, "netting", "show", "XCLI", "--cycles", *place)] == [
+        "open",
+        "closed",
+    ]
     assert "'open'" in str(run("netting legs XCLI --json"))
     assert "'open'" in str(run("netting legs XCLI --party broker-1 --json"))
     assert "is not in default" in str(run("netting losses XCLI broker-3"))

@@ -139,6 +139,8 @@ def test_commands(cluster: sync.Cluster, p2pledger: Command, tmp_path: Path) -> 
     assert "there is no draft" in p2pledger("draft", "show", "0" * 64, *place).talk
 
     second = p2pledger(*post, "--unsigned", "--json").values["id"]
+    declined = p2pledger("tx", "raw", "decline-draft", "--draft", second[:8], "--by", "broker-6", "--simulate", *place)
+    assert declined.code == 0, declined.talk
     assert p2pledger("draft", "sign", second, "broker-6", *place, "--json").values["missing"] == ["broker-5"]
     for step in (("sign", second, "broker-5", "--draft", file), ("sign", file, "broker-5"), ("send", file)):
         assert p2pledger("draft", *step, *place).code == 0

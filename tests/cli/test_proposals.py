@@ -86,7 +86,9 @@ def test_a_cluster_is_governed(p2pledger, indexed_place, tmp_path):
     run("proposal", "vote", 2, "more,no,less", "--by", "CCDC")
     run("proposal", "vote", 2, "more", "--by", "CSDC")
     assert "winner: more" in run("proposal", "show", 2, "--wait").data
-    height = run("proposal", "show", 2, "--json").values["proposal"]["enacted_height"]
+    shown = run("proposal", "show", 2, "--json").values["proposal"]
+    assert run("network", "proposal", "show", shown["id"][:12], "--json").values["proposal"] == shown
+    height = shown["enacted_height"]
     assert run("rulebook", "--since", height - 1, "--json").values["changes"] == [
         {"section": "parameters", "name": "due_per_block", "before": {"value": 1_024}, "after": {"value": 2_048}}
     ]

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from typing import Annotated, Any
+
 import typer
 
 from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
-from p2pledger.cli.output import list_command, listing, print_list, say
+from p2pledger.cli.output import Column, list_command, listing, print_list, say
 from p2pledger.cli.shared.views import AtOption, emit_statement, read_view
 
 __all__ = ["money_app"]
@@ -25,8 +27,11 @@ def money_supply(
     node: NodeOption = "",
     as_json: JsonOption = False,
     at: AtOption = "",
+    totals: Annotated[bool, typer.Option("--totals", help="Only the totals by currency.")] = False,
 ) -> None:
     """Show base money and bank money, its backing, and totals.
+
+    --csv lists the monies, or with --totals the totals.
 
     \b
     Example: p2pledger money supply
@@ -37,6 +42,17 @@ def money_supply(
     answer, _ = read_view(directory, node, lambda client, names: client.money_supply(), at=at)
     if as_json:
         emit_statement("money.supply", answer)
+        return
+    total_columns: tuple[Column[Any], ...] = (
+        ("currency", lambda line: line.currency),
+        (">base money", lambda line: amount_text(line.base, line.decimals)),
+        (">of it reserves", lambda line: amount_text(line.reserves, line.decimals)),
+        (">bank money", lambda line: amount_text(line.bank_money, line.decimals)),
+        (">held by the public", lambda line: amount_text(line.held_by_public, line.decimals)),
+        ("(note)", lambda line: "authorised money only" if line.only_authorised else ""),
+    )
+    if totals:
+        print_list(answer.statement.totals, *total_columns)
         return
     print_list(
         answer.statement.lines,
@@ -52,16 +68,5 @@ def money_supply(
             lambda line: ", ".join(["quarantined"] * line.is_quarantined + ["does not count"] * (not line.counts)),
         ),
     )
-    print()
-    print(
-        listing(
-            answer.statement.totals,
-            ("currency", lambda line: line.currency),
-            (">base money", lambda line: amount_text(line.base, line.decimals)),
-            (">of it reserves", lambda line: amount_text(line.reserves, line.decimals)),
-            (">bank money", lambda line: amount_text(line.bank_money, line.decimals)),
-            (">held by the public", lambda line: amount_text(line.held_by_public, line.decimals)),
-            ("", lambda line: "authorised money only" if line.only_authorised else ""),
-        )
-    )
+    print(f"\n{listing(answer.statement.totals, *total_columns)}")
     say(f"at height {answer.height}")

@@ -123,10 +123,12 @@ def holders(
                 behind = account_named_by(await known_names(client, remote), after)
             async with asked_at(client, at, named) as asked:
                 answer = await asked.holders(named, after=behind, limit=limit)
-                page, found = answer.lines, list(answer.lines)
-                while wants_csv() and len(page) == limit:
-                    page = (await asked.holders(named, after=page[-1].account, limit=limit)).lines
-                    found += page
+                page, found = answer, list(answer.lines)
+                while wants_csv() and len(page.lines) == limit:
+                    page = await asked.holders(named, after=page.lines[-1].account, limit=limit)
+                    found += page.lines
+                if page.height != answer.height:
+                    say(f"warning: the pages are of heights {answer.height} to {page.height}. For one state, give --at")
                 answer = replace(answer, lines=tuple(found))
                 names = {line.account: (await asked.party(line.account)).name for line in answer.lines}
                 return answer, decimals, names, time_of(asked)

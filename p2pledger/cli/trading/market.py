@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import inspect
 from collections.abc import Mapping, Sequence
+from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
@@ -25,8 +26,6 @@ from p2pledger.cli.shared.names import account_named_by, known_names
 from p2pledger.cli.shared.sending import MaxFeeOption, SimulateOption, TimeoutOption, finish
 
 if TYPE_CHECKING:
-    from pathlib import Path
-
     from p2pledger.api.client import Client
     from p2pledger.api.drafts import Draft
     from p2pledger.cli.shared.sending import Ending
@@ -53,6 +52,12 @@ ZoneOption: Final = typer.Option(
     help="A time zone such as Europe/Berlin, instead of --utc-offset and --offset-changes. Its daylight "
     "saving changes are written into the calendar, as many as fit.",
 )
+
+DraftFileOption = Annotated[
+    Path | None,
+    typer.Option("--draft-file", metavar="FILE", help="Send nothing: write a draft that others can sign."),
+]
+"""Replaces ``--draft`` where the operation has a field of that name."""
 
 SignOption = Annotated[
     list[str] | None,
@@ -128,7 +133,7 @@ def operation_command(operation: str) -> Any:
         ("timeout", TimeoutOption, 60.0),
         ("max_fee", MaxFeeOption, None),
         ("as_json", JsonOption, False),
-        ("draft", DraftOption, None),
+        ("draft", DraftFileOption if any(item.name == "draft" for item in kind.form) else DraftOption, None),
     )
     for parameter, annotation, default in common:
         parameters.append(
@@ -163,10 +168,12 @@ def send_operation(
 
     from p2pledger.api.outcomes import object_of
     from p2pledger.api.zones import with_offsets
+    from p2pledger.cluster.directory import ClusterState
     from p2pledger.cluster.remote import Remote
     from p2pledger.primitives.notation.operations import operation_of
 
-    texts, zone = with_offsets(name, texts, time.time_ns() // 1_000_000)
+    cluster = ClusterState.load(directory)
+    texts, zone = with_offsets(name, texts, time.time_ns() // 1_000_000 + (cluster.ahead_ms if cluster else 0))
     if zone:
         say(zone)
     remote = Remote(directory)

@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING, Annotated, TypeVar
+from typing import TYPE_CHECKING, Annotated, Any, TypeVar
 
 import typer
 
 from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
 from p2pledger.cli.output import (
+    Column,
     counted,
     list_command,
     listing,
@@ -46,8 +47,9 @@ def show(
     as_json: JsonOption = False,
     reader: LookOption = "",
     at: AtOption = "",
+    cycles: Annotated[bool, typer.Option("--cycles", help="Only the latest cycles.")] = False,
 ) -> None:
-    """Show the terms, members and cycles of a market. --csv lists the members.
+    """Show the terms, members and cycles of a market. --csv lists the members, or with --cycles the cycles.
 
     \b
     Example: p2pledger netting show XNET
@@ -60,6 +62,19 @@ def show(
         emit_statement("netting", answer)
         return
     told = answer.statement
+    cycle_columns: tuple[Column[Any], ...] = (
+        (">cycle", lambda line: str(line.number)),
+        ("phase", lambda line: line.phase.replace("_", " ")),
+        ("close", lambda line: time_text(line.closing_ms)),
+        (">entered", lambda line: f"{line.entered:,}"),
+        (">settled", lambda line: f"{line.settled:,}"),
+        (">removed", lambda line: f"{line.removed:,}"),
+        (">gridlocked", lambda line: f"{line.gridlocked:,}"),
+    )
+    if cycles:
+        print_list(told.cycles, *cycle_columns)
+        _note_earlier_cycles(told.cycles)
+        return
     cover = [f"{asset_text(asset)} less {cut}" for asset, cut in zip(told.eligible, told.haircuts, strict=True)]
     publishers = ", ".join(who_text(names, each) for each in told.publishers)
     for title, text in (
@@ -84,20 +99,14 @@ def show(
         is_quiet=True,
     )
     if told.cycles:
-        cycles = listing(
-            told.cycles,
-            (">cycle", lambda line: str(line.number)),
-            ("phase", lambda line: line.phase.replace("_", " ")),
-            ("close", lambda line: time_text(line.closing_ms)),
-            (">entered", lambda line: f"{line.entered:,}"),
-            (">settled", lambda line: f"{line.settled:,}"),
-            (">removed", lambda line: f"{line.removed:,}"),
-            (">gridlocked", lambda line: f"{line.gridlocked:,}"),
-        )
-        print(f"\n{cycles}")
-        if (oldest := told.cycles[-1].number) > 1:
-            say(f"Cycles before {oldest} are not listed: give --cycle to 'netting nets' or 'netting legs'.")
+        print(f"\n{listing(told.cycles, *cycle_columns)}")
+    _note_earlier_cycles(told.cycles)
     say(f"{told.market} at height {answer.height}")
+
+
+def _note_earlier_cycles(cycles: Sequence[Any]) -> None:
+    if cycles and (oldest := cycles[-1].number) > 1:
+        say(f"Cycles before {oldest} are not listed: give --cycle to 'netting nets' or 'netting legs'.")
 
 
 @app.command()
