@@ -273,14 +273,16 @@ class Terms:
 
     def encode(self) -> bytes:
         """The canonical bytes."""
-        return encode((_VERSION, self._texts()))
+        return encode((_VERSION, self.written))
 
     @property
     def hash(self) -> bytes:
         """What both sides sign: it binds the terms, and with them every text that is written from them."""
         return tagged_hash(CONTRACT_TAG, self.encode())
 
-    def _texts(self) -> tuple[Any, ...]:
+    @property
+    def written(self) -> tuple[Any, ...]:
+        """The given terms as pairs of a name and its canonical text, or a tuple of such."""
         return tuple((name, _written(name, value)) for name, value in sorted(self.given.items()))
 
     @classmethod
@@ -370,7 +372,7 @@ def _plain(given: Any) -> str:
 
 def _written(name: str, value: Any) -> Any:
     if name == "contractStructure":
-        return tuple((each.role, each.terms._texts() if each.terms else each.code) for each in value)
+        return tuple((each.role, each.terms.written if each.terms else each.code) for each in value)
     kind = KINDS[name]
     return tuple(map(kind.write, value)) if kind.is_list else kind.write(value)
 

@@ -74,6 +74,13 @@ def test_each_execution_has_its_inputs_and_its_payment(loan):
         assert "is 0.19, published by broker-1" in loan.run("audit", "trail", identifier[:8], *form).data
 
 
+@pytest.mark.parametrize("subject", ["LOAN-1", "broker-5"])
+def test_the_terms_read_as_they_were_agreed(loan, subject):
+    text = loan.run("audit", "trail", subject).data
+    for term in ("notionalPrincipal 3600,", "nominalInterestRate 0.1,", f"statusDate {loan.day(0)}"):
+        assert text.count(term) == 2  # In the operation, and in the new record.
+
+
 def test_the_index_and_the_chain_give_the_same_trail(loan):
     with closing(Past.beside(node_of(loan.directory))) as past:
         read = reading_at(past, past.index.height, past.reader())

@@ -1,7 +1,10 @@
 """Rows of the state in the words of a trail."""
 
+from dataclasses import replace
+
 from p2pledger.ledger.market.features.repo.rows import AgreementRow, RepoRow
 from p2pledger.ledger.tables import Table
+from p2pledger.primitives.names import asset_id
 from p2pledger.reports.trail.rows import change_of
 from tests.ledger.market import test_repos as repos
 from tests.ledger.market.market_world import founded
@@ -18,13 +21,24 @@ def test_rates_are_shown_in_per_cent():
     assert "price_tolerance 5%" in shown["terms"]
 
 
-def test_the_cash_of_a_retired_repo_is_in_units_of_its_money():
-    empty, world = founded().books, repo_market()
+def written(row, key):
+    before, after = founded().books, founded().books
+    after.put(type(row), key, row)
+    return {each.field: each.after for each in change_of(row.table, key, before, after).fields}
+
+
+def test_cash_is_in_units_of_its_money_and_not_of_the_security():
+    world = repo_market()
     key = RepoRow.key(repos.started(world))
-    row = world.books.row(RepoRow, key)
-    decimals = world.books.asset(row.money).decimals
-    shown = {
-        each.field: each.after for each in change_of(Table.REPOS, key, empty, world.books, scales_repos=True).fields
-    }
-    assert decimals
-    assert shown["cash"] == f"{row.cash / 10**decimals:.{decimals}f}"
+    repo = replace(world.books.row(RepoRow, key), units=100, cash=960_400, owed=960_880)
+    assert [written(repo, key)[name] for name in ("units", "cash", "owed")] == ["100", "9604.00", "9608.80"]
+    agreement = AgreementRow(replace(repos.TERMS, threshold=50_000), called=125)
+    fields = written(agreement, AgreementRow.key(repos.TERMS.id))
+    assert (fields["called"], "threshold 500.00" in fields["terms"]) == ("1.25", True)
+
+
+def test_an_amount_of_an_asset_without_a_row_is_marked():
+    world = repo_market()
+    key = RepoRow.key(repos.started(world))
+    repo = replace(world.books.row(RepoRow, key), money=asset_id("XXX@NONE"), cash=960_400)
+    assert written(repo, key)["cash"] == "960400 smallest units"

@@ -25,7 +25,7 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.text.dates import day_text
-from p2pledger.reports.trail.rows import Change, FieldChange, account_text
+from p2pledger.reports.trail.rows import Change, FieldChange, account_text, written_text
 
 _SERIES_BYTES: Final = 65
 """The kind, publisher and name with which the key of a published value begins. The day follows, counted backwards."""
@@ -146,7 +146,7 @@ def readable(change: Change, key: bytes, before: Books, after: Books) -> Change:
                 for name, accounts in sides.items()
                 if accounts
             ]
-            shown += [FieldChange(name, "", str(value)) for name, value in terms.given.items()]
+            shown += [FieldChange(name, "", written_text(value)) for name, value in terms.written]
             shown.append(FieldChange("terms_hash", "", terms.hash.hex()))
         elif each.field in ("owed_at", "exercised"):
             shown.append(

@@ -8,6 +8,7 @@ from enum import Enum
 from typing import Any, Final
 
 from p2pledger import core
+from p2pledger.contracts.terms import Terms
 from p2pledger.ledger.books import Books, Readable
 from p2pledger.ledger.market.catalogue import FEATURES
 from p2pledger.ledger.market.conditions.parties import holder_of, party_named
@@ -15,6 +16,7 @@ from p2pledger.ledger.market.features.settlement.rows import InstructionRow, Mom
 from p2pledger.ledger.record_proof import ProvedRecord
 from p2pledger.ledger.tables import KEY_WIDTHS, Holding, PartRow, Table
 from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.text.dates import day_text, time_text
 from p2pledger.primitives.text.display import plain_of
 from p2pledger.primitives.text.rates import rate_text
@@ -26,10 +28,14 @@ _KEY_PARTS: Final = {20: (4, 4, 12), 36: (32, 4), 48: (16, 32), 64: (32, 32), 80
 """Width of a key -> widths of its parts, in most tables."""
 _OTHER_KEY_PARTS: Final = {Table.BENEFICIARIES: (32, 16, 32), Table.CLAIMS: (32, 16, 32), Table.STATEMENTS: (16, 4)}
 _AMOUNTS: Final = frozenset(
-    {"amount", "free", "locked", "issued", "redeemed", "quantity", "arrived", "departed", "issue_size"}
+    {"amount", "free", "locked", "issued", "redeemed", "quantity", "arrived", "departed", "issue_size", "units", "per"}
+    | {"needed", "loss", "total", "seen", "taken"}
 )
-_REPO_AMOUNTS: Final = {"units": "asset", "cash": "money", "owed": "money"}
-"""The field that names the asset of each amount. Trails leave these unscaled: their proofs lack those assets' rows."""
+_MONEY_AMOUNTS: Final = frozenset(
+    {"amount", "cash", "owed", "threshold", "minimum_transfer", "called", "net_sum", "value", "due", "paid_in", "paid"}
+    | {"daily_limit", "debited"}
+)
+"""In a record that names a ``money``, or whose terms do, these are amounts of it."""
 _RATES: Final = frozenset({"rate", "next_rate", "cash_rate", "haircut", "price_tolerance"})
 _INTERNAL: Final = frozenset({"legs_digest", "legs_there", "due_kind", "is_principal", "over"})
 _KINDS: Final[dict[tuple[Table, int | None], Any]] = {
@@ -80,7 +86,7 @@ def retired_lines(found: ProvedRecord, names: Readable | None = None) -> list[Re
         before.write(row.table, row.key, None)
         after.write(row.table, row.key, row.value)
         try:
-            change = change_of(row.table, row.key, before, after, scales_repos=True)
+            change = change_of(row.table, row.key, before, after)
             times = _times(InstructionRow.decode(row.value)) if row.table is Table.INSTRUCTIONS else ()
         except (AssertionError, ValueError, TypeError):  # A row of an unknown network, or of a later version.
             change = Change(row.table.name.lower(), row.key.hex(), (FieldChange("bytes", "", row.value.hex()),))
@@ -117,6 +123,25 @@ def sides_of(found: ProvedRecord, lines: list[RetiredLine]) -> list[tuple[str, l
     ]
 
 
+def terms_text(data: bytes) -> str:
+    """Return a contract's encoded terms in words. Those of a refused transaction may be unreadable."""
+    try:
+        return f"({written_text(Terms.decode(data).written)})"
+    except PeerFault:
+        return data.hex()
+
+
+def written_text(value: Any) -> str:
+    """Return a value of ``Terms.written`` as text: a list, a name with its value, or a plain value."""
+    if not isinstance(value, tuple):
+        return str(value)
+    return ", ".join(f"{each[0]} {_nested(each[1])}" if isinstance(each, tuple) else str(each) for each in value)
+
+
+def _nested(value: Any) -> str:
+    return f"({written_text(value)})" if isinstance(value, tuple) else str(value)
+
+
 def account_text(books: Books, account: bytes) -> str:
     """A party's name; ``name/1a2b3c4d`` for another account of that party; else hexadecimal digits."""
     holder = holder_of(books, account)
@@ -126,7 +151,7 @@ def account_text(books: Books, account: bytes) -> str:
     return party.name if holder == account else f"{party.name}/{account.hex()[:8]}"
 
 
-def change_of(table: Table, key: bytes, before: Books, after: Books, *, scales_repos: bool = False) -> Change:
+def change_of(table: Table, key: bytes, before: Books, after: Books) -> Change:
     """The fields in which a row differs between two states."""
     kind = _KINDS.get((table, key[0])) or _KINDS.get((table, None))
     if kind is None:
@@ -141,10 +166,7 @@ def change_of(table: Table, key: bytes, before: Books, after: Books, *, scales_r
     for name in (field.name for field in fields(row) if field.name not in _INTERNAL):
         values = getattr(old, name, None), getattr(new, name, None)
         if values[0] != values[1] and any(each or isinstance(each, Enum) for each in values):
-            beside = getattr(row, name.removesuffix("_amount"), b"") if name.endswith("_amount") else b""
-            if scales_repos and table is Table.REPOS and name in _REPO_AMOUNTS:
-                beside = getattr(row, _REPO_AMOUNTS[name], b"")
-            texts = [_text(after, name, each, asset if name in _AMOUNTS else beside) for each in values]
+            texts = [_text(after, name, each, _asset_of(row, name, asset)) for each in values]
             if any(texts):
                 changes.append(FieldChange(name.removesuffix("_ms"), *texts))
     if table in (Table.INSTRUCTIONS, Table.LEGS) and new is None:
@@ -155,6 +177,24 @@ def change_of(table: Table, key: bytes, before: Books, after: Books, *, scales_r
     record = re.sub("(?<=.)(?=[A-Z])", " ", kind.__name__.removesuffix("Row")).lower()
     reference = row.reference if table is Table.INSTRUCTIONS else ""
     return Change(record, f"{named} ({reference})" if reference else named, tuple(changes))
+
+
+def _asset_of(record: Any, name: str, asset: bytes) -> Any:
+    """Return the asset of which a field is an amount, or nothing. ``asset`` is the record's own."""
+    money = getattr(record, "money", b"") or getattr(getattr(record, "terms", None), "money", b"")
+    if money and name in _MONEY_AMOUNTS:
+        return money
+    if name.endswith("_amount"):
+        return getattr(record, name.removesuffix("_amount"), b"")
+    return asset if name in _AMOUNTS or name == "owed" else b""
+
+
+def _amount_text(books: Books, units: int, asset: bytes) -> str:
+    try:
+        row = books.asset(asset)
+    except PeerFault:  # The proofs of earlier releases lack the rows of some assets.
+        row = None
+    return f"{amount_of(units, row.decimals):f}" if row else f"{units} smallest units"
 
 
 def _parts(table: Table, key: bytes, kind: type[Any]) -> list[bytes]:
@@ -190,8 +230,12 @@ def _text(books: Books, name: str, value: Any, asset: Any = b"") -> str:
             return (time_text if name.endswith("_ms") else day_text)(value) if value else ""
         case int() if name in _RATES:
             return rate_text(value)
-        case int() if isinstance(asset, bytes) and len(asset) == 16 and (row := books.asset(asset)):
-            return f"{amount_of(value, row.decimals):f}"
+        case int() if isinstance(asset, bytes) and len(asset) == 16:
+            return _amount_text(books, value, asset)
+        case bytes() if name == "owed" and asset:
+            return _amount_text(books, int.from_bytes(value, "big"), asset)
+        case bytes() if name == "terms":
+            return terms_text(value)
         case bytes():
             return "" if not any(value) else account_text(books, value) if len(value) == 32 else str(plain_of(value))
         case Moment():
@@ -202,7 +246,7 @@ def _text(books: Books, name: str, value: Any, asset: Any = b"") -> str:
         return str(value)
     asset = getattr(value, "asset", b"")
     inner = {
-        each.name: _text(books, each.name, getattr(value, each.name), asset if each.name in _AMOUNTS else b"")
+        each.name: _text(books, each.name, getattr(value, each.name), _asset_of(value, each.name, asset))
         for each in fields(value)
         if each.name != "salt"
     }

@@ -24,7 +24,7 @@ from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason
 from p2pledger.primitives.schema.forms import operation_name
 from p2pledger.reports.trail.contracts import Execution, executions_of, readable
-from p2pledger.reports.trail.rows import Change, account_text, change_of
+from p2pledger.reports.trail.rows import Change, account_text, change_of, terms_text
 from p2pledger.reports.trail.subject import Subject
 
 __all__ = ["Action", "Authority", "Evidence", "Executed", "Step", "Witness", "step_of"]
@@ -124,11 +124,11 @@ def step_of(evidence: Evidence, scope: Reader | None = None, subject: Subject | 
     shown = [(table, key) for table, key in evidence.changed if table not in _DEPENDANTS or key[:32] not in gone]
     changes = {place: change_of(*place, before, after) for place in shown}
     executions: tuple[Execution, ...] = ()
-    if subject is not None and subject.kind == "contract":
-        place = Table.CONTRACTS, ContractRow.key(subject.marks[0])
-        if place in changes:
-            changes[place] = readable(changes[place], place[1], before, after)
-            executions = executions_of(subject.marks[0], header, evidence.before, after)
+    for table, key in changes:
+        if table is Table.CONTRACTS and key[0] == ContractRow.kind:
+            changes[table, key] = readable(changes[table, key], key, before, after)
+            if subject is not None and subject.kind == "contract" and key == ContractRow.key(subject.marks[0]):
+                executions = executions_of(subject.marks[0], header, evidence.before, after)
     return Step(
         header.height, header.time_ms, header.id, evidence.has_due_work, actions, tuple(changes.values()), executions
     )
@@ -140,7 +140,10 @@ def _action(executed: Executed, before: Books, after: Books) -> Action:
     names = _Names(decimals=_Decimals(after), books=after)
     accounts, operations = [signed.transaction.fee_payer], []
     for operation in signed.transaction.operations:
-        operations.append(f"{operation_name(type(operation))}: {_words(operation_plain(operation, names))}")
+        plain = dict(operation_plain(operation, names))
+        if isinstance(terms := getattr(operation, "terms", None), bytes):
+            plain["terms"] = terms_text(terms)
+        operations.append(f"{operation_name(type(operation))}: {_words(plain)}")
         for books in (before, after):  # What it refers to may have been made earlier in the same block.
             with suppress(Refused, _NotProvable):
                 accounts += list(RULES[type(operation)].must_sign(books, operation))
