@@ -31,7 +31,7 @@ def test_a_cluster_goes_back_to_a_snapshot(p2pledger: Command, tmp_path: Path) -
     finally:
         p2pledger("cluster", "down", *place)
 
-    assert "goes on from 'opening'" in p2pledger("cluster", "restore", "opening", *place).talk
+    assert "will start from 'opening'" in p2pledger("cluster", "restore", "opening", *place).talk
     assert p2pledger("cluster", "up", "--detach", *place).code == 0
     try:
         assert held() == opening
