@@ -50,7 +50,7 @@ def test_a_contract_is_agreed_upon_and_added_up(p2pledger: Command, place: Place
     listed = p2pledger("contract", "list", "broker-6", *place)
     assert (identifier in listed.data, "running" in listed.data) == (True, True)
     shown = p2pledger("contract", "status", identifier, *place).data
-    assert "What broker-5 gets from broker-6" in shown
+    assert "Cash flows to broker-5 from broker-6" in shown
     assert f"{after(362)}  interest     6.00  CNY@ICBC" in shown
     month = after(362)[:7]
     added = p2pledger("portfolio", "broker-6", "--json", *place).values

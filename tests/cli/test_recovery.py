@@ -31,7 +31,7 @@ def test_guardians_replace_a_stolen_key(cluster: sync.Cluster, p2pledger: Comman
     assert "2 of " in p2pledger("recovery", "set", "broker-1", *guardians, "--may-suspend", *place).data
     public = p2pledger("keys", "new", new, "--json").values["public_key"]
     start = ("recovery", "start", "broker-1", *place, "--by", "CCDC", "--new-key")
-    assert "no Ed25519 public key" in p2pledger(*start, public[1:]).talk
+    assert "not an Ed25519 public key" in p2pledger(*start, public[1:]).talk
     assert "it takes 2 guardians" in p2pledger(*start, public).talk
     p2pledger(*start, public, "--by", "CSDC", "--suspend", "--draft", file)
     draft = p2pledger("draft", "post", file, "--by", "CCDC", *place, "--json").values["id"]

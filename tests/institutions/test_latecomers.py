@@ -59,7 +59,7 @@ def test_one_resolver_knows_parties_former_names_and_nodes() -> None:
     ("network", "options", "changes", "said"),
     [
         ((), "--kind client --register LATE", ["admit_member", "open_register"], "asks for the role investor"),
-        (("--engine", "dpos"), "--role bank", ["admit_member", "admit_reader"], "no seat and no vote"),
+        (("--engine", "dpos"), "--role bank", ["admit_member", "admit_reader"], "gets no seat"),
         (("--profile", "public"), "--register LATE", ["admit_member", "open_register", "admit_reader"], ""),
         ((), "--role bank --register CSD", None, "register CSD exists"),
         (("--engine", "pow"), "--role bank", None, "only the validators of the genesis mine"),
