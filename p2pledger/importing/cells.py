@@ -139,7 +139,7 @@ def _commonest(counts: Counter[str]) -> str:
 
 
 def _text(text: str, max_bytes: int) -> str:
-    if not text.isprintable() and (hidden := re.search(r"[^\S \u3000]|[\x00-\x1f\x7f-\x9f\u200b-\u202e\ufeff]", text)):
+    if not text.isprintable() and (hidden := [each for each in text if not each.isprintable() and each != "\u3000"]):
         raise ValueError(f"it contains the invisible character U+{ord(hidden[0]):04X}")
     if "\ufffd" in text:
         raise ValueError("it contains U+FFFD: letters were lost when it was saved in another encoding")

@@ -47,6 +47,10 @@ class Holdings:
             if not await self._exists(second):
                 raise BadCell("quantity", "this holding was imported with another quantity. An import changes no entry")
             return self._staging.rewrite(row, row.data, State.PRESENT)
+        for other in () if account in market.absent else market.namesakes(code):
+            if other != asset and await self._exists(self._markers(row._replace(data=(account, other, amount)))[0]):
+                cause = f"this party's {code} was imported as {asset_text(other)}"
+                raise BadCell("instrument", f"{cause}. For a further holding, write {asset_text(asset)}")
         self._issued[asset] = self._issued.get(asset, 0) + amount
         if self._issued[asset] > U64_MAX:
             raise BadCell("quantity", f"all holdings of {asset_text(asset)} together exceed 64 bits")

@@ -8,8 +8,9 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Iterator, Sequence
-from contextlib import AsyncExitStack, suppress
+from contextlib import AsyncExitStack
 from functools import partial
+from itertools import accumulate
 from typing import Final, NamedTuple
 
 from p2pledger.api.client import Client, RequestFailed
@@ -17,7 +18,9 @@ from p2pledger.api.queries import Questions
 from p2pledger.api.retired import NO_ANSWER, history_of, retirement_of
 from p2pledger.importing.market import Market, Position
 from p2pledger.importing.sending import salt_of
-from p2pledger.importing.staging import Progress, Row, Staging, State
+from p2pledger.importing.staging import Changes, Progress, Row, Staging, State
+from p2pledger.ledger.market.features.netting.novation import NOVATED, side_id
+from p2pledger.ledger.market.features.settlement.fails.rules import ALLOCATED
 from p2pledger.ledger.market.features.settlement.rows import InstructionRow
 from p2pledger.primitives.market.fails import part_id
 from p2pledger.primitives.market.instructions import Instruct, Leg, Origin
@@ -29,6 +32,9 @@ from p2pledger.primitives.text.typed_text import narrow
 SETTLED: Final = "settled"
 PENDING: Final = "pending"
 CANCELLED: Final = "cancelled"
+RETIRED: Final = "retired"
+"""Only its identifier is left, so its terms cannot be compared. It is taken to have settled."""
+_NOT_THERE: Final = ("unknown_instruction", "not_entitled", "retired", "pruned")
 _PAGE: Final = 1_000
 _LOOKUPS_A_PAGE: Final = 10
 """A page of the table costs about as much as looking up so many trades."""
@@ -65,14 +71,13 @@ class Trade(NamedTuple):
         terms = (self.reference, self.trade_day, self.settle_day, self.calendar)
         return Instruct(self.seller, self.salt, Origin.PARTY, self.buyer, *terms, 0, len(legs), legs)
 
-    def changes(self, amounts: Sequence[int] = ()) -> Iterator[tuple[Position, int]]:
-        """Yield the changes of holdings when it settles, or when these ``amounts`` of its legs do."""
-        quantity, amount = amounts or (self.quantity, self.amount)
-        yield (self.seller, self.asset), -quantity
-        yield (self.buyer, self.asset), quantity
-        if amount:
-            yield (self.buyer, self.money), -amount
-            yield (self.seller, self.money), amount
+    def changes(self) -> Iterator[tuple[Position, int]]:
+        """Yield the changes of holdings when it settles."""
+        yield (self.seller, self.asset), -self.quantity
+        yield (self.buyer, self.asset), self.quantity
+        if self.amount:
+            yield (self.buyer, self.money), -self.amount
+            yield (self.seller, self.money), self.amount
 
 
 class Search:
@@ -83,6 +88,8 @@ class Search:
         self._own = set(market.own)
         self.blind_day = -1
         """Trades that settled up to this day may have retired, and no index can show their references."""
+        self._retired_day = -1
+        """The last UTC day on which a retired trade can have ended. Elsewhere it may have been the next day."""
 
     async def all(self) -> None:
         counts = self._staging.counts("trades")
@@ -93,15 +100,16 @@ class Search:
         retirement = await retirement_of(self._market.client)
         if is_scanned and not retirement.height:
             return
-        last_day = retirement.until_ms // DAY_MS + 1 if retirement.height else -1
+        self._retired_day = retirement.until_ms // DAY_MS if retirement.height else -1
         async with AsyncExitStack() as stack:
             past, done = await self._index(stack), 0
             if retirement.height and past is None:
-                self.blind_day = retirement.until_ms // DAY_MS
+                self.blind_day = self._retired_day
             for page in self._staging.pages("trades", State.NEW, *[State.PRESENT] * (not is_scanned)):
                 for row in page:
-                    if row.day <= last_day or not is_scanned:
-                        await self._look_up(row, past if row.day <= last_day else None, by_reference=not is_scanned)
+                    is_old = Trade(*row.data).trade_day <= self._retired_day + 1
+                    if is_old or not is_scanned:
+                        await self._look_up(row, past if is_old else None, by_reference=not is_scanned)
                 self._progress("looking up", done := done + len(page), total)
 
     async def again(self, rows: Iterable[Row], count: int = 0) -> None:
@@ -137,8 +145,9 @@ class Search:
                 if row.state not in (State.NEW, State.PRESENT, State.ENTERED):
                     continue
                 trade = Trade(*row.data)
-                if identifier == trade.id and found.legs_digest == trade.instruct().digest:
-                    self._present(row, _status(found.processing.name.lower(), found.settlement.name.lower()))
+                status = _status(found.processing.name.lower(), found.settlement.name.lower())
+                if identifier == trade.id and status != CANCELLED and found.legs_digest == trade.instruct().digest:
+                    self._present(row, status)
                 else:
                     await self._compare(row, client, await _instruction(client, identifier))
             if len(lines) < _PAGE:
@@ -153,11 +162,14 @@ class Search:
             try:
                 return await self._compare(row, asked, await _instruction(asked, trade.id))
             except RequestFailed as error:
-                if error.code not in ("unknown_instruction", "not_entitled", "retired", "pruned"):
+                if error.code not in _NOT_THERE:
                     raise
                 is_retired |= error.code == "retired"
-        if is_retired:  # Only its identifier is left. If it was cancelled, the reconciliation shows that.
-            return self._present(row, SETTLED)
+        if is_retired and row.day > self._retired_day + bool(trade.calendar):  # It cannot have settled by then.
+            cause = "a retired trade had this reference: an earlier one, or this one if it was cancelled"
+            return self._staging.fail(row, "reference", f"{cause}. Use a new reference, or remove the row")
+        if is_retired:
+            return self._present(row, RETIRED)
         if by_reference:
             for each in (await client.instruction_list(reference=trade.reference)).statement.lines:
                 await self._compare(row, client, await _instruction(client, each.line.id))
@@ -172,22 +184,25 @@ class Search:
         """Decide whether an instruction with the row's reference is that row, its earlier version, or neither."""
         trade, line = Trade(*row.data), found.line
         status, is_same = _status(line.processing, line.settlement), found.digest == trade.instruct().digest
-        if line.id != trade.id:
-            if status == CANCELLED:
-                return None
-            if is_same and (line.by == trade.seller or line.matching == "matched"):  # It came another way.
-                return self._present(row, status)
-            is_imported = line.id == object_id(Instruct.code, line.by, trade.salt)
-            if not is_imported or self._own.isdisjoint((line.by, line.counterparty)):
-                return None
-        elif is_same:
-            return self._present(row, status)
-        column, present = self._difference(trade, found)
-        if column in ("quantity", "amount"):
-            with suppress(RequestFailed):  # After a partial settlement, the legs hold only the rest.
-                await _instruction(asked, part_id(line.id, 1))
-                left = (*(leg.amount for leg in found.legs), 0)[:2]
-                return self._present(row, status, () if status == SETTLED else left)
+        is_imported = line.id == trade.id or (
+            line.id == object_id(Instruct.code, line.by, trade.salt)
+            and not self._own.isdisjoint((line.by, line.counterparty))
+        )
+        is_alike = (
+            (line.by == trade.seller or line.matching == "matched")
+            and any(  # It came another way.
+                (leg.giver, leg.taker, leg.asset) == (trade.seller, trade.buyer, trade.asset) for leg in found.legs[:1]
+            )
+        )
+        if not is_imported and not is_alike:
+            return None
+        column, present = ("", "") if is_same else self._difference(trade, found)
+        is_cut = column in ("quantity", "amount")  # After a partial settlement, the legs hold only the rest.
+        pieces = await _pieces(asked, found) if is_cut or status == CANCELLED else []
+        if line.id != trade.id and status == CANCELLED and not pieces:
+            return None
+        if is_same or (is_cut and (trade.quantity, trade.amount) in _totals([found, *pieces])):
+            return self._present(row, *await _outcome(asked, found, pieces)) if pieces else self._present(row, status)
         cause = f"trade {line.reference} is on the ledger with {present}. Cancel or reverse it, and use a new reference"
         return self._staging.fail(row, column, cause)
 
@@ -210,10 +225,54 @@ class Search:
                 return column, f"the {column.replace('_', ' ')} {present}"
         return "", "other terms"
 
-    def _present(self, row: Row, status: str, unsettled: Sequence[int] = ()) -> None:
+    def _present(self, row: Row, status: str, changes: Changes | None = None) -> None:
         if row.state in (State.NEW, State.SHORT):
             self._staging.mark(row, State.PRESENT)
-        self._staging.set_status(row, status, unsettled)
+        self._staging.set_status(row, status, changes)
+
+
+async def _pieces(asked: Questions, found: InstructionStatement) -> list[InstructionStatement]:
+    """Return an instruction's settled parts, and then its allocations or its sides with a central counterparty."""
+
+    async def added(identifier: bytes) -> bool:
+        try:
+            pieces.append(await _instruction(asked, identifier))
+        except RequestFailed as error:
+            if error.code not in _NOT_THERE:
+                raise
+            return False
+        return True
+
+    pieces: list[InstructionStatement] = []
+    while await added(part_id(found.line.id, len(pieces) + 1)):
+        pass
+    if found.line.rule == NOVATED:
+        for account in {side for leg in found.legs for side in (leg.giver, leg.taker)}:
+            if not await added(side_id(found.line.id, account)) and found.pair:
+                await added(side_id(found.pair, account))
+    return pieces
+
+
+def _totals(instructions: Sequence[InstructionStatement]) -> Iterator[tuple[int, int]]:
+    """Yield the running totals of quantity and amount."""
+    quantities = (each.legs[0].amount for each in instructions)
+    amounts = (sum(leg.amount for leg in each.legs[1:]) for each in instructions)
+    return zip(accumulate(quantities), accumulate(amounts), strict=True)
+
+
+async def _outcome(
+    asked: Questions, found: InstructionStatement, pieces: Sequence[InstructionStatement]
+) -> tuple[str, Changes]:
+    """Return the status of an instruction together with its pieces, and what has settled of them."""
+    status, changes = _status(found.line.processing, found.line.settlement), Changes()
+    statuses = set() if found.line.rule in (NOVATED, ALLOCATED) else {status}
+    for leg in found.legs if status == SETTLED else ():
+        changes += [((leg.giver, leg.asset), -leg.amount), ((leg.taker, leg.asset), leg.amount)]
+    for piece in pieces:
+        status, more = await _outcome(asked, piece, await _pieces(asked, piece))
+        statuses.add(status)
+        changes += more
+    return PENDING if PENDING in statuses else SETTLED if statuses == {SETTLED} else CANCELLED, changes
 
 
 async def _instruction(asked: Questions, identifier: bytes) -> InstructionStatement:

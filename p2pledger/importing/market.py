@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 from collections import defaultdict
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from contextlib import suppress
 from typing import Final, TypeAlias
 
@@ -21,6 +21,7 @@ from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import account_named, as_known, asset_text, suggestion
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.policies import Policy
+from p2pledger.primitives.responses.netting import NetLine
 from p2pledger.primitives.responses.views import DirectoryLine
 from p2pledger.primitives.text.amounts import amount_text
 
@@ -51,10 +52,11 @@ class Market:
         self.reads_all = True
         self._names = Names()
         self._accounts: dict[str, bytes] = {}
-        self._keypairs = {keypair.public_key: keypair for keypair in remote.consortium.member_keys.values()}
+        self.keypairs = {keypair.public_key: keypair for keypair in remote.consortium.member_keys.values()}
         self._signing: dict[bytes, tuple[Keypair, ...]] = {}
         self._by_code: defaultdict[str, list[bytes]] = defaultdict(list)
         self._suggestions: dict[str, str] = {}
+        self._cash_markets: list[str] = []
 
     async def load(self) -> None:
         client, after = self.client, b""
@@ -73,6 +75,10 @@ class Market:
         self.keepers = {code.rstrip(b"\0").decode(): Register.decode(row).depository for code, row in rows.items()}
         rows = (await table_rows(client, (Table.CALENDARS,)))[1][Table.CALENDARS]
         self.calendars.update((each.name, each) for each in map(CalendarRow.decode, rows.values()))
+        for name in filter(None, self.calendars):
+            with suppress(RequestFailed):  # It has never netted.
+                if (await client.netting(name)).statement.mode == "cash":
+                    self._cash_markets.append(name)
         header = Block.decode((await client.block(await client.final_height())).block).header
         ahead_ms = 0 if self.remote.institution else self.remote.state.ahead_ms
         self.now_ms = max(time.time_ns() // 1_000_000 + ahead_ms, header.time_ms)
@@ -128,6 +134,10 @@ class Market:
             raise BadCell(column, f"there is no instrument {code}. {self._suggest(code, self._by_code)}".strip())
         return self.assets[found[0]]
 
+    def namesakes(self, code: str) -> list[bytes]:
+        """Return all assets that a code may mean."""
+        return self._by_code[code]
+
     def _suggest(self, text: str, known: Iterable[str]) -> str:
         if text not in self._suggestions and len(self._suggestions) < _MAX_SUGGESTIONS:  # Each one is slow.
             self._suggestions[text] = suggestion(text, list(known))
@@ -147,8 +157,8 @@ class Market:
         """Learn which keys sign for an account, and return it. Raises RequestFailed if it does not exist."""
         if account not in self._signing:
             policy = Policy.decode((await self.client.party(account)).policy)
-            held = [key for key, _ in policy.keys if key in self._keypairs]
-            self._signing[account] = tuple(self._keypairs[key] for key in held) if policy.satisfied_by(held) else ()
+            held = [key for key, _ in policy.keys if key in self.keypairs]
+            self._signing[account] = tuple(self.keypairs[key] for key in held) if policy.satisfied_by(held) else ()
         return account
 
     def may_read(self, account: bytes, asset: bytes) -> bool:
@@ -162,8 +172,11 @@ class Market:
             self.assets[asset].issuer,
         )
 
-    async def holdings(self, accounts: Iterable[bytes]) -> dict[Position, tuple[int, int]]:
-        """Return the free and the encumbered units of all readable holdings of these accounts."""
+    async def holdings(self, accounts: Collection[bytes]) -> dict[Position, tuple[int, int]]:
+        """Return the free and the other units of all readable holdings of these accounts.
+
+        The other units are encumbered, or are the net cash that settled trades have booked to an open netting cycle.
+        """
         found = {}
         for account in accounts:
             try:
@@ -173,7 +186,21 @@ class Market:
                     raise
                 continue
             found.update({(account, line.asset): (line.free, line.locked) for line in lines})
+        for net in await self._booked_cash():
+            if net.account in accounts:
+                free, other = found.get((net.account, net.asset), (0, 0))
+                found[net.account, net.asset] = free, other + net.net
         return found
+
+    async def _booked_cash(self) -> list[NetLine]:
+        lines: list[NetLine] = []
+        for name in self._cash_markets:
+            after = b""
+            while (page := (await self.client.cycle_nets(name, after=after)).statement).cycle.phase == "open":
+                lines += page.lines
+                if not (after := page.next):
+                    break
+        return lines
 
 
 def units(column: str, number: str, asset: AssetLine) -> int:

@@ -17,7 +17,7 @@ from typing import Final, TypeAlias
 
 from p2pledger.importing import workbook
 from p2pledger.importing.cells import Cell, Format, Spelling
-from p2pledger.importing.columns import TABLES
+from p2pledger.importing.columns import TABLES, Column
 from p2pledger.importing.report import Problem
 from p2pledger.importing.staging import PAGE, Progress, Staging, State
 from p2pledger.primitives.errors import InvalidInput
@@ -30,7 +30,8 @@ Files: TypeAlias = str | os.PathLike[str] | Iterable[str | os.PathLike[str]]
 """One path or several: of CSV files, of workbooks, or of folders with such files."""
 _Rows: TypeAlias = Iterable[tuple[int, Sequence[Cell]]]
 
-_SUFFIXES: Final = (".csv", ".tsv", ".xlsx")
+_SUFFIXES: Final = (".csv", ".tsv", ".xlsx", ".xlsm", ".xlsb", ".xls", ".ods")
+"""Of the files of a folder. The last three cannot be read, which is better said than passed over."""
 _KNOWN: Final = {table: {folded(column.name) for column in columns} for table, columns in TABLES.items()}
 _NO_HEADER: Final = f"none of its first {FURTHEST_HEADER} rows names the columns of {', '.join(TABLES)}"
 _UNDECODED: Final = re.compile("[\0\udc80-\udcff]")
@@ -111,6 +112,7 @@ class _Reader:
             is_empty, source = False, self._staging.add_source(str(path), name)
             at = max(range(len(first)), key=lambda at: _likeness(first[at][1])[0])
             if _likeness(first[at][1])[1]:
+                self._check_titles(source, first[:at], first[at][1])
                 self._read_table(source, *first[at], chain(first[at + 1 :], rows), is_csv=False)
             else:
                 self._staging.problem(source, 0, "", f"{_NO_HEADER}. Leave the sheet out with --ignore")
@@ -122,7 +124,11 @@ class _Reader:
             encoding, mark_bytes = encoding_of(beginning, str(path))
         except InvalidInput as error:
             raise ValueError(f"{error.why}. Save it as xlsx without a password, or as CSV") from None
-        if self._format.encoding and (encoding, mark_bytes) == ("utf-8", 0) and not _is_utf8(path):
+        if (
+            self._format.encoding
+            and (encoding, mark_bytes) == ("utf-8", 0)
+            and not _is_utf8(path, self._format.encoding)
+        ):
             encoding = self._format.encoding
         lines = _lines(path, encoding, mark_bytes)
         first = list(islice(lines, FURTHEST_HEADER))
@@ -131,8 +137,23 @@ class _Reader:
         line, separator, names = max(headers(first), key=lambda header: _likeness(header[2])[0])
         if not _likeness(names)[1]:
             raise ValueError(_NO_HEADER)
+        titles = (
+            (at, [cell.strip() for cell in row]) for at, each, row in headers(first[: line - 1]) if each == separator
+        )
+        self._check_titles(source, titles, names)
         rows = ((at, [cell.strip() for cell in row]) for at, row in rows_below(chain(first, lines), line, separator))
         self._read_table(source, line, [name.strip() for name in names], rows, is_csv=True)
+
+    def _check_titles(self, source: int, titles: _Rows, names: Sequence[Cell]) -> None:
+        """Rows above the header are left out, so none may be a table's header or a row of this table."""
+        plain, table = _folded(names), _likeness(names)[1]
+        required = {folded(column.name): column for column in TABLES[table] if column.is_required}
+        for line, row in titles:
+            cells = dict(zip(plain, row, strict=False))
+            if _is_header(row):
+                self._staging.problem(source, line, "", "a second table begins below. Give each its own file or sheet")
+            elif all(_could_be(column, cells.get(key, "")) for key, column in required.items()):
+                self._staging.problem(source, line, "", f"it looks like a row of {table}, but is above the header")
 
     def _read_table(self, source: int, header: int, names: Sequence[Cell], rows: _Rows, *, is_csv: bool) -> None:
         table, plain = _likeness(names)[1], _folded(names)
@@ -182,13 +203,25 @@ def _likeness(names: Sequence[Cell]) -> tuple[int, str]:
     return shared, table if shared > 1 else ""
 
 
-def _is_utf8(path: Path) -> bool:
+def _is_header(row: Sequence[Cell]) -> bool:
+    plain = set(_folded(row))
+    return any(all(folded(each.name) in plain for each in columns if each.is_required) for columns in TABLES.values())
+
+
+def _could_be(column: Column, cell: Cell) -> bool:
+    text = cell if isinstance(cell, str) else cell[1]
+    return any(map(str.isdecimal, text)) if column.kind in ("number", "date") else bool(text)
+
+
+def _is_utf8(path: Path, other: str) -> bool:
+    """Raises ValueError if the ``other`` encoding fits as well: 茅台 in GB18030 is two other characters in UTF-8."""
     with path.open("rb") as file:
         try:
-            for _ in codecs.iterdecode(iter(lambda: file.read(65_536), b""), "utf-8"):
-                pass
+            widest = max(map(max, codecs.iterdecode(iter(lambda: file.read(65_536), b""), "utf-8")), default="")
         except UnicodeDecodeError:
             return False
+    if "\x80" <= widest < "\u0800" and len(widest.encode().decode(other, "ignore")) == 1:
+        raise ValueError(f"it could be {other} or UTF-8. Save it as 'CSV UTF-8', which marks the file")
     return True
 
 

@@ -62,7 +62,8 @@ class Report:
     """What an import found and did. If ``is_valid`` is false, the files have bad rows and nothing was sent.
 
     ``problems`` has the first 1,000 of ``problem_count``. ``trades`` counts those on the ledger as ``settled``,
-    ``pending`` and ``cancelled``. ``drafts`` has up to 1,000 identifiers of open drafts, each with who has yet to sign.
+    ``pending``, ``cancelled`` and, if there are any of which only the identifier is left, ``retired``.
+    ``drafts`` has up to 1,000 identifiers of open drafts, each with who has yet to sign.
     ``reconciled`` counts the holdings that were compared, and ``unreadable`` those that a closed network hides.
     """
 

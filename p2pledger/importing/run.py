@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import fcntl
+import os
 from collections import Counter
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from contextlib import ExitStack, asynccontextmanager, suppress
 from dataclasses import replace
 from decimal import Decimal
 from functools import partial
@@ -31,6 +34,7 @@ from p2pledger.primitives.names import asset_text
 
 _ATTEMPTS: Final = 3
 """Of reading holdings and trades while neither changes."""
+_LOCK_POLL_S: Final = 0.1
 _ON_LEDGER: Final = (State.PRESENT, State.ENTERED)
 _STATED: Final = (*_ON_LEDGER, State.NEW, State.DRAFTED, State.WAITING)
 
@@ -51,28 +55,46 @@ async def import_market(
     Nothing is sent if a row is bad, or in a ``dry_run``. Bad rows, refusals and breaks are in the report, not raised;
     ``on_problem`` gets every problem, however many there are. ``progress`` may be called from another thread.
     ``timeout_s`` is for each 1,024 rows. After any error or cancellation, calling it again continues the import.
+    It waits for other imports with the same directory.
     """
-    remote = Remote(Path(directory))
-    with Staging() as staging:
+    async with _exclusive(Path(directory), progress):
+        remote = Remote(Path(directory))
+        with Staging() as staging:
 
-        def reading(stage: str, done: int, total: int) -> None:
-            trio.from_thread.check_cancelled()
-            progress(stage, done, total)
+            def reading(stage: str, done: int, total: int) -> None:
+                trio.from_thread.check_cancelled()
+                progress(stage, done, total)
 
-        await trio.to_thread.run_sync(stage, staging, files, format or Format(), reading)
-        try:
-            async with remote.connect(node=node) as client:
-                client.remembered = 4 * PAGE  # No outcome is asked for after its page.
-                market = Market(remote, client)
-                await market.load()
-                sender = Sender(market, staging, is_dry_run=dry_run, timeout_s=timeout_s)
-                report = await _Run(market, staging, sender, progress).run()
-        except (TimedOut, ConnectionLost) as error:
-            error.hint = "Run the same import again: it continues, and enters no row twice"
-            raise
-        for problem in staging.problems():
-            on_problem(problem)
-        return report
+            await trio.to_thread.run_sync(stage, staging, files, format or Format(), reading)
+            try:
+                async with remote.connect(node=node) as client:
+                    client.remembered = 4 * PAGE  # No outcome is asked for after its page.
+                    market = Market(remote, client)
+                    await market.load()
+                    sender = Sender(market, staging, is_dry_run=dry_run, timeout_s=timeout_s)
+                    report = await _Run(market, staging, sender, progress).run()
+            except (TimedOut, ConnectionLost) as error:
+                error.hint = "Run the same import again: it continues, and enters no row twice"
+                raise
+            for problem in staging.problems():
+                on_problem(problem)
+            return report
+
+
+@asynccontextmanager
+async def _exclusive(directory: Path, progress: Progress) -> AsyncIterator[None]:
+    """Two imports would each make a key for a new party. Without the lock, the ledger still refuses a row twice."""
+    with ExitStack() as stack:
+        with suppress(OSError):
+            handle = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
+            stack.callback(os.close, handle)
+            while True:
+                with suppress(BlockingIOError):
+                    fcntl.flock(handle, fcntl.LOCK_EX | fcntl.LOCK_NB)
+                    break
+                progress("waiting for another import", 0, 0)
+                await trio.sleep(_LOCK_POLL_S)
+        yield
 
 
 def import_market_sync(files: Files, directory: str | Path, **options: Any) -> Report:
@@ -111,6 +133,7 @@ class _Run:
 
         for table in (self._standing, holdings, trades):
             await table.enter(self._sender)
+        await self._sender.withdraw_superseded()
         return self._report(is_valid=True) if self._sender.is_dry_run else await self._reconcile(opening)
 
     async def _steady(self, read_trades: Callable[[], Awaitable[None]]) -> dict[Position, tuple[int, int]]:

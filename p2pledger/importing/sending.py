@@ -10,12 +10,13 @@ import os
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from hashlib import sha256
 from typing import Final, NamedTuple
 
 import trio
 
-from p2pledger.api.client import Outcome, RequestFailed
+from p2pledger.api.client import Outcome, Refused, RequestFailed
 from p2pledger.importing.market import Market
 from p2pledger.importing.report import MAX_LISTED
 from p2pledger.importing.staging import Row, Staging, State
@@ -124,7 +125,8 @@ class Sender:
                 return None
         if not missing:
             return job
-        by = next((account for account in here or market.own[:1] if self._open[account] < MOST_OPEN), None)
+        posters = [account for account in here if account in market.own] or market.own[:1]  # Those that ``load`` asks.
+        by = next((account for account in posters if self._open[account] < MOST_OPEN), None)
         if by is None:
             self._staging.mark(job.row, State.WAITING)
             return None
@@ -173,6 +175,14 @@ class Sender:
         self._staging.mark(job.row, State.DRAFTED)
         if draft and len(self.drafts) < MAX_LISTED:
             self.drafts[draft.hex()] = tuple(map(self._market.name, missing))
+
+    async def withdraw_superseded(self) -> None:
+        """Decline the drafts of trades that have reached the ledger in another way: they would enter twice."""
+        for salt, lines in self._posted.items():
+            if (row := self._staging.find("trades", salt)) and row.state == State.PRESENT:
+                for line in lines:
+                    with suppress(Refused):  # The draft itself was completed meanwhile.
+                        await self._withdraw(Job(row, salt, (), ()), line)
 
     async def _withdraw(self, job: Job, line: DraftLine) -> None:
         """Decline a row's outdated draft, so that nobody can complete both. Raises ``Refused`` if that is too late."""

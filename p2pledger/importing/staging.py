@@ -18,6 +18,8 @@ from p2pledger.primitives.errors import P2PLedgerError
 
 Progress: TypeAlias = Callable[[str, int, int], None]
 """Called with a stage, the rows done and all rows (0 if not known yet)."""
+Changes: TypeAlias = list[tuple[tuple[bytes, bytes], int]]
+"""Accounts and assets, each with the units that it has gained or lost."""
 
 PAGE: Final = 1_024
 _SCHEMA: Final = """
@@ -26,7 +28,7 @@ CREATE TABLE rows (id INTEGER PRIMARY KEY, tab TEXT, source INTEGER, line INTEGE
 CREATE INDEX pages ON rows (tab, day);
 CREATE TABLE keys (tab TEXT, key BLOB, id INTEGER, PRIMARY KEY (tab, key)) WITHOUT ROWID;
 CREATE TABLE problems (source INTEGER, line INTEGER, col TEXT, cause TEXT);
-CREATE TABLE results (id INTEGER PRIMARY KEY, status TEXT, unsettled);
+CREATE TABLE results (id INTEGER PRIMARY KEY, status TEXT, changes);
 """
 
 
@@ -140,19 +142,18 @@ class Staging:
         query = f"SELECT {_ROW} FROM rows WHERE id = (SELECT id FROM keys WHERE tab = ? AND key = ?)"
         return next(map(_row, self._sql.execute(query, (table, key))), None)
 
-    def set_status(self, row: Row, status: str, unsettled: Sequence[int] = ()) -> None:
-        """Note a trade's status on the ledger. ``unsettled``: what is left of each leg, if a part has settled."""
-        values = (row.id, status, marshal.dumps(tuple(unsettled)))
-        self._sql.execute("INSERT OR REPLACE INTO results VALUES (?, ?, ?)", values)
+    def set_status(self, row: Row, status: str, changes: Changes | None = None) -> None:
+        """Note a trade's status on the ledger, and its ``changes`` so far if it has been split or replaced."""
+        self._sql.execute("INSERT OR REPLACE INTO results VALUES (?, ?, ?)", (row.id, status, marshal.dumps(changes)))
 
     def statuses(self) -> dict[str, int]:
         return dict(self._sql.execute("SELECT status, count(*) FROM results GROUP BY status"))
 
-    def with_status(self, *statuses: str) -> Iterator[list[tuple[Row, str, tuple[int, ...]]]]:
+    def with_status(self, *statuses: str) -> Iterator[list[tuple[Row, str, Changes | None]]]:
         """Yield pages of trades in the order of the files, each with the arguments of its ``set_status``."""
         marks, after = ", ".join("?" * len(statuses)), 0
         query = (
-            f"SELECT {_ROW}, status, unsettled FROM results JOIN rows USING (id) "
+            f"SELECT {_ROW}, status, changes FROM results JOIN rows USING (id) "
             f"WHERE status IN ({marks}) AND id > ? ORDER BY id LIMIT {PAGE}"
         )
         while found := self._sql.execute(query, (*statuses, after)).fetchall():

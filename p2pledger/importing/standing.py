@@ -12,7 +12,7 @@ from typing import Final
 import trio
 
 from p2pledger.api.client import AssetLine, Outcome
-from p2pledger.cluster.keyfiles import KeyFile
+from p2pledger.cluster.keyfiles import KeyFile, key_path
 from p2pledger.importing.market import Market
 from p2pledger.importing.sending import Job, Sender, refusal, salt_of
 from p2pledger.importing.staging import PAGE, BadCell, Row, Staging, State
@@ -28,7 +28,6 @@ from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.views import DirectoryLine
 
 _MAX_DECIMALS: Final = 18
-_MAX_FILE_NAME_BYTES: Final = 100
 
 
 def _require_same(column: str, given: object, present: object) -> None:
@@ -84,7 +83,7 @@ class Standing:
         if lei and self._leis.setdefault(lei, name) != name:
             raise BadCell("lei", f"it is the LEI of {self._leis[lei]}")
         sponsor = await self._sponsor(sponsor_name, roles)
-        key = None if public_key else self._key(name)
+        key = market.keypairs.get(bytes.fromhex(public_key)) if public_key else self._key(name)
         policy, salt = Policy.of(key.public_key if key else bytes.fromhex(public_key)), salt_of("party", skeleton(name))
         opener = market.own[0]
         account = account_opened(opener, salt, policy.values())
@@ -179,11 +178,9 @@ def _roles(text: str) -> list[Role]:
 
 
 def _key_path(folder: Path, name: str) -> Path:
-    """A key file holds its party's name, so its own name need only be safe and free."""
-    safe = re.sub(r"[^\w -]", "_", name).encode()[:_MAX_FILE_NAME_BYTES].decode(errors="ignore")
-    if safe != name or (folder / f"{safe}.json").exists():
-        safe += f"-{sha256(name.encode()).hexdigest()[:8]}"
-    return folder / f"{safe}.json"
+    """A key file holds its party's name, so its own name need only be free."""
+    path = key_path(folder, name)
+    return key_path(folder, f"{name}-{sha256(name.encode()).hexdigest()[:8]}") if path.exists() else path
 
 
 def _pages(jobs: Sequence[Job]) -> Iterator[Sequence[Job]]:

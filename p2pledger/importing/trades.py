@@ -11,7 +11,7 @@ from collections.abc import Iterator, Mapping
 import trio
 
 from p2pledger.api.client import Outcome
-from p2pledger.importing.instructions import CANCELLED, PENDING, SETTLED, Search, Trade, reference_salt
+from p2pledger.importing.instructions import CANCELLED, PENDING, RETIRED, SETTLED, Search, Trade, reference_salt
 from p2pledger.importing.market import Market, Position, units
 from p2pledger.importing.sending import Job, Sender, refusal
 from p2pledger.importing.staging import BadCell, Progress, Row, Staging, State
@@ -216,11 +216,11 @@ class Trades:
     async def moved(self) -> Counter[Position]:
         """Return the net change of each holding by the trades, and parts of trades, that have settled."""
         moved = Counter[Position]()
-        for page in self._staging.with_status(SETTLED, PENDING, CANCELLED):
-            for row, status, unsettled in page:
-                if status == SETTLED or unsettled:
-                    trade, (quantity, amount) = Trade(*row.data), unsettled or (0, 0)
-                    for place, change in trade.changes((trade.quantity - quantity, trade.amount - amount)):
-                        moved[place] += change
+        for page in self._staging.with_status(SETTLED, RETIRED, PENDING, CANCELLED):
+            for row, status, changes in page:
+                if changes is None and status in (SETTLED, RETIRED):
+                    changes = list(Trade(*row.data).changes())
+                for place, change in changes or ():
+                    moved[place] += change
             await trio.lowlevel.checkpoint()
         return moved

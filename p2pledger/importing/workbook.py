@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import warnings
 import zipfile
 from collections.abc import Iterator
@@ -21,6 +22,8 @@ MAX_ROWS: Final = 1_048_576
 MAX_RATIO: Final = 100
 """By how much a workbook may grow when it is unpacked, once it is above ``_SMALL_BYTES``."""
 _SMALL_BYTES: Final = 4 * 2**20
+_MAX_MERGED: Final = 100_000
+_MERGED: Final = re.compile(rb"""mergeCell ref=["']([A-Z]{1,3})(\d{1,7}):[A-Z]{1,3}(\d{1,7})["']""")
 _DIGITS: Final = 15
 """Significant digits that a spreadsheet keeps. Further digits of a float are binary noise."""
 
@@ -85,6 +88,7 @@ def _rows(path: Path, sheet: Any) -> Iterator[tuple[int, list[Cell]]]:
     """
     results: Iterator[tuple[int, Any]] | None = None
     with ExitStack() as stack, _translated():
+        merged, last_rows = _merged(sheet), dict[int, int]()
         for number, cells in enumerate(sheet.iter_rows(), start=1):
             if number > MAX_ROWS:
                 raise ValueError(f"a sheet has more than {MAX_ROWS:,} rows")
@@ -97,7 +101,32 @@ def _rows(path: Path, sheet: Any) -> Iterator[tuple[int, list[Cell]]]:
                     why = "it is a formula without a stored result. Open and save the workbook in a spreadsheet"
                     row[at] = ("fault", why) if is_missing else _cell(stored[at].value)
             if any(row):
+                for at in [at for at, last in last_rows.items() if number <= last]:
+                    row += [""] * (at + 1 - len(row))
+                    row[at] = "fault", "it is merged with the cell above. Give each row its own value"
                 yield number, row
+            last_rows.update(merged.get(number, ()))
+
+
+def _merged(sheet: Any) -> dict[int, dict[int, int]]:
+    """Return the last row of each merged range, by its first row and column. Its other cells look empty.
+
+    The ranges follow the rows in the file, and openpyxl's streaming reader does not report them.
+    """
+    from openpyxl.utils import column_index_from_string
+
+    merged: dict[int, dict[int, int]] = {}
+    count, tail = 0, b""
+    with sheet._get_source() as source:
+        while chunk := source.read(2**20):
+            for column, first, last in _MERGED.findall(tail + chunk):
+                if int(last) > int(first):
+                    merged.setdefault(int(first), {})[column_index_from_string(column.decode()) - 1] = int(last)
+                    count += 1
+            if count > _MAX_MERGED:
+                raise ValueError(f"a sheet has more than {_MAX_MERGED:,} merged ranges")
+            tail = chunk[-64:]
+    return merged
 
 
 def _cell(value: object) -> Cell:

@@ -9,6 +9,7 @@ import sys
 import time
 from collections import Counter
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime, timedelta
 from decimal import Decimal
 from pathlib import Path
@@ -62,6 +63,11 @@ class Desk:
         with self.ledger() as ledger:
             held = ledger.holdings(who)
         return held.get(f"{BOND}@CCDC", 0), held.get("CNY@ICBC", 0)
+
+    def wait_for(self, who: str, bonds: int) -> None:
+        deadline = time.monotonic() + 60
+        while self.holdings(who)[0] != bonds:
+            assert time.monotonic() < deadline
 
     def transactions(self) -> int:
         with self.ledger() as ledger:
@@ -235,10 +241,7 @@ def test_fees_a_calendar_a_part_and_a_cancellation_from_asyncio(tmp_path: Path) 
     with started(tmp_path, profile="public", engine="simplex") as cluster:
         desk = Desk(cluster, tmp_path)
         with desk.ledger() as ledger:
-            hours = {"opening_minute": "00:00", "cut_off_minute": "24:00", "settlement_minute": "23:59"}
-            ledger.do(
-                "set_calendar", by="CCDC", name="X", zone="UTC", late="refuse", weekend="", holidays="", **hours
-            ).check()
+            open_market(ledger)
         trades = [trade("1"), trade("2", days=3, calendar="X"), trade("3", days=9)]
         report = asyncio.run(asyncio.to_thread(desk.run, trades=trades))
         assert (report.is_complete, report.trades) == (True, {"settled": 1, "pending": 2, "cancelled": 0})
@@ -302,3 +305,116 @@ def test_an_import_that_is_killed_three_times_enters_each_trade_once(desk: Desk)
     assert (report["is_complete"], report["reconciled"], trades["new"] + trades["present"]) == (True, 120, count)
     assert 0 < trades["new"] < count
     assert on_ledger() == {f"T-{number:04}": 1 for number in range(1, count + 1)}
+
+
+def test_two_imports_at_once_make_one_key_for_each_party(desk: Desk) -> None:
+    write_sample(desk.folder / "sample", 20)
+    before = len(list(desk.cluster.directory.glob("keys/*")))
+    with ThreadPoolExecutor(2) as pool:
+        reports = list(pool.map(import_market_sync, [desk.folder / "sample"] * 2, [desk.cluster.directory] * 2))
+    assert sorted((each.is_complete, each.tables["trades"].new) for each in reports) == [(True, 0), (True, 20)]
+    assert len(list(desk.cluster.directory.glob("keys/*"))) == before + 20
+
+
+def test_a_holding_is_not_issued_again_in_another_register(desk: Desk) -> None:
+    desk.run().check()
+    moved = [f"{BOND};CSDC;Bond"]
+    assert places(desk.run(instruments=moved)) == [("holdings", 2, "instrument")]
+    assert desk.run(instruments=moved, holdings=[f"{ANN};{BOND}@CSDC;5"]).tables["holdings"] == Counts(new=1)
+
+
+def test_a_key_in_a_file_of_another_name_signs_and_its_draft_is_posted_once(desk: Desk) -> None:
+    key = Keypair.from_seed(bytes(32))
+    KeyFile("spare", key).save(desk.cluster.directory / "keys/spare.json")
+    (desk.cluster.directory / "keys/broker-1.json").unlink()
+    parties, trades = [f"{ANN};investor;GB;{key.public_key.hex()}", MARKET["parties"][1]], [trade("1", ANN, "broker-1")]
+    first = desk.run(parties=parties, trades=trades)
+    assert (first.tables["parties"], first.tables["trades"]) == (Counts(new=2), Counts(drafted=1))
+    assert desk.run(parties=parties, trades=trades).drafts == first.drafts
+
+
+def instruct_by_hand(ledger: sync.Ledger, reference: str, buyer: str = BO, amount: int = 50, days: int = 0) -> None:
+    legs = [(ANN, buyer, f"{BOND}@CCDC", 10), (buyer, ANN, "CNY@ICBC", amount)]
+    terms = {"trade_day": str(TODAY), "settle_day": str(TODAY + timedelta(days)), "calendar": "", "tolerance": 0}
+    ledger.do(
+        "instruct", by=ANN, counterparty=buyer, origin="party", reference=reference, leg_count=2, legs=legs, **terms
+    ).check()
+
+
+def test_a_trade_that_was_instructed_by_hand_does_not_enter_again(desk: Desk) -> None:
+    (desk.cluster.directory / "keys/broker-1.json").unlink()
+    [draft] = desk.run(trades=[trade("1", ANN, "broker-1", days=5)]).drafts
+    with desk.ledger() as ledger:
+        instruct_by_hand(ledger, "1", "broker-1", days=5)
+        assert desk.run(trades=[trade("1", ANN, "broker-1", days=5)]).tables["trades"] == Counts(present=1)
+        assert ledger.posted(draft).status == "declined"
+        instruct_by_hand(ledger, "2", amount=51)
+    assert places(desk.run(trades=[trade("2")])) == [("trades", 2, "amount")]
+
+
+def open_market(ledger: sync.Ledger, **netting: str) -> None:
+    hours = {"opening_minute": "00:00", "cut_off_minute": "24:00", "settlement_minute": "23:59"}
+    ledger.do("set_calendar", by="CCDC", name="X", zone="UTC", late="move", weekend="", holidays="", **hours).check()
+    if netting:
+        ledger.do("set_netting", by="CCDC", market="X", money="CNY@ICBC", **netting).check()
+        ledger.do("post_cover", account=BO, market="X", asset="CNY@ICBC", amount=200).check()
+        for party, cap in ((ANN, "0"), (BO, "200.00")):
+            ledger.do("join_market", account=party, market="X", money="CNY@ICBC", cap=cap).check()
+
+
+def test_cash_that_waits_for_its_netting_cycle_is_no_break(desk: Desk) -> None:
+    desk.run().check()
+    with desk.ledger() as ledger:
+        open_market(ledger, mode="cash")
+        desk.run(trades=[trade("1", calendar="X")]).check()
+        desk.wait_for(BO, 10)
+        assert desk.holdings(ANN) == (90, 0)
+        assert desk.run(trades=[trade("1", calendar="X")]).check().trades["settled"] == 1
+
+
+def test_parts_and_allocations_are_followed(desk: Desk) -> None:
+    parties, trades = [*MARKET["parties"], "Cy;investor;GB;"], [trade("1", calendar="X"), trade("2", calendar="X")]
+    holdings = [*MARKET["holdings"], "Cy;CNY;100"]
+    desk.cluster.advance(datetime.fromisoformat(f"{TODAY + timedelta(1)}T01:00Z") - datetime.now(UTC))
+    with desk.ledger() as ledger:
+        open_market(ledger)
+        desk.run(parties=parties, holdings=holdings, trades=trades).check()
+        for party in (ANN, BO):
+            ledger.do("allow_partial", account=party, on=True).check()
+        ledger.do("settle_part", instruction="1", by=ANN, asset=f"{BOND}@CCDC", quantity=4).check()
+        shares = {"allocations": [(BO, 7), ("Cy", 3)], "agreed_by": [ANN]}
+        ledger.do("allocate_block", instruction="2", account=BO, asset=f"{BOND}@CCDC", **shares).check()
+        ledger.do("settle", instruction="2/1", by=ANN).check()
+        report = desk.run(parties=parties, holdings=holdings, trades=trades)
+        assert (report.breaks, report.trades["pending"]) == ((), 2)
+        ledger.do("settle", instruction="2/2", by=ANN).check()
+    assert desk.run(parties=parties, holdings=holdings, trades=trades).check().trades["settled"] == 1
+    edited = desk.run(holdings=[], trades=[trade("1", quantity=12, calendar="X")])
+    assert places(edited) == [("trades", 2, "quantity")]
+
+
+def test_a_novated_trade_is_followed(desk: Desk) -> None:
+    trades = [trade("1", quantity=101, calendar="X")]
+    holdings = [*MARKET["holdings"], f"broker-1;{BOND};200"]
+    desk.run(holdings=holdings).check()
+    desk.cluster.advance(datetime.fromisoformat(f"{TODAY + timedelta(1)}T01:00Z") - datetime.now(UTC))
+    with desk.ledger() as ledger:
+        open_market(ledger, mode="both", central_counterparty="broker-1", publishers="CCDC", greatest_age=5)
+        ledger.do("publish_value", by="CCDC", name=f"{BOND}@CCDC", day=str(TODAY + timedelta(1)), value="0.1").check()
+        desk.run(holdings=holdings, trades=trades).check()
+        ledger.do("close_cycle", market="X", cycle=1).check()
+        desk.wait_for(BO, 101)
+    report = desk.run(holdings=holdings, trades=trades)
+    assert (report.breaks, report.trades["pending"]) == ((), 1)
+
+
+def test_a_retired_reference_does_not_hide_a_later_trade(tmp_path: Path) -> None:
+    with started(tmp_path, overrides={"retention_days": 1, "duplicate_window_days": 9}) as cluster:
+        desk = Desk(cluster, tmp_path)
+        desk.run(trades=[trade("1")]).check()
+        cluster.advance(timedelta(4))
+        with desk.ledger() as ledger:
+            for _ in range(3):
+                ledger.transfer("broker-1", "broker-2", "CNY@ICBC", 1).check()
+        assert places(desk.run(holdings=[], trades=[trade("1", days=4)])) == [("trades", 2, "reference")]
+        assert desk.run(holdings=[], trades=[trade("1")]).trades["retired"] == 1

@@ -128,6 +128,45 @@ def test_a_workbook_has_floats_dates_formulas_and_numbers_as_text(tmp_path: Path
     assert list(read_rows(rewritten(path, empty, b"</f><v>1234.4999999999998</v>"))) == ROWS
 
 
+def test_rows_above_the_header_are_not_lost(tmp_path: Path) -> None:
+    header, one, two = PLAIN.splitlines()
+    assert [row for row, _, _ in problems(read(tmp_path, f"{one}\n{header}\n{two}"))] == [1]  # It was sorted along.
+    assert [row for row, _, _ in problems(read(tmp_path, f"name,roles,country\nAlder,investor,GB\n\n{PLAIN}"))] == [1]
+    book = Workbook()
+    for row in (["Alder", "CNY", 5], ["As of", "close", "(all)"], ["party", "instrument", "quantity"]):
+        book.active.append(row)
+    book.save(tmp_path / "t.xlsx")
+    assert [row for row, _, _ in problems(list(read_rows(tmp_path / "t.xlsx")))] == [1]
+
+
+def test_a_merged_cell_is_not_taken_for_an_empty_one(tmp_path: Path) -> None:
+    book = Workbook()
+    book.epoch = datetime.fromisoformat("1904-01-01")
+    first, second = (line.split(",") for line in PLAIN.splitlines()[1:])
+    for row in (["Title"], [], [*HEADER.split(","), "calendar"], [first[0], date(2026, 2, 1), *first[2:], "X"], second):
+        book.active.append(row)
+    book.active.merge_cells("A1:J2")
+    book.active.merge_cells("J4:J6")
+    book.save(tmp_path / "t.xlsx")
+    found = list(read_rows(tmp_path / "t.xlsx"))
+    assert found[0] == ("trades", ROWS[0][1] | {"calendar": "X"})
+    assert [each[:2] for each in problems(found)] == [(5, "calendar")]
+
+
+def test_an_old_workbook_in_a_folder_is_not_passed_over(tmp_path: Path) -> None:
+    (tmp_path / "t.csv").write_text(PLAIN, encoding="utf-8")
+    (tmp_path / "more.xls").write_bytes(bytes.fromhex("d0cf11e0a1b11ae1") + bytes(600))
+    assert "Save it as xlsx" in problems(list(read_rows(tmp_path)))[0][2]
+
+
+def test_gb18030_that_is_also_utf8_and_a_soft_hyphen_are_refused(tmp_path: Path) -> None:
+    text = "instrument,register,name\nXS9900000019,CSDC,茅台"
+    assert "gb18030 or UTF-8" in problems(read(tmp_path, text.encode("gb18030"), encoding="gb18030"))[0][2]
+    assert read(tmp_path, text, encoding="gb18030")[0][1]["name"] == "茅台"
+    assert read(tmp_path, text.replace("茅台", "Föhre"), encoding="cp1252")[0][1]["name"] == "Föhre"
+    assert "U+00AD" in problems(read(tmp_path, PLAIN.replace("T-1", "T-\xad1")))[0][2]
+
+
 def test_what_a_spreadsheet_has_spoilt_is_refused(tmp_path: Path) -> None:
     row = [date(2026, 3, 1), date(2026, 2, 1), 46056, "A", True, "XS9900000019", 10**16, 12345678901234.56, "CNY"]
     found = problems(list(read_rows(workbook(tmp_path / "t.xlsx", row))))

@@ -163,6 +163,8 @@ def _print(report: Report) -> None:
     else:
         hidden = f"; {report.unreadable:,} are hidden in this closed network" if report.unreadable else ""
         compared = f"reconciled: no break in {counted(report.reconciled, 'holding')}"
+        if left := sum(each.drafted + each.waiting + each.failed for each in report.tables.values()):
+            compared = f"NOT COMPLETE: the ledger lacks {counted(left, 'row')}; the others show no break"
         print((compared if report.reconciled else "no holding was compared") + hidden)
 
 

@@ -53,8 +53,9 @@ from p2pledger.primitives.schema.forms import Operation
 from p2pledger.primitives.text.amounts import amount_text
 from p2pledger.primitives.text.rates import BILLION, NO_RATE
 
-__all__ = ["RULES"]
+__all__ = ["ALLOCATED", "RULES"]
 
+ALLOCATED: Final = "replaced by its allocations"
 _LEAST_RETRY_MINUTES: Final = 5
 
 
@@ -235,7 +236,7 @@ class AllocateBlockRule:
             for side in rest.sides:
                 pass_consent(books, identifier, row, side, piece, swap.get(side, side))
         books.put(Pieces, Pieces.key(identifier), replace(pieces, allocations=len(operation.allocations)))
-        close(books, identifier, row, Processing.CANCELLED, IsoReason.CANI, "replaced by its allocations")
+        close(books, identifier, row, Processing.CANCELLED, IsoReason.CANI, ALLOCATED)
 
     def _judge(self, books: Books, operation: AllocateBlock, block: bytes, row: InstructionRow, trade: Trade) -> None:
         account, delivery = operation.account, trade.delivery
