@@ -12,9 +12,9 @@ from dataclasses import replace
 import pytest
 
 from p2pledger import core
-from p2pledger.ledger.market.conditions.calendars import weekday_of
+from p2pledger.ledger.market.conditions.calendars import CalendarRow, calendar_key, weekday_of
 from p2pledger.ledger.market.conditions.holders import sum_of
-from p2pledger.ledger.market.features.settlement.rows import InstructionRow, IsoReason, Matched, Settlement
+from p2pledger.ledger.market.features.settlement.rows import InstructionRow, IsoReason, Matched, Settlement, expiry_ms
 from p2pledger.ledger.market.holdings.movement import MovedInBulk, Movement
 from p2pledger.ledger.tables import Table
 from p2pledger.primitives.chain.transactions import Issue, Operation, Transfer
@@ -495,3 +495,77 @@ def test_a_walk_of_sides_that_say_nearly_the_same() -> None:
         assert trades.asked > 5
         reasons += trades.reasons
     assert reasons.keys() >= {"CMIS", "DSEC", "DQUA", "DMON", "DTRD", "DDAT", "NMAT", "FUTU", "CYCL", "PREA"}
+
+
+def random_calendar(rng: random.Random, now_ms: int) -> SetCalendar:
+    def days(most: int) -> list[int]:
+        return sorted(rng.sample(range(TODAY - 45, TODAY + 25), rng.randrange(most)))
+
+    weekend, holidays = rng.choice([(), (5, 6), (4, 5), (6,), (0, 1, 2, 3, 4, 5)]), days(30)
+    changes = sorted(rng.sample(range(now_ms - 40 * DAY_MS, now_ms + 20 * DAY_MS, HOUR_MS), rng.randrange(4)))
+    offset = rng.choice([-660, -300, 0, 330, 480, 780])
+    return calendar(
+        "A",
+        utc_offset_minutes=offset,
+        weekend=weekend,
+        holidays=holidays,
+        opening=rng.choice([0, 480]),
+        cut_off=rng.choice([960, 1_440]),
+        late=rng.choice(list(Lateness)),
+        working_days=[day for day in days(9) if weekday_of(day) in weekend and day not in holidays],
+        half_days=[
+            HalfDay(day, 720, 600) for day in days(20) if weekday_of(day) not in weekend and day not in holidays
+        ],
+        offset_changes=[
+            OffsetChange(time_ms, 1_440 + offset + 60 * (at % 2 == 0)) for at, time_ms in enumerate(changes)
+        ],
+    )
+
+
+@pytest.mark.parametrize("rules_version", [4, NEWEST_RULES])
+def test_overdue_instructions_on_random_calendars(rules_version: int) -> None:
+    """``World`` compares the core with Python. Blocks fall on both sides of cut-offs, and some days are closed."""
+    seen = Counter[str]()
+    for seed in range(12):
+        rng, world = random.Random(seed), founded(rules_version=rules_version)
+        world.do(random_calendar(rng, world.now_ms), "operator")
+        row = CalendarRow.decode(world.version.get(Table.CALENDARS, calendar_key("A")))
+        for day in rng.sample(range(TODAY + 1, TODAY + 9), 3):
+            world.outcome([world.signed([CloseDay(account("operator"), "A", day, "storm")], "operator")])
+        for day in sorted(rng.sample(range(TODAY + 2, TODAY + 12), 3)):
+            edge_ms = rng.choice([row.cut_off_ms(day), row.time_ms(day, 0) - 1, row.opening_ms(day)])
+            now_ms = max(world.now_ms + 1, edge_ms + rng.randrange(2))
+            today = row.day_of(now_ms)
+            last = next(each for each in range(today - 400, today + 1) if expiry_ms(row, each) >= now_ms)
+            dates = [
+                0,
+                1,
+                2**32 - 1,
+                today,
+                today - 1,
+                *range(last - 1, last + 4),
+                *rng.sample(range(today - 12, today), 4),
+            ]
+            sold = [
+                instruct(
+                    "alice",
+                    dvp(quantity=1, price=1),
+                    rng.choice(["bob"] * 5 + [""]),
+                    calendar="A",
+                    trade_day=each,
+                    settle_day=each,
+                )
+                for each in dates
+            ]
+            follow = [[], [affirm], [affirm, lambda one, _: settle(one.id, "alice")]]
+            signed = [
+                world.signed([one, *(make(one, "bob") for make in more)], "alice", *["bob"] * bool(more))
+                for one in sold
+                for more in [rng.choice(follow)]
+            ]
+            outcome = world.outcome(signed, at_ms=now_ms)
+            for number, each in enumerate(dates):
+                if each < today:
+                    is_entered = outcome.receipt(number).succeeded
+                    seen["refused" if not is_entered else "python" if number in outcome.told else "core"] += 1
+    assert set(seen) == ({"refused", "python", "core"} if rules_version > 4 else {"refused"})
