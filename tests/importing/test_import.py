@@ -64,6 +64,10 @@ class Desk:
             held = ledger.holdings(who)
         return held.get(f"{BOND}@CCDC", 0), held.get("CNY@ICBC", 0)
 
+    def next_morning(self) -> None:
+        """No settlement time of ``open_market`` passes during the test."""
+        self.cluster.advance(datetime.fromisoformat(f"{TODAY + timedelta(1)}T01:00Z") - datetime.now(UTC))
+
     def wait_for(self, who: str, bonds: int) -> None:
         deadline = time.monotonic() + 60
         while self.holdings(who)[0] != bonds:
@@ -363,6 +367,7 @@ def open_market(ledger: sync.Ledger, **netting: str) -> None:
 
 
 def test_cash_that_waits_for_its_netting_cycle_is_no_break(desk: Desk) -> None:
+    desk.next_morning()
     desk.run().check()
     with desk.ledger() as ledger:
         open_market(ledger, mode="cash")
@@ -375,7 +380,7 @@ def test_cash_that_waits_for_its_netting_cycle_is_no_break(desk: Desk) -> None:
 def test_parts_and_allocations_are_followed(desk: Desk) -> None:
     parties, trades = [*MARKET["parties"], "Cy;investor;GB;"], [trade("1", calendar="X"), trade("2", calendar="X")]
     holdings = [*MARKET["holdings"], "Cy;CNY;100"]
-    desk.cluster.advance(datetime.fromisoformat(f"{TODAY + timedelta(1)}T01:00Z") - datetime.now(UTC))
+    desk.next_morning()
     with desk.ledger() as ledger:
         open_market(ledger)
         desk.run(parties=parties, holdings=holdings, trades=trades).check()
@@ -397,7 +402,7 @@ def test_a_novated_trade_is_followed(desk: Desk) -> None:
     trades = [trade("1", quantity=101, calendar="X")]
     holdings = [*MARKET["holdings"], f"broker-1;{BOND};200"]
     desk.run(holdings=holdings).check()
-    desk.cluster.advance(datetime.fromisoformat(f"{TODAY + timedelta(1)}T01:00Z") - datetime.now(UTC))
+    desk.next_morning()
     with desk.ledger() as ledger:
         open_market(ledger, mode="both", central_counterparty="broker-1", publishers="CCDC", greatest_age=5)
         ledger.do("publish_value", by="CCDC", name=f"{BOND}@CCDC", day=str(TODAY + timedelta(1)), value="0.1").check()
