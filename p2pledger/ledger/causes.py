@@ -3,7 +3,6 @@
 One feature explains a movement (``MovementCauses``). It is the first of these that exists:
 
     the feature that declares the type of the movement's ``Purpose``
-    the feature of its operation, if a regulatory order caused it
     the feature whose record encumbers the units
     the feature of its operation
 
@@ -23,7 +22,7 @@ from p2pledger.ledger.containment import is_rule_fault
 from p2pledger.ledger.market.catalogue import FEATURES
 from p2pledger.ledger.market.feature import MovementCauses, NotApplicable
 from p2pledger.ledger.market.holdings.buckets import FREE_SPOT
-from p2pledger.ledger.market.holdings.movement import Cause, Movement, Note
+from p2pledger.ledger.market.holdings.movement import Movement, Note
 from p2pledger.ledger.market.reading.causes import Delivery, ExecutedBlock
 from p2pledger.ledger.report import movement_of
 from p2pledger.primitives.chain.transactions import Transfer
@@ -99,7 +98,7 @@ class _Explainer:
         if movement.purpose is not None:
             return _BY_PURPOSE.get(type(movement.purpose.record))
         spot, found = movement.spot, None
-        if spot != FREE_SPOT and movement.cause is not Cause.ORDER:
+        if spot != FREE_SPOT:
             key = spot.bucket, spot.reference
             if key not in self._encumbrancers:
                 states = self._block.after, self._block.before

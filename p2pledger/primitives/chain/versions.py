@@ -57,7 +57,7 @@ class Gate(Enum):
     CLAIMS_NEVER_LAPSE = 5, "A market claim is owed until it is paid, whatever the seller held or received."
     UNFUNDED_INCOME_IS_OWED = 5, "Underfunded income is paid pro rata after a grace period, and the rest stays owed."
     CLEARING_DEBTS_STAY = 5, "Trades with a central counterparty never expire, and shortfalls beyond cover stay owed."
-    GUARANTEE_WITHIN_CAP = 5, "A central counterparty guarantees a trade only within the caps of its members."
+    GUARANTEE_WITHIN_CAP = 5, "Novation stays within the members' caps, and each side keeps its own reference."
     NO_TRADES_AFTER_DEFAULT = 5, "A market rejects new instructions of an account that has defaulted there."
     COMMITTED_THROUGH_CYCLE = 5, "Committed units stay committed when a netting cycle removes their trade."
     COVER_OBEYS_HOLDER_RULES = 5, "A member's cover passes only to creditors who may hold it."

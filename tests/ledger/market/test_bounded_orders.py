@@ -6,6 +6,7 @@ from hashlib import sha256
 
 import pytest
 
+from p2pledger.ledger.causes import causes_of
 from p2pledger.ledger.market.conditions import held, orders
 from p2pledger.ledger.market.conditions.custody import Beneficiary, allocated, beneficiaries_of, beneficiary_key
 from p2pledger.ledger.market.conditions.omnibus import Seizing
@@ -13,6 +14,7 @@ from p2pledger.ledger.market.features.corporate_actions import record_dates
 from p2pledger.ledger.market.features.orders import limits, shares, sums
 from p2pledger.ledger.market.holdings import prior_rights
 from p2pledger.ledger.market.holdings.buckets import FREE_SPOT, Spot
+from p2pledger.ledger.report import told
 from p2pledger.ledger.tables import NOBODY, Holding, Lock
 from p2pledger.primitives.chain.transactions import Issue, Release, Transfer
 from p2pledger.primitives.chain.transactions import Lock as LockUnits
@@ -120,6 +122,18 @@ def test_the_customers_of_a_large_omnibus_account_lose_in_proportion():
 def short_pages(monkeypatch):
     monkeypatch.setattr(limits, "MAX_CUSTOMERS_AT_ONCE", 0)
     monkeypatch.setattr(shares, "SHARE_PAGE", 1)
+
+
+def test_each_page_of_a_seizure_names_its_order(short_pages):
+    world = founded(due_per_block=1)
+    pool = with_pool(world)
+    for quantity in (350, 90):
+        world.do(order := seizure(pool, quantity), *REGULATORS)
+        named = []
+        while any(world.books.rows(Seizing)):
+            before, outcome = world.version, world.outcome(())
+            named += causes_of(before, world.version, told(outcome, [])).get(CSDC, ())
+        assert {each[3] for each in named} == {order.id}
 
 
 @pytest.mark.parametrize("is_order", [False, True])

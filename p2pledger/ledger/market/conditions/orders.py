@@ -29,7 +29,7 @@ from p2pledger.ledger.market.conditions.powers import Outcome
 from p2pledger.ledger.market.holdings.buckets import FREE_SPOT, Spot, encumbrances_of, locked_by
 from p2pledger.ledger.market.holdings.due import DueKind, unschedule
 from p2pledger.ledger.market.holdings.flags import set_account_flag, set_asset_flag
-from p2pledger.ledger.market.holdings.movement import Cause, Movement
+from p2pledger.ledger.market.holdings.movement import Cause, Movement, Purpose
 from p2pledger.ledger.rule import BlockContext, Refused
 from p2pledger.ledger.tables import NOBODY, AccountFlag, AssetFlag, Table, TableRow, fields_of
 from p2pledger.primitives.chain.versions import Gate
@@ -387,8 +387,11 @@ def require_room_for_account(books: Books, place: BlockContext, party: bytes, co
                 raise Refused(Reason.ORDER_STOPS, rule=name_of(key[48:]))
 
 
-def taking(books: Books, order: OrderRow, asset: bytes, account: bytes, amount: int) -> Iterator[Movement]:
+def taking(
+    books: Books, identifier: bytes, order: OrderRow, asset: bytes, account: bytes, amount: int
+) -> Iterator[Movement]:
     """Free units to the order's target; what it has no room for (below 2^64 in all) stays."""
     amount = min(amount, U64_MAX - books.holding(asset, order.target).total)
     if amount:
-        yield Movement(asset, account, FREE_SPOT, order.target, FREE_SPOT, amount, Cause.ORDER, Order.code)
+        purpose = Purpose(order, identifier)
+        yield Movement(asset, account, FREE_SPOT, order.target, FREE_SPOT, amount, Cause.ORDER, Order.code, purpose)

@@ -139,7 +139,7 @@ def novate_within_caps(
         order = order_on_cover(books, place, market, account) if costs[account] else None
         if order is not None and order[0] <= trade.row.entry.height:
             return {}  # The order comes before this claim on the cover.
-    sides = novate(books, market, trade)
+    sides = novate(books, market, trade, own_references=True)
     for account, side in sides.items():
         set_cost(books, market, account, side.identifier, costs.get(account, 0))
         _schedule_review(books, place, market, side.identifier)

@@ -8,10 +8,12 @@ are ordinary instructions: each settles, fails and is recycled independently.
 from __future__ import annotations
 
 from collections.abc import Sequence
+from functools import partial
 from typing import Final, NamedTuple
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.markets import MarketRow, member_of
+from p2pledger.ledger.market.conditions.parties import holder_of
 from p2pledger.ledger.market.features.settlement.agreement import close, with_participant
 from p2pledger.ledger.market.features.settlement.credit.usage import pass_credit
 from p2pledger.ledger.market.features.settlement.fails.parts import pass_consent
@@ -25,6 +27,7 @@ from p2pledger.ledger.market.features.settlement.rows import (
     affirmation_key,
     leg_key,
     put_instruction,
+    reference_of_side,
     with_due,
 )
 from p2pledger.ledger.market.holdings.due import DueKind
@@ -68,14 +71,18 @@ def side_id(instruction: bytes, account: bytes) -> bytes:
     return object_id(SetNetting.code, account, instruction)
 
 
-def novate(books: Books, market: MarketRow, trade: Trade) -> dict[bytes, Trade]:
-    """Replaces a guaranteed trade; returns the side of each account. They are due when the trade was."""
+def novate(books: Books, market: MarketRow, trade: Trade, *, own_references: bool = False) -> dict[bytes, Trade]:
+    """Replaces a guaranteed trade; returns the side of each account. They are due when the trade was.
+
+    With ``own_references``, a side of a matched pair keeps the reference of its own half, not that of the principal.
+    """
     central, row = market.central_counterparty, trade.row
     legs_by_account: dict[bytes, list[LegRow]] = {}
     for leg in trade.legs:
         legs_by_account.setdefault(leg.giver, []).append(replace(leg, taker=central))
         legs_by_account.setdefault(leg.taker, []).append(replace(leg, giver=central))
     terms = terms_digest(row.trade_day, row.settle_day, row.calendar)
+    pair = books.row(InstructionRow, row.pair) if own_references and row.pair else None
     sides: dict[bytes, Trade] = {}
     for account, legs in legs_by_account.items():
         identifier = side_id(trade.identifier, account)
@@ -88,6 +95,7 @@ def novate(books: Books, market: MarketRow, trade: Trade) -> dict[bytes, Trade]:
             by=central,
             origin=Origin.PARTY,
             counterparty=account,
+            reference=reference_of_side(row, pair, account, partial(holder_of, books)),
             leg_count=len(legs),
             legs_there=len(legs),
             legs_digest=legs_digest([Leg(leg.giver, leg.taker, leg.asset, leg.amount) for leg in legs], terms),

@@ -48,7 +48,7 @@ from p2pledger.ledger.market.feature import Encumbrancer
 from p2pledger.ledger.market.features.orders.limits import OrderLimits
 from p2pledger.ledger.market.features.orders.shares import begin_seizing
 from p2pledger.ledger.market.holdings.buckets import FREE_SPOT, Spot, amount_in
-from p2pledger.ledger.market.holdings.movement import Cause, Movement
+from p2pledger.ledger.market.holdings.movement import Cause, Movement, Purpose
 from p2pledger.ledger.market.lookup import encumbrancer_of
 from p2pledger.ledger.market.move import move
 from p2pledger.ledger.rule import BlockContext, Refused
@@ -112,7 +112,7 @@ def take_all(
                     part = min(left, reserved - attached[account].get(spot, 0))
                     if not part or (part < 0 and is_exact):
                         continue
-                    part, prior = _reach(books, place, order, asset, account, spot, part, limits)
+                    part, prior = _reach(books, place, identifier, order, asset, account, spot, part, limits)
                     if prior is not None:
                         for receiver in _receivers(books, order, account, asset, spot, prior):
                             waits.setdefault(receiver, []).append(Attachment(spot, part, reserved))
@@ -161,6 +161,7 @@ def _end_expired(books: Books, place: BlockContext, asset: bytes, account: bytes
 def _reach(
     books: Books,
     place: BlockContext,
+    identifier: bytes,
     order: OrderRow,
     asset: bytes,
     account: bytes,
@@ -177,10 +178,10 @@ def _reach(
         if loss > 0 and place.has(Gate.PAGED_SEIZURES):  # The house's units do not suffice.
             require_no_seizure(books, account, asset)
             if not limits.admits_customers(asset, account):
-                take_free(books, place, order, asset, account, amount - loss)
+                take_free(books, place, order, asset, account, amount - loss, identifier)
                 begin_seizing(books, account, asset, order.target, loss)
                 return amount, None
-        take_free(books, place, order, asset, account, amount)
+        take_free(books, place, order, asset, account, amount, identifier)
         return amount, None
     keeper = encumbrancer_of(books, spot)
     assert keeper is not None, "units are encumbered, and nothing keeps them"
@@ -188,14 +189,15 @@ def _reach(
         keeper.withdraw(books, place, spot.reference)
         # Orders that catch what becomes free come first, so less may be left of it.
         amount = min(amount, catchable(books, place, asset, account))
-        take_free(books, place, order, asset, account, amount)
+        take_free(books, place, order, asset, account, amount, identifier)
         return amount, None
     if outcome is Outcome.TRANSFERS_SUBJECT_TO_PRIOR_RIGHT:
         if keeper.pass_title is not None:
             keeper.pass_title(books, spot.reference, account, order.target, amount)
         # What lies on the units stays; a controller who gets them himself holds them free.
         kept = FREE_SPOT if spot.reference == order.target else spot
-        move(books, place, Movement(asset, account, spot, order.target, kept, amount, Cause.ORDER, Order.code))
+        purpose = Purpose(order, identifier)
+        move(books, place, Movement(asset, account, spot, order.target, kept, amount, Cause.ORDER, Order.code, purpose))
         return amount, None
     return amount, keeper
 
@@ -216,8 +218,17 @@ def _receivers(
                 yield taker, EVERY_ASSET
 
 
-def take_free(books: Books, place: BlockContext, order: OrderRow, asset: bytes, account: bytes, amount: int) -> None:
-    for movement in taking(books, order, asset, account, amount):
+def take_free(
+    books: Books,
+    place: BlockContext,
+    order: OrderRow,
+    asset: bytes,
+    account: bytes,
+    amount: int,
+    identifier: bytes = b"",
+) -> None:
+    """Move free units to the target. ``identifier`` names the order in statements."""
+    for movement in taking(books, identifier, order, asset, account, amount):
         move(books, place, movement)
 
 

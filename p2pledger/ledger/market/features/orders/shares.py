@@ -19,7 +19,7 @@ from p2pledger.ledger.market.conditions.custody import Beneficiary, allocated, b
 from p2pledger.ledger.market.conditions.omnibus import Seizing, reallocate, seizing_id
 from p2pledger.ledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.ledger.market.holdings.due import Due, DueKind, due_key, schedule
-from p2pledger.ledger.market.holdings.movement import Cause, Movement
+from p2pledger.ledger.market.holdings.movement import Cause, Movement, Purpose
 from p2pledger.ledger.market.move import move
 from p2pledger.ledger.rule import BlockContext
 from p2pledger.primitives.frozen_records import replace
@@ -64,7 +64,8 @@ def seize_shares(books: Books, place: BlockContext, reference: bytes) -> int:
             reallocate(books, account, asset, key[48:], b"", part)
             taken += part
     if amount := taken - row.taken:
-        move(books, place, Movement(asset, account, FREE_SPOT, row.target, FREE_SPOT, amount, Cause.ORDER, Order.code))
+        spots = account, FREE_SPOT, row.target, FREE_SPOT
+        move(books, place, Movement(asset, *spots, amount, Cause.ORDER, Order.code, Purpose(row)))
     if taken < row.loss and len(page) == SHARE_PAGE:
         _continue(books, replace(row, after=page[-1][0][48:], seen=seen, taken=taken))
     return _PAGE_COST

@@ -2,15 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+import re
 from typing import Final
 
+from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.corporate_actions import ActionRow
 from p2pledger.ledger.market.feature import MovementCauses
 from p2pledger.ledger.market.features.settlement.credit.commitments import Position
 from p2pledger.ledger.market.features.settlement.fails.penalty_rows import Penalty
 from p2pledger.ledger.market.features.settlement.market_claims import MarketClaim
-from p2pledger.ledger.market.features.settlement.rows import InstructionRow, legs_of
+from p2pledger.ledger.market.features.settlement.rows import InstructionRow, legs_of, reference_of_side
 from p2pledger.ledger.market.holdings.buckets import Bucket
 from p2pledger.ledger.market.holdings.movement import Cause, Movement
 from p2pledger.ledger.market.reading.causes import (
@@ -24,6 +25,8 @@ from p2pledger.primitives.market.business_causes import BusinessCause
 from p2pledger.primitives.market.instructions import Origin
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.text.dates import day_text
+
+_MADE_REFERENCE: Final = re.compile(r"([0-9a-f]{8})(/[0-9]+)+")
 
 
 def explain(block: ExecutedBlock, movement: Movement, account: bytes) -> Explanation:
@@ -73,20 +76,16 @@ def _own_reference(block: ExecutedBlock, identifier: bytes, account: bytes) -> s
     row = block.row(InstructionRow, identifier)
     if row is None:
         return ""
-    return reference_of_side(row, block.row(InstructionRow, row.pair) if row.pair else None, account, block.party)
+    pair = block.row(InstructionRow, row.pair) if row.pair else None
+    return given_reference(block.after, reference_of_side(row, pair, account, block.party))
 
 
-def reference_of_side(
-    row: InstructionRow, pair: InstructionRow | None, account: bytes, party: Callable[[bytes], bytes]
-) -> str:
-    """Return the reference that an account's side gave. All sides of a single instruction share its reference."""
-    if pair is None:
-        return row.reference
-    for same in (bytes, party):
-        for half in (row, pair):
-            if same(half.by) == same(account):
-                return half.reference
-    return ""
+def given_reference(books: Books, reference: str) -> str:
+    """Return a reference, unless the ledger made it from the identifier of an original that had none."""
+    if made := _MADE_REFERENCE.fullmatch(reference):
+        originals = books.rows(InstructionRow, bytes.fromhex(made[1]))
+        return "" if any(not row.reference for _, row in originals) else reference
+    return reference
 
 
 CAUSES: Final = MovementCauses(explain, (Penalty, MarketClaim))

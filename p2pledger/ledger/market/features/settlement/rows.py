@@ -17,7 +17,7 @@ settlement attempt. While a netting cycle closes over it, the cycle's task repla
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from enum import IntEnum, StrEnum
 from functools import lru_cache
 from typing import TYPE_CHECKING, Annotated, ClassVar, Final
@@ -262,6 +262,19 @@ def principal_of(books: Books, identifier: bytes) -> tuple[bytes, InstructionRow
     """(identifier, row) of the instruction that stands for this one: itself, or the one that it was matched with."""
     row = require_instruction(books, identifier)
     return (identifier, row) if row.is_principal else (row.pair, require_instruction(books, row.pair))
+
+
+def reference_of_side(
+    row: InstructionRow, pair: InstructionRow | None, account: bytes, party: Callable[[bytes], bytes]
+) -> str:
+    """Return the reference that an account's side gave. All sides of a single instruction share its reference."""
+    if pair is None:
+        return row.reference
+    for same in (bytes, party):
+        for half in (row, pair):
+            if same(half.by) == same(account):
+                return half.reference
+    return ""
 
 
 def put_instruction(books: Books, identifier: bytes, row: InstructionRow) -> None:
