@@ -165,6 +165,10 @@ class AccountStatement:
         """The balances that do not reconcile. There should be none."""
         return tuple([balance for balance in self.balances if not balance.adds_up])
 
+    def count_unexplained(self) -> int:
+        """Return the number of lines without a business cause, such as those of an index that is being migrated."""
+        return int(self._file.execute("SELECT count(*) FROM lines WHERE business_cause = ''").fetchone()[0])
+
     def lines(self) -> Iterator[Line]:
         """All lines, by account and asset, in the order in which things happened."""
         balances = {(each.account, each.asset, each.bucket): each.opening for each in self.balances}

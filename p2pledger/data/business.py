@@ -1,8 +1,8 @@
-"""The rows of the tables ``postings`` and ``trades``: the ledger in the terms of a back office."""
+"""The rows of the tables ``postings``, ``trades`` and ``finished_trades``: the ledger in the terms of a back office."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from functools import cache, lru_cache, partial
 from itertools import groupby, zip_longest
 from operator import itemgetter
@@ -12,18 +12,19 @@ from p2pledger.data.columns import Row, decimal_text
 from p2pledger.data.source import Owners, Source, pages
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.parties import holder_of
-from p2pledger.ledger.market.features.settlement.causes import reference_of_side
-from p2pledger.ledger.market.features.settlement.rows import InstructionRow, LegRow, legs_of
+from p2pledger.ledger.market.features.settlement.causes import given_reference
+from p2pledger.ledger.market.features.settlement.rows import InstructionRow, LegRow, Matched, legs_of, reference_of_side
 from p2pledger.ledger.market.reading.days import calendar_of
 from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.instructions import Origin
 from p2pledger.primitives.text.dates import day_of_text
+from p2pledger.reports.fulfilment import Fulfilment, fulfilment_of
 from p2pledger.reports.instructions import Found, Instructions
 from p2pledger.reports.names import amount_of
 from p2pledger.reports.period import reading_at
-from p2pledger.reports.successors import is_settled_in_full
-from p2pledger.reports.trades import Deal, Pairing, first_settled, price_of, total_by_asset
+from p2pledger.reports.trades import Deal, Pairing, price_of, total_by_asset
 
 BUCKETS: Final = {int(bucket): bucket.name.lower() for bucket in Bucket}
 LAST_DAY: Final = day_of_text("9999-12-31")
@@ -32,9 +33,10 @@ LAST_DAY: Final = day_of_text("9999-12-31")
 def postings(source: Source) -> Iterator[Row]:
     """Yield each movement once for each of its accounts, in the order of height, account and execution."""
     selection, scope = source.selection, source.scope
-    if source.index.explained_height is not None:
-        hint = "Start the node once, and wait for its index"
-        raise InvalidInput("this index has no business causes yet", hint=hint, code="index_behind")
+    if not source.index.has_causes(selection.first, selection.last):
+        why = f"it is being migrated, and has reached height {source.index.explained_height}"
+        hint = "Start the node, and wait for its index"
+        raise InvalidInput("this index has no business causes yet", why=why, hint=hint, code="index_behind")
     found = source.index.entries_between(selection.first, selection.last, source.accounts or None, explained=True)
     for height, accounts in groupby(found, itemgetter(0)):
         ids = source.index.receipts(height)[0]
@@ -74,35 +76,55 @@ def postings(source: Source) -> Iterator[Row]:
 
 
 def trades(source: Source) -> Iterator[Row]:
-    """Yield the trades of the consolidated feed. Each block is read in its own state, so that a row never changes."""
-    past, selection = source.past, source.selection
-    scope = source.scope or past.reader(past.node_key)
-    instructions = Instructions(past, reading_at(past, selection.last, scope))
+    """Yield the trades that ended in the period, then those that are open at its end."""
+    yield from finished_trades(source)
+    found, height = _Trades(source), source.selection.last
+    still_open = (each for each in found.of_pieces(found.instructions.open(), height) if each.is_open)
+    yield from _Block(source, height).instructed(still_open)
 
-    def is_shown(found: Found) -> bool:
-        legs = legs_of(found.books, found.key) if selection.party else []
-        sides = [side for leg in legs for side in (leg.giver, leg.taker)]
-        is_selected = not selection.party or source.selects(
-            found.height, [selection.asset, *(leg.asset for leg in legs)], sides
-        )
-        return is_selected and instructions.may_read(found)
 
-    for height, changes in instructions.blocks(max(0, selection.first - 1)):
+def finished_trades(source: Source) -> Iterator[Row]:
+    """Yield each trade in the block in which its last piece settled or was cancelled, so that a row never changes."""
+    found = _Trades(source)
+    for height, changes in found.instructions.blocks(max(0, source.selection.first - 1)):
         if not changes and not source.index.receipts(height)[0]:
             continue
-        block = _Block(source, height)
-        pairing = Pairing(block.books, scope)
-        for page in pages(first_settled(instructions, changes, is_shown)):
-            deals = [(found, list(pairing.of_instruction(found.books, found.key))) for found, _ in page]
-            owners = Owners(
-                source, [*_sides([each for _, own in deals for each in own]), *(found.row.by for found, _ in page)]
-            )
-            for found, own in deals:
-                yield from block.rows(owners, found.key, own, found)
-        for transactions in pages(pairing.of_transactions(past, height)):
-            owners = Owners(source, _sides([each for _, own in transactions for each in own]))
-            for identifier, own in transactions:
-                yield from block.rows(owners, identifier, own, None)
+        block, ended = _Block(source, height), dict.fromkeys(each.key for each in changes if each.is_end)
+        touched = found.of_pieces((found.instructions.at(key, height) for key in ended), height)
+        yield from block.instructed(
+            each for each in touched if not each.is_open and any(piece.key in ended for piece in each.pieces)
+        )
+        yield from block.transacted()
+
+
+class _Trades:
+    """The instructed trades that the selection keeps."""
+
+    def __init__(self, source: Source) -> None:
+        past, self._source = source.past, source
+        scope = source.scope or past.reader(past.node_key)
+        self.instructions = Instructions(past, reading_at(past, source.selection.last, scope))
+
+    def of_pieces(self, pieces: Iterable[Found], height: int) -> Iterator[Fulfilment]:
+        """Yield the trade of each instruction once. One that not all sides have agreed to is no trade."""
+        seen: set[bytes] = set()
+        for piece in pieces:
+            if piece.row.matched is not Matched.MATCHED or piece.row.affirmed < piece.row.participants:
+                continue
+            trade = self.instructions.trade_of(piece, self._is_shown)
+            if trade is None or trade.key in seen:
+                continue
+            found = fulfilment_of(self.instructions, trade, height, self._is_shown)
+            seen.add(trade.key)
+            yield found
+
+    def _is_shown(self, found: Found) -> bool:
+        source, selection = self._source, self._source.selection
+        legs = legs_of(found.books, found.key) if selection.party else []
+        sides = [side for leg in legs for side in (leg.giver, leg.taker)]
+        assets = [selection.asset, *(leg.asset for leg in legs)]
+        is_selected = not selection.party or source.selects(found.height, assets, sides)
+        return is_selected and self.instructions.may_read(found)
 
 
 def _sides(deals: Sequence[Deal]) -> Iterator[bytes]:
@@ -115,18 +137,36 @@ class _Block:
         self.books = Books(state)
         self._party = lru_cache(4_096)(partial(holder_of, self.books))
         self._today = cache(lambda register: calendar_of(state, register).day_of(source.time_at(height) or 0))
+        self._pairing = Pairing(self.books, source.scope or source.past.reader(source.past.node_key))
 
-    def rows(self, owners: Owners, identifier: bytes, deals: Sequence[Deal], found: Found | None) -> Iterator[Row]:
+    def instructed(self, found: Iterable[Fulfilment]) -> Iterator[Row]:
+        for page in pages(found):
+            deals = [(each, list(self._pairing.of_instruction(each.trade.books, each.trade.key))) for each in page]
+            accounts = [*_sides([deal for _, own in deals for deal in own]), *(each.trade.row.by for each in page)]
+            owners = Owners(self._source, accounts)
+            for each, own in deals:
+                yield from self._rows(owners, each.trade.key, own, each)
+
+    def transacted(self) -> Iterator[Row]:
+        for transactions in pages(self._pairing.of_transactions(self._source.past, self._height)):
+            owners = Owners(self._source, _sides([each for _, own in transactions for each in own]))
+            for identifier, own in transactions:
+                yield from self._rows(owners, identifier, own, None)
+
+    def _rows(self, owners: Owners, identifier: bytes, deals: Sequence[Deal], done: Fulfilment | None) -> Iterator[Row]:
         """Yield the rows of an instruction or a transaction. The first row of a basket has its whole payment."""
         source, height, number = self._source, self._height, 0
-        status = (
-            "settled" if found is None or is_settled_in_full(self.books, found.key, found.books) else "partly_settled"
-        )
+        found, status = (done.trade, done.status) if done else (None, "settled")
+
+        def settled(leg: LegRow) -> LegRow:
+            return leg if done is None or status == "settled" else replace(leg, amount=done.settled[leg])
+
         venue = owners.name(found.row.by, height) if found and found.row.origin is Origin.VENUE else None
         for deal in deals:
             payments = total_by_asset(deal.payments)
             has_price = len(deal.deliveries) == len(payments) == 1
-            for delivery, payment in zip_longest(deal.deliveries, payments):
+            paid = total_by_asset([settled(leg) for leg in deal.payments])
+            for delivery, payment, moved in zip_longest(deal.deliveries, payments, paid):
                 number += 1
                 first, legs = delivery or deal.deliveries[0], [leg for leg in (delivery, payment) if leg]
                 sides = first.giver, first.taker
@@ -142,8 +182,9 @@ class _Block:
                 yield (
                     height, identifier.hex(), number, deal.way, venue,
                     *(each for side in sides for each in (side.hex(), owners.name(side, height, first.asset))),
-                    *self._amount(delivery), self._price(delivery, payment) if has_price else None,
-                    *self._amount(payment), *(self._reference(found, side) for side in sides),
+                    *self._amount(delivery), self._amount(delivery and settled(delivery))[1],
+                    self._price(delivery, payment) if has_price else None,
+                    *self._amount(payment), self._amount(moved)[1], *(self._reference(found, side) for side in sides),
                     *(day if day <= LAST_DAY else None for day in days), status,
                 )  # fmt: skip
 
@@ -164,4 +205,4 @@ class _Block:
         pair, scope = found.books.row(InstructionRow, found.row.pair) if found.row.pair else None, self._source.scope
         if pair and scope and not scope.may_read(account):
             return None
-        return reference_of_side(found.row, pair, account, self._party) or None
+        return given_reference(found.books, reference_of_side(found.row, pair, account, self._party)) or None

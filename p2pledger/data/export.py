@@ -3,6 +3,7 @@
     movements/movements_000000000_to_000000999.parquet
     movements/movements_000001000_to_000001042.parquet      replaced when more of these 1,000 blocks are exported
     register/register_CND100000017@CSDC_at_000000057.parquet
+    trades/trades_000000000_to_000001042.parquet            the only file, replaced by each export
     movements/_export.json                                  network, schema version and filters of the folder
 
 A file is whole or absent, so one that exists can be skipped. Query engines pass over names that begin with ``_``.
@@ -90,7 +91,7 @@ def parts_in(out: Path, table: DataTable, form: str) -> list[Part]:
     """The files that are there, by height."""
     history = r"(?P<first>[0-9]{9,18})_to"
     state = r"(?:(?P<asset>[A-Z0-9]{1,12}@[A-Z0-9]{1,4})_)?at"
-    pattern = rf"{table.name}_{history if table.is_history else state}_(?P<last>[0-9]{{9,18}})"
+    pattern = rf"{table.name}_{history if table.spans_blocks else state}_(?P<last>[0-9]{{9,18}})"
     parts = []
     for path in chain(*map((out / table.name).glob, (f"*.{form}", f"date=*/*.{form}"))):
         if found := re.fullmatch(pattern, path.stem):
@@ -102,7 +103,7 @@ def parts_in(out: Path, table: DataTable, form: str) -> list[Part]:
 
 def file_name(table: DataTable, first: int, last: int, asset: bytes) -> str:
     """Return the name of a table's file, without its extension."""
-    if table.is_history:
+    if table.spans_blocks:
         return f"{table.name}_{first:09}_to_{last:09}"
     return f"{table.name}_{asset_text(asset) + '_' if asset else ''}at_{last:09}"
 
@@ -120,8 +121,9 @@ def _plan(source: Source, table: DataTable, out: Path, form: str) -> list[Part]:
     """Return the files that hold the selection. Each also covers the heights of the file that it replaces."""
     selection, folder = source.selection, out / table.name
     if not table.is_history:
-        path = folder / f"{file_name(table, selection.last, selection.last, selection.asset)}.{form}"
-        return [Part(path, selection.last, selection.last, selection.asset)]
+        first, asset = (selection.first, b"") if table.has_period else (selection.last, selection.asset)
+        path = folder / f"{file_name(table, first, selection.last, asset)}.{form}"
+        return [Part(path, first, selection.last, asset)]
     there, parts = _by_number(parts_in(out, table, form)), []
     for number in (
         range(selection.first // BLOCKS_A_FILE, selection.last // BLOCKS_A_FILE + 1) if source.heights else ()
@@ -153,12 +155,13 @@ def export(source: Source, table: DataTable, out: Path, form: str) -> Iterator[t
     folder.mkdir(parents=True, exist_ok=True)
     with _locked(folder):
         _claim(source, table, out)
-        earlier = _by_number(parts_in(out, table, form)) if table.is_history else {}
+        there = parts_in(out, table, form) if table.spans_blocks else []
+        earlier = _by_number(there)
         for exists, run in groupby(_plan(source, table, out, form), lambda part: part.path.exists()):
             parts = list(run)
             done = ((part, None) for part in parts) if exists else _write(source, table, parts, form)
             for part, count in done:
-                for shorter in earlier.get(part.first // BLOCKS_A_FILE, ()):
+                for shorter in there if table.has_period else earlier.get(part.first // BLOCKS_A_FILE, ()):
                     if shorter != part:
                         shorter.path.unlink()
                 yield part, count
@@ -233,7 +236,7 @@ def _claim(source: Source, table: DataTable, out: Path) -> None:
     wanted = Manifest(
         source.past.genesis.network_id.hex(),
         SCHEMA_VERSION,
-        asset_text(selection.asset) if selection.asset and table.is_history else "",
+        asset_text(selection.asset) if selection.asset and table.spans_blocks else "",
         selection.party.hex(),
         selection.reader if source.scope else "",
         selection.last,

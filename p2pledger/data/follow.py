@@ -138,6 +138,9 @@ def _tables(names: Sequence[str], filters: Selection) -> list[DataTable]:
     if "latest_instructions" in names:
         why, hint = "each day's file would repeat all history", "Follow instructions, and take the last row of each"
         raise InvalidInput("latest_instructions cannot be followed", why=why, hint=hint, code="usage")
+    if "trades" in names:
+        why, hint = "the rows of open trades change", "Follow finished_trades"
+        raise InvalidInput("trades cannot be followed", why=why, hint=hint, code="usage")
     is_whole = not (filters.asset or filters.party or filters.key)
     history = [name for name, table in TABLES.items() if table.is_history and (is_whole or name != "ledger")]
     wanted = dict.fromkeys(each for name in names for each in (history if name == "all" else [name]))

@@ -14,7 +14,7 @@ from operator import itemgetter
 from typing import Final
 
 from p2pledger import core
-from p2pledger.data.business import BUCKETS, LAST_DAY, postings, trades
+from p2pledger.data.business import BUCKETS, LAST_DAY, finished_trades, postings, trades
 from p2pledger.data.columns import COLUMNS, SCHEMA_VERSION, Column, Row, decimal_text
 from p2pledger.data.movements import merged
 from p2pledger.data.source import Owners, Source, pages
@@ -60,6 +60,12 @@ class DataTable:
     read: Callable[[Source], Iterator[Row]]
     is_history: bool = True
     page: int = 16_384
+    has_period: bool = False
+    """Whether a state table leaves out what ended before the first selected block. Its folder has one file."""
+
+    @property
+    def spans_blocks(self) -> bool:
+        return self.is_history or self.has_period
 
     @property
     def columns(self) -> tuple[Column, ...]:
@@ -377,6 +383,9 @@ _HOLDING: Final = "asset account party free encumbered total"
 _INSTRUCTION: Final = """
     instruction_id reference account party counterparty_account counterparty origin processing matching settlement
     reason rule trade_day settlement_day entered_time irrevocable_time settled_time leg_count pair_id is_principal"""
+_TRADE: Final = """
+    trade_id trade_index method venue seller_account seller buyer_account buyer asset agreed_quantity settled_quantity
+    price currency agreed_amount settled_amount seller_reference buyer_reference trade_date settlement_date status"""
 _ALL: Final = (
     DataTable("holdings", "a holding after a block that changed it", f"{_HOLDING} change", _holdings),
     DataTable(
@@ -394,11 +403,10 @@ _ALL: Final = (
         postings,
     ),
     DataTable(
-        "trades",
-        "a trade, in the block in which it or its first part settled",
-        """trade_id trade_index method venue seller_account seller buyer_account buyer asset quantity price currency
-        amount seller_reference buyer_reference trade_date settlement_date status""",
-        trades,
+        "finished_trades",
+        "a trade, in the block in which all of it has settled or was cancelled",
+        _TRADE,
+        finished_trades,
     ),
     DataTable("instructions", "an instruction after a block that changed it", _INSTRUCTION, _instructions),
     DataTable(
@@ -421,6 +429,14 @@ _ALL: Final = (
     ),
     DataTable(
         "ledger", "a signed record of the chain; all other tables follow from these", "record data", _ledger, page=32
+    ),
+    DataTable(
+        "trades",
+        "a trade that ended in the period or is open at its end",
+        _TRADE,
+        trades,
+        is_history=False,
+        has_period=True,
     ),
     DataTable("register", "an account's holding of an asset", _HOLDING, _register, is_history=False),
     DataTable(

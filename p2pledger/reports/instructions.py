@@ -69,6 +69,16 @@ class Instructions:
         books = self._books(height)
         return Found(key, require_instruction(books, key), height, books)
 
+    def latest(self, key: bytes, since: int, height: int) -> Found | None:
+        """Return an instruction at a height, or just before it retired. None if it is absent at ``since`` too."""
+
+        def is_absent(books: Books) -> bool:
+            return books.read(InstructionRow.table, key) is None
+
+        if is_absent(self._books(height)):
+            height = self._first(is_absent, since, height) - 1
+        return self.at(key, height) if height >= since else None
+
     def may_read(self, found: Found) -> bool:
         read = self._read
         if read.scope.reads_all:
@@ -129,6 +139,23 @@ class Instructions:
 
     def is_allocated(self, found: Found) -> bool:
         return not found.row.is_open and not found.row.final.height and _cuts(found).allocations > 0
+
+    def closed_at(self, found: Found) -> int:
+        """Return the height at which a closed instruction ended, or the index's first one if that is later."""
+
+        def is_closed(books: Books) -> bool:
+            row = books.row(InstructionRow, found.key)
+            return row is not None and not row.is_open
+
+        return self._first(is_closed, self._created(found), found.height)
+
+    def trade_of(self, piece: Found, is_shown: Callable[[Found], bool]) -> Found | None:
+        """Return the earliest shown instruction among a principal and its originals."""
+        trade, found = None, piece if piece.row.is_principal else None
+        while found is not None:
+            trade = found if is_shown(found) else trade
+            found = self.whole_of(found)
+        return trade
 
     def first_settled(self, found: Found) -> int:
         """Return the height at which an instruction or a piece of it first settled, or 0."""

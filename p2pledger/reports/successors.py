@@ -6,12 +6,9 @@ from collections import Counter
 from collections.abc import Iterator
 
 from p2pledger.ledger.books import Books
-from p2pledger.ledger.market.conditions.markets import market_of
-from p2pledger.ledger.market.features.netting.cycles import Entry, cycle_id, rank_of
 from p2pledger.ledger.market.features.netting.novation import NOVATED, side_id
 from p2pledger.ledger.market.features.settlement.fails.parts import Pieces
 from p2pledger.ledger.market.features.settlement.rows import InstructionRow, LegRow, legs_of, require_instruction
-from p2pledger.ledger.market.holdings.due import DueKind
 from p2pledger.primitives.market.fails import part_id
 
 __all__ = ["agreed_legs", "pieces_of", "successors_of"]
@@ -51,18 +48,3 @@ def successors_of(books: Books, principal: bytes) -> Iterator[bytes]:
         made = pieces_of(books, key, require_instruction(books, key))
         yield from made
         waiting += made
-
-
-def is_settled_in_full(books: Books, key: bytes, earlier: Books) -> bool:
-    """Return whether all units of a trade have moved. ``earlier`` has the instruction, which may have retired since."""
-    state = earlier if books.row(InstructionRow, key) is None else books
-    row = state.row(InstructionRow, key)
-    if row is None or row.final.height:
-        return row is not None
-    if row.due_kind == DueKind.CYCLE and (market := market_of(state, row.calendar)):
-        # A large cycle confirms its instructions over several blocks, after it has paid out.
-        entry = state.row(Entry, Entry.key(cycle_id(market, market.cycle), rank_of(key, row)))
-        return entry is not None and not entry.is_removed
-    parts = (state.row(Pieces, Pieces.key(key)) or Pieces()).parts
-    successors = [] if row.is_open else made_from(state, key, row)[parts:]
-    return bool(successors) and all(is_settled_in_full(books, each, earlier) for each in successors)

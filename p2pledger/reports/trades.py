@@ -116,10 +116,7 @@ def first_settled(
         if not (change.is_end and change.after.startswith("settled")):
             continue
         settled = instructions.at(change.key, change.height)
-        trade, piece = None, settled if settled.row.is_principal else None
-        while piece is not None:
-            trade = piece if is_told(piece) else trade
-            piece = instructions.whole_of(piece)
+        trade = instructions.trade_of(settled, is_told)
         if trade is not None and instructions.first_settled(trade) == change.height:
             first[trade.key] = trade, settled.row.final
     return [first[key] for key in sorted(first)]

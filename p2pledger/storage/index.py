@@ -158,7 +158,7 @@ class Index(IndexReader):
     def _migrate(self) -> None:
         """Bring the tables of format 2 to this format. Its blocks get no headers and no marks.
 
-        Business causes need the blocks to be executed again, so the follower adds them later (``add_causes``).
+        Business causes need the blocks to be executed again, so the index process adds them later (``add_causes``).
         """
         write = self._writer
         for table in ADDED_TABLES:
@@ -171,7 +171,7 @@ class Index(IndexReader):
 
     def add_causes(self, blocks: Mapping[int, Mapping[bytes, Sequence[Value]]], height: int) -> None:
         """Store the ``History.causes`` of migrated blocks, and record that the migration has reached a height."""
-        is_done = height >= self.height
+        is_done = height + 1 >= self.marked_from
         with self._transaction():
             self._writer.executemany(
                 "UPDATE entries SET causes = ? WHERE account = ? AND height = ?",

@@ -175,6 +175,11 @@ class IndexReader:
         found = self._rows("SELECT value FROM meta WHERE name = 'explained'")
         return max(self.base, int(found[0][0])) if found else None
 
+    def has_causes(self, first: int, last: int) -> bool:
+        """Return whether no migration will add business causes to these blocks."""
+        explained = self.explained_height
+        return explained is None or last <= explained or first >= self.marked_from
+
     @property
     def marked_from(self) -> int:
         """The first height that has a header, table roots and marks. Blocks of a migrated file have none."""

@@ -55,7 +55,7 @@ def audit_export(out: Path, known: Trusted) -> ExportAudit:
                 if path not in parts:
                     raise PeerFault("this is not the name of an export file", code="no_proof")
                 each, part = parts[path]
-                if each.is_history:
+                if each.spans_blocks:
                     before, reached[each.name, path.suffix] = reached.get((each.name, path.suffix)), part.last
                     if before not in (None, part.first - 1):
                         raise PeerFault(f"the file before it ends at height {before}", code="broken_chain")

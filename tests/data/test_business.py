@@ -12,6 +12,8 @@ from pathlib import Path
 import pytest
 
 from p2pledger.api.events import Moved, events_of
+from p2pledger.data.checking import check_part
+from p2pledger.data.export import export, parts_in
 from p2pledger.data.source import Selection, Source
 from p2pledger.data.tables import TABLES
 from p2pledger.ledger.market.features.settlement.rows import InstructionRow
@@ -24,7 +26,8 @@ from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.responses.history import without_cause_details
 from p2pledger.primitives.text.dates import day_text
 from p2pledger.server.config import INDEX_FOLDER, load_config, load_genesis
-from p2pledger.server.index import follower
+from p2pledger.server.index.follower import Follower
+from p2pledger.server.index.migration import Migration
 from p2pledger.server.index.past import Past
 from p2pledger.storage.final_blocks import Finals
 from p2pledger.storage.index import INDEX_FILE, Index
@@ -128,9 +131,9 @@ def test_each_side_has_only_its_own_reference(days):
         ("trade_sale", None)
     ]
     references = "seller_reference buyer_reference"
-    assert pick(read(days, "trades"), references, amount="0.77") == [(None, "0-OWN")]
+    assert pick(read(days, "trades"), references, agreed_amount="0.77") == [(None, "0-OWN")]
     for reader, expected in (("alice", (None, None)), ("bob", (None, "0-OWN"))):
-        assert pick(read(days, "trades", key=key(reader).public_key), references, amount="0.77") == [expected]
+        assert pick(read(days, "trades", key=key(reader).public_key), references, agreed_amount="0.77") == [expected]
     seen = read(days, "postings", key=key("issuer").public_key, party=BOB, asset=BOND)
     assert seen
     assert set(pick(seen, "own_reference cause_detail cause_id counterparty")) == {(None,) * 4}
@@ -138,21 +141,50 @@ def test_each_side_has_only_its_own_reference(days):
 
 def test_trades_add_up_to_the_turnover(days):
     trades = read(days, "trades")
-    # Each day: PLAIN, PARTS, BLOCK, SPLIT and a trade by transfers; from the second day on also PAIR and LATE.
-    instructed = 4 * DAYS + 2 * (DAYS - 1)
-    assert Counter(row["method"] for row in trades) == {"instruction": instructed + 2, "transfer": DAYS + 2, "offer": 1}
-    turnover = Decimal(1_000 * instructed + 333 * DAYS + 90 + 77 + 55 + 9) / 100
-    assert sum(Decimal(row["amount"] or 0) for row in trades) == turnover
-    assert sum(int(row["quantity"]) for row in trades if row["asset"] == ISIN) == 10 * instructed + 3 * DAYS + 27
-    columns = "venue seller buyer asset quantity price currency amount trade_date settlement_date status"
+    # Each day: PLAIN, PARTS, BLOCK, SPLIT, PAIR, LATE, GONE and a trade by transfers.
+    assert Counter(row["method"] for row in trades) == {"instruction": 7 * DAYS + 2, "transfer": DAYS + 2, "offer": 1}
+    assert len({(row["trade_id"], row["trade_index"]) for row in trades}) == len(trades)
+    last = DAYS - 1
+    for reference, expected in {
+        "0-PARTS": ("10", "10.00", "settled"), f"{last}-PARTS": ("4", "4.00", "partly_settled"),
+        "0-BLOCK": ("10", "10.00", "settled"), f"{last}-BLOCK": ("7", "7.00", "partly_settled"),
+        "0-SPLIT": ("10", "10.00", "settled"), f"{last}-SPLIT": ("0", "0.00", "partly_settled"),
+        "0-GONE": ("0", "0.00", "cancelled"), f"{last}-LATE": ("0", "0.00", "failing"),
+        f"{last}-PAIR": ("0", "0.00", "pending"),
+    }.items():  # fmt: skip
+        assert pick(trades, "settled_quantity settled_amount status", buyer_reference=reference) == [expected]
+    bought = [row for row in read(days, "postings", party=BOB, asset=BOND) if row["business_cause"] == "trade_purchase"]
+    netted = 10 * (DAYS - HELD_DAYS)
+    delivered = sum(int(row["settled_quantity"]) for row in trades if row["asset"] == ISIN)
+    assert delivered == sum(int(row["change"]) for row in bought) + netted
+    columns = "venue seller buyer asset agreed_quantity price currency agreed_amount trade_date settlement_date status"
     assert pick(trades, columns, buyer_reference="1-PAIR") == [
         (None, "alice", "bob", ISIN, "10", "1.00", MONEY, "10.00", TODAY + 1, TODAY + 2, "settled")
     ]
-    partly = {reference.partition("-")[2] for (reference,) in pick(trades, "buyer_reference", status="partly_settled")}
-    assert partly == {"PARTS", "BLOCK", "SPLIT"}
+    is_open = ("pending", "failing", "partly_settled").__contains__
+    assert read(days, "finished_trades") == [row for row in trades if not is_open(row["status"])]
 
 
-@pytest.mark.parametrize("name", ["postings", "trades"])
+def test_a_trade_has_its_status_at_the_height_and_a_novated_one_that_of_the_readers_side(days):
+    def status(reference, **selection):
+        return pick(read(days, "trades", **selection), "settled_quantity status", seller_reference=reference)
+
+    assert status("0-PARTS", last=days.ends[0]) == [("4", "partly_settled")]
+    assert status("0-PARTS", first=days.ends[HELD_DAYS] + 1) == []
+    for side, expected in (("alice", ("10", "settled")), ("bob", ("0", "failing"))):
+        assert status("0-SPLIT", last=days.ends[2], key=key(side).public_key) == [expected]
+        assert status("0-SPLIT", party=account(side)) == [("10", "settled")]
+
+
+def test_an_export_replaces_the_file_of_trades(days, tmp_path):
+    with closing(Past.beside(days.directory)) as past:
+        for last in days.ends[0], days.ends[2], days.ends[1]:
+            [(part, _)] = export(Source(past, Selection(0, last, BOND)), TABLES["trades"], tmp_path, "csv")
+            assert parts_in(tmp_path, TABLES["trades"], "csv") == [part]
+            assert check_part(past, last, TABLES["trades"], part) == f"all rows about {ISIN}"
+
+
+@pytest.mark.parametrize("name", ["postings", "finished_trades"])
 def test_a_row_does_not_depend_on_the_period_of_its_file(days, name):
     pieces = [read(days, name, first, min(first + 6, days.world.height)) for first in range(0, days.world.height, 7)]
     assert [row for piece in pieces for row in piece] == read(
@@ -160,39 +192,35 @@ def test_a_row_does_not_depend_on_the_period_of_its_file(days, name):
     )
 
 
-def test_a_released_index_gets_its_causes_and_an_interrupted_migration_resumes(days, tmp_path, monkeypatch):
-    node = shutil.copytree(days.directory, tmp_path / "node")
+def test_a_released_index_follows_new_blocks_while_it_gets_its_causes_and_resumes_after_a_restart(tmp_path):
+    with trading_days(tmp_path / "written") as days:
+        days.play()
+        shutil.copytree(days.directory / INDEX_FOLDER, tmp_path / "old")
+        days.play()
+    node, old = shutil.copytree(days.directory, tmp_path / "node"), days.ends[0]
+    shutil.rmtree(node / INDEX_FOLDER)
+    (tmp_path / "old").rename(node / INDEX_FOLDER)
     with closing(sqlite3.connect(node / INDEX_FOLDER / INDEX_FILE)) as file:
         assert file.execute("SELECT count(*) FROM segments WHERE after >= 0").fetchone() == (0,)
         file.executescript(
             "DROP TABLE segments; DROP TABLE headers; DROP TABLE gathered; DROP INDEX entries_by_height;"
             "ALTER TABLE entries DROP COLUMN causes; DELETE FROM rows WHERE tbl >= 64; PRAGMA user_version = 2"
         )
-    assert read(days, "movements", directory=node) == read(days, "movements")
-    with pytest.raises(InvalidInput, match="no business causes yet"):
-        read(days, "postings", directory=node)
-    genesis, add_causes = load_genesis(node), Index.add_causes
-
-    def start():
+    assert read(days, "trades", last=old, directory=node) == read(days, "trades", last=old)
+    genesis, is_left, starts = load_genesis(node), True, 0
+    while is_left:
+        with pytest.raises(InvalidInput, match="no business causes yet"):
+            read(days, "postings", last=old, directory=node)
         with (
             closing(Finals(node, genesis.network_id, NODE_KEY.public_key)) as finals,
             closing(Index(node / INDEX_FOLDER, genesis.network_id)) as index,
         ):
-            follower.Follower(load_config(node), genesis, finals, index)
+            Follower(load_config(node), genesis, finals, index).advance()
+            assert read(days, "postings", old + 1, directory=node) == read(days, "postings", old + 1)
+            migration, starts = Migration(node, genesis, finals, index), starts + 1
+            is_left = all(migration.step(0) for _ in range(4 * starts))
             assert not index.notes
-
-    def interrupted(*values):
-        add_causes(*values)
-        raise KeyboardInterrupt
-
-    monkeypatch.setattr(follower, "_MOST_BLOCKS", 20)
-    with monkeypatch.context() as patch:
-        patch.setattr(Index, "add_causes", interrupted)
-        with pytest.raises(KeyboardInterrupt):
-            start()
-    with pytest.raises(InvalidInput, match="no business causes yet"):
-        read(days, "postings", directory=node)
-    start()
+    assert starts > 1
     assert read(days, "postings", directory=node) == read(days, "postings")
 
 

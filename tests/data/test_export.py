@@ -184,6 +184,7 @@ def test_the_example_with_duckdb_in_the_manual(run: Command) -> None:
     exec(example, names)
     assert names["trades"] == [
         ("broker-1", "broker-2", BOND, 50, Decimal("5012.50")), ("broker-2", "broker-1", BOND, 50, Decimal("5013")),
+        ("broker-3", "broker-2", BOND, 0, 0),
     ]  # fmt: skip
     run("register")
     assert set(names["balances"]) == {(row["party"], row["asset"], row["total"]) for row in read("register")}

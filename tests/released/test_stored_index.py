@@ -1,11 +1,12 @@
 """An index that a release wrote keeps its events, and gets their business causes."""
 
 from contextlib import closing
+from math import inf
 
 import pytest
 
-from p2pledger.server.config import INDEX_FOLDER, load_config, load_genesis, load_keypair
-from p2pledger.server.index.follower import Follower
+from p2pledger.server.config import INDEX_FOLDER, load_genesis, load_keypair
+from p2pledger.server.index.migration import Migration
 from p2pledger.storage.final_blocks import Finals
 from p2pledger.storage.index import INDEX_FILE, Index, IndexReader
 from tests.released.stored import unpacked
@@ -22,7 +23,7 @@ def test_a_stored_index_is_migrated(market, expected, shared_data, tmp_path):
         closing(Finals(node, genesis.network_id, load_keypair(node).public_key)) as finals,
         closing(Index(node / INDEX_FOLDER, genesis.network_id)) as index,
     ):
-        Follower(load_config(node), genesis, finals, index)
+        assert not Migration(node, genesis, finals, index).step(inf)
         assert (index.notes, list(index.entries_between(1, index.height))) == ([], stored)
         explained = index.entries_between(1, index.height, explained=True)
         causes = {entry[-5] for _, _, entries in explained for entry in entries if entry[1] == 0}

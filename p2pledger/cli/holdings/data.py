@@ -152,8 +152,12 @@ def export(
     with selected(directory, node, reader, first, last, asset, party) as (_, source):
         if proofs:
             source = _provable(source)
+        period = source.selection.first, source.selection.last
         for each in tables:
             if each.name == "ledger" and each not in named and not source.is_whole:
+                continue
+            if each.name == "postings" and each not in named and not source.index.has_causes(*period):
+                say("postings is left out: this index gets its business causes while its node runs")
                 continue
             for part, rows in files.export(source, each, Path(out), form):
                 place = {"table": each.name, "file": str(part.path), "from": part.first, "to": part.last}

@@ -95,6 +95,9 @@ def _say(who: str, found: AccountStatement) -> None:
             f"{who}{of}: after the block of height {opening.height}, {time_text(opening.time_ms)}, up to that of "
             f"height {closing.height}, {time_text(closing.time_ms)}{by}"
         )
+    if count := found.count_unexplained():
+        why = "an earlier release indexed them, and their blocks are pruned or not migrated yet"
+        say(f"no business cause for {count:,} of the lines: {why}")
     for fault in found.faults:
         say(
             f"DOES NOT ADD UP: {fault.bucket} {fault.asset}: {fault.opening:,f} and movements of {fault.moved:+,f} are "

@@ -25,6 +25,7 @@ from p2pledger.network.transport import Sessions
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.server.config import INDEX_FOLDER, load_config, load_genesis, load_keypair
 from p2pledger.server.index.follower import Follower
+from p2pledger.server.index.migration import Migration
 from p2pledger.server.index.pruning import prune_step, waiting_for
 from p2pledger.server.index.service import Service
 from p2pledger.storage.errors import DamagedStore
@@ -80,7 +81,9 @@ async def _run(directory: Path) -> None:
         port = await sessions.listen(config.listen_host, config.index_port)
         await nursery.start(sessions.run)
         _tell(port=port)
-        check_hold_s = trio.current_time()
+        check_hold_s, migration = trio.current_time(), Migration(directory, genesis, finals, index)
+        if is_migrating := index.explained_height is not None:
+            _tell(note=f"Movements up to height {index.marked_from - 1} get their business causes in the background")
         while True:
             if config.index_keep_days and trio.current_time() >= check_hold_s:
                 check_hold_s = trio.current_time() + _HOLD_NOTE_S
@@ -97,7 +100,9 @@ async def _run(directory: Path) -> None:
             ):
                 if trio.current_time() - begun_s > _LONGEST_REST_S:
                     break  # New blocks go first.
-            if follower.behind < _MANY_BLOCKS:
+            if is_migrating:
+                is_migrating = await trio.to_thread.run_sync(migration.step, _LONGEST_REST_S)
+            elif follower.behind < _MANY_BLOCKS:
                 took_s = trio.current_time() - begun_s
                 await trio.sleep(min(max(_LOOK_EVERY_S, _REST * took_s), _LONGEST_REST_S))
 

@@ -17,22 +17,15 @@ from dataclasses import replace
 from typing import Final
 
 from p2pledger import core
-from p2pledger.ledger.causes import causes_of
-from p2pledger.ledger.chainspec import Chainspec
-from p2pledger.ledger.genesis_state import genesis_state
 from p2pledger.ledger.history import first_history, history_of
-from p2pledger.ledger.report import told
-from p2pledger.ledger.snapshot import export_chunks, import_chunks
+from p2pledger.ledger.snapshot import export_chunks
 from p2pledger.ledger.tables import KEY_WIDTHS
-from p2pledger.ledger.transition import Outcome, execute_block
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.genesis import Genesis
-from p2pledger.primitives.chain.parameters import limits_of
 from p2pledger.primitives.chain.votes import VoteKind
-from p2pledger.primitives.codec import Value
-from p2pledger.primitives.errors import NodeStopped, P2PLedgerError
 from p2pledger.primitives.responses.history import History
-from p2pledger.server.config import INDEX_FOLDER, SNAPSHOTS_FOLDER, ServerConfig
+from p2pledger.server.config import INDEX_FOLDER, ServerConfig
+from p2pledger.server.index.execution import Execution
 from p2pledger.storage.errors import SnapshotFailed
 from p2pledger.storage.final_blocks import Finals
 from p2pledger.storage.index import Index
@@ -69,24 +62,25 @@ class Follower:
 
     def __init__(self, config: ServerConfig, genesis: Genesis, finals: Finals, index: Index) -> None:
         self._directory = config.directory
-        self._of_node = Snapshots(config.directory / SNAPSHOTS_FOLDER, network_id=genesis.network_id)
         self._own = Snapshots(config.directory / INDEX_FOLDER, network_id=genesis.network_id, keep=1)
         self._most_again = _FAR_BEHIND * config.snapshot_every
         """Most blocks that a start is to execute again."""
         self._refused_height = 0
         """At which the disk did not take a snapshot."""
         self._genesis = genesis
-        self._spec, self._limits = Chainspec.of(genesis), limits_of(genesis.parameters)
         self._finals = finals
         self._index = index
         self._awaits_certificate = True
         """A block has retired records, or may have, and no later one has a finalisation in the index yet."""
-        self._stand(genesis.block, genesis_state(genesis))
         self._begin()
 
-    def _stand(self, block: Block, version: core.Version) -> None:
-        self._block = block
-        self.newest = block.height, version  # At once: others read it meanwhile.
+    @property
+    def _block(self) -> Block:
+        return self._execution.block
+
+    @property
+    def newest(self) -> tuple[int, core.Version]:
+        return self._execution.newest
 
     @property
     def version(self) -> core.Version:
@@ -108,7 +102,7 @@ class Follower:
         room = max(_MIN_ITEMS, sum(map(self.version.count, KEY_WIDTHS)) // _STATE_ROWS_PER_ITEM)
         while self._block.height < newest and len(histories) < _MOST_BLOCKS and transactions < _MOST_TRANSACTIONS:
             before = self.version
-            block, outcome, batches = self._execute_next()
+            block, outcome, batches = self._execution.execute_next()
             histories.append(history := self._certified(history_of(block, before, outcome, batches)))
             transactions += len(outcome)
             room -= len(history.rows) + len(history.marks) + sum(map(len, history.entries.values()))
@@ -126,23 +120,6 @@ class Follower:
         self._awaits_certificate |= bool(history.retirement)
         return history
 
-    def _execute_next(self) -> tuple[Block, Outcome, list[core.Columns]]:
-        """The block above the newest one that was executed. NodeStopped where it does not fit what came out."""
-        block = Block.decode(self._finals.block(self._block.height + 1))
-        header = block.header
-        fits = header.parent == self._block.id and header.parent_state_root == self.version.root()
-        if not fits:
-            raise NodeStopped(
-                f"executing the stored blocks again gives another state after height {self._block.height}",
-                where=str(self._directory),
-                code="foreign_state_root",
-            )
-        network_id = self._genesis.network_id
-        batches = [core.scan_batch(self._finals.batch(digest), network_id, self._limits) for digest in block.digests]
-        outcome = execute_block(self.version, batches, header=header, spec=self._spec)
-        self._stand(block, outcome.version)
-        return block, outcome, batches
-
     def _keep_snapshot(self) -> None:
         """Sees to it that the next start finds one that is near: one of the node's, or else one of its own."""
         height = self._block.height
@@ -150,7 +127,7 @@ class Follower:
         def is_near(heights: Iterable[int]) -> bool:
             return any(height - self._most_again < at <= height for at in heights)
 
-        if is_near(self._of_node.heights()):
+        if is_near(self._execution.of_node.heights()):
             self._own.remove()
         elif not is_near((0, self._refused_height, *self._own.heights())):
             try:
@@ -175,50 +152,13 @@ class Follower:
                 f"The index is rebuilt: the block of its height {self._index.height} is not final here"
             )
             self._index.clear()
-        self._stand(self._genesis.block, genesis_state(self._genesis))
-        if anchor := self._finals.anchor():
-            snapshot = self._of_node.check(self._of_node.path_of(anchor))
-            self._stand(
-                Block.decode(self._finals.block(anchor)), import_chunks(snapshot.rows(), root=snapshot.state_root)
-            )
+        execution = self._execution = Execution(self._directory, self._genesis, self._finals)
         if self._index.height < 0:
-            self._index.write([first_history(self._block, self.version)])
+            self._index.write([first_history(execution.block, execution.version)])
         self._own.remove(above_height=self._index.height)
-        explained = self._index.explained_height
-        for snapshots in (self._of_node, self._own):
-            self._begin_with_snapshot(snapshots, self._index.height if explained is None else explained)
-        if explained is not None:
-            self._add_causes(explained)
+        for snapshots in (execution.of_node, self._own):
+            execution.skip_to_snapshot(snapshots, self._index.height)
         while self._block.height < self._index.height:
-            self._execute_next()
+            execution.execute_next()
             if self._block.height % _MOST_BLOCKS == 0:
                 self._keep_snapshot()
-
-    def _add_causes(self, explained: int) -> None:
-        """Finish a migration: execute the index's blocks again for their business causes. A restart resumes it."""
-        blocks: dict[int, dict[bytes, list[Value]]] = {}
-        room = _MIN_ITEMS
-        while self._block.height < self._index.height:
-            before = self.version
-            block, outcome, batches = self._execute_next()
-            if block.height > explained:
-                blocks[block.height] = causes_of(before, outcome.version, told(outcome, batches))
-                room -= sum(map(len, blocks[block.height].values()))
-            if room <= 0 or len(blocks) == _MOST_BLOCKS:
-                self._index.add_causes(blocks, block.height)
-                self._keep_snapshot()
-                blocks, room = {}, _MIN_ITEMS
-        self._index.add_causes(blocks, self._block.height)
-
-    def _begin_with_snapshot(self, snapshots: Snapshots, last: int) -> None:
-        """Load the newest snapshot up to a height, if it is of this chain and newer than the state in memory."""
-        if not any(self._block.height < height <= last for height in snapshots.heights()):
-            return
-        try:
-            snapshot, _ = snapshots.newest(at_most_height=last)
-            if snapshot is None or self._finals.block_id(snapshot.height) != snapshot.block_id:
-                return
-            version = import_chunks(snapshot.rows(), root=snapshot.state_root)
-        except P2PLedgerError:
-            return  # The node replaces old ones meanwhile; without one it only takes longer.
-        self._stand(Block.decode(self._finals.block(snapshot.height)), version)

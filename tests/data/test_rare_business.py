@@ -1,0 +1,94 @@
+"""Causes, references and trades in the rarer paths: orders, close-outs, novated pairs and cancelled remainders."""
+
+from dataclasses import replace
+
+import pytest
+
+from p2pledger.ledger.market.features.netting.novation import side_id
+from p2pledger.primitives.chain.transactions import Issue
+from p2pledger.primitives.market.fails import AllocateBlock, Allocation, SettlePart, part_id
+from p2pledger.primitives.market.instructions import Cancel, SetHold
+from p2pledger.primitives.market.orders import Power
+from p2pledger.primitives.names import asset_text
+from tests.data.test_business import pick, read
+from tests.data.trading_days import ALICE, BOB, CAROL, DAVE, made, trading_days
+from tests.ledger.market import test_contracts
+from tests.ledger.market.authority import by_authority
+from tests.ledger.market.market_world import BOND, CASH, SHARE, account
+from tests.ledger.market.netting.house import NET
+from tests.ledger.market.trading import TODAY, at, dvp, leg, state
+from tests.ledger.small_market import key
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.fixture
+def days(tmp_path):
+    with trading_days(tmp_path / "node") as days:
+        yield days
+
+
+def finish(days, day=TODAY):
+    for hour in (10, 14, 16, 23):
+        for second in range(2):
+            days.block(at(day, hour, 0, second))
+    days.index()
+
+
+def pair(name, price, giver, **terms):
+    """Return Alice's and Bob's instruction. Only ``giver`` gives the reference."""
+    halves = [made(0, name, dvp(price=price), *sides, **terms) for sides in (("alice", "bob"), ("bob", "alice"))]
+    return [each if each.by == giver else replace(each, reference="") for each in halves]
+
+
+@pytest.mark.parametrize("giver", [ALICE, BOB])
+def test_a_novated_side_keeps_its_own_reference(days, giver):
+    sale, purchase = pair("NET", 1_000, giver, calendar=NET)
+    price = test_contracts.PublishValue(account("auditor"), asset_text(BOND), TODAY, "1")
+    days.block(at(TODAY, 9), ([price], "auditor"), ([sale], "alice"), ([purchase], "bob"))
+    days.block(at(TODAY, 9, 30), ([SetHold(purchase.id, BOB, True)], "bob"))
+    finish(days)
+    principal = sale.id if state(days.world, sale.id).is_principal else purchase.id
+    references = {each: state(days.world, side_id(principal, each)).reference for each in (ALICE, BOB)}
+    assert references == {ALICE: "", BOB: ""} | {giver: "0-NET"}
+
+
+def test_an_allocation_has_no_reference_if_its_side_gave_none_and_a_cancelled_rest_is_no_turnover(days):
+    sale, purchase = pair("BLOCK", 1_001, ALICE)
+    cut = made(0, "CUT", [leg("bob", "sse", CASH, 1), *dvp(price=1_001)])
+    days.block(at(TODAY, 9), ([sale], "alice"), ([purchase], "bob"), ([cut], "sse"))
+    allocations = tuple(Allocation(BOB, quantity) for quantity in (3, 7))
+    days.block(
+        at(TODAY, 9, 10), *(([AllocateBlock(each.id, BOB, BOND, allocations)], "bob") for each in (purchase, cut))
+    )
+    first, second = part_id(cut.id, 1), part_id(cut.id, 2)
+    days.block(at(TODAY, 9, 20), ([SettlePart(second, ALICE, BOND, 2)], "alice"))
+    days.block(at(TODAY, 9, 30), ([Cancel(second, each) for each in (ALICE, BOB, account("sse"))], "alice bob sse"))
+    assert state(days.world, first).is_open
+    finish(days)
+    days.close_network()
+    postings = read(days, "postings", asset=BOND)
+    assert set(pick(postings, "own_reference", party="bob")) == {(None,), ("0-CUT/1",), ("0-CUT/2",)}
+    assert {("0-BLOCK/1",), ("0-BLOCK/2",)} < set(pick(postings, "own_reference", party="alice"))
+    columns = "seller_reference buyer_reference agreed_amount settled_quantity settled_amount status"
+    assert set(pick(read(days, "trades"), columns)) == {
+        ("0-BLOCK", None, "10.01", "10", "10.01", "settled"),
+        ("0-CUT", "0-CUT", "10.01", "5", "5.00", "partly_cancelled"),
+    }
+    assert read(days, "trades", key=key("carol").public_key) == []
+
+
+def test_a_movement_names_its_regulatory_order(days):
+    def seizure(quantity, **terms):
+        return by_authority(
+            power=Power.FORCED_TRANSFER, account=CAROL, asset=SHARE, quantity=quantity, target=DAVE, **terms
+        )
+
+    now, later = seizure(3), seizure(7, catches_later=True)
+    days.block(at(TODAY, 8), ([Issue(SHARE, CAROL, 5)], "issuer"), ([now, later], "regulator court"))
+    days.block(at(TODAY, 9), ([Issue(SHARE, CAROL, 9)], "issuer"))
+    days.index()
+    assert pick(read(days, "postings", party=DAVE), "business_cause cause_detail cause_id change") == [
+        ("regulatory_order", "forced transfer", order.id.hex(), change)
+        for order, change in ((now, "3"), (later, "2"), (later, "5"))
+    ]
