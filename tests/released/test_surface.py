@@ -46,6 +46,8 @@ def test_what_a_release_says_of_itself_is_true_here(commit: str, tmp_path: Path)
     found = [fault for fault in surface.faults(json.loads(told.stdout)) if not fault.endswith(moving)]
     # This default means "all later tables". One that a release did not have counts only while it has rows.
     found = [fault for fault in found if "securities_root(): later was" not in fault]
+    # Three commands had two options --draft, and the optional one hid the required one, so that every call failed.
+    found = [fault for fault in found if not fault.endswith("-draft --draft may not be left out any more")]
     assert not found, "\n" + "\n".join(found)
 
 
