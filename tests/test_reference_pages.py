@@ -56,9 +56,10 @@ Data go to stdout and messages to stderr. `--json` prints one object, whose `sch
 `p2pledger --install-completion` sets up completion for your shell; `--show-completion` prints the script.
 
 Wherever an identifier is expected, a unique prefix will do: 4 hexadecimal digits or more, 8 for a node's key and 12 for
-an account. An instruction also has its reference, a proposal its number and a block its height. Ambiguous text is
-refused with a list of the candidates. Blocks, retired records and transactions older than the replay window need a node
-with an index. In a closed network a prefix finds only records that you may read; a transaction, and another party's
+an account. An instruction or contract also has its reference, a proposal its number and a block its height.
+Ambiguous text is refused with a list of the candidates. Blocks, retired records and transactions older than the replay
+window need a node with an index.
+In a closed network a prefix finds only records that you may read; a transaction, and another party's
 account or offer, need 16 digits. Digests that you sign, such as `--legs` of `instruction affirm`, need all digits.
 
 Every list takes `--csv`: all pages in UTF-8, with whole identifiers, plain decimal numbers and ISO 8601 dates. Text

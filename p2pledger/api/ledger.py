@@ -40,6 +40,7 @@ from p2pledger.primitives.chain.transactions import Operation
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.keys import Keypair
+from p2pledger.primitives.market.escrow import FulfilEscrow
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.notation.operations import operation_of
 from p2pledger.primitives.notation.values import Names, field_value
@@ -446,11 +447,14 @@ async def _signers(client: Client, operations: Sequence[Operation], *, may_be_no
     """The accounts that have to sign, as the state is now."""
     accounts = (await client.signers([encode(operation.values()) for operation in operations])).statement.accounts
     if not accounts and not may_be_none:
-        raise no_signers()
+        raise no_signers(operations)
     return tuple(accounts)
 
 
-def no_signers() -> InvalidInput:
+def no_signers(operations: Sequence[Operation] = ()) -> InvalidInput:
     """Return the error for operations of which no signer is known."""
+    if operations and all(isinstance(each, FulfilEscrow) for each in operations):
+        hint = "As 'signers', name those of the escrow who sign. If it has none, name any account of yours"
+        return InvalidInput("nobody is named to sign the fulfilment", hint=hint, code="no_signers")
     hint = "Check the operation's identifiers and assets"
     return InvalidInput("the operation refers to a record that does not exist", hint=hint, code="no_signers")

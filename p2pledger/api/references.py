@@ -48,7 +48,9 @@ def is_prefix(text: object) -> bool:
 
 
 async def identifier_named(client: Questions, kind: str, name: str | bytes) -> bytes:
-    """Return the identifier of a record of a kind, given in full or by a prefix. A proposal also has its number.
+    """Return the identifier of a record of a kind, given in full or by a prefix.
+
+    A proposal also has its number, and a contract its ``contractID``.
 
     Raises InvalidInput ``unknown_KIND``, ``ambiguous`` or ``bad_field``.
     """
@@ -61,6 +63,8 @@ async def identifier_named(client: Questions, kind: str, name: str | bytes) -> b
 
 
 def _needs_lookup(kind: str, text: str) -> bool:
+    if kind == "contract":
+        return bool(text) and not _WHOLE.fullmatch(text)
     return is_prefix(text) or (kind == "proposal" and re.fullmatch("[0-9]{1,3}", text) is not None)
 
 
@@ -69,7 +73,10 @@ async def line_named(client: Questions, kind: str, text: str) -> IdentifierLine:
     from p2pledger.api.connection import RequestFailed
     from p2pledger.primitives.responses.identifiers import MIN_DIGITS, IdentifierLine
 
-    lines, has_index = await _matches(client, kind, text) if len(text) >= MIN_DIGITS else ([], True)
+    is_digits = len(text) >= MIN_DIGITS and (kind != "contract" or is_prefix(text) or _WHOLE.fullmatch(text))
+    lines, has_index = await _matches(client, kind, text) if is_digits else ([], True)
+    if kind == "contract":
+        lines += [line for line in await _contracts_named(client, text, is_needed=not lines) if line not in lines]
     if kind == "proposal" and re.fullmatch("[0-9]{1,18}", text) and int(text):
         try:
             found = (await client.proposal(int(text))).statement.proposal
@@ -84,8 +91,29 @@ async def line_named(client: Questions, kind: str, text: str) -> IdentifierLine:
     if not lines:
         hint = "" if has_index else "The nodes have no index. Only an index (--index) can search the past"
         why = f"no identifier that you may read begins with {text}"
+        if kind == "contract":
+            why = f"none that you may read has the reference {text!r}, or an identifier with these first digits"
+            hint = hint or "'p2pledger contract list' shows references and identifiers"
         raise InvalidInput(f"there is no such {kind}", why=why, hint=hint, code=f"unknown_{kind}")
     return lines[0]
+
+
+async def _contracts_named(client: Questions, reference: str, *, is_needed: bool) -> tuple[IdentifierLine, ...]:
+    """The search reads all contracts. If they exceed the row budget, a prefix that has matched still counts."""
+    from p2pledger.api.connection import RequestFailed
+    from p2pledger.primitives.responses.identifiers import MAX_REFERENCE_BYTES, Identifiers
+
+    if not reference.isprintable() or len(reference.encode()) > MAX_REFERENCE_BYTES:
+        return ()
+    try:
+        return (await client.view(Identifiers, "contracts_named", reference)).statement.lines
+    except RequestFailed as refusal:
+        if refusal.code not in ("unknown_view", "too_many_rows"):
+            raise
+        if is_needed and refusal.code == "too_many_rows":
+            hint = "Give the first digits of its identifier, which 'p2pledger contract list' shows"
+            raise InvalidInput("there are too many contracts to search", hint=hint, code="unknown_contract") from None
+        return ()
 
 
 async def _matches(client: Questions, kind: str, digits: str) -> tuple[list[IdentifierLine], bool]:
@@ -110,7 +138,8 @@ def _ambiguous(text: str, kinds: str, candidates: Sequence[tuple[bytes, str]]) -
     length = next((n for n in (16, 32) if len({each.hex()[:n] for each, _ in candidates}) == len(candidates)), 64)
     shown = [f"{each.hex()[:length]} {detail}".strip() for each, detail in candidates]
     why = ", ".join(shown[:_MOST_NAMED]) + (", ..." if len(shown) > _MOST_NAMED else "")
-    return InvalidInput(f"{text} names several {kinds}", why=why, hint="Give more digits", code="ambiguous")
+    hint = "Give more digits" if is_prefix(text) else "Give the first digits of one identifier"
+    return InvalidInput(f"{text} names several {kinds}", why=why, hint=hint, code="ambiguous")
 
 
 async def with_accounts(client: Questions, names: Names, given: object) -> Names:
@@ -157,8 +186,10 @@ async def completed(
     client: Questions, names: Names, operation: str, fields: Mapping[str, Any]
 ) -> tuple[dict[str, Any], Names]:
     """Return the fields of an operation with whole identifiers, and ``names`` for its accounts."""
+    from p2pledger.primitives.notation.operations import list_items
     from p2pledger.primitives.notation.values import operation_kind
     from p2pledger.primitives.schema.fields import PublicKey
+    from p2pledger.primitives.schema.forms import ListOf
 
     form, given = operation_kind(operation).form, dict(fields)
     names = await with_accounts(client, names, [given.get(field.name) for field in form if _has_account(field)])
@@ -170,12 +201,47 @@ async def completed(
             given[field] = (await instruction_meant(client, names, operation, given)).hex()
         elif _needs_lookup(kind, text):
             given[field] = (await line_named(client, kind, text)).id.hex()
-        if given[field] != text and is_prefix(text):
+        if given[field] != text and (is_prefix(text) or kind == "contract"):
             names.say(f"{text} is {kind} {given[field]}")
     for each in form:
+        if each.name == "only" and isinstance(each, ListOf) and given.get("only"):
+            given["only"] = await _encumbrances_named(client, names, given, list_items(each, given["only"], names))
         if isinstance(each, PublicKey) and is_prefix(given.get(each.name)):
             given[each.name] = names.node_key(given[each.name]).hex()
     return given, names
+
+
+async def _encumbrances_named(
+    client: Questions, names: Names, order: Mapping[str, Any], items: Sequence[Any]
+) -> list[Any]:
+    """Return the references for a seizure's ``only``. Each is a controller's name, or a prefix in the positions."""
+    from p2pledger.primitives.names import asset_text
+    from p2pledger.primitives.notation.values import field_value
+    from p2pledger.primitives.schema.fields import Account, AssetName
+
+    short = [text for text in items if isinstance(text, str) and not _WHOLE.fullmatch(text)]
+    holder = order.get("account") or order.get("party")
+    if not short or not holder:
+        return list(items)
+    asset = field_value(AssetName("asset"), order["asset"], names) if order.get("asset") else b""
+    positions = (await client.positions(field_value(Account("account"), holder, names))).statement
+    lines = [line for line in positions.lines if asset in (b"", line.asset)]
+    held = {each.reference: each.what for line in lines for each in line.buckets if any(each.reference)}
+    whole = {}
+    for text in short:
+        controller, digits = names.find_account(text), text.lower() if is_prefix(text) else None
+        found = [(key, what) for key, what in held.items() if key == controller or key.hex()[: len(text)] == digits]
+        if len(found) > 1:
+            raise _ambiguous(text, "encumbrances", found)
+        if not found:
+            raise InvalidInput(
+                f"{text!r} names no lock or encumbrance of this holder" + (f" in {asset_text(asset)}" if asset else ""),
+                hint="Give a controller's name or an identifier that 'p2pledger account positions' shows",
+                code="bad_field",
+            )
+        whole[text] = found[0][0].hex()
+        names.say(f"{text} is {found[0][1]} {whole[text]}")
+    return [whole[text] if text in short else text for text in items]
 
 
 async def instruction_named(

@@ -200,6 +200,7 @@ _MARKET: Final = _group(
 _PARTY: Final = _group(
     "party",
     "Register parties; see their tasks, income and permissions.",
+    Entry("list", "List all parties.", "holdings.directory:parties"),
     _send("register", "register_party", "Register a party, or change its entry."),
     _send("accredit", "accredit", "Accredit an issuer until a given time."),
     _moved("tasks", "List the actions that a party must take, by deadline.", "trading.tasks:tasks"),
@@ -260,6 +261,7 @@ _ACCOUNT: Final = _group(
 _ASSET: Final = _group(
     "asset",
     "Define and issue assets; holders and corporate actions.",
+    Entry("list", "List all assets.", "holdings.directory:assets"),
     _send("define", "define", "Create an asset in a register."),
     _send("describe", "describe", "Set an instrument's reference data."),
     _send("set-status", "set_status", "Activate or suspend an instrument."),

@@ -68,7 +68,11 @@ class Group(TyperGroup):
         here = next((f"{path} " for path, entry in entries_below() if entry is self.entry), "")
         spellings: dict[str, list[str]] = {}
         for path, entry in entries_below(self.entry):
-            spellings.setdefault(entry.name, []).append(f"p2pledger {here}{path}")
+            if not path.startswith("tx raw "):  # Each has a simpler command.
+                spellings.setdefault(entry.name, []).append(f"p2pledger {here}{path}")
+        for path, entry in entries_below(self.entry) if self.entry is ROOT else ():
+            for name in _built(_load(entry.target)).commands if path == "tx" else ():
+                spellings.setdefault(name, []).insert(0, f"p2pledger tx {name}")
         spellings |= {name: [f"p2pledger {path}"] for name, (path, _) in self.former().items()}
         spellings |= {name: [name] for name in self.visible()}
         return [each for name in get_close_matches(typo, spellings, n=1) for each in spellings[name]][:4]

@@ -131,8 +131,10 @@ def as_known(name: str, known: Collection[str]) -> str:
 
 def suggestion(name: str, known: Sequence[str]) -> str:
     """ "Did you mean ...?" where one of the known names is near, else the list of them."""
-    folded = {item.casefold(): item for item in known}
-    if near := get_close_matches(name.casefold(), folded, n=1, cutoff=0.5):
+    folded, typed = {item.casefold(): item for item in known}, name.casefold()
+    code = typed.partition("@")[0]  # Another register for the same instrument is nearer than another instrument.
+    parts = [one for one in folded if len(code) > 1 and (code in one) and typed not in folded]
+    if near := get_close_matches(typed, parts, n=1, cutoff=0) or get_close_matches(typed, folded, n=1, cutoff=0.55):
         return f"Did you mean {folded[near[0]]}?"
-    shown = ", ".join(sorted(known)[:20])
+    shown = ", ".join(f'"{one}"' if "," in one else one for one in sorted(known)[:20])
     return f"Known: {shown}{', ...' if len(known) > 20 else ''}" if known else ""

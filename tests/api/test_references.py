@@ -8,17 +8,21 @@ import pytest
 import trio
 
 from p2pledger.api.connection import RequestFailed
+from p2pledger.api.ledger import signed_by
 from p2pledger.api.queries import Questions
 from p2pledger.api.references import completed, identifier_named, instruction_named, record_kinds
+from p2pledger.contracts.terms import Terms
 from p2pledger.ledger.market.overview.identifiers import KINDS
 from p2pledger.ledger.market.overview.views import NoView, view
 from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.market.contracts import AgreeContract
 from p2pledger.primitives.market.escrow import OpenEscrow
+from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.notation.operations import NAMES, Names, operation_of
 from p2pledger.primitives.responses.queries import ViewAnswer
 from p2pledger.reports.names import find_party
 from tests.ledger.market import test_view_pages
-from tests.ledger.market.market_world import BOND, account
+from tests.ledger.market.market_world import BOND, CASH, account
 from tests.ledger.market.netting.house import house
 from tests.ledger.market.trading import TODAY, at, dvp, instruct
 from tests.ledger.small_market import key
@@ -182,3 +186,52 @@ def test_a_released_node_completes_only_instructions_and_says_so() -> None:
     assert made(node, "return_escrow", by="alice", escrow=escrow.hex()).escrow == escrow
     with pytest.raises(InvalidInput, match="all 64 digits"):
         made(node, "return_escrow", by="alice", escrow=escrow.hex()[:8])
+
+
+def test_a_contract_is_named_by_its_reference() -> None:
+    world = house(alice={CASH: 1_000})
+    terms = {"contractType": "PAM", "contractRole": "RPA", "statusDate": "2026-03-02", "currency": asset_text(CASH)}
+    terms |= {"initialExchangeDate": "2027-03-02", "maturityDate": "2028-03-02", "notionalPrincipal": "1"}
+    loans = [
+        AgreeContract(
+            ALICE, BOB, bytes([at]) * 16, Terms.read(terms | {"gracePeriod": "P1D", "contractID": name}).encode()
+        )
+        for at, name in enumerate(("贷款 7", "123456", "twice", "twice"))
+    ]
+    world.do(loans, "alice", "bob")
+    assert made(Node(world), "end_contract", contract="贷款 7").contract == loans[0].id
+    assert trio.run(identifier_named, Node(world), "contract", "123456") == loans[1].id
+    for text, error in (
+        ("twice", "names several contracts"),
+        ("贷款", "no such contract"),
+        ("PAM", "no such contract"),
+    ):
+        with pytest.raises(InvalidInput, match=error):
+            made(Node(world), "end_contract", contract=text)
+
+
+def test_a_seizure_takes_what_positions_print() -> None:
+    world = house(alice={BOND: 1_000})
+    escrows = twins(OpenEscrow(ALICE, bytes(16), BOND, 1, BOB, after_height=10**6, expires_ms=at(TODAY + 5, 9)))
+    world.do([*escrows, NAMES["lock"](ALICE, BOND, 5, BOB)], "alice")
+    names = replace(PARTIES, accounts={"alice": ALICE, "Heron, Crane & Co.": BOB})
+    order = {"authority": "alice", "approver": "alice", "power": "forced_transfer", "party": "alice", "asset": BOND}
+    found = made(Node(world), "order", names, only=f"Heron, Crane & Co.,{escrows[0].id.hex()[:16]}", **order)
+    assert found.only == (BOB, escrows[0].id)
+    for text, error in ((escrows[0].id.hex()[:4], "several encumbrances"), ("alice", "names no lock")):
+        with pytest.raises(InvalidInput, match=error):
+            made(Node(world), "order", names, only=[text], **order)
+
+
+def test_a_fulfilment_without_signers_says_so() -> None:
+    node, pairs = crowded()
+    with pytest.raises(InvalidInput, match="nobody is named to sign"):
+        trio.run(signed_by, node, [NAMES["fulfil_escrow"](pairs["return_escrow"][0].id)], (), PARTIES)
+
+
+def test_a_part_of_a_name_is_suggested() -> None:
+    names = replace(PARTIES, accounts={"Müller & Söhne Bank": ALICE, "Heron, Crane & Co.": BOB})
+    for text, hint in (("müller", "Did you mean Müller & Söhne Bank?"), ("zzz", 'Known: "Heron, Crane & Co.", Müller')):
+        with pytest.raises(InvalidInput) as refused:
+            made(crowded()[0], "transfer", names, source=text, target=text, asset=BOND, amount="1")
+        assert refused.value.hint.startswith(hint)

@@ -38,3 +38,16 @@ def test_a_posted_draft_is_signed_by_a_prefix(p2pledger: Command, place: Place, 
     assert p2pledger("draft", "show", draft[:8], "--json", *place).values["status"] == "open"
     signed = p2pledger("draft", "sign", draft[:8], "broker-8", "--json", *place)
     assert (signed.values["status"], f"is draft {draft}" in signed.talk) == ("executed", True)
+
+
+def test_parties_and_assets_are_listed(p2pledger: Command, place: Place) -> None:
+    parties = {line["name"]: line for line in p2pledger("party", "list", "--json", *place).values["lines"]}
+    assert parties["broker-1"]["roles"] == ["broker"]
+    assert parties["broker-1"]["account"] in p2pledger("party", "list", "--csv", *place).data
+    assert BOND in [line["asset"] for line in p2pledger("asset", "list", "--json", *place).values["lines"]]
+    assert f'"{BOND}",' in p2pledger("asset", "list", "--csv", *place).data
+
+
+def test_help_gives_the_meaning_and_the_default_of_a_field(p2pledger: Command) -> None:
+    assert "It must be given." in " ".join(p2pledger("account", "escrow", "open", "--help").data.split())
+    assert "By default 5%." in " ".join(p2pledger("repo", "agree-terms", "--help").data.split())

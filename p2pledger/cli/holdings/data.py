@@ -223,6 +223,7 @@ def sql(
     node: IndexOption = "",
     reader: LookOption = "",
     as_json: JsonOption = False,
+    as_csv: Annotated[bool, typer.Option("--csv", help="The same as --format csv.")] = False,
 ) -> None:
     """Query the ledger in SQL, read-only.
 
@@ -242,6 +243,9 @@ def sql(
 
         _describe(list(TABLES.values()), as_json=as_json)
         return
+    if as_csv and form not in (ResultFormat.TABLE, ResultFormat.CSV):
+        raise InvalidInput(f"--csv and --format {form} exclude each other", code="usage")
+    form = ResultFormat.CSV if as_csv else form
     if as_json and form is not ResultFormat.TABLE:
         raise InvalidInput(f"--json and --format {form} exclude each other", code="usage")
     if query == "-":

@@ -192,7 +192,7 @@ def listed(
 
 @command
 def status(
-    identifier: Annotated[str, typer.Argument(metavar="ID", help="The contract's identifier, or a unique prefix.")],
+    identifier: Annotated[str, typer.Argument(metavar="ID", help="Its contractID, identifier or a unique prefix.")],
     assume: AssumeOption = None,
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     node: NodeOption = "",
@@ -307,6 +307,7 @@ def _columns(names: Names) -> tuple[Column[ContractLine], ...]:
         ("pledged", pledged),
         ("status", lambda line: line.status),
         ("next", lambda line: line.next),
+        ("reference", lambda line: Terms.decode(line.terms).contractID),
     )
 
 

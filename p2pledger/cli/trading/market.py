@@ -42,6 +42,8 @@ if not TYPE_CHECKING:
 _FIELD: Final = "field_"
 """Beginning of the name of a parameter that is a field, so that none clashes with an option of every command."""
 
+_OTHER_NAMES: Final = {INSTRUCTION: "reference, its ", "contract": "contractID, its ", "proposal": "number, its "}
+
 _NOTATION: Final = (
     "Amounts are decimal numbers. Separate list items with commas, and records with semicolons. Write dates as "
     "2026-03-02, and times in ISO 8601 with an offset. docs/reference/operations.md says who may send the operation."
@@ -94,6 +96,7 @@ def operation_command(operation: str) -> Any:
     A calendar may name its zone instead of its offsets from UTC, which are looked up here.
     """
     from p2pledger.api.zones import ZONED
+    from p2pledger.primitives.notation.descriptions import default_text, field_notes
     from p2pledger.primitives.notation.operations import NAMES, expected, may_be_left_out
 
     name, kind = operation.replace("_", "-"), NAMES[operation]
@@ -104,7 +107,7 @@ def operation_command(operation: str) -> Any:
         rest = {key: value for key, value in given.items() if not key.startswith(_FIELD)}
         send_operation(name, {key: value for key, value in texts.items() if value is not None}, **rest)
 
-    parameters = []
+    parameters, notes = [], field_notes(kind)
     has_zone = operation == ZONED
     if has_zone:
         asked = Annotated[str | None, ZoneOption]
@@ -114,9 +117,12 @@ def operation_command(operation: str) -> Any:
         may_lack = may_be_left_out(kind, item) or (has_zone and item.name == "utc_offset")
         takes = expected(item)
         if record := record_kinds(kind.form).get(item.name):
-            also = {INSTRUCTION: "reference, its ", "proposal": "number, its "}.get(record, "")
-            takes = f"the {record}'s {also}identifier or a unique prefix of it"
-        option = typer.Option(f"--{item.name.replace('_', '-')}", help=f"{takes[0].upper()}{takes[1:]}.")
+            takes = f"the {record}'s {_OTHER_NAMES.get(record, '')}identifier or a unique prefix of it"
+        if item.name == "only":
+            takes = "controllers' names or identifiers, as 'account positions' prints them, separated by commas"
+        default = default_text(kind, item)
+        said = notes.get(item.name, ""), f"{takes[0].upper()}{takes[1:]}.", default and f"By default {default}."
+        option = typer.Option(f"--{item.name.replace('_', '-')}", help=" ".join(filter(None, said)))
         parameters.append(
             inspect.Parameter(
                 _FIELD + item.name,
@@ -231,6 +237,7 @@ async def _signing(
     """Who pays, and the keys that sign: those named, or of all accounts that have to, as far as they are here."""
     from p2pledger.api.ledger import signed_by
     from p2pledger.primitives.errors import InvalidInput
+    from p2pledger.primitives.market.escrow import FulfilEscrow
 
     keys = remote.consortium.member_keys
     if sign:
@@ -243,6 +250,6 @@ async def _signing(
                 str(remote.directory / "keys"),
                 "Write a draft for it to sign with --draft FILE. If the key is yours, put its file there",
             )
-        elif error.code == "no_signers":
+        elif error.code == "no_signers" and not isinstance(operation, FulfilEscrow):
             error.hint += ", or name who signs with --sign"
         raise

@@ -79,11 +79,11 @@ class SetCalendar(Operation):
     utc_offset: UtcOffset
     """It applies until the first of the ``offset_changes``."""
     weekend: Annotated[tuple[Weekday, ...], within(0, 6), ASCENDING]
-    """Weekdays without business, 0 = Monday."""
+    """Weekdays without business; Monday is stored as 0."""
     holidays: Annotated[tuple[_Holiday, ...], within(0, 4096), beyond(1024, 4), ASCENDING]
     opening_minute: TimeOfDay
     cut_off_minute: Annotated[TimeOfDay, within(0, 1440)]
-    """The cut-off in minutes after local midnight, including its first second; 1440 allows the whole day."""
+    """The local time of the cut-off, including its first second; 24:00 (minute 1440) allows the whole day."""
     settlement_minute: TimeOfDay
     late: Lateness
     working_days: Annotated[tuple[_WorkingDay, ...], within(0, 1024), ASCENDING, since(4)] = ()

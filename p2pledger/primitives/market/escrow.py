@@ -58,7 +58,7 @@ class FulfilEscrow(Operation):
     rules_version: ClassVar[int] = 1
     escrow: Reference
     signers: Annotated[tuple[_Signer, ...], within(0, _MOST_SIGNERS), ASCENDING] = ()
-    """Those of the escrow's signers who sign this."""
+    """The escrow's signers who sign this. If it has none, any account of the sender."""
     preimage: Annotated[bytes, within(0, 256)] = b""
 
 

@@ -91,7 +91,7 @@ class Instruct(Operation):
     calendar: Annotated[str, within(0, 16)]
     """The calendar's name; empty: every UTC day is a business day, without a cut-off."""
     tolerance: Annotated[Amount, counted(of="legs")]
-    """By how much a cash amount of the counterparty may differ, in the asset's smallest unit."""
+    """By how much a cash amount of the counterparty may differ."""
     leg_count: Annotated[int, within(1, MOST_LEGS)]
     legs: Annotated[tuple[Leg, ...], within(0, _MOST_LEGS_AT_ONCE)]
 
@@ -128,7 +128,7 @@ class Affirm(Operation):
     instruction: Reference
     account: Account
     legs: Digest
-    """``legs_digest`` of the terms and all legs."""
+    """The ``legs_digest`` of the terms and all legs, which ``instruction show`` prints."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -232,6 +232,12 @@ def _json(name: str, text: str) -> Plain:
         raise InvalidInput(f"field {name} is not JSON", why=str(error), code="bad_field") from None
 
 
+def list_items(field: ListOf, plain: Plain, names: Names) -> Sequence[Plain]:
+    """Return the items of a list as they are written. A party's name may contain the separator."""
+    is_split = isinstance(plain, str) and not plain.lstrip().startswith("[")
+    return _items(field, quote_names(plain, names.accounts) if is_split else plain)
+
+
 def _items(field: ListOf, plain: Plain) -> Sequence[Plain]:
     if isinstance(plain, str):
         if plain.lstrip().startswith("["):

@@ -199,7 +199,7 @@ def field_value(field: Field, plain: Plain, names: Names, asset: bytes = b"") ->
             if isinstance(plain, str) and plain:
                 if account := names.find_account(plain):
                     return account
-                hint = meant(plain, names.accounts) or f"It is {expected(field)}"
+                hint = suggestion(plain, list(names.accounts)) or f"It is {expected(field)}"
                 raise InvalidInput(f"there is no account {plain!r}", hint=hint, code="unknown_account")
             return _bytes(field, plain, field.width, lambda text: None)
         case AssetName():

@@ -13,6 +13,8 @@ MIN_ACCOUNT_DIGITS: Final = 12
 UNGUESSABLE_DIGITS: Final = 16
 """Whoever knows this many digits has been given the identifier."""
 MAX_MATCHES: Final = 10
+MAX_REFERENCE_BYTES: Final = 256
+"""The longest ``contractID`` that can be looked up."""
 
 
 @dataclass(frozen=True, slots=True)

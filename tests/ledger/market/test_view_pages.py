@@ -58,7 +58,7 @@ SINGLE = {
     "one record": "contract contract_with_progress forecast instruction instruction_reasons posted_draft proposal "
     "recovery repo",
     "the network's or a market's settings": "capacity fail_rules money_supply netting readers retirement rulebook",
-    "at most ten matches": "identifiers",
+    "at most ten matches": "contracts_named identifiers",
     "the operations in the question": "explain shortages signers",
 }
 """The views that need no cursor, by their subject."""

@@ -32,6 +32,7 @@ from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.responses.identifiers import (
     MAX_MATCHES,
+    MAX_REFERENCE_BYTES,
     MIN_DIGITS,
     UNGUESSABLE_DIGITS,
     IdentifierLine,
@@ -99,6 +100,18 @@ def identifiers(read: Reading, fields: Fields) -> Identifiers:
     else:
         raise NoView("bad_arguments", f"there is no kind {kind!r}; known are: {', '.join(KINDS)}, transaction")
     return Identifiers(tuple(islice(lines, MAX_MATCHES)))
+
+
+def contracts_named(read: Reading, fields: Fields) -> Identifiers:
+    """Up to 10 contracts that have this ``contractID``."""
+    reference, prefix = fields.text("reference", most=MAX_REFERENCE_BYTES), ContractRow.prefix()
+    lines = (
+        line_of(read, "contract", key[len(prefix) :][:32], row, "")
+        for key, data in queries.rows(read.version, ContractRow.table, prefix)
+        if reference and reference.encode() in data  # Decoding the terms is far slower.
+        if (row := ContractRow.decode(data)).decoded_terms().contractID == reference
+    )
+    return Identifiers(tuple(islice(filter(None, lines), MAX_MATCHES)))
 
 
 def arguments_of(fields: Fields) -> tuple[str, str]:

@@ -22,6 +22,7 @@ from p2pledger.ledger.market.reading.readers import NotEntitled, Reader, Tells
 from p2pledger.ledger.parameters_in_force import spec_in_force
 from p2pledger.ledger.rule import BlockContext
 from p2pledger.primitives.codec import Fields, Value
+from p2pledger.primitives.responses.identifiers import MAX_REFERENCE_BYTES
 from p2pledger.primitives.responses.views import MAX_RESPONSE_BYTES, pack
 from p2pledger.primitives.schema.fields import (
     Account,
@@ -61,6 +62,7 @@ _ALL: Final = (
     View("shortages", shortages.shortages, (_OPERATIONS,), Tells.OWN),
     View("settled", settled.settled, (Number("height"), Number("skip")), Tells.OWN),
     View("identifiers", identifiers.identifiers, (Text("kind", 1, 16), Text("digits", 4, 64)), Tells.OWN),
+    View("contracts_named", identifiers.contracts_named, (Text("reference", 1, MAX_REFERENCE_BYTES),), Tells.OWN),
     *(each for feature in FEATURES for each in feature.views),
 )
 

@@ -134,7 +134,7 @@ const free = (line) => line.buckets.find((each) => each.bucket === "free")?.amou
 
 const setAside = (line) => [
   line.buckets.filter((each) => each.bucket !== "free").map((each) =>
-    h("div", {}, amount(each.amount), " ", said("bucket", each.bucket), each.reference && [" ", each.reference_name ? [said("for", each.what), " ", referenced(each.what, each)] : reference(each.what, each.reference, said("for", each.what))])),
+    h("div", {}, amount(each.amount), " ", said("bucket", each.bucket), each.reference && [" ", each.reference_name ? [said("for", each.what), " ", referenced(each.what, each)] : reference(each.what, each.reference, each.what === "escrow" ? null : said("for", each.what))])),
   line.orders.map((order) => h("div", {}, mark("warn", t("under_order")), " ", reference("order", order))),
 ];
 
