@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
+from contextlib import suppress
 from difflib import get_close_matches
 from itertools import islice
 from typing import Annotated, Final
@@ -18,6 +19,7 @@ from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.responses.views import InstructionLine
 from p2pledger.primitives.schema.forms import within
+from p2pledger.server.index.identifiers import past_identifiers
 from p2pledger.server.index.record_proofs import may_read_record
 from p2pledger.web.read_context import Look
 from p2pledger.web.resources import Resource, read
@@ -52,8 +54,8 @@ class SearchAnswer:
 
 
 def search(look: Look, text: Annotated[str, within(1, 200)]) -> SearchAnswer:
-    """Find instruments, markets and parties by part of their name, and other records by reference or identifier. An
-    instruction is also found by the first digits of its identifier."""
+    """Find instruments, markets and parties by part of their name, and other records by reference, by identifier, or by
+    its first 8 digits or more. An instruction needs only 4."""
     wanted = text.strip() or text
     lines = list({(one.kind, one.id, one.at): one for one in islice(_found(look, wanted), _MOST)}.values())
     return SearchAnswer(tuple(lines), () if lines else tuple(_near(look, wanted)))
@@ -77,6 +79,21 @@ def _found(look: Look, text: str) -> Iterator[Found]:
             if line.id.hex().startswith(text.lower()):
                 yield _instruction(look, line)
     yield from (_instruction(look, line, at) for line, at in _retired(look, text))
+    yield from _records(look, text)
+
+
+def _records(look: Look, text: str) -> Iterator[Found]:
+    """Yield the contracts with this ``contractID``, and the records with these first digits."""
+    lines = []
+    with suppress(InvalidInput):  # Too long for a reference, or more contracts than one query may read.
+        lines += look.view("contracts_named", text).lines
+    if re.fullmatch("[0-9a-fA-F]{8,63}", text):
+        kinds = "account", "contract", "order", "repo"
+        lines += [line for kind in kinds for line in look.view("identifiers", kind, text).lines]
+        index, finals = look.past.index, look.past.finals
+        lines += islice(past_identifiers(index, finals, look.reading, "transaction", text.lower(), look.height), _MOST)
+    for line in lines:
+        yield from _identified(look, line.id)
 
 
 def _retired(look: Look, text: str) -> list[tuple[InstructionLine, int]]:

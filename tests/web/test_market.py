@@ -132,3 +132,9 @@ def test_a_slow_link_shows_as_a_delay(market: Cluster, explorer: Web) -> None:
     nodes = {line["name"]: line for line in found["lines"]}
     assert nodes["VENUE-A"]["delay"]["median_s"] > max(0.1, nodes["CCDC"]["delay"]["median_s"])
     assert sum(line["signed"] for line in nodes.values()) >= 3 * found["finalisations"] > 0
+
+
+@pytest.mark.parametrize("kind", ["contract", "repo", "order", "transaction"])
+def test_search_finds_the_digits_that_statements_print(explorer: Web, objects: dict[str, str], kind: str) -> None:
+    [found] = explorer.get(f"search?text={objects[kind][:8]}")["lines"]
+    assert (found["kind"], found["id"]) == (kind, objects[kind])

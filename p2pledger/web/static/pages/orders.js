@@ -54,7 +54,7 @@ async function one(id) {
           [t("amount"), line.quantity === "0" ? (line.power === "release" ? null : t("all")) : number(line.quantity)],
           [t("lifts"), found.lifts && link(address("order", found.lifts), short(found.lifts))],
           [t("rule"), text(line.rule)],
-          [t("document"), h("code", {}, line.document)],
+          [t("document"), /[^0]/.test(line.document) ? h("code", {}, line.document) : null],
           [t("identifier"), h("code", {}, line.id)],
         ]))),
     ],
