@@ -26,7 +26,7 @@ PARTY_PARAMETERS = {"who", "member", "reader", "party", "by", "sign", "source", 
 PARTY_PARAMETERS |= {"venue", "other", "guardians", "guardian", "publishers", "keepers"}
 NOT_PARTIES = {
     *("amount", "kind", "name", "node", "scenario", "validator"),
-    *("cluster fault delay: other", "audit acknowledge: by", "tune: by"),
+    *("cluster fault delay: other", "audit acknowledge: by", "tune: by", "node init: roles", "node init: registers"),
 }
 """Parameters that only sound like a party: nodes, new names and free text."""
 NOT_REACHED = {
