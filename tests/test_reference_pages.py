@@ -132,7 +132,8 @@ $ p2pledger cluster down
 - `once` is an idempotency key: a transaction that is submitted again under the same key executes only once.
 - `check` raises `Refused` if the ledger has refused the transaction.
 - `do` takes every operation of [Operations](operations.md) by its name and fields.
-- An amount is a string, an int or a Decimal in units of its asset, never a float.
+- An amount is a string, an int or a Decimal in units of its asset, never a float. In `cap`, `tolerance`,
+  `most_amount` and a link's `limit`, a plain integer counts smallest units and logs a warning: write `"5000.00"`.
 
 In a notebook write `ledger = sync.connect("p2pledger-cluster")`, or `cluster = sync.Cluster(seed=7).start()`. Responses
 display as tables. Both end with `close()`, or with the notebook.

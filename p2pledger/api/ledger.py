@@ -15,6 +15,7 @@ returns a draft for its owner to sign. ``ledger.client`` is the low-level client
 
 from __future__ import annotations
 
+import logging
 import os
 import time
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping, Sequence
@@ -47,6 +48,7 @@ from p2pledger.primitives.notation.values import Names, field_value
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.responses.keys import Recovery
 from p2pledger.primitives.schema.fields import Account
+from p2pledger.primitives.text.amounts import IN_SMALLEST_UNITS
 from p2pledger.primitives.text.display import html_table
 
 __all__ = ["Holdings", "Ledger", "all_decimals", "drafted", "named_accounts", "signed_by"]
@@ -275,7 +277,7 @@ class Ledger:
 
     async def _operation(self, name: str, plain: Mapping[str, Any], names: Names) -> Operation:
         plain, names = await completed(self.client, names, name, plain)
-        return operation_of(name, plain, names, os.urandom(16))
+        return operation_of(name, plain, replace(names, say=_warn_of_amounts), os.urandom(16))
 
     @checked
     async def holdings(self, who: str, *, at: str | int = "") -> Holdings:
@@ -379,6 +381,12 @@ async def drafted(
     transaction = await client.draft(operations, accounts[0], max_fee=max_fee, valid_heights=window)
     asked = {one: Policy.decode((await client.party(one)).policy) for one in dict.fromkeys(accounts)}
     return Draft(transaction, asked, names=names)
+
+
+def _warn_of_amounts(note: str) -> None:
+    """Log that a plain integer counted smallest units. Unlike ``warnings``, a log cannot stop a released program."""
+    if IN_SMALLEST_UNITS in note:
+        logging.getLogger("p2pledger").warning("%s", note)
 
 
 def _plain(name: str, value: Any) -> Any:

@@ -14,6 +14,7 @@ from p2pledger.primitives.names import account_named
 from p2pledger.primitives.notation.descriptions import meant
 from p2pledger.primitives.notation.operations import Names, Plain, form_plain, operation_of, value_of
 from p2pledger.primitives.schema.forms import Record, form_of
+from p2pledger.primitives.text.amounts import units_without_asset
 from p2pledger.primitives.text.display import visible
 from p2pledger.primitives.text.saved_text import text_of, toml_of
 from p2pledger.primitives.text.typed_text import narrow
@@ -116,6 +117,7 @@ def _change(table: Mapping[str, Any], names: Names) -> Change:
         raise InvalidInput(what, hint=meant(name, _KINDS) or f"It is one of {', '.join(_KINDS)}", code=_CODE)
     fields = {key: value for key, value in table.items() if key != "do"}
     change: Change = value_of(Record(name, _KINDS[name]), fields, names)
+    units_without_asset(getattr(change, "most_amount", 0), lambda note: names.say(f"most_amount: {note}"))
     return change
 
 

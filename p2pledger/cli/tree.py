@@ -49,7 +49,7 @@ class Group(TyperGroup):
         if entry := self.members().get(name):
             return _command_of(entry)
         if former := self.former().get(name.replace("_", "-")):
-            found = _command_of(former[1])
+            found = _command_of(former[1], is_former=True)
             found.name, found.hidden = name, True
             return found
         return _built(narrowed(_load(self.entry.target), [name])).commands.get(name) if self.entry.target else None
@@ -116,11 +116,11 @@ def build_app() -> typer.Typer:
     return app
 
 
-def _command_of(entry: Entry) -> Any:
+def _command_of(entry: Entry, *, is_former: bool = False) -> Any:
     if entry.operation:
         from p2pledger.cli.trading.market import operation_command
 
-        found = operation_command(entry.operation)
+        found = operation_command(entry.operation, whole_units=not is_former)
     elif entry.members is not None:
         found = Group(help=entry.summary, no_args_is_help=True, rich_markup_mode=None)
         found.entry = entry

@@ -49,6 +49,15 @@ def test_a_wrong_file_says_where(old, new, said, tmp_path):
     assert "p.toml" in caught.value.where
 
 
+def test_the_amount_of_a_permission_counts_smallest_units_with_a_warning():
+    heard = []
+    change = {"do": "set_permission", "name": "n", "effect": "deny", "role": "anybody", "operations": "transfer"}
+    written = ProposalFile({"title": "t", "change": [change | {"most_amount": 5000}]})
+    made = written.proposal(bytes(32), bytes(16), Names(say=heard.append))
+    assert change_plain(made.options[0].changes[0], Names())["most_amount"] == "5000"
+    assert heard == ["most_amount: 5000 was counted in smallest units: it is 50.00 of money with two decimals"]
+
+
 def test_votes_as_people_type_them(tmp_path):
     options = read(tmp_path / "p.toml", CHOICE.encode()).options
     assert [ranking_of(text, options) for text in ("More, NO ,less", "2", "Abstain")] == [(2, 0, 1), (2,), ()]

@@ -230,6 +230,47 @@ def test_a_tolerance_is_an_amount_of_the_money_in_the_legs() -> None:
         t.operation_of("instruct", fields | {"tolerance": "1,5"}, names, bytes(16))
 
 
+JOIN = {"account": "alice", "market": "X", "money": "CNY@ICBC"}
+LINK = {"source": "CSDC", "target": "CCDC", "instrument": "DE0005140008"}
+TRADE = {"by": "alice", "origin": "party", "trade_day": "2026-01-05", "settle_day": "2026-01-05", "leg_count": "2"}
+PERMISSION = {"by": "alice", "name": "n", "effect": "deny", "role": "anybody", "operations": "transfer"}
+
+
+@pytest.mark.parametrize(
+    ("operation", "fields", "name", "whole"),
+    [
+        ("join_market", JOIN, "cap", 500_000),
+        ("agree_link", LINK, "limit", 5_000_000),
+        ("agree_link", LINK | {"source": "NONE"}, "limit", None),
+        ("instruct", TRADE | {"legs": "alice,bob,DE0005140008@CSDC,1; bob,alice,CNY@ICBC,1"}, "tolerance", 500_000),
+        ("instruct", TRADE | {"legs": "alice,bob,JPY@ICBC,1; bob,alice,CNY@ICBC,1"}, "tolerance", None),
+        ("instruct", TRADE, "tolerance", None),
+        ("set_permission", PERMISSION, "most_amount", None),
+    ],
+)
+def test_a_plain_integer_is_whole_units_or_refused_except_under_released_spellings(
+    operation: str, fields: dict[str, str], name: str, whole: int | None
+) -> None:
+    heard: list[str] = []
+
+    def read(text: str, *, whole_units: bool) -> object:
+        decimals = {BOND: 3, CASH: 2, asset_id("JPY@ICBC"): 0}
+        names = t.Names({"alice": ALICE, "bob": BOB}, decimals, heard.append, whole_units=whole_units)
+        return getattr(t.operation_of(operation, fields | {name: text}, names, bytes(16)), name)
+
+    if whole:
+        assert read("5000", whole_units=True) == read("5,000.00", whole_units=True) == whole
+    else:
+        with pytest.raises(InvalidInput, match=r"(?s)'5000 units' for smallest units.*'500000 units' for 5,000\.00"):
+            read("5000", whole_units=True)
+    assert read("5000 units", whole_units=True) == read("5000 units", whole_units=False) == 5000
+    assert heard == []
+    assert read("5000", whole_units=False) == 5000
+    [warning] = heard
+    assert warning.startswith(f"{name}: 5000 was")
+    assert read("0", whole_units=True) == 0
+
+
 def test_what_is_meant_by_all_is_written_so() -> None:
     heard: list[str] = []
     names = t.Names({}, {CASH: 2}, heard.append)
@@ -244,7 +285,7 @@ def test_what_is_meant_by_all_is_written_so() -> None:
     assert len(heard) == 1
     most = next(field for field in SetPermission.form if field.name == "most_amount")
     assert (t.value_of(most, "any", names), t.value_of(most, "105,025", names)) == (0, 105_025)
-    assert t.expected(most) == "a number of smallest units such as 105025, or any"
+    assert t.expected(most) == "a number of smallest units such as '105025 units', or any"
 
 
 @pytest.mark.parametrize("kind", OPERATIONS.values(), ids=f.operation_name)

@@ -90,10 +90,11 @@ def market() -> None:
     """Every ledger operation, with its fields as options."""
 
 
-def operation_command(operation: str) -> Any:
+def operation_command(operation: str, *, whole_units: bool = False) -> Any:
     """Return the command that sends an operation, with its fields as options.
 
-    A calendar may name its zone instead of its offsets from UTC, which are looked up here.
+    A calendar may name its zone instead of its offsets from UTC, which are looked up here. ``whole_units`` is that
+    of ``Names``, and is off under the released spellings.
     """
     from p2pledger.api.zones import ZONED
     from p2pledger.primitives.notation.descriptions import default_text, field_notes
@@ -105,7 +106,8 @@ def operation_command(operation: str) -> Any:
     def run(**given: Any) -> None:
         texts = {key.removeprefix(_FIELD): value for key, value in given.items() if key.startswith(_FIELD)}
         rest = {key: value for key, value in given.items() if not key.startswith(_FIELD)}
-        send_operation(name, {key: value for key, value in texts.items() if value is not None}, **rest)
+        fields = {key: value for key, value in texts.items() if value is not None}
+        send_operation(name, fields, **rest, whole_units=whole_units)
 
     parameters, notes = [], field_notes(kind)
     has_zone = operation == ZONED
@@ -165,10 +167,13 @@ def send_operation(
     max_fee: int | None,
     as_json: bool,
     draft: Path | None,
+    *,
+    whole_units: bool = False,
 ) -> None:
     """Build, sign and send an operation and print its outcome, or write it to a draft."""
     import os
     import time
+    from dataclasses import replace
 
     import trio
 
@@ -187,7 +192,7 @@ def send_operation(
 
     async def asked_for(client: Client) -> tuple[Operation, Names]:
         given, names = await completed(client, await known_names(client, remote, name, texts), name, texts)
-        return operation_of(name, given, names, os.urandom(16)), names
+        return operation_of(name, given, replace(names, whole_units=whole_units), os.urandom(16)), names
 
     if draft is not None:
 

@@ -141,7 +141,7 @@ def expected(field: Field) -> str:
         case Number():
             return f"an integer from {field.least} to {field.most}"
         case Amount():
-            words = "a number of smallest units such as 105025" if field.counted and not field.of else ""
+            words = "a number of smallest units such as '105025 units'" if field.counted and not field.of else ""
             return words or f"an amount such as {'5.00' if field.counted else '100 or 1050.25'}"
         case TimeMs():
             return "a time such as 2026-03-02T10:00:00+08:00"

@@ -157,6 +157,8 @@ def _values(
     for field in sorted(form, key=lambda field: isinstance(field, Amount) - isinstance(field, AssetName)):
         if field.name in given:
             asset = _asset_beside(form, field, values) or around
+            if names.whole_units and len({names.decimals.get(each) for each in _monies(field, values)}) > 1:
+                asset = b""  # One count of smallest units applies to all of them.
             values[field.name] = _value_or_quoted(field, given[field.name], names, salt, asset)
     return values
 
@@ -167,8 +169,7 @@ def _asset_beside(form: Form, field: Field, values: Mapping[str, Any]) -> bytes:
     if isinstance(field, Amount) and field.of:
         match next(part for part in form if part.name == field.of):
             case ListOf():
-                paid = {leg.asset for leg in values[field.of] if not isin_is_valid(leg.asset[:12].decode("latin-1"))}
-                return min(paid, default=b"")
+                return min(_monies(field, values), default=b"")
             case Instrument():
                 register = next(part.name for part in form if isinstance(part, RegisterCode))
                 return bytes(values[field.of] + values[register])
@@ -177,6 +178,13 @@ def _asset_beside(form: Form, field: Field, values: Mapping[str, Any]) -> bytes:
     before = [part.name for part in form[:at] if isinstance(part, AssetName) and values.get(part.name)]
     after = [part.name for part in form[at:] if isinstance(part, AssetName) and values.get(part.name)]
     return bytes(values[before[-1] if before else after[0]]) if before or after else b""
+
+
+def _monies(field: Field, values: Mapping[str, Any]) -> set[bytes]:
+    """Return the assets of the cash legs, for an amount that refers to legs."""
+    legs = values[field.of] if isinstance(field, Amount) and field.of else None
+    assets = {leg.asset for leg in legs} if isinstance(legs, tuple) else set()
+    return {asset for asset in assets if not isin_is_valid(asset[:12].decode("latin-1"))}
 
 
 def _absent(field: Field) -> Any:

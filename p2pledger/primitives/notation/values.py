@@ -51,7 +51,13 @@ from p2pledger.primitives.schema.forms import (
     Weekday,
     operation_name,
 )
-from p2pledger.primitives.text.amounts import amount_text, smallest_units, units_of, units_or_amount
+from p2pledger.primitives.text.amounts import (
+    amount_text,
+    smallest_units,
+    units_of,
+    units_or_amount,
+    units_without_asset,
+)
 from p2pledger.primitives.text.dates import WEEKDAYS, day_text, offset_text, time_of_day_text, time_text
 from p2pledger.primitives.text.rates import rate_text, read_rate
 from p2pledger.primitives.text.typed_text import Say, narrow, plain_number, silent
@@ -99,6 +105,8 @@ class Names:
     """The public keys of the local key files, by the names in the files."""
     imitated: Collection[bytes] = dataclasses.field(default=(), kw_only=True)
     """The accounts whose hexadecimal digits are also the name of a party."""
+    whole_units: bool = dataclasses.field(default=False, kw_only=True)
+    """Whether a plain integer means whole units in ``counted`` fields too. Released spellings count smallest units."""
 
     def name_of(self, account: bytes) -> str | None:
         """Return the name of a party or of a node's account, as ``find_account`` reads it back."""
@@ -320,11 +328,15 @@ def _amount(field: Amount, plain: Plain, names: Names, asset: bytes) -> Plain:
 
 
 def _units(field: Amount, plain: str | int, names: Names, asset: bytes, say: Say) -> int:
+    if field.counted and asset not in names.decimals:
+        return units_without_asset(plain, say, refuse_plain=names.whole_units)
+    if field.counted and names.whole_units:
+        return units_of(str(plain), names.decimals[asset], asset_text(asset))
     if asset in names.decimals and (field.counted or type(plain) is int):
         return units_or_amount(plain, names.decimals[asset], asset_text(asset), say)
     if not isinstance(plain, str):
         return plain
-    if not asset or field.counted or plain.endswith(_UNITS):
+    if not asset or plain.endswith(_UNITS):
         return smallest_units(plain.removesuffix(_UNITS))
     if asset not in names.decimals:
         what = f"the decimals of {asset_text(asset)} are not known, so {field.name} cannot be read"

@@ -276,7 +276,7 @@ class Amount(Field):
     of: str = ""
     """An asset; or an instrument with its register before it; or legs, of whose money it is an amount."""
     counted: bool = False
-    """Whether people may write smallest units as a plain number: so it is where no asset stands beside it."""
+    """Whether a plain integer counts smallest units, as released. ``Names.whole_units`` overrides this."""
     zero: str = ""
     """What people write for 0 where that is no amount, such as `all`."""
 

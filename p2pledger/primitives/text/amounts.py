@@ -12,7 +12,10 @@ from typing import Final
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.text.typed_text import Say, narrow, plain_number, silent
 
-__all__ = ["amount_text", "smallest_units", "units_of", "units_or_amount"]
+__all__ = ["IN_SMALLEST_UNITS", "amount_text", "smallest_units", "units_of", "units_or_amount", "units_without_asset"]
+
+IN_SMALLEST_UNITS: Final = "counted in smallest units"
+"""Part of every note about a plain integer that was not read as whole units."""
 
 _MOST_UNITS: Final = 2**64 - 1
 _UNITS: Final = re.compile(r"(.*\d) ?units?", re.IGNORECASE)
@@ -53,8 +56,29 @@ def units_or_amount(given: str | int, decimals: int, asset: str, say: Say = sile
         return units_of(given, decimals, asset)
     units = smallest_units(given) if isinstance(given, str) else given
     if decimals and units > 0:
-        taken = f"{given} was taken as {amount_text(units, decimals)} {asset}, counted in smallest units"
+        taken = f"{given} was taken as {amount_text(units, decimals)} {asset}, {IN_SMALLEST_UNITS}"
         say(f"{taken}; for {given} {asset} write {given}.{'0' * decimals}")
+    return units
+
+
+def units_without_asset(given: str | int, say: Say = silent, *, refuse_plain: bool = False) -> int:
+    """Parse an amount whose asset is unknown, so that it can only be a count of smallest units.
+
+    ``150 units`` says so. A plain integer other than 0 is reported to ``say``; ``refuse_plain`` raises InvalidInput.
+    """
+    if isinstance(given, str) and (found := _UNITS.fullmatch(narrow(given))):
+        return smallest_units(found[1])
+    units = smallest_units(given) if isinstance(given, str) else given
+    if units > 0 and refuse_plain:
+        raise InvalidInput(
+            f"{given} is an ambiguous amount",
+            why="no single asset is known for it, so it could mean smallest units or whole units",
+            hint=f"Write '{units} units' for smallest units ({amount_text(units, 2)} of money with two decimals), "
+            f"or '{units * 100} units' for {amount_text(units * 100, 2)} of such money",
+            code="bad_amount",
+        )
+    if units > 0:
+        say(f"{given} was {IN_SMALLEST_UNITS}: it is {amount_text(units, 2)} of money with two decimals")
     return units
 
 
