@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 
 from p2pledger.cli import output
+from p2pledger.cli.trading.market import operation_command
 from p2pledger.cluster.consortium import load_genesis
 from p2pledger.primitives.chain.transactions import OPERATIONS
 from p2pledger.primitives.reasons import Reason
@@ -27,6 +28,28 @@ def test_every_operation_is_a_command_that_explains_its_fields(p2pledger: Comman
     assert "An asset such as DE0005140008@CSDC or CNY@ICBC." in " ".join(
         p2pledger("market", "transfer", "--help").data.split()
     )
+
+
+@pytest.mark.parametrize(
+    ("spelling", "line"),
+    [
+        ("netting join", "--terms NUMBER The version of the market's terms that the member accepts. At least 1."),
+        ("netting join", "--account PARTY The member's account. [required]"),
+        ("netting join", "cover of this value. Default: 0."),
+        ("market join-market", "A plain integer counts smallest units here"),
+        ("account escrow open", "--expires-ms TIME Required: the deadline"),
+        ("account escrow open", "--signers PARTY,... Condition: the accounts of which --threshold must sign"),
+        ("repo open", "--start-day DATE The purchase date. Default: today."),
+    ],
+)
+def test_an_option_shows_its_meaning_and_default(p2pledger: Command, spelling: str, line: str) -> None:
+    assert line in " ".join(p2pledger(*spelling.split(), "--help").data.split())
+
+
+def test_no_help_of_an_operation_has_markup() -> None:
+    for kind in OPERATIONS.values():
+        made = operation_command(operation_name(kind))
+        assert "`" not in "".join([made.help, *(option.help or "" for option in made.params)]), kind
 
 
 @pytest.mark.parametrize(

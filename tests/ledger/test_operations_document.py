@@ -8,6 +8,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 from pathlib import Path
+from typing import Any
 
 import pytest
 
@@ -16,9 +17,20 @@ from p2pledger.ledger.market.catalogue import RULES
 from p2pledger.ledger.market.move import GUARDS, SUPPLY_GUARDS
 from p2pledger.primitives.chain.transactions import OPERATIONS
 from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.notation.meanings import default_text, meaning
 from p2pledger.primitives.notation.operations import expected
 from p2pledger.primitives.reasons import REASONS
-from p2pledger.primitives.schema.forms import Field, Form, ListOf, Operation, Record, Row, Shape, operation_name
+from p2pledger.primitives.schema.forms import (
+    Field,
+    Form,
+    ListOf,
+    Operation,
+    Record,
+    Reference,
+    Row,
+    Shape,
+    operation_name,
+)
 from tests.golden import check_golden
 
 DOCUMENT = Path(__file__).resolve().parents[2] / "docs/reference/operations.md"
@@ -47,10 +59,15 @@ PREAMBLE = """\
 
 A transaction carries a list of operations; all of them succeed, or nothing changes. On the wire an operation is the
 array of its code and its fields in the order of its table ([protocol](protocol/transactions.md));
-any other encoding is refused before it reaches the ledger. The last column gives a field's text form, which
+any other encoding is refused before it reaches the ledger. The column *as text* gives the notation that
 commands, scenario files and views share. An operation that creates an object may carry a *salt*, which
 distinguishes otherwise equal objects. The object's identifier is derived from it ([tags](protocol/encoding.md)), and
 clients choose a random salt if none is given.
+
+Amounts are in whole units of their asset; `150 units` means smallest units. Four fields differ in the library, in files
+and under the former spellings (`market join-market`): in `cap`, `tolerance`, `most_amount` and a link's `limit`, a
+plain integer counts smallest units, with a warning. The commands on this page read whole units there too, and refuse
+a plain integer if its asset is unknown.
 
 Refusals are checked in the order listed, and the first that applies decides. Those in parentheses arise earlier,
 while the signers are determined. *The guards* are checked whenever units move. [Reason codes](reason-codes.md)
@@ -124,21 +141,19 @@ def limit(most: int) -> str:
     return {2**64 - 1: "2^64 - 1", 2**32 - 1: "2^32 - 1"}.get(most, f"{most:,}")
 
 
-def field_rows(form: Form, above: str = "") -> Iterator[str]:
+def fields_of(kind: type[Any] | None, form: Form, above: str = "") -> Iterator[tuple[str, type[Any] | None, Field]]:
+    """Every field with its path and its dataclass, including those of records. A row has no dataclass."""
     for field in form:
-        name = f"{above}{field.name}"
-        yield f"| `{name}` | {encoding(field.shape)} | {expected(field)} |"
-        yield from field_rows(inside(field), f"{name}.")
+        yield above + field.name, kind, field
+        item = field.item if isinstance(field, ListOf) else field
+        if isinstance(item, Record | Row):
+            yield from fields_of(item.kind if isinstance(item, Record) else None, item.form, f"{above}{field.name}.")
 
 
-def inside(field: Field) -> Form:
-    """The fields of a record, or of the records in a list."""
-    if isinstance(field, ListOf):
-        return inside(field.item)
-    if isinstance(field, Record):
-        form: Form = field.kind.form
-        return form
-    return field.form if isinstance(field, Row) else ()
+def field_rows(operation: type[Operation]) -> Iterator[str]:
+    for name, kind, field in fields_of(operation, operation.form):
+        meant, default = (marked(meaning(kind, field.name)), default_text(kind, field)) if kind else ("", "")
+        yield f"| `{name}` | {meant} | {expected(field)} | {default and f'`{default}`'} | {encoding(field.shape)} |"
 
 
 def operation_part(kind: type[Operation]) -> Iterator[str]:
@@ -146,9 +161,9 @@ def operation_part(kind: type[Operation]) -> Iterator[str]:
     yield ""
     yield marked(kind.__doc__ or "")
     yield ""
-    yield "| field | encoding | as text |"
-    yield "|---|---|---|"
-    yield from field_rows(kind.form)
+    yield "| field | meaning | as text | default | encoding |"
+    yield "|---|---|---|---|---|"
+    yield from field_rows(kind)
     yield ""
     yield "| | |"
     yield "|---|---|"
@@ -213,6 +228,18 @@ def test_the_document_is_what_the_code_says(rewrite: bool) -> None:
 
 def test_the_page_of_reasons_is_what_the_code_says(rewrite: bool) -> None:
     check_golden(REASONS_PAGE, reasons_page(), rewrite=rewrite)
+
+
+def test_every_field_is_described_unless_its_name_and_type_say_it_all() -> None:
+    """An identifier needs no description if it is named after its object, such as `instruction`."""
+    missing = [
+        f"{operation_name(operation)}.{name}"
+        for operation in OPERATIONS.values()
+        for name, kind, field in fields_of(operation, operation.form)
+        if kind and not meaning(kind, field.name) and field.name not in ("salt", "asset", "amount")
+        if not isinstance(field, Reference) or field.name in ("against", "lifts")
+    ]
+    assert not missing, "write a docstring below each of these fields"
 
 
 def test_every_reason_of_a_receipt_has_somebody_who_refuses_by_it() -> None:

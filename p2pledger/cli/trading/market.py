@@ -1,8 +1,8 @@
 """One command for each ledger operation, generated from its schema.
 
-The fields of an operation are the options, parsed by ``notation/operations.py``, and its docstring is the help. A node
-reports the required signers from the operation's rule; the keys come from the cluster's directory. A new operation
-therefore needs only a place in ``layout.py``.
+The fields of an operation are the options, parsed by ``notation/operations.py``, and its docstrings are the help. A
+node reports the required signers from the operation's rule; the keys come from the cluster's directory. A new
+operation therefore needs only a place in ``layout.py``.
 
 Commands are generated on lookup, so that ``p2pledger --help`` does not load the operations.
 """
@@ -10,6 +10,7 @@ Commands are generated on lookup, so that ``p2pledger --help`` does not load the
 from __future__ import annotations
 
 import inspect
+import re
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, Final
@@ -32,7 +33,7 @@ if TYPE_CHECKING:
     from p2pledger.cluster.remote import Remote
     from p2pledger.primitives.keys import Keypair
     from p2pledger.primitives.notation.operations import Names
-    from p2pledger.primitives.schema.forms import Operation
+    from p2pledger.primitives.schema.forms import Field, Operation
 
 __all__ = ["app", "known_names", "send_operation"]
 
@@ -44,13 +45,20 @@ _FIELD: Final = "field_"
 
 _OTHER_NAMES: Final = {INSTRUCTION: "reference, its ", "contract": "contractID, its ", "proposal": "number, its "}
 
-_NOTATION: Final = (
-    "Amounts are decimal numbers. Separate list items with commas, and records with semicolons. Write dates as "
-    "2026-03-02, and times in ISO 8601 with an offset. docs/reference/operations.md says who may send the operation."
-)
+_FORMATS: Final = {
+    "PARTY": "the name of a party or the identifier of an account",
+    "ASSET": "an instrument and its register, such as DE0005140008@CSDC or CNY@ICBC",
+    "AMOUNT": "a decimal number such as 100 or 1050.25",
+    "DATE": "written as 2026-03-02",
+    "TIME": "written as 2026-03-02T10:00:00+08:00",
+}
+"""Explained once below the options, for the placeholders that a command uses."""
+
+_REFERENCE: Final = "docs/reference/operations.md says who may send the operation."
 
 ZoneOption: Final = typer.Option(
     "--zone",
+    metavar="ZONE",
     help="A time zone such as Europe/Berlin, instead of --utc-offset and --offset-changes. Its daylight "
     "saving changes are written into the calendar, as many as fit.",
 )
@@ -97,8 +105,8 @@ def operation_command(operation: str, *, whole_units: bool = False) -> Any:
     of ``Names``, and is off under the released spellings.
     """
     from p2pledger.api.zones import ZONED
-    from p2pledger.primitives.notation.descriptions import default_text, field_notes
-    from p2pledger.primitives.notation.operations import NAMES, expected, may_be_left_out
+    from p2pledger.primitives.notation.meanings import placeholder
+    from p2pledger.primitives.notation.operations import NAMES, may_be_left_out
 
     name, kind = operation.replace("_", "-"), NAMES[operation]
 
@@ -109,7 +117,7 @@ def operation_command(operation: str, *, whole_units: bool = False) -> Any:
         fields = {key: value for key, value in texts.items() if value is not None}
         send_operation(name, fields, **rest, whole_units=whole_units)
 
-    parameters, notes = [], field_notes(kind)
+    parameters = []
     has_zone = operation == ZONED
     if has_zone:
         asked = Annotated[str | None, ZoneOption]
@@ -117,14 +125,8 @@ def operation_command(operation: str, *, whole_units: bool = False) -> Any:
         parameters.append(named)
     for item in kind.form:
         may_lack = may_be_left_out(kind, item) or (has_zone and item.name == "utc_offset")
-        takes = expected(item)
-        if record := record_kinds(kind.form).get(item.name):
-            takes = f"the {record}'s {_OTHER_NAMES.get(record, '')}identifier or a unique prefix of it"
-        if item.name == "only":
-            takes = "controllers' names or identifiers, as 'account positions' prints them, separated by commas"
-        default = default_text(kind, item)
-        said = notes.get(item.name, ""), f"{takes[0].upper()}{takes[1:]}.", default and f"By default {default}."
-        option = typer.Option(f"--{item.name.replace('_', '-')}", help=" ".join(filter(None, said)))
+        explained = _option_help(kind, item, whole_units=whole_units)
+        option = typer.Option(_flag(item.name), metavar=placeholder(item), help=explained, show_default=False)
         parameters.append(
             inspect.Parameter(
                 _FIELD + item.name,
@@ -152,8 +154,34 @@ def operation_command(operation: str, *, whole_units: bool = False) -> Any:
     run.__signature__ = inspect.Signature(parameters)  # type: ignore[attr-defined]
     run.__annotations__ = {item.name: item.annotation for item in parameters}
     single = typer.Typer(add_completion=False, rich_markup_mode=None)
-    single.command(name, help=inspect.cleandoc(kind.__doc__ or ""), epilog=_NOTATION)(run)
+    used = {placeholder(item).removesuffix(",...") for item in kind.form}
+    epilog = " ".join([*(f"{word} is {form}." for word, form in _FORMATS.items() if word in used), _REFERENCE])
+    single.command(name, help=_for_terminal(inspect.cleandoc(kind.__doc__ or ""), kind), epilog=epilog)(run)
     return typer.main.get_command(single)
+
+
+def _flag(field: str) -> str:
+    return f"--{field.replace('_', '-')}"
+
+
+def _option_help(kind: type[Operation], field: Field, *, whole_units: bool) -> str:
+    from p2pledger.primitives.notation.meanings import field_help
+    from p2pledger.primitives.schema.forms import Amount
+
+    form = ""
+    if record := record_kinds(kind.form).get(field.name):
+        form = f"the {record}'s {_OTHER_NAMES.get(record, '')}identifier or a unique prefix of it"
+    elif field.name == "only":
+        form = "controllers' names or identifiers, as 'account positions' prints them"
+    elif isinstance(field, Amount) and field.counted and field.of and not whole_units:
+        form = "a plain integer counts smallest units here: write 5.00 for five whole units"
+    return _for_terminal(field_help(kind, field, form), kind)
+
+
+def _for_terminal(text: str, kind: type[Operation]) -> str:
+    """Replace the code markup of a docstring: a field becomes its option, and other code is quoted."""
+    fields = {field.name for field in kind.form}
+    return re.sub(r"`+([^`]+)`+", lambda code: _flag(code[1]) if code[1] in fields else f"'{code[1]}'", text)
 
 
 def send_operation(

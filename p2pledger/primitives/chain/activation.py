@@ -50,8 +50,11 @@ class ActivateRules(Operation):
     code: ClassVar[int] = 15
     rules_version: ClassVar[int] = 3
     version: Annotated[int, within(1, 2**32 - 1)]
+    """The rules version to activate."""
     epoch: int
+    """The first epoch under that version: the epoch after the next, or a later one."""
     approvals: Annotated[tuple[Approval, ...], within(1, _MOST_APPROVALS), ASCENDING]
+    """The keys and signatures of the current validators that approve."""
 
     @classmethod
     def approved(cls, network_id: bytes, version: int, epoch: int, keypairs: Iterable[Keypair]) -> ActivateRules:

@@ -22,8 +22,11 @@ class AttestLatency(Operation):
     code: ClassVar[int] = 25
     rules_version: ClassVar[int] = 4
     validator: PublicKey
+    """The validator's node key."""
     period: int
+    """The height at which the current period began; 0 if capacity is not elastic."""
     latency_ms: Annotated[int, within(1, MOST_LATENCY_MS)]
+    """The median block latency, in milliseconds."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -63,7 +63,9 @@ class Transfer(Operation):
     code: ClassVar[int] = 1
     rules_version: ClassVar[int] = 1
     source: Account
+    """The account that delivers the units."""
     target: Account
+    """The account that receives the units."""
     asset: AssetName
     amount: Amount
 
@@ -75,9 +77,11 @@ class Lock(Operation):
     code: ClassVar[int] = 2
     rules_version: ClassVar[int] = 1
     account: Account
+    """The account that owns the units."""
     asset: AssetName
     amount: Amount
     controller: Account
+    """The only account that can release them."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,9 +91,11 @@ class Release(Operation):
     code: ClassVar[int] = 3
     rules_version: ClassVar[int] = 1
     account: Account
+    """The account that owns the units."""
     asset: AssetName
     amount: Amount
     controller: Account
+    """The account that controls the lock."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -100,6 +106,7 @@ class Issue(Operation):
     rules_version: ClassVar[int] = 1
     asset: AssetName
     target: Account
+    """The account that receives the new units."""
     amount: Amount
 
 
@@ -111,6 +118,7 @@ class Redeem(Operation):
     rules_version: ClassVar[int] = 1
     asset: AssetName
     source: Account
+    """The account whose free units are destroyed."""
     amount: Amount
 
 
@@ -121,10 +129,15 @@ class Define(Operation):
     code: ClassVar[int] = 6
     rules_version: ClassVar[int] = 1
     asset: AssetName
+    """The new asset: an ISIN or a currency code, and its register."""
     kind: Annotated[int, fields.Choice("kind", AssetKind)]
+    """Whether it is a security or money."""
     decimals: Annotated[int, within(0, 18)]
+    """The number of decimal places of its amounts."""
     issuer: Account
+    """The account that may issue and redeem it."""
     name: Annotated[str, within(1, 200), beyond(64, 4)]
+    """Its display name."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -134,8 +147,10 @@ class Open(Operation):
     code: ClassVar[int] = 7
     rules_version: ClassVar[int] = 1
     opener: Account
+    """The existing account that opens the new one."""
     salt: Salt
     policy: Policy
+    """The keys that sign for the new account, and their threshold."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -145,7 +160,9 @@ class SetPolicy(Operation):
     code: ClassVar[int] = 8
     rules_version: ClassVar[int] = 1
     account: Account
+    """The account whose policy is replaced."""
     policy: Policy
+    """The new keys and threshold. Its version must be the current one plus 1."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -155,8 +172,11 @@ class Pay(Operation):
     code: ClassVar[int] = 9
     rules_version: ClassVar[int] = 1
     source: Account
+    """The account that pays."""
     target: Account
+    """The account that is paid."""
     amount: int
+    """The amount of native money, which has no decimals."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -166,9 +186,12 @@ class Stake(Operation):
     code: ClassVar[int] = 10
     rules_version: ClassVar[int] = 1
     account: Account
+    """The account that owns the stake."""
     amount: int
+    """The amount of native money, which has no decimals."""
     salt: Salt
     key: PublicKey
+    """The public key of the producer or delegate."""
 
     @property
     def id(self) -> bytes:
@@ -183,6 +206,7 @@ class Unstake(Operation):
     code: ClassVar[int] = 11
     rules_version: ClassVar[int] = 1
     account: Account
+    """The account that owns the stake."""
     stake: Reference
 
 
@@ -196,6 +220,7 @@ class SetFinality(Operation):
     rules_version: ClassVar[int] = 1
     asset: AssetName
     confirmations: int
+    """The depth in blocks at which a block counts as final. 0 leaves it to the engine."""
 
 
 _Seat: TypeAlias = Annotated[Validator, Record("seat", Validator)]
@@ -210,8 +235,11 @@ class SetValidators(Operation):
     code: ClassVar[int] = 13
     rules_version: ClassVar[int] = 1
     epoch: int
+    """The first epoch of the new set: the epoch after the next."""
     seats: Annotated[tuple[_Seat, ...], within(1, _MAX_SEATS), ASCENDING]
+    """The complete new validator set."""
     approvals: Annotated[tuple[Approval, ...], within(1, _MAX_SEATS), ASCENDING]
+    """The keys and signatures of the current validators that approve."""
 
     @classmethod
     def approved(
@@ -236,7 +264,9 @@ class Report(Operation):
     code: ClassVar[int] = 14
     rules_version: ClassVar[int] = 1
     first: Annotated[bytes, within(1, _MAX_STATEMENT)]
+    """One of the two signed statements."""
     second: Annotated[bytes, within(1, _MAX_STATEMENT)]
+    """The statement that conflicts with it."""
 
 
 _KINDS: Final[tuple[type[Operation], ...]] = (

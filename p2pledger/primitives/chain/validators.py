@@ -35,8 +35,11 @@ class Validator(Formed):
     """One seat: the node's public key (32 bytes), its weight, and the name of its operator."""
 
     key: PublicKey
+    """The node's public key."""
     weight: Annotated[int, within(1, 2**32 - 1)] = 1
+    """Its voting weight."""
     name: Annotated[str, within(0, 64)] = ""
+    """The name of its operator."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -64,22 +64,31 @@ class AnnounceAction(Operation):
     """The issuer's account that funds the action."""
     salt: Salt
     kind: ActionKind
+    """The type of corporate action."""
     asset: AssetName
+    """The asset whose holders are paid."""
     per: Amount
+    """The holding for which ``amount`` is paid."""
     money: AssetName
+    """The asset in which holders are paid."""
     amount: Amount
+    """The payment for each ``per`` units or, with a rate, their principal."""
     record_day: Day
-    """The holders at the end of this day are paid."""
+    """The record date. The holders at the end of this day are paid."""
     payment_day: Day
+    """The payment date: a business day after the record date."""
     calendar: Annotated[str, within(0, 16)] = ""
-    """The register's calendar, which fixes the end of the record date and the payment time. Empty: UTC."""
+    """The calendar that fixes the end of the record date and the payment time. Omit it for UTC."""
     rounding: Rounding = Rounding.DOWN
+    """How payments are rounded to the money's smallest unit."""
     rate: Rate = NO_RATE
+    """The annual interest rate. It applies only with ``year_days``."""
     days: Annotated[int, within(0, 100_000)] = 0
+    """The numerator of the day count fraction: the days of the interest period."""
     year_days: Annotated[int, within(0, 100_000)] = 0
-    """0 pays ``amount`` as given, and ignores the rate."""
+    """The denominator of the day count fraction. 0 pays ``amount`` as given, and ignores the rate."""
     ex_day: Day = 0
-    """The ex-date of a dividend: buyers from this day on do not get it. 0: the day after the record date."""
+    """The ex-date of a dividend: buyers from this day on do not get it. Omit it for the day after the record date."""
 
     @property
     def id(self) -> bytes:
@@ -108,6 +117,7 @@ class FundAction(Operation):
     rules_version: ClassVar[int] = 4
     action: Reference
     money: AssetName
+    """The asset in which the action pays."""
     amount: Amount
 
 
@@ -124,12 +134,15 @@ class ServiceBond(Operation):
     by: Account
     """The issuer's account from which payments are drawn."""
     asset: AssetName
+    """The bond."""
     per: Amount
+    """The holding for which the terms give the payments."""
     terms: Annotated[bytes, within(1, 4_096)]
     """The canonical encoding of the terms (docs/market/contracts.md)."""
     record_days: Annotated[int, within(1, 30)] = 1
     """Business days from the record date to the payment date."""
     rounding: Rounding = Rounding.DOWN
+    """How payments are rounded to the money's smallest unit."""
     publishers: Annotated[tuple[Account, ...], within(0, 4)] = ()
     """The sources of rates, in order of precedence."""
     greatest_age: Annotated[int, within(0, 10_000)] = 0

@@ -56,8 +56,11 @@ class HalfDay(Formed):
     """
 
     day: Day
+    """The date."""
     cut_off_minute: TimeOfDay
+    """The local time of its cut-off."""
     settlement_minute: Annotated[TimeOfDay, within(0, AS_ON_OTHER_DAYS)] = AS_ON_OTHER_DAYS
+    """The local time of its settlement. 24:00 derives it from the usual time."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,7 +68,9 @@ class OffsetChange(Formed):
     """The market's offset from UTC from this time on."""
 
     time_ms: TimeMs
+    """The moment of the change."""
     utc_offset: UtcOffset
+    """The new offset from UTC."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,21 +80,29 @@ class SetCalendar(Operation):
     code: ClassVar[int] = 60
     rules_version: ClassVar[int] = 1
     by: Account
+    """An operator, a depository or a venue. Only its creator can replace a calendar."""
     name: _CalendarName
+    """The calendar's name, which also names its market."""
     utc_offset: UtcOffset
-    """It applies until the first of the ``offset_changes``."""
+    """The market's offset from UTC, until the first of the ``offset_changes``. Required without a time zone."""
     weekend: Annotated[tuple[Weekday, ...], within(0, 6), ASCENDING]
-    """Weekdays without business; Monday is stored as 0."""
+    """The weekdays without business. Omit them for a market that opens every day."""
     holidays: Annotated[tuple[_Holiday, ...], within(0, 4096), beyond(1024, 4), ASCENDING]
+    """Other dates without business."""
     opening_minute: TimeOfDay
+    """The local time at which the market opens."""
     cut_off_minute: Annotated[TimeOfDay, within(0, 1440)]
-    """The local time of the cut-off, including its first second; 24:00 (minute 1440) allows the whole day."""
+    """The local time of the cut-off, including its first second. 24:00 allows the whole day."""
     settlement_minute: TimeOfDay
+    """The local time of scheduled settlement, between opening and cut-off."""
     late: Lateness
+    """Whether an instruction that misses the cut-off is refused, or moved to the next business day."""
     working_days: Annotated[tuple[_WorkingDay, ...], within(0, 1024), ASCENDING, since(4)] = ()
     """Weekend days that are business days nevertheless."""
     half_days: Annotated[tuple[HalfDay, ...], within(0, 1024), ASCENDING, since(4)] = ()
+    """Dates with an earlier cut-off, each with that time and optionally a settlement time."""
     offset_changes: Annotated[tuple[OffsetChange, ...], within(0, MOST_OFFSET_CHANGES), ASCENDING, since(4)] = ()
+    """Changes of the offset from UTC, such as for daylight saving time."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,9 +112,13 @@ class CloseDay(Operation):
     code: ClassVar[int] = 62
     rules_version: ClassVar[int] = 4
     by: Account
+    """The calendar's creator."""
     calendar: _CalendarName
+    """The calendar's name."""
     day: Day
+    """The business day to close."""
     reason: Annotated[str, within(1, 100)]
+    """The reason, which is recorded in the calendar."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -111,8 +128,11 @@ class ReopenDay(Operation):
     code: ClassVar[int] = 63
     rules_version: ClassVar[int] = 4
     by: Account
+    """The calendar's creator."""
     calendar: _CalendarName
+    """The calendar's name."""
     day: Day
+    """The closed day to reopen."""
 
 
 CALENDAR_OPERATIONS: Final = (SetCalendar, CloseDay, ReopenDay)

@@ -37,7 +37,9 @@ class AgreeContract(Operation):
     code: ClassVar[int] = 88
     rules_version: ClassVar[int] = 4
     by: Account
+    """The side from whose viewpoint the terms are written."""
     other: Account
+    """The counterparty."""
     salt: Salt
     terms: Annotated[bytes, within(1, 4_096)]
     """The canonical encoding of the terms (docs/market/contracts.md)."""
@@ -60,6 +62,7 @@ class SecureContract(Operation):
     rules_version: ClassVar[int] = 4
     contract: Reference
     by: Account
+    """The side that pledges."""
     asset: AssetName
     amount: Amount
 
@@ -85,6 +88,7 @@ class ExerciseContract(Operation):
     rules_version: ClassVar[int] = 4
     contract: Reference
     by: Account
+    """The lender, or the buyer of the option."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -103,11 +107,13 @@ class PublishValue(Operation):
     code: ClassVar[int] = 93
     rules_version: ClassVar[int] = 4
     by: Account
+    """The publisher."""
     name: Annotated[str, within(1, 64)]
     """The name that contracts use, such as ``SHIBOR-3M``."""
     day: Day
+    """The date for which the value holds."""
     value: Annotated[str, within(1, 44)]
-    """A plain number such as ``0.018``, in its shortest form."""
+    """The price or rate: a plain number such as ``0.018``, in its shortest form."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -116,6 +122,7 @@ class Eligible(Formed):
 
     asset: AssetName
     haircut: Rate
+    """The share of its value that does not count."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -126,12 +133,14 @@ class AgreeMargin(Operation):
     rules_version: ClassVar[int] = 4
     contract: Reference
     money: AssetName
+    """The money in which the contract is valued."""
     threshold: Amount = 0
     """The exposure that may remain without collateral."""
     minimum_transfer: Amount = 0
-    """Smaller amounts are neither called nor returned."""
+    """The minimum transfer amount: smaller amounts are neither called nor returned."""
     mark: Annotated[str, within(0, 64)] = ""
-    """The published value that gives the contract's worth to its side ``by``. Empty: the amount lent."""
+    """The name of the published value that gives the contract's worth to its side ``by``. Required except for a loan,
+    which is otherwise valued at the amount lent."""
     eligible: Annotated[tuple[Eligible, ...], within(0, 16)] = ()
     """The assets accepted as collateral in addition to the money."""
 

@@ -42,10 +42,12 @@ class SetLimit(Operation):
     grantor: Account
     """The broker, venue or counterparty; for a trust limit the account itself."""
     account: Account
+    """The account that is limited."""
     kind: LimitKind
+    """The type of limit."""
     asset: AssetName
     limit: Amount
-    """0 stops new trades."""
+    """The most that the account may owe in open trades or, for a trust limit, hold. 0 stops new trades."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,7 +59,9 @@ class EndLimit(Operation):
     by: Account
     """The grantor. A customer may also end a credit line that is not in use."""
     account: Account
+    """The account that is limited."""
     kind: LimitKind
+    """The type of limit."""
     asset: AssetName
 
 
@@ -68,11 +72,13 @@ class CommitUnits(Operation):
     code: ClassVar[int] = 118
     rules_version: ClassVar[int] = 4
     account: Account
+    """The account that owns the units."""
     venue: Account
+    """The venue that may settle against them."""
     asset: AssetName
     amount: Amount
     calendar: Annotated[str, within(0, 16)] = ""
-    """The calendar whose midnight ends the day; empty: UTC."""
+    """The calendar whose midnight ends the day. Omit it for UTC."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,11 +88,13 @@ class ReserveUnits(Operation):
     code: ClassVar[int] = 119
     rules_version: ClassVar[int] = 4
     venue: Account
+    """The venue that reserves the units."""
     account: Account
+    """The account that owns them."""
     asset: AssetName
     amount: Amount
     calendar: Annotated[str, within(0, 16)] = ""
-    """The calendar whose midnight ends the day; empty: UTC."""
+    """The calendar whose midnight ends the day. Omit it for UTC."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,12 +104,14 @@ class ReleaseUnits(Operation):
     code: ClassVar[int] = 120
     rules_version: ClassVar[int] = 4
     by: Account
-    """The account or the venue."""
+    """The account, to release unused units, or the venue, to release its reservation."""
     account: Account
+    """The account that owns the units."""
     venue: Account
+    """The venue to which they are committed."""
     asset: AssetName
     amount: Amount = 0
-    """0: all that can be released."""
+    """The amount to release. 0 releases as much as possible."""
 
 
 CREDIT_OPERATIONS: Final = (SetLimit, EndLimit, CommitUnits, ReserveUnits, ReleaseUnits)

@@ -42,13 +42,14 @@ class PostDraft(Operation):
     code: ClassVar[int] = 45
     rules_version: ClassVar[int] = 4
     by: Account
+    """The account that posts the draft."""
     salt: Salt
     operations: Annotated[
         tuple[Annotated[bytes, Blob("operation", 1, MOST_DRAFT_BYTES)], ...], within(1, MOST_DRAFT_OPERATIONS)
     ]
-    """Each is the canonical array of an operation."""
+    """The draft's operations, each in its canonical encoding."""
     expires_ms: TimeMs
-    """The last moment at which it can be signed and executed."""
+    """The deadline for signing and executing it, at most 30 days ahead."""
 
     @property
     def id(self) -> bytes:
@@ -64,6 +65,7 @@ class SignDraft(Operation):
     rules_version: ClassVar[int] = 4
     draft: Reference
     by: Account
+    """The account that signs."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,6 +79,7 @@ class ExecuteDraft(Operation):
     rules_version: ClassVar[int] = 4
     draft: Reference
     by: Account
+    """The account that posted the draft, or one whose signature it needs."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,7 +90,9 @@ class DeclineDraft(Operation):
     rules_version: ClassVar[int] = 4
     draft: Reference
     by: Account
+    """The account that posted the draft, or one whose signature it needs."""
     reason: Annotated[str, within(0, 200)] = ""
+    """The reason, which is recorded with the draft."""
 
 
 DRAFT_OPERATIONS: Final = (PostDraft, SignDraft, ExecuteDraft, DeclineDraft)

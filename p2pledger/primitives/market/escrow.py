@@ -32,17 +32,24 @@ class OpenEscrow(Operation):
     code: ClassVar[int] = 82
     rules_version: ClassVar[int] = 1
     account: Account
+    """The account that owns the units."""
     salt: Salt
     asset: AssetName
     amount: Amount
     beneficiary: Account
+    """The account that receives them on fulfilment."""
     signers: Annotated[tuple[_Signer, ...], within(0, _MOST_SIGNERS), ASCENDING] = ()
+    """Condition: the accounts of which ``threshold`` must sign the fulfilment."""
     threshold: Annotated[int, within(0, _MOST_SIGNERS)] = 0
+    """The number of ``signers`` that must sign. Required with them."""
     after_ms: TimeMs = 0
+    """Condition: the earliest time of fulfilment."""
     after_height: int = 0
+    """Condition: the earliest block height of fulfilment."""
     preimage_hash: Annotated[Digest, OPTIONAL] = b""
+    """Condition: the SHA-256 hash of a secret that the fulfilment must reveal."""
     expires_ms: TimeMs = 0
-    """The last time at which it can be fulfilled. It must be given. Afterwards the units are returned."""
+    """Required: the deadline for fulfilment, after which the units are returned."""
 
     @property
     def id(self) -> bytes:
@@ -58,8 +65,9 @@ class FulfilEscrow(Operation):
     rules_version: ClassVar[int] = 1
     escrow: Reference
     signers: Annotated[tuple[_Signer, ...], within(0, _MOST_SIGNERS), ASCENDING] = ()
-    """The escrow's signers who sign this. If it has none, any account of the sender."""
+    """The escrow's signers who sign this fulfilment."""
     preimage: Annotated[bytes, within(0, 256)] = b""
+    """The secret, if the escrow has a hash condition."""
 
 
 @dataclass(frozen=True, slots=True)

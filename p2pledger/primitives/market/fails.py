@@ -33,7 +33,9 @@ class PenaltyRate(Formed):
     """The penalty for one business day of delay in a category of securities."""
 
     category: Annotated[str, within(1, 24)]
+    """The category's name."""
     rate: Rate
+    """The penalty for each business day."""
     cfi: Annotated[str, within(0, 6)] = ""
     """Securities whose CFI code has this prefix belong to the category, unless the market assigns another."""
 
@@ -44,6 +46,7 @@ class Categorised(Formed):
 
     asset: AssetName
     category: Annotated[str, within(0, 24)]
+    """The name of its category."""
 
 
 EU_2017_389: Final = (
@@ -69,13 +72,15 @@ class SetFailRules(Operation):
     code: ClassVar[int] = 123
     rules_version: ClassVar[int] = 4
     by: Account
+    """The calendar's creator."""
     calendar: Annotated[str, within(1, 16)]
+    """The name of the market's calendar."""
     money: AssetName
-    """Reference prices are quoted, and penalties paid, in this money."""
+    """The money in which reference prices are quoted and penalties paid."""
     publishers: Annotated[tuple[Account, ...], within(1, 4)]
     """The sources of reference prices, in order of precedence."""
     rates: Annotated[tuple[PenaltyRate, ...], within(1, 32)] = EU_2017_389
-    """The last one applies to securities of no other category."""
+    """The daily penalty rate of each category. The last applies to securities of no other category."""
     securities: Annotated[tuple[Categorised, ...], within(0, 1_000)] = ()
     """Categories of single securities, added to the market's earlier ones."""
     cash_rate: Rate = NO_RATE
@@ -83,9 +88,9 @@ class SetFailRules(Operation):
     greatest_age: Annotated[int, within(0, 10_000)] = 0
     """Days after its own date for which a published price stays valid."""
     buy_in_days: Annotated[int, within(0, 20)] = 4
-    """Business days from the settlement date to the buy-in; 0: there is none."""
+    """Business days from the settlement date to the buy-in. 0 means no buy-in."""
     retry_minutes: Annotated[int, within(0, 1_440)] = 0
-    """Minutes between retries of a failing trade until the cut-off, at least 5; 0: once a business day."""
+    """Minutes between retries of a failing trade until the cut-off, at least 5. 0 retries once a business day."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,10 +100,13 @@ class AuthorisePenalties(Operation):
     code: ClassVar[int] = 124
     rules_version: ClassVar[int] = 4
     account: Account
+    """The account to debit."""
     calendar: Annotated[str, within(1, 16)]
+    """The name of the market's calendar."""
     money: AssetName
+    """The money of the market's penalties."""
     daily_limit: Amount
-    """0 ends the mandate."""
+    """The most that may be debited in one day. 0 ends the mandate."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,9 +116,13 @@ class AllowPartial(Operation):
     code: ClassVar[int] = 125
     rules_version: ClassVar[int] = 4
     account: Account
+    """The account that gives or refuses its consent."""
     on: bool
+    """Whether partial settlement is allowed."""
     instruction: Annotated[Reference, OPTIONAL] = b""
+    """Limits the choice to this trade."""
     asset: Annotated[AssetName, OPTIONAL] = b""
+    """Limits the choice to this security."""
     least: Amount = 0
     """The minimum quantity of a part. It needs ``asset``."""
 
@@ -123,8 +135,11 @@ class SettlePart(Operation):
     rules_version: ClassVar[int] = 4
     instruction: Reference
     by: Account
+    """A participant in the trade."""
     asset: AssetName
+    """The security that the trade delivers."""
     quantity: Amount
+    """The quantity that settles now."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -132,7 +147,9 @@ class Allocation(Formed):
     """One account's share of a block trade."""
 
     account: Account
+    """The sub-account."""
     quantity: Amount
+    """Its quantity."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -145,7 +162,9 @@ class AllocateBlock(Operation):
     account: Account
     """The buyer or seller of the block."""
     asset: AssetName
+    """The security that the block delivers."""
     allocations: Annotated[tuple[Allocation, ...], within(1, 128)]
+    """The sub-accounts and their quantities, which must add up to the block."""
     agreed_by: Annotated[tuple[Account, ...], within(0, 16)] = ()
     """Other sides of the trade who sign. Not needed if they allow parts and all sub-accounts are the same party's."""
 

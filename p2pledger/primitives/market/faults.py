@@ -21,8 +21,9 @@ class RetryTask(Operation):
     code: ClassVar[int] = 128
     rules_version: ClassVar[int] = 5
     by: Account
+    """A party to the task, or an operator."""
     task: _Task
-    """As `p2pledger party parked` lists it."""
+    """The task's key, as ``p2pledger party parked`` lists it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,8 +33,9 @@ class CancelTask(Operation):
     code: ClassVar[int] = 129
     rules_version: ClassVar[int] = 5
     by: Account
+    """A party to the task, or an operator."""
     task: _Task
-    """As `p2pledger party parked` lists it."""
+    """The task's key, as ``p2pledger party parked`` lists it."""
 
 
 FAULT_OPERATIONS: Final = (RetryTask, CancelTask)

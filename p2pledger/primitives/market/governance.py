@@ -46,7 +46,9 @@ class Option(Formed):
     """Encoded changes that are made together or not at all."""
 
     name: Annotated[str, within(1, 32)]
+    """The name by which voters choose it."""
     changes: Annotated[tuple[_Change, ...], within(1, MOST_CHANGES)]
+    """The encoded changes."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,10 +61,14 @@ class Propose(Operation):
     code: ClassVar[int] = 20
     rules_version: ClassVar[int] = 4
     by: Account
+    """The voter who makes the proposal."""
     salt: Salt
     title: _Title
+    """The title that voters see."""
     options: Annotated[tuple[Option, ...], within(1, MOST_OPTIONS)]
+    """The alternatives to vote on."""
     height: Annotated[int, within(0, 2**62)] = 0
+    """The earliest block height at which the changes are enacted. 0 sets none."""
 
     @property
     def id(self) -> bytes:
@@ -79,10 +85,12 @@ class CastVote(Operation):
     code: ClassVar[int] = 21
     rules_version: ClassVar[int] = 4
     by: Account
+    """The voter."""
     proposal: Reference
     ranking: Annotated[
         tuple[Annotated[int, fields.Number("option", 0, MOST_OPTIONS)], ...], within(0, MOST_OPTIONS + 1)
     ]
+    """Option numbers, best first; 0 is no change. Omit it to abstain."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,6 +100,7 @@ class WithdrawProposal(Operation):
     code: ClassVar[int] = 18
     rules_version: ClassVar[int] = 4
     by: Account
+    """The proposer."""
     proposal: Reference
 
 
@@ -105,9 +114,12 @@ class Decree(Operation):
     code: ClassVar[int] = 22
     rules_version: ClassVar[int] = 4
     by: Account
+    """The designated operator."""
     salt: Salt
     title: _Title
+    """The title under which it is recorded."""
     changes: Annotated[tuple[_Change, ...], within(1, MOST_CHANGES)]
+    """The encoded changes."""
 
     @property
     def id(self) -> bytes:
@@ -122,10 +134,13 @@ class PortAccount(Operation):
     code: ClassVar[int] = 23
     rules_version: ClassVar[int] = 4
     account: Account
+    """The account whose custodian was expelled."""
     custodian: Account
+    """The new custodian."""
     policy: Policy
-    """Its version is ignored, since the old keys could always be one ahead."""
+    """The new keys and threshold. Its version is ignored, since the old keys could always be one ahead."""
     upper: Annotated[Account, OPTIONAL] = b""
+    """The new custodian's account at the next tier. Required unless it is a depository or a bank."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -136,9 +151,12 @@ class PortHolding(Operation):
     code: ClassVar[int] = 24
     rules_version: ClassVar[int] = 4
     account: Account
+    """The omnibus account of the expelled member."""
     customer: Account
+    """The customer whose whole share moves."""
     asset: AssetName
     target: Account
+    """An account of the customer, or another omnibus account."""
 
 
 GOVERNANCE_OPERATIONS: Final = (WithdrawProposal, Propose, CastVote, Decree, PortAccount, PortHolding)

@@ -54,7 +54,9 @@ class Leg(Formed):
     """One movement of an instruction."""
 
     giver: Account
+    """The deliverer."""
     taker: Account
+    """The receiver."""
     asset: AssetName
     amount: Amount
 
@@ -81,19 +83,26 @@ class Instruct(Operation):
     code: ClassVar[int] = 50
     rules_version: ClassVar[int] = 1
     by: Account
+    """The sender: a party to the trade, or its venue."""
     salt: Salt
     origin: Origin
+    """Whether a party or a venue sends it. A venue's instruction is already matched."""
     counterparty: Annotated[Account, OPTIONAL]
-    """The party that must agree, by a matching instruction or an affirmation; empty: all deliverers."""
+    """The party that must agree, by a matching instruction or an affirmation. Omit it for all deliverers."""
     reference: Annotated[str, within(0, 35)]
+    """The sender's own reference for the trade."""
     trade_day: Day
+    """The trade date."""
     settle_day: Day
+    """The intended settlement date."""
     calendar: Annotated[str, within(0, 16)]
-    """The calendar's name; empty: every UTC day is a business day, without a cut-off."""
+    """The market's calendar. Without one, every UTC day is a business day and has no cut-off."""
     tolerance: Annotated[Amount, counted(of="legs")]
-    """By how much a cash amount of the counterparty may differ."""
+    """How far a cash amount of the counterparty may differ and still match. The smaller of both tolerances applies."""
     leg_count: Annotated[int, within(1, MOST_LEGS)]
+    """The total number of legs, including any that are added later."""
     legs: Annotated[tuple[Leg, ...], within(0, _MOST_LEGS_AT_ONCE)]
+    """The movements; the giver delivers to the taker."""
 
     @property
     def id(self) -> bytes:
@@ -114,9 +123,11 @@ class AddLegs(Operation):
     rules_version: ClassVar[int] = 1
     instruction: Reference
     by: Account
+    """The instruction's sender."""
     first: Annotated[int, within(0, MOST_LEGS)]
     """The index of the first of these legs, which equals the number of legs entered so far."""
     legs: Annotated[tuple[Leg, ...], within(1, _MOST_LEGS_AT_ONCE)]
+    """The next movements; the giver delivers to the taker."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -127,8 +138,9 @@ class Affirm(Operation):
     rules_version: ClassVar[int] = 1
     instruction: Reference
     account: Account
+    """The participant that affirms: the counterparty, or a deliverer."""
     legs: Digest
-    """The ``legs_digest`` of the terms and all legs, which ``instruction show`` prints."""
+    """The digest of the dates and all legs, as ``p2pledger instruction show`` prints it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -139,7 +151,9 @@ class SetHold(Operation):
     rules_version: ClassVar[int] = 1
     instruction: Reference
     party: Account
+    """The participant whose hold is set or released."""
     on: bool
+    """Whether the instruction is on hold."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -150,6 +164,7 @@ class Cancel(Operation):
     rules_version: ClassVar[int] = 1
     instruction: Reference
     by: Account
+    """The participant that requests the cancellation."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -160,6 +175,7 @@ class LockInstruction(Operation):
     rules_version: ClassVar[int] = 1
     instruction: Reference
     by: Account
+    """A participant, or the venue that sent the instruction."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -170,6 +186,7 @@ class Settle(Operation):
     rules_version: ClassVar[int] = 1
     instruction: Reference
     by: Account
+    """A participant, or the venue that sent the instruction."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -179,8 +196,11 @@ class AuthoriseVenue(Operation):
     code: ClassVar[int] = 61
     rules_version: ClassVar[int] = 1
     account: Account
+    """The account that grants the authority."""
     venue: Account
+    """A party with the role venue."""
     on: bool
+    """Whether the venue has the authority."""
 
 
 INSTRUCTION_OPERATIONS: Final = (

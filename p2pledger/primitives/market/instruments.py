@@ -82,17 +82,28 @@ class Describe(Operation):
     code: ClassVar[int] = 37
     rules_version: ClassVar[int] = 1
     by: Account
+    """The depository of the asset's register."""
     asset: AssetName
     nature: Nature
+    """Whether this register carries title (native), or reflects an external register (mirror)."""
     cfi: Annotated[str, within(6, 6)]
+    """The classification code (ISO 10962), such as ESVUFR."""
     mic: Annotated[str, within(0, 4)]
+    """The market identifier code (ISO 10383) of its listing. Omit it if the asset is not listed."""
     ticker: Annotated[str, within(1, 16)]
+    """The ticker symbol."""
     currency: Annotated[str, within(3, 3)]
+    """The code of its currency (ISO 4217)."""
     issue_size: Annotated[Amount, zero_is("any")]
+    """The maximum amount outstanding."""
     issue_day: Day
+    """The issue date."""
     maturity_day: Annotated[Day, zero_is("none")]
+    """The maturity date."""
     governing_law: Annotated[str, within(1, 64)]
+    """The law that governs the instrument."""
     documents: Annotated[tuple[_Document, ...], within(0, 16)] = ()
+    """The hashes of its legal documents."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,8 +113,10 @@ class SetStatus(Operation):
     code: ClassVar[int] = 38
     rules_version: ClassVar[int] = 1
     by: Account
+    """The depository of the asset's register."""
     asset: AssetName
     status: InstrumentStatus
+    """The instrument's new status."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -113,8 +126,11 @@ class Accredit(Operation):
     code: ClassVar[int] = 39
     rules_version: ClassVar[int] = 1
     by: Account
+    """A regulator, an operator or a depository."""
     issuer: Account
+    """The party to accredit."""
     until_ms: TimeMs
+    """The end of the accreditation."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -124,9 +140,12 @@ class SetVenue(Operation):
     code: ClassVar[int] = 40
     rules_version: ClassVar[int] = 1
     by: Account
+    """The depository of the asset's register."""
     asset: AssetName
     venue: Account
+    """A party with the role venue."""
     on: bool
+    """Whether the venue may instruct in the asset."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -141,12 +160,18 @@ class SetHolderRules(Operation):
     code: ClassVar[int] = 41
     rules_version: ClassVar[int] = 1
     by: Account
+    """The depository of the asset's register."""
     asset: AssetName
     required: Annotated[tuple[Topic, ...], within(0, 8), ASCENDING] = ()
+    """The topics on which a holder must have a claim."""
     refused: Annotated[tuple[Topic, ...], within(0, 8), ASCENDING] = ()
+    """The topics on which a holder must have no claim."""
     countries: Annotated[tuple[Country, ...], within(0, 256), ASCENDING] = ()
+    """The ISO 3166-1 codes of the countries that holders may be from. Omit them to allow all."""
     most_holders: int = 0
+    """The maximum number of holders. 0 sets no limit."""
     most_share_ppm: Annotated[int, within(0, PARTS_PER_MILLION)] = 0
+    """The maximum share of one holder, in parts per million. 0 sets no limit."""
 
 
 INSTRUMENT_OPERATIONS: Final = (Describe, SetStatus, Accredit, SetVenue, SetHolderRules)

@@ -37,10 +37,15 @@ class AgreeLink(Operation):
     code: ClassVar[int] = 72
     rules_version: ClassVar[int] = 1
     source: RegisterCode
+    """The register that units leave."""
     target: RegisterCode
+    """The register that units enter."""
     instrument: Instrument
+    """The security's ISIN."""
     limit: Annotated[Amount, counted(of="instrument")]
+    """The maximum amount held at ``target`` through the link."""
     until_ms: Annotated[TimeMs, zero_is("never")] = 0
+    """The link's expiry."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,9 +55,13 @@ class EndLink(Operation):
     code: ClassVar[int] = 73
     rules_version: ClassVar[int] = 1
     depository: Account
+    """The depository of either register."""
     source: RegisterCode
+    """The register that units leave."""
     target: RegisterCode
+    """The register that units enter."""
     instrument: Instrument
+    """The security's ISIN."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,8 +71,11 @@ class Cross(Operation):
     code: ClassVar[int] = 74
     rules_version: ClassVar[int] = 1
     account: Account
+    """The account that holds the units, in both registers."""
     asset: AssetName
+    """The asset in the register that it leaves."""
     register: RegisterCode
+    """The register that it enters."""
     amount: Amount
     salt: Salt
 
@@ -85,9 +97,13 @@ class Reconcile(Operation):
     code: ClassVar[int] = 75
     rules_version: ClassVar[int] = 1
     asset: AssetName
+    """The mirror."""
     day: Day
+    """The date (UTC) of the report."""
     total: Amount
+    """The total that the external register holds at the end of that day."""
     statement: Digest
+    """The hash of the external register's statement."""
 
 
 LINK_OPERATIONS: Final = (AgreeLink, EndLink, Cross, Reconcile)

@@ -49,12 +49,18 @@ class AuthoriseMoney(Operation):
     code: ClassVar[int] = 65
     rules_version: ClassVar[int] = 1
     central_bank: Account
+    """The central bank of the currency."""
     asset: AssetName
     kind: MoneyKind
+    """Whether it is the central bank's own money (base), or a commercial bank's."""
     reserve_asset: Annotated[AssetName, OPTIONAL] = b""
+    """The base money in which the bank holds its reserves. Required for bank money."""
     reserve_account: Annotated[Account, OPTIONAL] = b""
+    """The bank's account that holds the reserves. Required for bank money."""
     attestor: Annotated[Account, OPTIONAL] = b""
+    """The independent party that attests the bank's deposits. Required for bank money."""
     greatest_age_ms: int = 0
+    """How long an attestation stays valid, in milliseconds. Required for bank money."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,9 +70,13 @@ class Attest(Operation):
     code: ClassVar[int] = 66
     rules_version: ClassVar[int] = 1
     asset: AssetName
+    """The bank's money."""
     value: Amount
+    """The deposits that back it."""
     as_of_ms: TimeMs
+    """The time at which the deposits were measured."""
     document: Digest
+    """The hash of the attestor's report."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,13 +91,19 @@ class PayAcross(Operation):
     code: ClassVar[int] = 67
     rules_version: ClassVar[int] = 1
     payer: Account
+    """The account that pays."""
     payee: Account
+    """The account that is paid."""
     source_asset: AssetName
+    """The money of the payer's bank."""
     target_asset: AssetName
+    """The money of the payee's bank."""
     amount: Amount
     salt: Salt
     expires_ms: TimeMs = 0
+    """When the payment is returned if it is still queued. Omit it to wait one day."""
     may_wait: bool = True
+    """Whether the payment is queued if reserves are short, instead of refused."""
 
     @property
     def id(self) -> bytes:
@@ -102,6 +118,7 @@ class ReleasePayment(Operation):
     code: ClassVar[int] = 68
     rules_version: ClassVar[int] = 1
     account: Account
+    """The payer, or the payer's bank."""
     payment: Reference
 
 
@@ -112,6 +129,7 @@ class CancelPayment(Operation):
     code: ClassVar[int] = 69
     rules_version: ClassVar[int] = 1
     account: Account
+    """The payer, or the payer's bank."""
     payment: Reference
 
 
@@ -130,9 +148,13 @@ class Quarantine(Operation):
     code: ClassVar[int] = 70
     rules_version: ClassVar[int] = 1
     authority: Account
+    """The central bank of the currency, or a regulator."""
     asset: AssetName
+    """The bank's money."""
     on: bool
+    """Whether the money is in quarantine."""
     document: Digest
+    """The hash of the decision."""
     locked_trades: Annotated[LockedTrades, since(4)] = LockedTrades.SETTLE
     """Whether trades that are locked in the money settle, or hold both legs while the quarantine lasts."""
 
@@ -144,8 +166,11 @@ class SetPaymentPolicy(Operation):
     code: ClassVar[int] = 71
     rules_version: ClassVar[int] = 1
     central_bank: Account
+    """The central bank of the currency."""
     currency: Annotated[str, within(3, 3)]
+    """The currency's code (ISO 4217)."""
     on: bool
+    """Whether payments must use authorised money."""
 
 
 MONEY_OPERATIONS: Final = (

@@ -44,16 +44,19 @@ class SetNetting(Operation):
     code: ClassVar[int] = 96
     rules_version: ClassVar[int] = 4
     by: Account
+    """The creator of the market's calendar."""
     market: _Market
-    """The name of its calendar."""
+    """The name of the market's calendar."""
     mode: NettingMode
+    """What is netted: nothing (gross), cash, or both cash and securities."""
     times: Annotated[tuple[TimeOfDay, ...], within(0, 96), ASCENDING] = ()
-    """When cycles close, in addition to the settlement time of the calendar."""
+    """The local times at which cycles close, in addition to the calendar's settlement time."""
     money: Annotated[AssetName, OPTIONAL] = b""
-    """The money of caps, cover and claims. A market needs one to have members."""
+    """The money of caps, cover and claims. Required for cash netting, members or a central counterparty."""
     central_counterparty: Annotated[Account, OPTIONAL] = b""
+    """The market's central counterparty, if it has one."""
     eligible: Annotated[tuple[Eligible, ...], within(0, 16)] = ()
-    """What counts as cover in addition to the money."""
+    """The securities that count as cover in addition to the money, each with its haircut."""
     publishers: Annotated[tuple[Account, ...], within(0, 4)] = ()
     """The sources of prices, in order of precedence."""
     greatest_age: Annotated[int, within(0, 10_000)] = 0
@@ -67,12 +70,16 @@ class JoinMarket(Operation):
     code: ClassVar[int] = 97
     rules_version: ClassVar[int] = 4
     account: Account
+    """The member's account."""
     market: _Market
+    """The name of the market's calendar."""
     money: AssetName
+    """The market's money."""
     cap: Annotated[Amount, counted(of="money")] = 0
-    """The cover that it must keep, and the most that it may owe in a cash cycle or to a central counterparty."""
+    """The net debit cap: the most that the member may owe in a cash cycle or to a central counterparty. It must keep
+    cover of this value."""
     terms: Annotated[int, within(1, 2**32 - 1)] = 1
-    """The version of the market's terms that it agrees to."""
+    """The version of the market's terms that the member accepts."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,7 +89,9 @@ class PostCover(Operation):
     code: ClassVar[int] = 98
     rules_version: ClassVar[int] = 4
     account: Account
+    """The account that pledges the cover."""
     market: _Market
+    """The name of the market's calendar."""
     asset: AssetName
     amount: Amount
 
@@ -94,7 +103,9 @@ class WithdrawCover(Operation):
     code: ClassVar[int] = 99
     rules_version: ClassVar[int] = 4
     account: Account
+    """The account that pledged the cover."""
     market: _Market
+    """The name of the market's calendar."""
     asset: AssetName
     amount: Amount
 
@@ -106,8 +117,9 @@ class CloseCycle(Operation):
     code: ClassVar[int] = 100
     rules_version: ClassVar[int] = 4
     market: _Market
+    """The name of the market's calendar."""
     cycle: Annotated[int, within(1, 2**32 - 1)]
-    """Its number."""
+    """The number of the open cycle."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -117,7 +129,9 @@ class DeclareDefault(Operation):
     code: ClassVar[int] = 101
     rules_version: ClassVar[int] = 4
     account: Account
+    """The member in default."""
     market: _Market
+    """The name of the market's calendar."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -127,7 +141,9 @@ class LeaveMarket(Operation):
     code: ClassVar[int] = 102
     rules_version: ClassVar[int] = 4
     account: Account
+    """The member that leaves."""
     market: _Market
+    """The name of the market's calendar."""
 
 
 NETTING_OPERATIONS: Final = (SetNetting, JoinMarket, PostCover, WithdrawCover, CloseCycle, DeclareDefault, LeaveMarket)

@@ -16,6 +16,7 @@ class PayObligation(Operation):
     code: ClassVar[int] = 132
     rules_version: ClassVar[int] = 5
     source: Account
+    """The account that pays: the debtor, or another account of its party."""
     obligation: Reference
     asset: AssetName
     amount: Amount
@@ -28,8 +29,10 @@ class SetOffObligations(Operation):
     code: ClassVar[int] = 133
     rules_version: ClassVar[int] = 5
     by: Account
+    """The debtor of either obligation."""
     obligation: Reference
     against: Reference
+    """The opposite obligation."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,10 +42,12 @@ class WriteOffObligation(Operation):
     code: ClassVar[int] = 134
     rules_version: ClassVar[int] = 5
     creditor: Account
+    """The account that is owed."""
     obligation: Reference
     asset: AssetName
     amount: Amount
     customer: Annotated[Account, OPTIONAL] = b""
+    """The customer, if the debt is owed to a customer of an omnibus account."""
 
 
 OBLIGATION_OPERATIONS: Final[tuple[type[Operation], ...]] = (PayObligation, SetOffObligations, WriteOffObligation)

@@ -20,18 +20,22 @@ class PlaceOffer(Operation):
     code: ClassVar[int] = 57
     rules_version: ClassVar[int] = 1
     by: Account
+    """The maker of the offer."""
     salt: Salt
     gives: AssetName
+    """The asset offered."""
     gives_amount: Amount
-    """Of each lot."""
+    """The amount offered in each lot."""
     takes: AssetName
+    """The asset asked in return."""
     takes_amount: Amount
-    """Of each lot."""
+    """The price of each lot."""
     lots: Annotated[int, within(1, U64_MAX)]
+    """The number of lots."""
     expires_ms: TimeMs
-    """The last millisecond at which it can be taken."""
+    """The last moment at which the offer can be taken."""
     taker: Annotated[Account, OPTIONAL]
-    """The only account that may take it; empty: anybody."""
+    """The only account that may take it. Omit it to let anybody."""
 
     @property
     def id(self) -> bytes:
@@ -47,7 +51,9 @@ class TakeOffer(Operation):
     rules_version: ClassVar[int] = 1
     offer: Reference
     by: Account
+    """The account that takes the lots and pays their price."""
     lots: Annotated[int, within(1, U64_MAX)]
+    """The number of lots to take."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,6 +64,7 @@ class WithdrawOffer(Operation):
     rules_version: ClassVar[int] = 1
     offer: Reference
     by: Account
+    """The maker of the offer."""
 
 
 OFFER_OPERATIONS: Final = (PlaceOffer, TakeOffer, WithdrawOffer)

@@ -47,26 +47,34 @@ class Order(Operation):
     code: ClassVar[int] = 80
     rules_version: ClassVar[int] = 1
     authority: Account
+    """The regulator that issues the order."""
     approver: Account
-    """Another regulator, who signs as well."""
+    """A second regulator, of another party."""
     salt: Salt
     power: Power
+    """The effect of the order. A release lifts an earlier order."""
     party: Annotated[Account, OPTIONAL] = b""
+    """Covers all accounts of this party. Except for a release, a party, an account or an asset is required."""
     account: Annotated[Account, OPTIONAL] = b""
+    """Covers this account."""
     asset: Annotated[AssetName, OPTIONAL] = b""
+    """Covers only this asset. Required with a quantity."""
     quantity: Annotated[Amount, zero_is("all")] = 0
+    """The amount to freeze or seize. Required for a partial freeze."""
     document: Digest = bytes(32)
     """The hash of the legal document that the order rests on."""
     expires_ms: Annotated[TimeMs, zero_is("never")] = 0
+    """The order's expiry."""
     appeal_until_ms: TimeMs = 0
-    """The last moment of an appeal; 0: as long as the order stands."""
+    """The deadline for appeals. Without one, appeals are possible while the order is in force."""
     consumes: Annotated[tuple[Annotated[Bucket, up_to(Bucket.PENDING)], ...], within(0, 5)] = ()
+    """The buckets from which the quantity is taken, in order. Omit them to use all."""
     catches_later: bool = False
     """Whether it also covers units that arrive later."""
     target: Annotated[Account, OPTIONAL] = b""
-    """The account that receives the seized units."""
+    """The account that receives the seized units. Required for a clawback or a forced transfer."""
     lifts: Annotated[Reference, OPTIONAL] = b""
-    """The order that a release lifts."""
+    """The order to lift. Required for a release."""
     only: Annotated[tuple[Reference, ...], within(0, 256), since(5)] = ()
     """Limits a seizure to these locks (by controller) and encumbrances (by identifier) of one holding."""
 
@@ -86,6 +94,7 @@ class Appeal(Operation):
     party: Account
     """The party, or the account, that the order concerns."""
     document: Digest
+    """The hash of the appeal's text."""
 
 
 ORDER_OPERATIONS: Final = (Order, Appeal)

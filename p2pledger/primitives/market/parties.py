@@ -142,11 +142,17 @@ class RegisterParty(Operation):
     code: ClassVar[int] = 32
     rules_version: ClassVar[int] = 1
     sponsor: Account
+    """The operator or depository that registers the party."""
     party: Account
+    """The account that becomes a party."""
     name: Annotated[str, within(1, 200), beyond(64, 4)]
+    """Its name, which must not resemble another party's."""
     lei: Annotated[str, fields.Lei("lei")]
+    """Its legal entity identifier (ISO 17442). Required unless its only role is investor."""
     country: Country
+    """Its ISO 3166-1 country code, such as DE."""
     roles: Annotated[tuple[_Role, ...], within(1, 10), ASCENDING]
+    """All of its roles."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -160,11 +166,17 @@ class RegisterAccount(Operation):
     code: ClassVar[int] = 33
     rules_version: ClassVar[int] = 1
     account: Account
+    """The account to register."""
     owner: Account
+    """The party that owns it."""
     custodian: Account
+    """The depository, broker or bank that keeps it."""
     tier: Tier
+    """Its level in the custody chain."""
     kind: AccountKind
+    """Whether it holds the owner's own units, those of many customers, or those of one customer."""
     upper: Annotated[Account, OPTIONAL] = b""
+    """The custodian's account at the next tier. Required unless the custodian is a depository or a bank."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -177,8 +189,11 @@ class Allocate(Operation):
     code: ClassVar[int] = 34
     rules_version: ClassVar[int] = 1
     account: Account
+    """The omnibus account."""
     source: Annotated[Account, OPTIONAL]
+    """The beneficiary whose share decreases. Omit it for the house."""
     target: Annotated[Account, OPTIONAL]
+    """The beneficiary whose share increases. Omit it for the house."""
     asset: AssetName
     amount: Amount
 
@@ -195,16 +210,27 @@ class SetPermission(Operation):
     code: ClassVar[int] = 35
     rules_version: ClassVar[int] = 1
     by: Account
+    """An operator, or the depository of ``register``."""
     name: Annotated[str, within(1, 32)]
+    """The permission's name. Using it again replaces the permission."""
     effect: Effect
+    """Whether the operations are allowed or denied."""
     role: RoleNumber
+    """The role to which it applies."""
     party: Annotated[Account, OPTIONAL]
+    """The only party to which it applies. Omit it for all parties with the role."""
     operations: Annotated[tuple[OperationCode, ...], within(1, 64), ASCENDING]
+    """The operations that it covers."""
     instrument_class: Annotated[str, within(0, 6)] = ""
+    """Covers only assets whose CFI code has this prefix, such as ``D`` for debt."""
     register: Annotated[RegisterCode, OPTIONAL] = b""
+    """Covers only assets of this register."""
     most_amount: Annotated[Amount, counted(zero="any")] = 0
+    """The largest amount allowed, or the amount above which operations are denied."""
     from_ms: TimeMs = 0
+    """The start of its validity. Omit it to start at once."""
     until_ms: Annotated[TimeMs, zero_is("never")] = 0
+    """The end of its validity."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -214,7 +240,9 @@ class DropPermission(Operation):
     code: ClassVar[int] = 36
     rules_version: ClassVar[int] = 1
     by: Account
+    """The party that set the permission, or an operator."""
     name: Annotated[str, within(1, 32)]
+    """The permission's name."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -224,9 +252,13 @@ class TrustIssuer(Operation):
     code: ClassVar[int] = 42
     rules_version: ClassVar[int] = 1
     by: Account
+    """A regulator, an operator or a depository."""
     topic: Topic
+    """The topic of the claims, such as ``kyc``."""
     issuer: Account
+    """The party that issues the claims."""
     on: bool
+    """Whether the issuer is trusted."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -236,10 +268,15 @@ class IssueClaim(Operation):
     code: ClassVar[int] = 43
     rules_version: ClassVar[int] = 1
     issuer: Account
+    """A party that is trusted on the topic."""
     subject: Account
+    """The party or account that the claim is about."""
     topic: Topic
+    """The claim's topic, such as ``kyc``."""
     value: Annotated[str, within(0, 64)] = ""
+    """The claim's content; for the topic ``country``, a country code."""
     until_ms: Annotated[TimeMs, zero_is("never")] = 0
+    """The claim's expiry."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -249,8 +286,11 @@ class RevokeClaim(Operation):
     code: ClassVar[int] = 44
     rules_version: ClassVar[int] = 1
     issuer: Account
+    """The party that issued the claim."""
     subject: Account
+    """The party or account that the claim is about."""
     topic: Topic
+    """The claim's topic."""
 
 
 PARTY_OPERATIONS: Final = (

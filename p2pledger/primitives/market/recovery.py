@@ -26,10 +26,13 @@ class SetRecovery(Operation):
     code: ClassVar[int] = 26
     rules_version: ClassVar[int] = 4
     account: Account
+    """The account to protect."""
     guardians: Annotated[tuple[Account, ...], within(0, _MOST_GUARDIANS), ASCENDING]
-    """Empty, with threshold 0: the account has no guardians."""
+    """The accounts that may replace its keys. Omit them, with threshold 0, to remove all guardians."""
     threshold: Annotated[int, within(0, _MOST_GUARDIANS)]
+    """The number of guardians that must sign a recovery."""
     lock_hours: Annotated[int, within(1, _MOST_HOURS)] = 48
+    """The time lock: hours from the start of a recovery until the new keys apply."""
     may_suspend: bool = False
     """Whether the guardians may suspend the current keys during the time lock."""
 
@@ -41,10 +44,13 @@ class StartRecovery(Operation):
     code: ClassVar[int] = 27
     rules_version: ClassVar[int] = 4
     account: Account
+    """The account to recover."""
     guardians: Annotated[tuple[Account, ...], within(1, _MOST_GUARDIANS), ASCENDING]
+    """The guardians that sign."""
     policy: Policy
-    """Its version is ignored: the ledger gives it the next one."""
+    """The new keys and threshold. Its version is ignored: the ledger assigns the next one."""
     suspend: bool = False
+    """Whether the current keys stop working at once. The recovery policy must allow it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,13 +60,17 @@ class OrderRecovery(Operation):
     code: ClassVar[int] = 28
     rules_version: ClassVar[int] = 4
     authority: Account
+    """The regulator that orders the recovery."""
     approver: Account
+    """A second regulator, of another party."""
     account: Account
+    """The account to recover."""
     policy: Policy
-    """Its version is ignored: the ledger gives it the next one."""
+    """The new keys and threshold. Its version is ignored: the ledger assigns the next one."""
     document: Digest
     """The hash of the legal document that the order rests on."""
     lock_hours: Annotated[int, within(_LEAST_ORDER_HOURS, _MOST_HOURS)] = _LEAST_ORDER_HOURS
+    """The time lock: hours until the new keys apply."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,9 +80,11 @@ class CancelRecovery(Operation):
     code: ClassVar[int] = 29
     rules_version: ClassVar[int] = 4
     account: Account
+    """The account under recovery."""
     number: int
     """The recovery's number, so that signatures against one recovery cannot cancel a later one."""
     by: Annotated[tuple[Account, ...], within(1, _MOST_GUARDIANS), ASCENDING]
+    """The signers: two regulators, a threshold of the guardians, or the account with one guardian."""
 
 
 RECOVERY_OPERATIONS: Final = (SetRecovery, StartRecovery, OrderRecovery, CancelRecovery)

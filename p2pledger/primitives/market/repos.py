@@ -77,8 +77,11 @@ class AgreeRepoTerms(Operation):
     code: ClassVar[int] = 104
     rules_version: ClassVar[int] = 4
     by: Account
+    """One side of the agreement."""
     other: Account
+    """The other side."""
     money: AssetName
+    """The money of all repos under the agreement."""
     eligible: Annotated[tuple[Eligible, ...], within(1, 16)]
     """The securities that count as collateral, each with its haircut."""
     publishers: Annotated[tuple[Account, ...], within(1, 4)]
@@ -86,14 +89,15 @@ class AgreeRepoTerms(Operation):
     greatest_age: Annotated[int, within(0, 10_000)] = 3
     """Days after its own date for which a published price stays valid."""
     threshold: Amount = 0
-    """A shortfall up to this amount is not called."""
+    """The margin threshold: a shortfall up to this amount is not called."""
     grace_days: Annotated[int, within(0, 30)] = 1
-    """A margin call or late payment is due at the cut-off this many business days later."""
+    """The business days until a margin call or late payment is due, at the cut-off."""
     price_tolerance: Rate = NO_RATE + BILLION // 20
     """How far a price obtained in a close-out may be from the published one."""
     year_days: Annotated[int, within(360, 365)] = 365
-    """Interest counts actual days over 360 or 365."""
+    """The day count basis: interest counts actual days over 360 or 365."""
     calendar: Annotated[str, within(0, 16)] = ""
+    """The calendar of business days and cut-offs. Omit it for UTC days."""
 
     @property
     def id(self) -> bytes:
@@ -108,22 +112,30 @@ class OpenRepo(Operation):
     code: ClassVar[int] = 105
     rules_version: ClassVar[int] = 4
     seller: Account
-    """Delivers the collateral and owes the cash."""
+    """The side that delivers the collateral and owes the cash."""
     buyer: Account
+    """The side that lends the cash."""
     salt: Salt
     kind: RepoKind
+    """A pledge secures an existing debt. A repo pays cash against a pledge, or against title."""
     asset: AssetName
+    """The collateral."""
     units: Amount
+    """The quantity of collateral."""
     money: AssetName
+    """The money of the master agreement."""
     cash: Annotated[Amount, zero_is("auto")] = 0
-    """0: what the collateral is worth after its haircut."""
+    """The purchase price, or the debt that a pledge secures. ``auto`` is the collateral's value after its haircut."""
     rate: Rate = NO_RATE
+    """The annual repo rate."""
     start_day: Annotated[Day, zero_is("today")] = 0
+    """The purchase date."""
     end_day: Annotated[Day, zero_is("open")] = 0
-    """0: until one side gives notice."""
+    """The repurchase date. An open repo runs until one side gives notice."""
     income: IncomeTo = IncomeTo.SELLER
+    """The side that gets the collateral's income. It must be the seller under a transfer of title."""
     largest_piece: Annotated[int, fields.Amount("amount", of="asset", zero="all")] = 0
-    """Shaping: more units than this are split into repos that settle one by one."""
+    """The shaping size: a larger quantity is split into repos that settle one by one."""
 
     @property
     def id(self) -> bytes:
@@ -138,11 +150,16 @@ class MoveRepoMargin(Operation):
     code: ClassVar[int] = 106
     rules_version: ClassVar[int] = 4
     by: Account
+    """The side that pledges or withdraws."""
     other: Account
+    """The other side of the master agreement."""
     money: AssetName
+    """The money of the master agreement."""
     asset: AssetName
+    """The margin: that money, or an eligible security."""
     amount: Amount
     withdraw: bool = False
+    """Whether margin is withdrawn instead of pledged."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -153,6 +170,7 @@ class RepriceRepo(Operation):
     rules_version: ClassVar[int] = 4
     repo: Reference
     adjust: Adjusted = Adjusted.CASH
+    """Whether the cash or the collateral changes."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -163,8 +181,9 @@ class SubstituteRepo(Operation):
     rules_version: ClassVar[int] = 4
     repo: Reference
     asset: AssetName
+    """The new collateral."""
     units: Annotated[Amount, zero_is("auto")] = 0
-    """0: the fewest that cover the cash."""
+    """Its quantity. ``auto`` is the smallest that covers the cash."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -175,7 +194,9 @@ class ChangeRepoRate(Operation):
     rules_version: ClassVar[int] = 4
     repo: Reference
     rate: Rate
+    """The new annual repo rate."""
     day: Annotated[Day, zero_is("today")] = 0
+    """The business day from which it applies."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -186,6 +207,7 @@ class RollRepo(Operation):
     rules_version: ClassVar[int] = 4
     repo: Reference
     end_day: Day
+    """The new repurchase date."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -196,10 +218,11 @@ class EndRepo(Operation):
     rules_version: ClassVar[int] = 4
     repo: Reference
     day: Annotated[Day, zero_is("today")] = 0
+    """The new repurchase date. Omit it for a notice or a release."""
     by: Annotated[Account, OPTIONAL] = b""
-    """The side that acts alone. Its notice ends an open repo on the next business day."""
+    """The side that acts alone; omit it if both sign. Its notice ends an open repo on the next business day."""
     release: bool = False
-    """The buyer frees a pledge at once, and the ledger collects nothing."""
+    """Whether the buyer frees a plain pledge at once, without collecting anything."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -211,7 +234,9 @@ class DeliverRepoPart(Operation):
     repo: Reference
     salt: Salt
     asset: AssetName
+    """The repo's collateral."""
     units: Amount
+    """The quantity that settles now."""
 
     @property
     def id(self) -> bytes:
@@ -227,6 +252,7 @@ class PairOffRepos(Operation):
     rules_version: ClassVar[int] = 4
     repo: Reference
     against: Reference
+    """The other repo."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -237,6 +263,7 @@ class NovateRepo(Operation):
     rules_version: ClassVar[int] = 4
     repo: Reference
     ccp: Account
+    """The central counterparty. It needs a master agreement with each side."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -245,6 +272,7 @@ class Obtained(Formed):
 
     asset: AssetName
     price: Annotated[str, within(1, 44)]
+    """The price of one unit."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -254,12 +282,15 @@ class CloseOutRepos(Operation):
     code: ClassVar[int] = 115
     rules_version: ClassVar[int] = 4
     by: Account
+    """The side that closes out."""
     other: Account
+    """The counterparty in default."""
     money: AssetName
+    """The money of the master agreement."""
     prices: Annotated[tuple[Obtained, ...], within(0, 32), ASCENDING] = ()
-    """Securities that are not named count at their published price."""
+    """The prices obtained for securities. Others count at their published price."""
     agreed: bool = False
-    """The other side signs too. Then no default is needed, and any price counts."""
+    """Whether the other side signs too. Then no default is needed, and any price counts."""
 
 
 REPO_OPERATIONS: Final = (

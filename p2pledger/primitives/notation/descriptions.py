@@ -6,8 +6,7 @@ import dataclasses
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from difflib import get_close_matches
-from itertools import pairwise
-from typing import Any, Final, TypeAlias, cast
+from typing import Any, Final, TypeAlias
 
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.schema.forms import (
@@ -41,7 +40,6 @@ from p2pledger.primitives.schema.forms import (
     Weekday,
 )
 from p2pledger.primitives.text.dates import WEEKDAYS
-from p2pledger.primitives.text.rates import rate_text
 
 __all__ = ["Plain", "defaults_of", "expected", "is_of_times", "meant", "wrong"]
 
@@ -70,39 +68,6 @@ def _needed(field: Record | Row) -> Form:
 def defaults_of(kind: type[Any]) -> dict[str, Any]:
     """The attributes of a dataclass that may be left out, with their values."""
     return {field.name: field.default for field in dataclasses.fields(kind) if field.default is not dataclasses.MISSING}
-
-
-def default_text(kind: type[Any], field: Field) -> str:
-    """Return a field's default as people write it, or nothing if it is empty or a plain zero."""
-    default = defaults_of(kind).get(field.name)
-    match field:
-        case _ if default is None:
-            return ""
-        case Amount() | TimeMs() | Day():
-            return "" if default else field.zero
-        case Choice():
-            return str(default.name).lower()
-        case Switch():
-            return "on" if default else "off"
-        case Rate():
-            return rate_text(default)
-    return str(default) if type(field) is Number and default else ""
-
-
-def field_notes(kind: type[Any]) -> dict[str, str]:
-    """Return the docstrings of a class's fields, which Python keeps only in the source."""
-    import ast
-    import inspect
-
-    try:
-        body = cast(ast.ClassDef, ast.parse(inspect.getsource(kind)).body[0]).body
-    except OSError:  # It is installed without its source.
-        return {}
-    return {
-        ast.unparse(field.target): " ".join(str(note.value.value).split()).replace("``", "'")
-        for field, note in pairwise(body)
-        if isinstance(field, ast.AnnAssign) and isinstance(note, ast.Expr) and isinstance(note.value, ast.Constant)
-    }
 
 
 def expected(field: Field) -> str:
