@@ -54,6 +54,9 @@ _FORMATS: Final = {
 }
 """Explained once below the options, for the placeholders that a command uses."""
 
+_PLAIN_TRADE: Final = {"origin": "party", "tolerance": "0", "leg_count": "the number of legs given"}
+"""The defaults of the command for ``instruct``, whose schema has none for these fields."""
+
 _REFERENCE: Final = "docs/reference/operations.md says who may send the operation."
 
 ZoneOption: Final = typer.Option(
@@ -126,6 +129,8 @@ def operation_command(operation: str, *, whole_units: bool = False) -> Any:
     for item in kind.form:
         may_lack = may_be_left_out(kind, item) or (has_zone and item.name == "utc_offset")
         explained = _option_help(kind, item, whole_units=whole_units)
+        if operation == "instruct" and item.name in _PLAIN_TRADE:
+            may_lack, explained = True, f"{explained} Default: {_PLAIN_TRADE[item.name]}."
         option = typer.Option(_flag(item.name), metavar=placeholder(item), help=explained, show_default=False)
         parameters.append(
             inspect.Parameter(
@@ -209,6 +214,8 @@ def send_operation(
     from p2pledger.api.zones import with_offsets
     from p2pledger.cluster.directory import ClusterState
     from p2pledger.cluster.remote import Remote
+    from p2pledger.primitives.errors import InvalidInput
+    from p2pledger.primitives.market.instructions import Instruct
     from p2pledger.primitives.notation.operations import operation_of
 
     cluster = ClusterState.load(directory)
@@ -220,7 +227,13 @@ def send_operation(
 
     async def asked_for(client: Client) -> tuple[Operation, Names]:
         given, names = await completed(client, await known_names(client, remote, name, texts), name, texts)
-        return operation_of(name, given, replace(names, whole_units=whole_units), os.urandom(16)), names
+        given = {**_PLAIN_TRADE, "leg_count": "1", **given} if name == "instruct" else given
+        operation = operation_of(name, given, replace(names, whole_units=whole_units), os.urandom(16))
+        if isinstance(operation, Instruct) and "leg_count" not in texts:
+            if not operation.legs:
+                raise InvalidInput("the instruction has no legs", hint="Give --legs, or --leg-count", code="usage")
+            operation = replace(operation, leg_count=len(operation.legs))
+        return operation, names
 
     if draft is not None:
 
