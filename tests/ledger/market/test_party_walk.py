@@ -249,7 +249,7 @@ def test_a_walk_meets_every_operation_and_every_refusal() -> None:
     for kind in (*PARTY_OPERATIONS, *INSTRUMENT_OPERATIONS):
         text = re.search(r"refuses +(.+?)\n\n", f"{RULES[kind].__doc__}\n\n", re.DOTALL)
         assert text is not None
-        words = re.sub(r"\(where .+?\)", "", text[1], flags=re.DOTALL)
+        words = re.sub(r"\(.+?\)", "", text[1], flags=re.DOTALL)
         wanted |= {(operation_name(kind), reason) for reason in ("ok", *re.findall(r"\w+", words))}
     for pair, times in sorted(walker.met.items()):
         print(f"{times:6} {' '.join(pair)}")
