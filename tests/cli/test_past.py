@@ -33,6 +33,8 @@ ASKED = {
     "party income": ("broker-1",),
     "market obligation list": ("broker-1",),
     "party tasks": ("broker-2",),
+    "party list": (),
+    "asset list": (),
     "asset link breaks": (),
     "network fork evidence": (),
     "network capacity": (),

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
 from p2pledger.cli.output import counted, emit, list_command, print_list, say, short_id
-from p2pledger.cli.shared.views import AtOption, LookOption, plain_of, read_view, who_text
+from p2pledger.cli.shared.views import AtOption, LookOption, plain_of, read_view, time_of, who_text
 
 if TYPE_CHECKING:
     from p2pledger.api.queries import Questions
@@ -27,17 +27,17 @@ def parties(
 ) -> None:
     """List all parties by name, with their roles, countries and LEIs."""
 
-    async def ask(client: Questions, names: Names) -> list[DirectoryLine]:
+    async def ask(client: Questions, names: Names) -> tuple[list[DirectoryLine], dict[str, object]]:
         lines, after = [], b""
         while True:
-            page = (await client.directory(after=after)).statement
-            lines += [line for line in page.lines if line.name]
-            if not (after := page.next):
-                return sorted(lines, key=lambda line: line.name.casefold())
+            page = await client.directory(after=after)
+            lines += [line for line in page.statement.lines if line.name]
+            if not (after := page.statement.next):
+                return sorted(lines, key=lambda line: line.name.casefold()), {"height": page.height, **time_of(client)}
 
-    lines, _ = read_view(directory, node, ask, reader, at=at)
+    (lines, state), _ = read_view(directory, node, ask, reader, at=at)
     if as_json:
-        emit("p2pledger.parties/1", {"lines": plain_of(tuple(lines))})
+        emit("p2pledger.parties/1", {**state, "lines": plain_of(tuple(lines))})
         return
     print_list(
         lines,
@@ -62,17 +62,17 @@ def assets(
     from p2pledger.primitives.names import AssetKind, asset_text
     from p2pledger.primitives.text.amounts import amount_text
 
-    async def ask(client: Questions, names: Names) -> list[AssetLine]:
+    async def ask(client: Questions, names: Names) -> tuple[list[AssetLine], dict[str, object]]:
         lines: list[AssetLine] = []
         while True:
-            page = (await client.assets(after=lines[-1].asset if lines else b"", limit=_PAGE)).lines
-            lines += page
-            if len(page) < _PAGE:
-                return lines
+            page = await client.assets(after=lines[-1].asset if lines else b"", limit=_PAGE)
+            lines += page.lines
+            if len(page.lines) < _PAGE:
+                return lines, {"height": page.height, **time_of(client)}
 
-    lines, names = read_view(directory, node, ask, reader, at=at)
+    (lines, state), names = read_view(directory, node, ask, reader, at=at)
     if as_json:
-        emit("p2pledger.assets/1", {"lines": plain_of(tuple(lines))})
+        emit("p2pledger.assets/1", {**state, "lines": plain_of(tuple(lines))})
         return
     print_list(
         lines,
