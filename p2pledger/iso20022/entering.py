@@ -230,7 +230,7 @@ class Gateway:
             or (line.counterparty, line.reference) != (instruct.counterparty, instruct.reference)
             or (found.trade_day, line.settle_day) != (instruct.trade_day, instruct.settle_day)
             or (first.on_hold, first.allows_parts) != (request.on_hold, request.allows_parts)
-            or first.transaction_type != request.transaction_type
+            or first.type_element != request.type_element
         ):
             raise _used(request, instruct, "has other terms")
         return True

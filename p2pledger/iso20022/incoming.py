@@ -77,6 +77,15 @@ class Request:
     """The element that forbids netting or novation, if any."""
     aliases: tuple[tuple[str, str, str], ...] = ()
     """For a party that is named without an account: its identifier, the issuer of that, and its LEI."""
+    proprietary_type: tuple[tuple[str, str], ...] = ()
+    """The elements of a proprietary transaction type, which takes the place of ``transaction_type``."""
+
+    @property
+    def type_element(self) -> dict[str, str | dict[str, str]]:
+        """The content of ``SctiesTxTp`` in the answers."""
+        if self.proprietary_type:
+            return {"Prtry": dict(self.proprietary_type)}
+        return {"Cd": self.transaction_type or "TRAD"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -284,6 +293,11 @@ def _request(root: Element) -> Request:
             for path in (f"{other}Pty1", "CshPties/Dbtr", "CshPties/Cdtr")
             for party in _all(root, path)
             if not _text(party, *_ACCOUNT, *_CASH)
+        ),
+        proprietary_type=tuple(
+            (path, text)
+            for path in ("Id", "Issr", "SchmeNm")
+            if (text := _text(root, f"SttlmParams/SctiesTxTp/Prtry/{path}"))
         ),
     )
 

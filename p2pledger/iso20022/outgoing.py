@@ -151,7 +151,7 @@ def status_advice(found: InstructionReasons, to: Recipient, *, is_overdue: bool 
             "SttlmDt/Dt/Dt": day_text(line.settle_day),
             "TradDt/Dt/Dt": day_text(found.told.trade_day),
             **trade.movement,
-            "SttlmParams/SctiesTxTp/Cd": trade.transaction_type,
+            "SttlmParams/SctiesTxTp": trade.transaction_type,
             "RcvgSttlmPties": side(trade.delivery.taker, trade.delivery.asset, to),
             "DlvrgSttlmPties": side(trade.delivery.giver, trade.delivery.asset, to),
         }
@@ -167,7 +167,7 @@ class _Trade:
     movement: _Content
     quantity: _Content
     amount: _Content | None
-    transaction_type: str
+    transaction_type: _Content
 
     @classmethod
     def of(cls, told: InstructionStatement, to: Recipient) -> _Trade:
@@ -197,7 +197,7 @@ class _Trade:
             {"SctiesMvmntTp": "DELI" if delivers else "RECE", "Pmt": "APMT" if payments else "FREE"},
             _quantity(leg.asset, leg.amount, leg.decimals, face_values),
             amount,
-            (request and request.transaction_type) or "TRAD",
+            request.type_element if request else {"Cd": "TRAD"},
         )
 
 
@@ -223,7 +223,7 @@ def confirmation(told: InstructionStatement, settled: InstructionStatement, to: 
         },
         "FinInstrmId/ISIN": _instrument(leg.asset),
         "QtyAndAcctDtls": {"SttldQty/Qty": trade.quantity, **owner_and_account(to.account, to)},
-        "SttlmParams/SctiesTxTp/Cd": trade.transaction_type,
+        "SttlmParams/SctiesTxTp": trade.transaction_type,
         "DlvrgSttlmPties": side(leg.giver, leg.asset, to),
         "RcvgSttlmPties": side(leg.taker, leg.asset, to),
         "SttldAmt": trade.amount,

@@ -201,10 +201,10 @@ class _Block:
             posting |= {**references(own.told, to), "CmonId": own.told.line.reference}
             payments = list(self._payments_of(told, moved, to))
         cause = moved.business_cause or moved.operation or moved.cause
-        activity, kind = "SETT", "SctiesTxTp/Cd"
-        code = (to.request and to.request.transaction_type) or ("TRAD" if told else _type_of(moved))
+        activity, kind = "SETT", "SctiesTxTp"
+        code = to.request.type_element if to.request else {"Cd": "TRAD" if told else _type_of(moved)}
         if moved.cause == "redemption":
-            activity, kind, code = "CORP", "CorpActnEvtTp/Cd", "REDM"
+            activity, kind, code = "CORP", "CorpActnEvtTp", {"Cd": "REDM"}
         posting["TxDtls"] = {
             "TxActvty/Cd": activity,
             f"SttlmTxOrCorpActnEvtTp/{kind}": code,

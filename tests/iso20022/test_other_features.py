@@ -64,6 +64,14 @@ def postings(office: Office, who: str) -> list[tuple[Any, ...]]:
     return found
 
 
+def test_answers_repeat_a_proprietary_transaction_type(office: Office, cluster: Cluster) -> None:
+    enter_both(office, "OWN", 8, 7, "<Cd>TRAD</Cd>", "<Prtry><Id>LEND</Id><Issr>X</Issr></Prtry>")
+    cluster.ledger().market.settle(by="broker-8", instruction="OWN").check()
+    answers = [office.out(kind, "OWN-S") for kind in ("status", "confirmation")]
+    for answer in (*answers, office.out("transactions", "broker-8", "--from", office.day(0))):
+        assert answer.findtext(".//{*}SctiesTxTp/{*}Prtry/{*}Id") == "LEND"
+
+
 def test_parts_and_allocations_keep_the_references_of_their_message(office: Office, cluster: Cluster) -> None:
     do = cluster.ledger().market
     enter_both(office, "A/7", 1, 2, *IN_PARTS, *LOAN)
