@@ -330,7 +330,7 @@ def attention(look: Look, kind: Annotated[str, within(0, 32)] = "", limit: Limit
     """Everything that needs attention, or one ``kind``: the count and the first ``limit`` items of each kind."""
     if kind and kind not in KINDS:
         raise InvalidInput(f"there is no kind {kind!r}", hint=f"The kinds are {', '.join(KINDS)}", code="bad_field")
-    own, groups = look.own_accounts(), []
+    (own, has_all_accounts), groups = look.own_accounts(), []
     budgets = {name: MAX_INSTRUCTION_ROWS if name.endswith("_instruction") else MAX_ROWS for name in KINDS}
     for name in [kind] if kind else sorted(KINDS, key=budgets.__getitem__):
         severity, find = KINDS[name]
@@ -339,7 +339,7 @@ def attention(look: Look, kind: Annotated[str, within(0, 32)] = "", limit: Limit
         with suppress(TooLong):
             for item in find(look.limited(budgets[name]), own):
                 items.append(item)
-            is_complete = True
+            is_complete = has_all_accounts
         if items or not is_complete:
             groups.append(AttentionGroup(name, severity, len(items), is_complete, tuple(items[:limit])))
     return Attention(tuple(sorted(groups, key=lambda group: list(KINDS).index(group.kind))), own is not None)

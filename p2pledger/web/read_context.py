@@ -40,7 +40,7 @@ __all__ = ["ANSWER_S", "NO_KEY", "Look", "TooLong", "refusals"]
 _T = TypeVar("_T")
 ANSWER_S: Final = 10.0
 """The time limit of a request."""
-_MAX_OWNERS: Final = 100_000
+MAX_OWNERS: Final = 100_000
 NO_KEY: Final = bytes(32)
 """The key of an anonymous reader."""
 
@@ -116,21 +116,24 @@ class Look:
         other.read = Reading(state, self.read.place, self.scope.key, self.scope)
         return other
 
-    def own_accounts(self) -> set[bytes] | None:
-        """Return the accounts of the token's party, and those in its custody; None for a reader of everything.
+    def own_accounts(self) -> tuple[set[bytes] | None, bool]:
+        """Return the accounts of the token's party and those in its custody, and whether these are all.
 
-        No index lists accounts by custodian, so only the first ``_MAX_OWNERS`` registered accounts are searched.
+        A reader of everything gets None. No index lists accounts by custodian, so only the first ``MAX_OWNERS``
+        registered accounts are searched.
         """
         if self.scope.reads_all:
-            return None
-        found = set[bytes]()
+            return None, True
+        found, is_complete = set[bytes](), True
         for party in self.scope.parties():
             with suppress(NoView):  # It did not exist yet at this height.
                 found.update(self.read.accounts(party))
-            with suppress(TooLong):
-                for account, _ in self.limited(_MAX_OWNERS).read.rows_with(Owner, party):
+            try:
+                for account, _ in self.limited(MAX_OWNERS).read.rows_with(Owner, party):
                     found.add(account)
-        return set(filter(self.scope.may_read, found))
+            except TooLong:
+                is_complete = False
+        return set(filter(self.scope.may_read, found)), is_complete
 
     def block(self, height: int) -> Block:
         return Block.decode(self.past.finals.block(height)) if height else self.past.genesis.block

@@ -11,6 +11,7 @@ from p2pledger.ledger.market.features.repo.rows import AgreementRow, DebtRow, Re
 from p2pledger.ledger.market.features.repo.views import agreement_line, repo_line
 from p2pledger.ledger.rule import Refused
 from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.responses.repos import AgreementLine, RepoLine
 from p2pledger.primitives.schema.field_types import Account, Reference
 from p2pledger.primitives.schema.forms import OPTIONAL
@@ -82,7 +83,9 @@ def repos(
     """The master agreements that the reader may see, or those of a party, with their open repos and pledges. A page
     ends with the agreement that fills ``limit`` lines."""
     books = look.read.books
-    accounts = look.read.accounts_for("the repos of", party) if party else look.own_accounts()
+    accounts, has_all = (look.read.accounts_for("the repos of", party), True) if party else look.own_accounts()
+    if not has_all:
+        raise InvalidInput("there are too many accounts to find your clients", hint="Name a party", code="bad_field")
     rows: Iterable[AgreementRow]
     if accounts is None:
         rows = (row for _, row in books.rows(AgreementRow, after=AgreementRow.key(after) if after else None))

@@ -13,7 +13,7 @@ from p2pledger.primitives.market.money import Quarantine
 from p2pledger.primitives.market.netting import DeclareDefault
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import AccountKind, RegisterAccount, Tier
-from p2pledger.web import attention, ladder, members, repos
+from p2pledger.web import attention, ladder, members, read_context, repos
 from p2pledger.web.read_context import Look
 from p2pledger.web.records import json_of
 from tests.ledger.market import (
@@ -194,7 +194,7 @@ def test_a_pending_recovery_is_shown_to_its_owner_and_guardians():
     assert [reported(market, name) for name in ("regulator", "alice", "cmbc", "dave")] == [pending] * 3 + [{}]
 
 
-def test_a_custodian_sees_the_trouble_of_its_clients_and_is_told_its_scope():
+def test_a_custodian_sees_the_trouble_of_its_clients_and_is_told_its_scope(monkeypatch):
     market = founded()
     pool, held = market.open("broker", "pool"), market.open("alice", "held")
     upper = RegisterAccount(pool, account("broker"), account("csdc"), Tier.BROKER, AccountKind.OMNIBUS)
@@ -205,6 +205,8 @@ def test_a_custodian_sees_the_trouble_of_its_clients_and_is_told_its_scope():
     close(market)
     assert [list(reported(market, name)) for name in ("broker", "dave")] == [["blocked_instruction"], []]
     assert [attention.attention(look_at(market, name)).is_own_only for name in ("dave", "regulator")] == [True, False]
+    monkeypatch.setattr(read_context, "MAX_OWNERS", 0)
+    assert {group.is_complete for group in attention.attention(look_at(market, "broker")).lines} == {False}
 
 
 def test_the_cash_ladder_says_that_its_balance_is_frozen():
