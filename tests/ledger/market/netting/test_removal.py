@@ -89,6 +89,17 @@ def test_middlemen_who_funded_their_nets_receive_the_penalty_that_they_pay(bonds
     assert fined(world) == [link if cash else link[::-1] for link in links]
 
 
+@pytest.mark.parametrize("budget", [1, 1_024])
+def test_a_buyer_whom_a_restored_trade_funds_is_not_blamed(budget) -> None:
+    world = with_penalties(due_per_block=budget, alice={BOND: 5}, bob={CASH: 400}, carol={BOND: 1})
+    trade(world, "alice", "carol", 5, 900)
+    trade(world, "carol", "bob", 2, 1_000)
+    unfunded, restored = trade(world, "bob", "carol", 10, 400), trade(world, "carol", "bob", 1, 400)
+    run(world)
+    assert (is_settled(world, restored), is_settled(world, unfunded)) == (True, False)
+    assert [row.debtor for _, row in world.books.rows(Penalty, Penalty.prefix(unfunded))] == [BOB]
+
+
 @pytest.mark.parametrize("mode", [NettingMode.GROSS, NettingMode.BOTH])
 @pytest.mark.parametrize("is_held", [False, True], ids=["supplier short", "supplier's trade on hold"])
 def test_each_failing_seller_pays_its_own_buyer_in_any_mode(mode, is_held) -> None:

@@ -84,9 +84,9 @@ class Phase(IntEnum):
 class CycleRow(PartRow):
     """Under a market and a number (4 bytes).
 
-    ``cursor`` is the last key that the phase is done with; ``payee`` is a second one, for paying out. The cycle gathers
-    what is due up to ``until_ms``. ``due_ms`` names its item in the queue (0: none). ``is_before_record``: a record
-    date ended after it became ``irrevocable``, and it counts as settled before that.
+    ``cursor`` is the last key that the phase is done with; ``payee`` is a second one, for reviewing removals and for
+    paying out. The cycle gathers what is due up to ``until_ms``. ``due_ms`` names its item in the queue (0: none).
+    ``is_before_record``: a record date ended after it became ``irrevocable``, and it counts as settled before that.
     """
 
     table: ClassVar[Table] = Table.NETTING

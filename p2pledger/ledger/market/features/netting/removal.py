@@ -13,10 +13,12 @@ indirectly.
 
 A removal can leave both sides of the next trade in a chain short. The position for which step 1 removed that trade is
 then named, so the penalty passes along the chain as the shortfall did, and each middleman receives one and pays one.
+A later restoration can fund the named position, so a last pass names the side that is still short.
 """
 
 from __future__ import annotations
 
+from itertools import islice
 from typing import Final
 
 from p2pledger.ledger.market.features.netting.admission import enter, novate_in, withdraw_promises
@@ -100,7 +102,7 @@ def _leg_from(entry: Entry, position: bytes) -> int:
 def restore(cycle: Cycle) -> None:
     """Phase: step 2."""
     page, search = cycle.page(Entry, cycle.budget), _Search(cycle)
-    if not page:
+    if not page and not (cycle.place.has(Gate.REMOVAL_NAMES_ITS_CAUSE) and _review(cycle, search)):
         cycle.begin(Phase.PAYING_OUT)
     cycle.cost += len(page) // _STEPS_PER_COST
     for key, found in page:
@@ -122,6 +124,20 @@ def restore(cycle: Cycle) -> None:
             cycle.row = replace(cycle.row, gridlocked=cycle.row.gridlocked + is_gridlocked)
         if cycle.is_spent:
             return
+
+
+def _review(cycle: Cycle, search: _Search) -> bool:
+    """Correct the short side of the next removed instructions, by the final nets. Return whether more may follow."""
+    page = list(islice(cycle.books.rows(Entry, Entry.prefix(cycle.id), cycle.row.payee or None), cycle.budget))
+    cycle.cost += len(page) // _STEPS_PER_COST
+    for key, found in page:
+        cycle.row, rank = replace(cycle.row, payee=key), key[21:61]
+        if found.is_removed:
+            effect, leg = search.effect(rank), found.legs[found.short_leg]
+            named = leg.asset + leg.giver
+            if not search.first_short({named: effect[named]}) and (position := search.first_short(effect)):
+                cycle.put_entry(rank, replace(found, short_leg=_leg_from(found, position)))
+    return len(page) == cycle.budget
 
 
 def _bring_back(cycle: Cycle, group: list[bytes]) -> None:
