@@ -1,7 +1,8 @@
 """Retention changes no outcome, and a retired record is not made again.
 
 A *twin* executes the same blocks without retention. It must accept the same transactions, and have the same holdings
-and obligations after each block. It is given up when a salt is used again after the duplicate window, as is allowed.
+and obligations after each block. It is given up when a salt is used again after the duplicate window, as is allowed,
+and when a backlog ends a block at another task, because tasks that read finished rows cost the twin more.
 """
 
 from __future__ import annotations
@@ -102,6 +103,10 @@ class Retirements:
                 self.twin = branch.commit()
         other = execute_block(self.twin, [batch for _, batch in kept], header=at, spec=spec)
         self.twin = other.version
+        is_spent = max(outcome.due.cost, other.due.cost) >= parameters_in_force(outcome.version).due_per_block
+        if is_spent and outcome.version.scan(Table.DUE, limit=1) != other.version.scan(Table.DUE, limit=1):
+            self.twin = None
+            return
         self.counts["blocks that a twin without retention repeated"] += 1
         for index, (receipt, _) in enumerate(kept):
             if receipt.succeeded != other.receipt(index).succeeded:
