@@ -133,6 +133,19 @@ def test_a_removed_trade_settles_when_the_seller_and_then_the_buyer_is_funded():
     assert (state(world, trade).settlement, debtors(world)) == (Settlement.SETTLED, set())
 
 
+def test_a_removed_trade_costs_no_penalty_if_a_quarantine_stops_its_funded_retry():
+    world = with_money(market(), attested=10**9)
+    world.do(SetNetting(account("operator"), "TARGET", NettingMode.BOTH), "operator")
+    agreed(world, [("alice", "bob", [leg("alice", "bob", SHARE, 1_500), leg("bob", "alice", CASH, 100)], "TARGET")])
+    run(world, at(TODAY, 14, 30))
+    assert debtors(world) == {ALICE}
+    world.do([Quarantine(account("regulator"), CASH, True, bytes(32)), Issue(SHARE, ALICE, 500)], "regulator", "issuer")
+    run(world, at(TODAY, 15))
+    world.do(Quarantine(account("regulator"), CASH, False, bytes(32)), "regulator")
+    run(world, at(TODAY, 17))
+    assert debtors(world) == set()
+
+
 def test_a_part_passes_down_a_chain_and_opposite_trades_do_not_loop():
     world = market()
     allow(world)

@@ -7,6 +7,7 @@ from itertools import islice
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.markets import MarketRow, market_of, member_of
+from p2pledger.ledger.market.features.settlement.fails.penalties import note_fail
 from p2pledger.ledger.market.features.settlement.fails.waiting import (
     MAX_SAMPLED,
     Waiting,
@@ -22,6 +23,7 @@ from p2pledger.ledger.market.holdings.due import DueKind, is_scheduled, schedule
 from p2pledger.ledger.rule import BlockContext, Refused
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.netting import NettingMode
+from p2pledger.primitives.reasons import Reason
 
 
 def retry_funded(books: Books, place: BlockContext, reference: bytes) -> int:
@@ -62,14 +64,17 @@ def _retry(books: Books, place: BlockContext, identifier: bytes) -> int:
         if row.due_ms > place.as_of_ms:
             put_instruction(books, identifier, with_due(books, identifier, row, DueKind.RECYCLE, place.as_of_ms))
     elif _may_settle_gross(books, market, legs):
-        # A RECYCLE task would close a cycle. A failed gross attempt blames nobody, since only nets need funding here.
+        # A RECYCLE task would close a cycle. A gross shortfall blames nobody, since only nets need funding here.
         mark = books.mark()
         try:
             settle_instruction(books, place, identifier, row, 0)
         except Refused as refusal:
             books.back_to(mark)
+            attempted = replace(place, time_ms=place.as_of_ms)
             if (short_leg := short_leg_of(refusal)) is not None:
-                wait_for_units(books, place, identifier, row, short_leg)
+                wait_for_units(books, attempted, identifier, row, short_leg)
+            elif refusal.reason is not Reason.TOO_EARLY:  # Units are no longer the obstacle, and nothing will retry.
+                note_fail(books, attempted, identifier, row, None)
     for holding in dict.fromkeys(holding_id(leg.asset, leg.taker) for leg in legs):
         schedule(books, place.as_of_ms, DueKind.RETRY_FUNDED, holding)
     return len(legs)
