@@ -207,7 +207,7 @@ class _Block:
             activity, kind, code = "CORP", "CorpActnEvtTp", {"Cd": "REDM"}
         posting["TxDtls"] = {
             "TxActvty/Cd": activity,
-            f"SttlmTxOrCorpActnEvtTp/{kind}": code,
+            f"SttlmTxOrCorpActnEvtTp/{kind}": code if all(code.values()) else None,
             "SctiesMvmntTp": "DELI" if moved.change < 0 else "RECE",
             "Pmt": "APMT" if payments else "FREE",
             "PstngQty/Qty": _quantity(moved.asset.partition("@")[0], moved.amount, to),
