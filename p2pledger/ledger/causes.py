@@ -23,7 +23,7 @@ from p2pledger.ledger.market.catalogue import FEATURES
 from p2pledger.ledger.market.feature import MovementCauses, NotApplicable
 from p2pledger.ledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.ledger.market.holdings.movement import Movement, Note
-from p2pledger.ledger.market.reading.causes import Delivery, ExecutedBlock
+from p2pledger.ledger.market.reading.causes import Delivery, ExecutedBlock, Original
 from p2pledger.ledger.report import movement_of
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.codec import Value
@@ -64,7 +64,7 @@ def causes_of(
 
 class _Explainer:
     def __init__(self, before: core.Version, after: core.Version) -> None:
-        self._block = ExecutedBlock(before, after, _own_reference)
+        self._block = ExecutedBlock(before, after, _own_reference, _original)
         self._transfers: dict[tuple[tuple[bytes, bytes, bytes], ...], list[tuple[bytes, str]]] = {}
         self._encumbrancers: dict[tuple[int, bytes], MovementCauses | None] = {}
         self.causes: defaultdict[bytes, list[Value]] = defaultdict(list)
@@ -128,3 +128,8 @@ class _Explainer:
 def _own_reference(block: ExecutedBlock, identifier: bytes) -> str:
     found = (causes.reference(block, identifier) for _, causes in _DECLARED if causes.reference)
     return next(filter(None, found), "")
+
+
+def _original(block: ExecutedBlock, identifier: bytes) -> Original | None:
+    found = (causes.original(block, identifier) for _, causes in _DECLARED if causes.original)
+    return next(filter(None, found), None)

@@ -13,7 +13,7 @@ from p2pledger.ledger.books import Books, Readable, Row
 from p2pledger.ledger.market.holdings.due import DueKind
 from p2pledger.ledger.market.holdings.movement import Movement
 from p2pledger.ledger.market.reading.access import Reading
-from p2pledger.ledger.market.reading.causes import ExecutedBlock, Explanation
+from p2pledger.ledger.market.reading.causes import ExecutedBlock, Explanation, Original
 from p2pledger.ledger.market.reading.indexes import Index
 from p2pledger.ledger.market.reading.readers import Tells
 from p2pledger.ledger.rule import BlockContext, Rule
@@ -95,11 +95,13 @@ class MovementCauses:
     ``explain``    (block, movement, account): the business cause from the side of one account
     ``purposes``   the types of the records that its rules attach to movements as their ``Purpose``
     ``reference``  (block, identifier): the reference that all sides gave to one of its records, else empty
+    ``original``   (block, identifier): the instruction that the feature replaced by this one, else None
     """
 
     explain: Callable[[ExecutedBlock, Movement, bytes], Explanation]
     purposes: tuple[type, ...] = ()
     reference: Callable[[ExecutedBlock, bytes], str] | None = None
+    original: Callable[[ExecutedBlock, bytes], Original | None] | None = None
 
 
 @dataclass(frozen=True, slots=True)

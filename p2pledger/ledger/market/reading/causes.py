@@ -60,6 +60,13 @@ class Delivery(NamedTuple):
     asset: bytes
 
 
+class Original(NamedTuple):
+    """The instruction from which another was made. ``positions``: the source of each of the other's legs."""
+
+    identifier: bytes
+    positions: Sequence[int]
+
+
 LegCauses = tuple[BusinessCause, BusinessCause]
 """The cause of a leg for its deliverer, and for its receiver."""
 
@@ -69,17 +76,23 @@ class ExecutedBlock:
 
     ``siblings``: the movements of the current transaction. ``notes``: the latest ``Note`` on each record so far.
     ``memo``: results that a feature wants to reuse within the block. ``own_reference`` returns the reference that users
-    gave to a record of any feature.
+    gave to a record of any feature, and ``original`` the instruction that any feature replaced by a given one.
     """
 
     def __init__(
-        self, before: core.Version, after: core.Version, own_reference: Callable[[ExecutedBlock, bytes], str]
+        self,
+        before: core.Version,
+        after: core.Version,
+        own_reference: Callable[[ExecutedBlock, bytes], str],
+        original: Callable[[ExecutedBlock, bytes], Original | None],
     ) -> None:
         self.before, self.after = Books(before), Books(after)
+        self.scan = after.scan
         self.siblings: Sequence[Movement] = ()
         self.notes: dict[bytes, Any] = {}
         self.memo: dict[Any, Any] = {}
         self.own_reference = partial(own_reference, self)
+        self.original = partial(original, self)
         self.party = cache(partial(holder_of, self.after))
         self.is_money = cache(partial(is_money, self.after))
         self.causes_of = cache(self._causes_of)
@@ -90,7 +103,11 @@ class ExecutedBlock:
 
     def _causes_of(self, legs: tuple[Delivery, ...], venue: bytes = b"") -> dict[Delivery, LegCauses]:
         """Classify legs that settle together. ``venue`` instructed them."""
-        party, fees = self.party, fee_legs(self.party, self.is_money, venue, legs)
+        party = self.party
+        # A venue that trades for its own account pays or receives a price.
+        prices = {(party(leg.taker), party(leg.giver)) for leg in legs if not self.is_money(leg.asset)}
+        charged = fee_legs(party, self.is_money, venue, legs)
+        fees = {at for at in charged if (party(legs[at].giver), party(legs[at].taker)) not in prices}
         dealt = [leg for at, leg in enumerate(legs) if at not in fees and party(leg.giver) != party(leg.taker)]
         money, securities = ([leg for leg in dealt if self.is_money(leg.asset) is kind] for kind in (True, False))
         payers, payees, sellers, buyers = (

@@ -18,6 +18,7 @@ from p2pledger.ledger.market.reading.causes import (
     Delivery,
     ExecutedBlock,
     Explanation,
+    LegCauses,
     action_text,
     delivery_of,
 )
@@ -45,31 +46,54 @@ def explain(block: ExecutedBlock, movement: Movement, account: bytes) -> Explana
     if (terms := block.memo.get(identifier)) is None:
         terms = block.memo[identifier] = _Terms(block, identifier)
     if (reference := terms.references.get(account)) is None:
-        reference = terms.references[account] = _own_reference(block, block.notes.get(identifier, identifier), account)
+        whole = block.notes[identifier].identifier if identifier in block.notes else identifier
+        reference = terms.references[account] = _own_reference(block, whole, account)
     if is_reserved or movement.cause is Cause.RETURN:
         cause = BusinessCause.SETTLEMENT_RESERVATION if is_reserved else BusinessCause.SETTLEMENT_RELEASE
         return Explanation(cause, reference, "", identifier, terms.receivers.get((account, movement.asset), b""))
-    return Explanation(terms.causes[delivery_of(movement)][account != movement.source], reference, "", identifier)
+    return Explanation(terms.take_cause(movement, account), reference, "", identifier)
 
 
 class _Terms:
     """The causes of an instruction's legs. ``receivers``: by deliverer and asset, leaving out fees if there is more."""
 
-    __slots__ = ("causes", "receivers", "references")
+    __slots__ = ("_pending", "receivers", "references")
 
     def __init__(self, block: ExecutedBlock, identifier: bytes) -> None:
-        row = block.after.row(InstructionRow, identifier)
-        assert row is not None, "a block never retires an instruction that it changes"
-        legs = tuple([Delivery(leg.giver, leg.taker, leg.asset) for leg in legs_of(block.after, identifier)])
-        self.causes = block.causes_of(legs, row.by if row.origin is Origin.VENUE else b"")
+        legs = _legs_with_causes(block, identifier)
         self.references: dict[bytes, str] = {}
+        self._pending: dict[tuple[Delivery, bool], list[BusinessCause]] = {}
+        for leg, causes in reversed(legs):
+            for is_receiver in (False, True):
+                self._pending.setdefault((leg, is_receiver), []).append(causes[is_receiver])
         self.receivers: dict[tuple[bytes, bytes], bytes] = {}
         for is_fee in (True, False):
             found: dict[tuple[bytes, bytes], bytes] = {}
-            for leg, (cause, _) in self.causes.items():
+            for leg, (cause, _) in legs:
                 if (cause is BusinessCause.FEE) is is_fee:
-                    found[leg.giver, leg.asset] = b"" if (leg.giver, leg.asset) in found else leg.taker
+                    key = leg.giver, leg.asset
+                    found[key] = leg.taker if found.get(key, leg.taker) == leg.taker else b""
             self.receivers |= found
+
+    def take_cause(self, movement: Movement, account: bytes) -> BusinessCause:
+        """Return the cause of the next such leg. Legs move in order; a side's price and fee may differ in no more."""
+        return self._pending[delivery_of(movement), account != movement.source].pop()
+
+
+def _legs_with_causes(block: ExecutedBlock, identifier: bytes) -> list[tuple[Delivery, LegCauses]]:
+    """Classify an instruction's legs. A part or a novated side lacks legs or parties, so its original decides."""
+    row = block.after.row(InstructionRow, identifier)
+    assert row is not None, "a block never retires an instruction that it changes, nor its original"
+    legs = tuple([Delivery(leg.giver, leg.taker, leg.asset) for leg in legs_of(block.after, identifier)])
+    own = block.causes_of(legs, row.by if row.origin is Origin.VENUE else b"")
+    original = block.notes.get(identifier) or (block.original(identifier) if row.counterparty else None)
+    if original is None:
+        return [(leg, own[leg]) for leg in legs]
+    inherited = [causes for _, causes in _legs_with_causes(block, original.identifier)]
+    return [  # A leg within one party is no longer internal once it passes through a central counterparty.
+        (leg, own[leg] if BusinessCause.INTERNAL_TRANSFER in inherited[at] else inherited[at])
+        for leg, at in zip(legs, original.positions, strict=True)
+    ]
 
 
 def _own_reference(block: ExecutedBlock, identifier: bytes, account: bytes) -> str:

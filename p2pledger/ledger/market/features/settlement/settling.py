@@ -82,6 +82,7 @@ from p2pledger.ledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot, am
 from p2pledger.ledger.market.holdings.due import DueKind
 from p2pledger.ledger.market.holdings.movement import Cause, Movement, Note
 from p2pledger.ledger.market.move import move
+from p2pledger.ledger.market.reading.causes import Original
 from p2pledger.ledger.rule import BlockContext, Refused, Rule, require_account, require_asset, shortened
 from p2pledger.ledger.tables import AssetFlag, Table
 from p2pledger.primitives.chain.activation import FIRST_RULES
@@ -315,7 +316,7 @@ def settle_part(
     # A limit on the size of a trade is about the whole of it.
     _judged(books, place, row, trade.legs)
     part = cut_off_part(books, identifier, row, trade, quantity)
-    books.told.append(Note(part, identifier))
+    books.told.append(Note(part, Original(identifier, tuple(trade.numbers_in_piece(quantity)))))
     settle_instruction(books, place, part, require_instruction(books, part), operation)
     note_part(books, place, identifier, row)
 
