@@ -102,8 +102,8 @@ class _Trades:
 
     def __init__(self, source: Source) -> None:
         past, self._source = source.past, source
-        scope = source.scope or past.reader(past.node_key)
-        self.instructions = Instructions(past, reading_at(past, source.selection.last, scope))
+        self._scope = source.scope or past.reader(past.node_key)
+        self.instructions = Instructions(past, reading_at(past, source.selection.last, self._scope))
 
     def of_pieces(self, pieces: Iterable[Found], height: int) -> Iterator[Fulfilment]:
         """Yield the trade of each instruction once. One that not all sides have agreed to is no trade."""
@@ -111,20 +111,26 @@ class _Trades:
         for piece in pieces:
             if piece.row.matched is not Matched.MATCHED or piece.row.affirmed < piece.row.participants:
                 continue
-            trade = self.instructions.trade_of(piece, self._is_shown)
+            trade = self.instructions.trade_of(piece, self.shows)
             if trade is None or trade.key in seen:
                 continue
-            found = fulfilment_of(self.instructions, trade, height, self._is_shown)
+            found = fulfilment_of(self.instructions, trade, height, self)
             seen.add(trade.key)
             yield found
 
-    def _is_shown(self, found: Found) -> bool:
-        source, selection = self._source, self._source.selection
-        legs = legs_of(found.books, found.key) if selection.party else []
+    def shows(self, found: Found) -> bool:
+        legs = legs_of(found.books, found.key) if self._source.selection.party else []
+        return self._is_selected(legs, found.height) and self.instructions.may_read(found)
+
+    def shows_side(self, legs: list[LegRow], height: int) -> bool:
+        may_read = (self._scope.may_read_any((leg.giver, leg.taker), leg.asset) for leg in legs)
+        return self._is_selected(legs, height) and any(may_read)
+
+    def _is_selected(self, legs: list[LegRow], height: int) -> bool:
+        selection = self._source.selection
         sides = [side for leg in legs for side in (leg.giver, leg.taker)]
         assets = [selection.asset, *(leg.asset for leg in legs)]
-        is_selected = not selection.party or source.selects(found.height, assets, sides)
-        return is_selected and self.instructions.may_read(found)
+        return not selection.party or self._source.selects(height, assets, sides)
 
 
 def _sides(deals: Sequence[Deal]) -> Iterator[bytes]:
@@ -158,15 +164,18 @@ class _Block:
         source, height, number = self._source, self._height, 0
         found, status = (done.trade, done.status) if done else (None, "settled")
 
-        def settled(leg: LegRow) -> LegRow:
-            return leg if done is None or status == "settled" else replace(leg, amount=done.settled[leg])
+        def settled(total: LegRow | None, legs: Sequence[LegRow]) -> str | None:
+            """Return the settled amount of the legs in the asset of their total, or None if it is unknown."""
+            if total is None or done is None or status == "settled":
+                return self._amount(total)[1]
+            amounts = [done.settled[leg] for leg in legs if leg.asset == total.asset]
+            return None if None in amounts else self._amount(replace(total, amount=sum(filter(None, amounts))))[1]
 
         venue = owners.name(found.row.by, height) if found and found.row.origin is Origin.VENUE else None
         for deal in deals:
             payments = total_by_asset(deal.payments)
             has_price = len(deal.deliveries) == len(payments) == 1
-            paid = total_by_asset([settled(leg) for leg in deal.payments])
-            for delivery, payment, moved in zip_longest(deal.deliveries, payments, paid):
+            for delivery, payment in zip_longest(deal.deliveries, payments):
                 number += 1
                 first, legs = delivery or deal.deliveries[0], [leg for leg in (delivery, payment) if leg]
                 sides = first.giver, first.taker
@@ -182,13 +191,14 @@ class _Block:
                 yield (
                     height, identifier.hex(), number, deal.way, venue,
                     *(each for side in sides for each in (side.hex(), owners.name(side, height, first.asset))),
-                    *self._amount(delivery), self._amount(delivery and settled(delivery))[1],
+                    *self._amount(delivery), settled(delivery, [first]),
                     self._price(delivery, payment) if has_price else None,
-                    *self._amount(payment), self._amount(moved)[1], *(self._reference(found, side) for side in sides),
+                    *self._amount(payment), settled(payment, deal.payments),
+                    *(self._reference(found, side) for side in sides),
                     *(day if day <= LAST_DAY else None for day in days), status,
                 )  # fmt: skip
 
-    def _amount(self, leg: LegRow | None) -> Row:
+    def _amount(self, leg: LegRow | None) -> tuple[str | None, str | None]:
         if leg is None:
             return None, None
         asset, decimals = self._source.asset(leg.asset)

@@ -126,14 +126,15 @@ _MEANINGS: Final = {
         "currency": "the money that pays, as CURRENCY@BANK",
         "seller_reference": "the reference that the seller's side gave",
         "buyer_reference": "the reference that the buyer's side gave",
-        "status": "pending, failing or partly_settled while open; then settled, cancelled or partly_cancelled",
+        "status": "pending, failing or partly_settled while open; then settled, cancelled or partly_cancelled; "
+        "open_unknown or finished_unknown if it depends on a side that retired before the index begins",
     },
     Kind.AMOUNT: {
         "amount": "of the asset",
         "agreed_quantity": "the units of the asset that were traded",
-        "settled_quantity": "those of them that have been delivered",
+        "settled_quantity": "those of them that have been delivered; null if unknown",
         "agreed_amount": "the payment in the currency, without fees",
-        "settled_amount": "the part of it that has been paid",
+        "settled_amount": "the part of it that has been paid; null if unknown",
         "price": "the payment for one unit, to 8 decimals; null in a basket",
         "free": "the available units",
         "encumbered": "the units in all other buckets",

@@ -2,28 +2,38 @@
 
 An open or cancelled instruction's legs are the amounts that have not moved, and each successor's legs derive from its
 original's by position. So the unsettled amounts are traced back to the legs of the trade, exactly.
+
+A side can retire while its original stays. If that happened before the index begins, the side is *missing*: any amount
+of it may have settled. A status or an amount is then given only if it holds for every outcome of that side.
 """
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Callable, Iterator
-from typing import NamedTuple
+from collections import defaultdict
+from collections.abc import Iterator
+from typing import Final, NamedTuple, Protocol
 
 from p2pledger.ledger.market.features.netting.novation import NOVATED, side_id
 from p2pledger.ledger.market.features.settlement.fails.parts import Pieces, trade_of
 from p2pledger.ledger.market.features.settlement.rows import LegRow, Settlement, legs_of
+from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.fails import part_id
 from p2pledger.reports.instructions import Found, Instructions
 from p2pledger.reports.successors import agreed_legs
 
 
 class Fulfilment(NamedTuple):
-    """``settled``: the units that have moved, by agreed leg. ``pieces``: the instructions that carry the rest."""
+    """The state of a trade over all its pieces."""
 
     trade: Found
-    settled: dict[LegRow, int]
+    settled: dict[LegRow, int | None]
+    """The units that have moved, by agreed leg; None where that depends on a missing side."""
     pieces: list[Found]
+    """The instructions that carry the rest."""
+    has_parts: bool
+    """Whether a settled part was cut from the trade or from one of its successors."""
+    is_complete: bool
+    """False if a side is missing. Such a side has ended, but it is unknown how."""
 
     @property
     def is_open(self) -> bool:
@@ -31,65 +41,114 @@ class Fulfilment(NamedTuple):
 
     @property
     def status(self) -> str:
-        if all(each.row.final.height for each in self.pieces):
-            return "settled"
-        if any(self.settled.values()) or any(each.row.final.height for each in self.pieces):
+        is_settled = [bool(each.row.final.height) for each in self.pieces]
+        if all(is_settled):
+            return "settled" if self.is_complete else "finished_unknown"
+        if self.has_parts or any(is_settled):
             return "partly_settled" if self.is_open else "partly_cancelled"
+        if not self.is_complete:
+            return "open_unknown" if self.is_open else "finished_unknown"
         if not self.is_open:
             return "cancelled"
         is_failing = any(each.row.is_open and each.row.settlement is Settlement.FAILING for each in self.pieces)
         return "failing" if is_failing else "pending"
 
 
-def fulfilment_of(
-    instructions: Instructions, trade: Found, height: int, is_shown: Callable[[Found], bool]
-) -> Fulfilment:
+class Visibility(Protocol):
+    """The instructions that a reader sees and has selected."""
+
+    def shows(self, found: Found) -> bool: ...
+
+    def shows_side(self, legs: list[LegRow], height: int) -> bool:
+        """Return the same for a missing side, of which only the legs are known."""
+
+
+class _Rest(NamedTuple):
+    """The bounds of a leg's unsettled amount. They differ only because of a missing side."""
+
+    low: int
+    high: int
+
+    def plus(self, other: _Rest) -> _Rest:
+        return _Rest(self.low + other.low, self.high + other.high)
+
+    def settled_of(self, leg: LegRow) -> int | None:
+        return leg.amount - self.low if self.low == self.high else None
+
+
+class _Side(NamedTuple):
+    """``positions``: those of its legs in the whole. ``found`` is None if it retired before the index begins."""
+
+    account: bytes
+    positions: list[int]
+    found: Found | None
+
+
+_NOTHING: Final = _Rest(0, 0)
+
+
+def fulfilment_of(instructions: Instructions, trade: Found, height: int, visibility: Visibility) -> Fulfilment:
     """Return a trade's state at a height. A leg of a novated trade counts as far as its shown sides have settled."""
     pieces: list[Found] = []
+    has_parts, is_complete = False, True
 
-    def unsettled(found: Found) -> list[int]:
+    def unsettled(found: Found) -> list[_Rest]:
+        nonlocal has_parts, is_complete
         legs = legs_of(found.books, found.key)
+        has_parts |= (found.books.row(Pieces, Pieces.key(found.key)) or Pieces()).parts > 0
         if found.row.rule == NOVATED:
-            sides = list(_sides(instructions, found, legs, height))
-            if sides := [each for each in sides if is_shown(each[0])] or sides:
-                return _of_sides(legs, [(positions, unsettled(side)) for side, positions in sides])
-        elif instructions.is_allocated(found):
-            left = [0] * len(legs)
+            larger: dict[int, _Rest] = {}
+            for _, positions, side in _shown_sides(instructions, found, height, visibility):
+                is_complete &= side is not None
+                rests = unsettled(side) if side else [_Rest(0, legs[at].amount) for at in positions]
+                for at, rest in zip(positions, rests, strict=True):
+                    larger[at] = _Rest(*map(max, larger.get(at, _NOTHING), rest))
+            # A leg of no shown side counts as unsettled.
+            return [larger.get(at, _Rest(leg.amount, leg.amount)) for at, leg in enumerate(legs)]
+        if instructions.is_allocated(found):
+            sums = [_NOTHING] * len(legs)
             for piece, positions in _allocations(instructions, found, height):
-                for at, amount in zip(positions, unsettled(piece), strict=True):
-                    left[at] += amount
-            return left
+                for at, rest in zip(positions, unsettled(piece), strict=True):
+                    sums[at] = sums[at].plus(rest)
+            return sums
         pieces.append(found)
-        return [0 if found.row.final.height else leg.amount for leg in legs]
+        return [_NOTHING if found.row.final.height else _Rest(leg.amount, leg.amount) for leg in legs]
 
     trade = instructions.latest(trade.key, trade.height, height) or trade
-    rest = list(zip(legs_of(trade.books, trade.key), unsettled(trade), strict=True))
-    if trade.books.row(Pieces, Pieces.key(trade.key)) is None:
-        return Fulfilment(trade, {leg: leg.amount - amount for leg, amount in rest}, pieces)
-    left: Counter[tuple[bytes, bytes, bytes]] = Counter()
-    for leg, amount in rest:
-        left[leg.giver, leg.taker, leg.asset] += amount
-    agreed = agreed_legs(trade.books, trade.key)
-    return Fulfilment(trade, {leg: leg.amount - left[leg.giver, leg.taker, leg.asset] for leg in agreed}, pieces)
+    rests = list(zip(legs_of(trade.books, trade.key), unsettled(trade), strict=True))
+    if trade.books.row(Pieces, Pieces.key(trade.key)) is not None:
+        left = defaultdict[tuple[bytes, bytes, bytes], _Rest](lambda: _NOTHING)
+        for leg, rest in rests:
+            left[leg.giver, leg.taker, leg.asset] = left[leg.giver, leg.taker, leg.asset].plus(rest)
+        rests = [(leg, left[leg.giver, leg.taker, leg.asset]) for leg in agreed_legs(trade.books, trade.key)]
+    return Fulfilment(trade, {leg: rest.settled_of(leg) for leg, rest in rests}, pieces, has_parts, is_complete)
 
 
-def _sides(
-    instructions: Instructions, whole: Found, legs: list[LegRow], height: int
-) -> Iterator[tuple[Found, list[int]]]:
-    """Yield each side that the index has, with the positions of its legs in the whole."""
-    since = instructions.closed_at(whole)
-    for account in dict.fromkeys(account for leg in legs for account in (leg.giver, leg.taker)):
-        if side := instructions.latest(side_id(whole.key, account), since, height):
-            yield side, [at for at, leg in enumerate(legs) for end in (leg.giver, leg.taker) if end == account]
+def _shown_sides(instructions: Instructions, whole: Found, height: int, visibility: Visibility) -> list[_Side]:
+    """Return the sides that the reader sees, or all if it sees only the whole."""
+    legs, since = legs_of(whole.books, whole.key), instructions.closed_at(whole)
+    sides = [
+        _Side(
+            account,
+            [at for at, leg in enumerate(legs) for end in (leg.giver, leg.taker) if end == account],
+            instructions.latest(side_id(whole.key, account), since, height),
+        )
+        for account in dict.fromkeys(account for leg in legs for account in (leg.giver, leg.taker))
+    ]
+    central = next((side.found.row.by for side in sides if side.found), None)
+    if central is None:
+        return sides
 
+    def is_shown(side: _Side) -> bool:
+        if side.found:
+            return visibility.shows(side.found)
+        own = (legs[at] for at in side.positions)
+        novated = [
+            replace(leg, taker=central) if leg.giver == side.account else replace(leg, giver=central) for leg in own
+        ]
+        return visibility.shows_side(novated, whole.height)
 
-def _of_sides(legs: list[LegRow], sides: list[tuple[list[int], list[int]]]) -> list[int]:
-    """Return the larger rest of each leg's two sides. A leg of no given side counts as unsettled."""
-    left: dict[int, int] = {}
-    for positions, amounts in sides:
-        for at, amount in zip(positions, amounts, strict=True):
-            left[at] = max(left.get(at, 0), amount)
-    return [left.get(at, leg.amount) for at, leg in enumerate(legs)]
+    return list(filter(is_shown, sides)) or sides
 
 
 def _allocations(instructions: Instructions, whole: Found, height: int) -> Iterator[tuple[Found, list[int]]]:
