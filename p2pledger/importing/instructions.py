@@ -10,7 +10,7 @@ import re
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import AsyncExitStack
 from functools import partial
-from itertools import accumulate
+from itertools import accumulate, product
 from typing import Final, NamedTuple
 
 from p2pledger.api.client import Client, RequestFailed
@@ -198,11 +198,13 @@ class Search:
             return None
         column, present = ("", "") if is_same else self._difference(trade, found)
         is_cut = column in ("quantity", "amount")  # After a partial settlement, the legs hold only the rest.
-        pieces = await _pieces(asked, found) if is_cut or status == CANCELLED else []
-        if line.id != trade.id and status == CANCELLED and not pieces:
+        pieces = await _pieces(asked, found) if is_cut or status == CANCELLED else _Pieces()
+        if line.id != trade.id and status == CANCELLED and not any(pieces):
             return None
-        if is_same or (is_cut and (trade.quantity, trade.amount) in _totals([found, *pieces])):
-            return self._present(row, *await _outcome(asked, found, pieces)) if pieces else self._present(row, status)
+        if is_same or (is_cut and (trade.quantity, trade.amount) in _totals([found, *pieces.found])):
+            if any(pieces):
+                return self._present(row, *await _outcome(asked, found, pieces))
+            return self._present(row, status)
         cause = f"trade {line.reference} is on the ledger with {present}. Cancel or reverse it, and use a new reference"
         return self._staging.fail(row, column, cause)
 
@@ -231,26 +233,37 @@ class Search:
         self._staging.set_status(row, status, changes)
 
 
-async def _pieces(asked: Questions, found: InstructionStatement) -> list[InstructionStatement]:
+class _Pieces(NamedTuple):
+    """``missing``: the accounts whose sides with a central counterparty have retired, and that no index has."""
+
+    found: Sequence[InstructionStatement] = ()
+    missing: Sequence[bytes] = ()
+
+
+async def _pieces(asked: Questions, found: InstructionStatement) -> _Pieces:
     """Return an instruction's settled parts, and then its allocations or its sides with a central counterparty."""
 
-    async def added(identifier: bytes) -> bool:
+    async def exists(identifier: bytes, *, ask_index: bool = False) -> bool:
         try:
-            pieces.append(await _instruction(asked, identifier))
+            pieces.append(await _instruction(asked, identifier, ask_index=ask_index))
         except RequestFailed as error:
             if error.code not in _NOT_THERE:
                 raise
-            return False
+            return error.code == "not_entitled"
         return True
 
-    pieces: list[InstructionStatement] = []
-    while await added(part_id(found.line.id, len(pieces) + 1)):
-        pass
-    if found.line.rule == NOVATED:
+    pieces, missing = list[InstructionStatement](), list[bytes]()
+    number = 1
+    while await exists(part_id(found.line.id, number)) and len(pieces) == number:
+        number += 1
+    if found.line.rule == NOVATED:  # Unlike a part, a side can retire before its original.
         for account in {side for leg in found.legs for side in (leg.giver, leg.taker)}:
-            if not await added(side_id(found.line.id, account)) and found.pair:
-                await added(side_id(found.pair, account))
-    return pieces
+            for ask_index, whole in product((False, True), filter(None, (found.line.id, found.pair))):
+                if await exists(side_id(whole, account), ask_index=ask_index):
+                    break
+            else:
+                missing.append(account)
+    return _Pieces(pieces, missing)
 
 
 def _totals(instructions: Sequence[InstructionStatement]) -> Iterator[tuple[int, int]]:
@@ -260,24 +273,34 @@ def _totals(instructions: Sequence[InstructionStatement]) -> Iterator[tuple[int,
     return zip(accumulate(quantities), accumulate(amounts), strict=True)
 
 
-async def _outcome(
-    asked: Questions, found: InstructionStatement, pieces: Sequence[InstructionStatement]
-) -> tuple[str, Changes]:
-    """Return the status of an instruction together with its pieces, and what has settled of them."""
+async def _outcome(asked: Questions, found: InstructionStatement, pieces: _Pieces) -> tuple[str, Changes]:
+    """Return the status of an instruction together with its pieces, and what has settled of them.
+
+    A missing side counts like a ``RETIRED`` trade: if it did not settle, the reconciliation shows a break.
+    """
     status, changes = _status(found.line.processing, found.line.settlement), Changes()
     statuses = set() if found.line.rule in (NOVATED, ALLOCATED) else {status}
     for leg in found.legs if status == SETTLED else ():
         changes += [((leg.giver, leg.asset), -leg.amount), ((leg.taker, leg.asset), leg.amount)]
-    for piece in pieces:
+    sides = {side_id(whole, leg.giver) for whole in (found.line.id, found.pair) if whole for leg in found.legs}
+    central = next((each.line.by for each in pieces.found if each.line.id in sides), None)
+    for account in pieces.missing:
+        statuses.add(RETIRED)
+        for leg in found.legs:
+            change = leg.amount * ((leg.taker == account) - (leg.giver == account))
+            changes += [((account, leg.asset), change), *([((central, leg.asset), -change)] if central else [])]
+    for piece in pieces.found:
         status, more = await _outcome(asked, piece, await _pieces(asked, piece))
         statuses.add(status)
         changes += more
-    return PENDING if PENDING in statuses else SETTLED if statuses == {SETTLED} else CANCELLED, changes
+    return next(
+        (each for each in (PENDING, CANCELLED, RETIRED) if each in statuses), SETTLED if statuses else CANCELLED
+    ), changes
 
 
-async def _instruction(asked: Questions, identifier: bytes) -> InstructionStatement:
-    """Unlike ``Client.instruction``, this opens no session with an index for each unknown identifier."""
-    view = partial(Questions.view, asked) if isinstance(asked, Client) else asked.view
+async def _instruction(asked: Questions, identifier: bytes, *, ask_index: bool = False) -> InstructionStatement:
+    """Unless ``ask_index`` is set, this opens no session with an index for an unknown identifier."""
+    view = partial(Questions.view, asked) if isinstance(asked, Client) and not ask_index else asked.view
     return (await view(InstructionStatement, "instruction", identifier)).statement
 
 

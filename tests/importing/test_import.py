@@ -21,6 +21,7 @@ from p2pledger import KeyFile, Keypair, sync
 from p2pledger.cli.app import app
 from p2pledger.importing import Counts, Report, import_market_sync, write_sample
 from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.responses.views import InstructionLine
 
 pytestmark = pytest.mark.slow
 
@@ -398,19 +399,37 @@ def test_parts_and_allocations_are_followed(desk: Desk) -> None:
     assert places(edited) == [("trades", 2, "quantity")]
 
 
-def test_a_novated_trade_is_followed(desk: Desk) -> None:
+@pytest.mark.parametrize("index", [False, True], ids=["without an index", "with an index"])
+def test_a_novated_trade_is_followed_also_when_a_side_has_retired(tmp_path: Path, index: bool) -> None:
     trades = [trade("1", quantity=101, calendar="X")]
     holdings = [*MARKET["holdings"], f"broker-1;{BOND};200"]
-    desk.run(holdings=holdings).check()
-    desk.next_morning()
-    with desk.ledger() as ledger:
-        open_market(ledger, mode="both", central_counterparty="broker-1", publishers="CCDC", greatest_age=5)
-        ledger.do("publish_value", by="CCDC", name=f"{BOND}@CCDC", day=str(TODAY + timedelta(1)), value="0.1").check()
-        desk.run(holdings=holdings, trades=trades).check()
-        ledger.do("close_cycle", market="X", cycle=1).check()
-        desk.wait_for(BO, 101)
-    report = desk.run(holdings=holdings, trades=trades)
-    assert (report.breaks, report.trades["pending"]) == ((), 1)
+    with started(tmp_path, index=index, overrides={"retention_days": 1}) as cluster:
+        desk = Desk(cluster, tmp_path)
+        desk.run(holdings=holdings).check()
+        desk.next_morning()
+        with desk.ledger() as ledger:
+            open_market(ledger, mode="both", central_counterparty="broker-1", publishers="CCDC", greatest_age=5)
+            day = str(TODAY + timedelta(1))
+            ledger.do("publish_value", by="CCDC", name=f"{BOND}@CCDC", day=day, value="0.1").check()
+            desk.run(holdings=holdings, trades=trades).check()
+            ledger.do("close_cycle", market="X", cycle=1).check()
+            desk.wait_for(BO, 101)
+            report = desk.run(holdings=holdings, trades=trades)
+            assert (report.breaks, report.trades["pending"]) == ((), 1)
+
+            def pass_day() -> list[InstructionLine]:
+                cluster.advance(timedelta(1))
+                for giver, taker in ("broker-1", "broker-2"), ("broker-2", "broker-1"):
+                    ledger.transfer(giver, taker, "CNY@ICBC", 1).check()
+                return ledger.portal.call(ledger.inner.client.instructions).statement.lines
+
+            lines = next(each for each in (pass_day() for _ in range(8)) if len(each) == 2)  # The trade and one side.
+            report = desk.run(holdings=holdings, trades=trades)
+            assert (report.breaks, report.trades["pending"]) == ((), 1)
+            [side] = (each for each in lines if each.settlement == "failing" and each.processing != "cancelled")
+            for party in ANN, "broker-1":
+                ledger.do("cancel", instruction=side.id.hex(), by=party).check()
+            assert desk.run(holdings=holdings, trades=trades).trades["cancelled"] == 1
 
 
 def test_a_retired_reference_does_not_hide_a_later_trade(tmp_path: Path) -> None:
