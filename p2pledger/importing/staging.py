@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import marshal
 import sqlite3
+from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from enum import IntEnum
 from typing import Any, Final, NamedTuple, TypeAlias
@@ -126,9 +127,9 @@ class Staging:
             await trio.lowlevel.checkpoint()
 
     def counts(self, table: str) -> dict[int, int]:
-        """Return the number of rows in each state."""
-        found = dict(self._sql.execute("SELECT state, count(*) FROM rows WHERE tab = ? GROUP BY state", (table,)))
-        return {state: found.get(state, 0) for state in State}
+        """Return the number of rows in each state. GROUP BY would sort them, in up to 2 MiB of further memory."""
+        found = Counter(state for (state,) in self._sql.execute("SELECT state FROM rows WHERE tab = ?", (table,)))
+        return {state: found[state] for state in State}
 
     def claim(self, table: str, key: bytes, row: Row, column: str) -> None:
         """Give a key to a row. Raises ``BadCell`` if an earlier row has it."""
@@ -147,7 +148,7 @@ class Staging:
         self._sql.execute("INSERT OR REPLACE INTO results VALUES (?, ?, ?)", (row.id, status, marshal.dumps(changes)))
 
     def statuses(self) -> dict[str, int]:
-        return dict(self._sql.execute("SELECT status, count(*) FROM results GROUP BY status"))
+        return Counter(status for (status,) in self._sql.execute("SELECT status FROM results"))
 
     def with_status(self, *statuses: str) -> Iterator[list[tuple[Row, str, Changes | None]]]:
         """Yield pages of trades in the order of the files, each with the arguments of its ``set_status``."""
