@@ -1,14 +1,19 @@
 """Files as people save them give the same rows, or a problem that names the place and the cause."""
 
+import gc
 import re
+import tracemalloc
 import zipfile
+from collections import deque
 from datetime import date, datetime
 from pathlib import Path
 
 import pytest
 from openpyxl import Workbook
+from openpyxl.xml.constants import SHARED_STRINGS, SHEET_MAIN_NS
 
 from p2pledger.importing import Format, Problem, read_rows, write_sample, write_template
+from p2pledger.importing.workbook import sheets
 from p2pledger.primitives.errors import InvalidInput
 
 HEADER = "reference,trade_date,settlement_date,seller,buyer,instrument,quantity,amount,currency"
@@ -128,6 +133,51 @@ def test_a_workbook_has_floats_dates_formulas_and_numbers_as_text(tmp_path: Path
     assert list(read_rows(rewritten(path, empty, b"</f><v>1234.4999999999998</v>"))) == ROWS
 
 
+def with_shared_strings(path: Path, count: int) -> Path:
+    """Write one reference a row as spreadsheets do: it is a shared string, and the row states its height."""
+    Workbook().save(path)
+    with zipfile.ZipFile(path) as archive:
+        parts = {name: archive.read(name).decode() for name in archive.namelist()}
+    rows = "".join(f'<row ht="12.8"><c t="s"><v>{at}</v></c></row>' for at in range(count))
+    texts = "".join(f"<si><t>T-{at}</t></si>" for at in range(1, count))
+    rich = '<si><r><t>T-</t></r><r><t>0</t></r><rPh sb="0" eb="1"><t>phonetic</t></rPh></si>'
+    listed = f'<Override PartName="/xl/sharedStrings.xml" ContentType="{SHARED_STRINGS}"/></Types>'
+    parts["xl/worksheets/sheet1.xml"] = f'<worksheet xmlns="{SHEET_MAIN_NS}"><sheetData>{rows}</sheetData></worksheet>'
+    parts["xl/sharedStrings.xml"] = f'<sst xmlns="{SHEET_MAIN_NS}">{rich}{texts}</sst>'
+    parts["[Content_Types].xml"] = parts["[Content_Types].xml"].replace("</Types>", listed)
+    with zipfile.ZipFile(path, "w") as archive:
+        for name, text in parts.items():
+            archive.writestr(name, text)
+    return path
+
+
+def test_memory_does_not_grow_with_rows_or_shared_strings(tmp_path: Path) -> None:
+    def held_bytes(count: int) -> int:
+        """Return the lowest level during the last rows: it rises and falls with each buffer of XML."""
+        path, levels = with_shared_strings(tmp_path / "t.xlsx", count), deque(maxlen=500)
+        tracemalloc.start()
+        try:
+            for _, rows in sheets(path):
+                gc.collect()
+                for number, row in rows:
+                    assert row == [f"T-{number - 1}"]
+                    levels.append(tracemalloc.get_traced_memory()[0])
+        finally:
+            tracemalloc.stop()
+        assert number == count
+        return min(levels)
+
+    held_bytes(1)  # It loads the modules.
+    growth = held_bytes(5_000) - held_bytes(2_000)
+    assert growth < 3_000 * 30  # A string takes 60 bytes, an empty element 80.
+
+
+@pytest.mark.parametrize("index", [-1, 2])
+def test_a_missing_shared_string_is_a_problem(tmp_path: Path, index: int) -> None:
+    [problem] = read_rows(rewritten(with_shared_strings(tmp_path / "t.xlsx", 2), b"<v>1<", b"<v>%d<" % index))
+    assert f"there is no shared string {index}" in problem.cause
+
+
 def test_rows_above_the_header_are_not_lost(tmp_path: Path) -> None:
     header, one, two = PLAIN.splitlines()
     assert [row for row, _, _ in problems(read(tmp_path, f"{one}\n{header}\n{two}"))] == [1]  # It was sorted along.
@@ -179,9 +229,10 @@ def test_what_a_spreadsheet_has_spoilt_is_refused(tmp_path: Path) -> None:
         (b"<sheetData>", b"<sheetData>" + b" " * 5_000_000, "more than 100 times its size"),
         (b"<worksheet", b'<!DOCTYPE w [<!ENTITY a "b">]><worksheet', "EntitiesForbidden"),
         (b'<row r="3"', b'<row r="3000000000"', "more than 1,048,576 rows"),
+        (b'<row r="3"', b'<row r="1"', "row 1 is out of order"),
         (b"</sheetData>", b"", "cannot be read as an xlsx workbook"),
     ],
-    ids=["zip bomb", "entity", "row number", "damaged"],
+    ids=["zip bomb", "entity", "row number", "row order", "damaged"],
 )
 def test_a_bad_workbook_is_a_problem(tmp_path: Path, old: bytes, new: bytes, cause: str) -> None:
     [problem] = read_rows(rewritten(workbook(tmp_path / "t.xlsx"), old, new))
