@@ -8,12 +8,12 @@ from p2pledger.ledger.causes import causes_of
 from p2pledger.ledger.market.features.netting.novation import NOVATED, side_id
 from p2pledger.ledger.report import movements, told
 from p2pledger.primitives.chain.transactions import Issue
-from p2pledger.primitives.market.fails import AllowPartial, SettlePart
+from p2pledger.primitives.market.fails import AllocateBlock, Allocation, AllowPartial, SettlePart, part_id
 from p2pledger.primitives.market.instructions import SetHold, Settle
-from p2pledger.primitives.market.netting import NettingMode
+from p2pledger.primitives.market.netting import DeclareDefault, NettingMode
 from tests.ledger.market import market_world
 from tests.ledger.market.market_world import BOND, CASH, account
-from tests.ledger.market.netting.house import house, join, run, traded
+from tests.ledger.market.netting.house import NET, house, join, run, traded
 from tests.ledger.market.trading import TODAY, at, dvp, leg, state
 
 BUY, SELL, FEE = "trade_purchase", "trade_sale", "fee"
@@ -169,11 +169,29 @@ def test_the_price_that_a_venue_gets_as_the_seller_is_no_fee(statements):
     assert statements.of("bob") == [(10, BUY), (-1_000, BUY)]
 
 
-def test_a_novated_fee_against_a_free_delivery_is_no_price(statements):
-    world, trade = novated([leg("alice", "bob", BOND, 10), leg("bob", "sse", CASH, 4)], 5)
+@pytest.mark.parametrize("rules_version", [4, 5])
+def test_a_novated_fee_against_a_free_delivery_is_no_price(statements, rules_version):
+    world, trade = novated([leg("alice", "bob", BOND, 10), leg("bob", "sse", CASH, 4)], rules_version)
     statements.clear()
     world.do(Settle(side_id(trade, account("bob")), account("bob")), "bob")
     assert statements.of("bob") == [(10, "free_receipt"), (-4, FEE)]
+
+
+def test_an_allocation_of_a_novated_side_keeps_its_fee(statements):
+    world, bob = house(central="dealer", **RICH), account("bob")
+    join(world, "alice", "bob", "sse", cap=2_000, cover={CASH: 2_000})
+    world.rules_version = 4
+    entered = traded([*dvp(), leg("bob", "sse", CASH, 4)])
+    world.do(entered, "sse")
+    world.do(DeclareDefault(account("alice"), NET), "dealer")
+    run(world, world.now_ms)
+    side = side_id(entered.id, bob)
+    shares = (Allocation(bob, 1), Allocation(bob, 9))
+    world.do(AllocateBlock(side, bob, BOND, shares, (account("dealer"),)), "bob", "dealer")
+    statements.clear()
+    for number in (1, 2):
+        world.do(Settle(part_id(side, number), bob), "bob")
+    assert statements.of("bob") == [(1, BUY), (-100, BUY), (9, BUY), (-900, BUY), (-4, FEE)]
 
 
 def test_a_netted_fee_is_part_of_the_net(statements):

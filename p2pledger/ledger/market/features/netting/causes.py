@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from typing import Final
 
 from p2pledger.ledger.market.conditions.markets import MarketRow, market_key_of, market_of
 from p2pledger.ledger.market.feature import MovementCauses
-from p2pledger.ledger.market.features.netting.guarantees import Guarantee, account_facing
+from p2pledger.ledger.market.features.netting.guarantees import Guarantee
 from p2pledger.ledger.market.features.netting.novation import NOVATED, side_id
-from p2pledger.ledger.market.features.settlement.rows import InstructionRow, LegRow, legs_of
+from p2pledger.ledger.market.features.settlement.fails.parts import Pieces
+from p2pledger.ledger.market.features.settlement.fails.rules import ALLOCATED
+from p2pledger.ledger.market.features.settlement.rows import InstructionRow, legs_of
 from p2pledger.ledger.market.holdings.movement import Cause, Movement
 from p2pledger.ledger.market.reading.causes import (
     ExecutedBlock,
@@ -17,6 +18,7 @@ from p2pledger.ledger.market.reading.causes import (
     Original,
 )
 from p2pledger.primitives.market.business_causes import BusinessCause
+from p2pledger.primitives.market.fails import part_id
 
 _PAGE: Final = 4_096
 
@@ -36,40 +38,63 @@ def explain(block: ExecutedBlock, movement: Movement, account: bytes) -> Explana
 
 
 def original_of(block: ExecutedBlock, identifier: bytes) -> Original | None:
-    """Return the trade that a side replaced. It stays in the state while the side is open."""
+    """Return the trade that a side replaced, or the side of an allocation. Neither retires before them."""
     books = block.after
     row = books.row(InstructionRow, identifier)
     market = market_of(books, row.calendar) if row and not row.pair else None
     if row is None or market is None or row.by != market.central_counterparty:
         return None
-    legs, account = legs_of(books, identifier), row.counterparty
-    guarantee = block.row(Guarantee, Guarantee.key(market.id, account, identifier))
+    guarantee = block.row(Guarantee, Guarantee.key(market.id, row.counterparty, identifier))
     trade = guarantee.original if guarantee else b""
-    if not trade and account_facing(market, legs) == account and not _is_plain(market, legs):
-        trade = _unlinked_sides(block).get(identifier, b"")
-    if not trade:
+    if trade := trade or _novated_trades(block, row.reference).get(identifier, b""):
+        ends = ((at, end) for at, leg in enumerate(legs_of(books, trade)) for end in (leg.giver, leg.taker))
+        return Original(trade, [at for at, end in ends if end == row.counterparty])
+    side = _allocated_sides(block, row.by).get(identifier)
+    if side is None:
         return None
-    ends = ((at, end) for at, leg in enumerate(legs_of(books, trade)) for end in (leg.giver, leg.taker))
-    return Original(trade, [at for at, end in ends if end == account])
+    # Legs whose share rounds to nothing are missing, and these are the smallest payments.
+    legs = legs_of(books, side)
+    ranked = sorted(range(len(legs)), key=lambda at: (legs[at].asset == market.money, -legs[at].amount))
+    return Original(side, sorted(ranked[: row.leg_count]))
 
 
-def _is_plain(market: MarketRow, legs: Sequence[LegRow]) -> bool:
-    """Return whether the legs are one delivery against one payment, which needs no search for an original."""
-    return len(legs) == 2 and legs[0].giver != legs[1].giver and sum(leg.asset == market.money for leg in legs) == 1
+def _replaced(block: ExecutedBlock, rule: str, containing: bytes) -> list[bytes]:
+    """Return the instructions that this rule has closed, and whose rows contain these bytes. It scans once a block.
 
-
-def _unlinked_sides(block: ExecutedBlock) -> dict[bytes, bytes]:
-    """Return the original of every side, by one scan of the instructions. Before rules version 5 no row names it."""
-    sides: dict[bytes, bytes] | None = block.memo.get(NOVATED)
-    if sides is None:
-        sides = block.memo[NOVATED] = {}
-        mark, last = NOVATED.encode(), None
+    Only sides from before rules version 5 need the search: later ones name their original, and are not allocated.
+    """
+    rows: list[tuple[bytes, bytes]] | None = block.memo.get(rule)
+    if rows is None:
+        rows = block.memo[rule] = []
+        mark, last = rule.encode(), None
         while page := block.scan(InstructionRow.table, b"", last, _PAGE):
-            for key in [key for key, value in page if mark in value]:
-                legs = legs_of(block.after, key)
-                sides.update({side_id(key, end): key for leg in legs for end in (leg.giver, leg.taker)})
+            rows += [each for each in page if mark in each[1]]
             last = page[-1][0]
-    return sides
+    return [key for key, value in rows if containing in value]
+
+
+def _novated_trades(block: ExecutedBlock, reference: str) -> dict[bytes, bytes]:
+    """Return the novated trades with a reference, by their sides."""
+    found: dict[bytes, bytes] | None = block.memo.get((NOVATED, reference))
+    if found is None:
+        found = block.memo[NOVATED, reference] = {
+            side_id(trade, end): trade
+            for trade in _replaced(block, NOVATED, reference.encode())
+            for leg in legs_of(block.after, trade)
+            for end in (leg.giver, leg.taker)
+        }
+    return found
+
+
+def _allocated_sides(block: ExecutedBlock, central: bytes) -> dict[bytes, bytes]:
+    """Return the allocated instructions of a central counterparty, by their allocations."""
+    found: dict[bytes, bytes] | None = block.memo.get((ALLOCATED, central))
+    if found is None:
+        found = block.memo[ALLOCATED, central] = {}
+        for side in _replaced(block, ALLOCATED, central):
+            pieces = block.after.row(Pieces, Pieces.key(side)) or Pieces()
+            found.update({part_id(side, pieces.parts + 1 + number): side for number in range(pieces.allocations)})
+    return found
 
 
 CAUSES: Final = MovementCauses(explain, (MarketRow,), original=original_of)
