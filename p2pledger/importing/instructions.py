@@ -256,7 +256,7 @@ async def _pieces(asked: Questions, found: InstructionStatement) -> _Pieces:
     number = 1
     while await exists(part_id(found.line.id, number)) and len(pieces) == number:
         number += 1
-    if found.line.rule == NOVATED:  # Unlike a part, a side can retire before its original.
+    if found.line.rule == NOVATED:  # A side from before rules version 5 can retire before its original.
         for account in {side for leg in found.legs for side in (leg.giver, leg.taker)}:
             for ask_index, whole in product((False, True), filter(None, (found.line.id, found.pair))):
                 if await exists(side_id(whole, account), ask_index=ask_index):

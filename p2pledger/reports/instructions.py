@@ -172,7 +172,7 @@ class Instructions:
         if (height := self._first(has_changed, created, last + 1)) > last:
             return 0
         if self._books(height).row(InstructionRow, key) is None:
-            return height  # It retired before the index begins; it most likely settled.
+            return 0  # It retired before the index begins. It may have been cancelled, so a later piece counts.
         found = self.at(key, height)
         if found.row.final.height or _cuts(found).parts:  # A part settles when it is cut off.
             return height

@@ -17,11 +17,10 @@ from p2pledger.ledger.market.features.netting.defaults import DefaultRow
 from p2pledger.ledger.market.features.netting.guarantees import Guarantee
 from p2pledger.ledger.market.features.retention.feature import PAGE_COST
 from p2pledger.ledger.market.features.retention.instructions import CORE_ROW_COST, MAX_CYCLES
-from p2pledger.ledger.market.features.retention.rows import PieceOf
 from p2pledger.ledger.market.features.settlement import indexes
 from p2pledger.ledger.market.features.settlement.credit.commitments import CommitmentRow
 from p2pledger.ledger.market.features.settlement.credit.usage import UseRow
-from p2pledger.ledger.market.features.settlement.fails.parts import Pieces
+from p2pledger.ledger.market.features.settlement.fails.parts import PieceOf, Pieces
 from p2pledger.ledger.market.features.settlement.fails.penalty_rows import Penalty
 from p2pledger.ledger.market.features.settlement.market_claims import LateLeg
 from p2pledger.ledger.market.features.settlement.match_index import MAX_SIMILAR

@@ -1,10 +1,11 @@
-"""A novated side may retire before a pruned index begins. The table of trades then says only what the rest proves."""
+"""A side novated before rules version 5 may retire before a pruned index begins. Reports say what the rest proves."""
 
 import shutil
 from contextlib import closing
 
 import pytest
 
+from p2pledger.ledger.market.features.netting import guarantees
 from p2pledger.ledger.market.features.netting.novation import side_id
 from p2pledger.ledger.market.features.settlement.rows import InstructionRow
 from p2pledger.primitives.chain.transactions import Issue
@@ -12,7 +13,10 @@ from p2pledger.primitives.market.contracts import PublishValue
 from p2pledger.primitives.market.fails import AllocateBlock, Allocation, AllowPartial, SettlePart, part_id
 from p2pledger.primitives.market.instructions import Cancel, SetHold, Settle
 from p2pledger.primitives.names import asset_text
+from p2pledger.reports.period import reading_at
+from p2pledger.reports.trades import trades
 from p2pledger.server.config import INDEX_FOLDER
+from p2pledger.server.index.past import Past
 from p2pledger.storage.index import Index
 from tests.data.test_business import pick, read
 from tests.data.test_rare_business import finish
@@ -29,6 +33,12 @@ NAMES = ("SETTLED", "CANCELLED", "LOST", "DEAD", "PART", "STUCK", "BLOCK", "GONE
 
 @pytest.fixture(scope="module")
 def market(tmp_path_factory):
+    with pytest.MonkeyPatch.context() as patch:  # Earlier rules versions wrote no link.
+        patch.setattr(guarantees, "link_piece", lambda *_: None)
+        return played(tmp_path_factory.mktemp("unlinked"), are_linked=False)
+
+
+def played(folder, *, are_linked):
     """Return the days, a pruned copy of their node, its first height, and a height before the last sides end.
 
     trade      before the pruned index begins                      afterwards
@@ -41,10 +51,9 @@ def market(tmp_path_factory):
     BLOCK      both sides of an allocation of 7 settle             the other 3 settle gross
     GONE       the same, and the block retires                     both sides of the other 3 settle
     """
-    folder = tmp_path_factory.mktemp("pruned")
     with trading_days(folder / "node", retention_days=1) as days:
-        trades = {name: made(0, name, dvp(), calendar=NET) for name in NAMES}
-        ids = {name: each.id for name, each in trades.items()}
+        entered = {name: made(0, name, dvp(), calendar=NET) for name in NAMES}
+        ids = {name: each.id for name, each in entered.items()}
         block, gone = ids.pop("BLOCK"), ids.pop("GONE")
         ids |= {"FIRST": part_id(block, 1), "GONE/1": part_id(gone, 1), "GONE/2": part_id(gone, 2)}
 
@@ -56,7 +65,7 @@ def market(tmp_path_factory):
             return cancels, "alice bob dealer"
 
         price = PublishValue(account("auditor"), asset_text(BOND), TODAY, "1")
-        days.block(at(TODAY, 9), ([price], "auditor"), (list(trades.values()), "sse"))
+        days.block(at(TODAY, 9), ([price], "auditor"), (list(entered.values()), "sse"))
         for whole, buyer in (block, CAROL), (gone, BOB):
             allocation = AllocateBlock(whole, BOB, BOND, (Allocation(BOB, 7), Allocation(buyer, 3)), (ALICE,))
             days.block(days.world.now_ms + 1, ([allocation], "alice bob carol"))
@@ -82,7 +91,7 @@ def market(tmp_path_factory):
             finish(days, TODAY + day)
         base = days.world.height
         for name in ("SETTLED", "CANCELLED", "LOST", "DEAD", "PART", "FIRST"):
-            assert days.world.books.row(InstructionRow, side_id(ids[name], ALICE)) is None, name
+            assert (days.world.books.row(InstructionRow, side_id(ids[name], ALICE)) is None) != are_linked, name
         days.close_network()
         middle = days.world.height
         days.block(
@@ -132,6 +141,14 @@ def test_a_whole_index_knows_every_side(market):
     }
 
 
+def test_a_linked_side_stays_with_its_trade_so_pruning_changes_no_outcome(tmp_path):
+    market = played(tmp_path, are_linked=True)
+    for is_over in (False, True):
+        whole, pruned = (outcomes(market, is_pruned=each, is_over=is_over) for each in (False, True))
+        del whole["GONE"], pruned["GONE/2"]
+        assert pruned == whole
+
+
 def test_an_open_trade_with_a_retired_side(market):
     assert outcomes(market, is_pruned=True, is_over=False) == {
         **dict.fromkeys(("SETTLED", "CANCELLED", "LOST", "DEAD"), ("0", "0.00", "open_unknown")),
@@ -165,3 +182,15 @@ def test_a_party_never_gets_the_other_side_in_place_of_its_retired_one(market, h
         "BLOCK": (None, None, "finished_unknown" if is_over else "open_unknown"),
         "GONE/2": ("3", "3.00", "settled") if is_over else ("0", "0.00", "failing"),
     }
+
+
+def test_the_feed_keeps_a_trade_whose_retired_side_may_have_been_cancelled(market):
+    days, pruned, base, _ = market
+
+    def feed(folder):
+        with closing(Past.beside(folder)) as past:
+            reading = reading_at(past, days.world.height, past.reader(key("csdc").public_key))
+            return sorted(each.reference.removeprefix("0-") for each in trades(past, reading, base))
+
+    assert feed(days.directory) == ["CANCELLED"]
+    assert feed(pruned) == ["BLOCK", "CANCELLED", "GONE/2", "SETTLED"]

@@ -20,6 +20,7 @@ from typer.testing import CliRunner
 from p2pledger import KeyFile, Keypair, sync
 from p2pledger.cli.app import app
 from p2pledger.importing import Counts, Report, import_market_sync, write_sample
+from p2pledger.ledger.market.features.netting import guarantees
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.responses.views import InstructionLine
 
@@ -399,11 +400,13 @@ def test_parts_and_allocations_are_followed(desk: Desk) -> None:
     assert places(edited) == [("trades", 2, "quantity")]
 
 
-@pytest.mark.parametrize("index", [False, True], ids=["without an index", "with an index"])
-def test_a_novated_trade_is_followed_also_when_a_side_has_retired(tmp_path: Path, index: bool) -> None:
+@pytest.mark.parametrize("is_linked", [False, True], ids=["a side retires", "both sides stay"])
+def test_a_novated_trade_is_followed(tmp_path: Path, is_linked: bool, monkeypatch) -> None:
+    if not is_linked:
+        monkeypatch.setattr(guarantees, "link_piece", lambda *_: None)  # As before rules version 5.
     trades = [trade("1", quantity=101, calendar="X")]
     holdings = [*MARKET["holdings"], f"broker-1;{BOND};200"]
-    with started(tmp_path, index=index, overrides={"retention_days": 1}) as cluster:
+    with started(tmp_path, overrides={"retention_days": 1}) as cluster:
         desk = Desk(cluster, tmp_path)
         desk.run(holdings=holdings).check()
         desk.next_morning()
@@ -423,7 +426,8 @@ def test_a_novated_trade_is_followed_also_when_a_side_has_retired(tmp_path: Path
                     ledger.transfer(giver, taker, "CNY@ICBC", 1).check()
                 return ledger.portal.call(ledger.inner.client.instructions).statement.lines
 
-            lines = next(each for each in (pass_day() for _ in range(8)) if len(each) == 2)  # The trade and one side.
+            lines = [pass_day() for _ in range(8)][-1]
+            assert len(lines) == (3 if is_linked else 2)  # The trade, and its sides that have not retired.
             report = desk.run(holdings=holdings, trades=trades)
             assert (report.breaks, report.trades["pending"]) == ((), 1)
             [side] = (each for each in lines if each.settlement == "failing" and each.processing != "cancelled")

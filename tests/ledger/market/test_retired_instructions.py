@@ -12,7 +12,8 @@ from p2pledger.ledger.market.conditions.retired import RetiredIds, is_retired
 from p2pledger.ledger.market.feature import LONG_AGO_MS, Retention
 from p2pledger.ledger.market.features.netting.cycles import CycleRow
 from p2pledger.ledger.market.features.netting.novation import side_id
-from p2pledger.ledger.market.features.retention.rows import PieceOf, Remnant, RetiredRoot, Sighting, leaf_of
+from p2pledger.ledger.market.features.retention.rows import Remnant, RetiredRoot, Sighting, leaf_of
+from p2pledger.ledger.market.features.settlement.fails.parts import PieceOf
 from p2pledger.ledger.market.features.settlement.rows import InstructionRow, legs_of
 from p2pledger.ledger.queries import rows
 from p2pledger.ledger.tables import Table
@@ -263,7 +264,7 @@ def test_a_novated_trade_waits_for_its_sides():
     world.set_parameters(retention_days=1)
     trade = house.trade(world, "alice", "bob", 10, 1_100)
     world.pass_days(4)
-    assert list(successors_of(world.books, trade)) == [side_id(trade, BOB)]
+    assert set(successors_of(world.books, trade)) == {side_id(trade, BOB), side_id(trade, account("alice"))}
     world.do(Issue(CASH, BOB, 1_100), "icbc")
     world.pass_days(8)
     assert is_clean(world)

@@ -6,9 +6,8 @@ from typing import Final
 
 from p2pledger.ledger.market.conditions.markets import MarketRow, market_key_of, market_of
 from p2pledger.ledger.market.feature import MovementCauses
-from p2pledger.ledger.market.features.netting.guarantees import Guarantee
 from p2pledger.ledger.market.features.netting.novation import NOVATED, side_id
-from p2pledger.ledger.market.features.settlement.fails.parts import Pieces
+from p2pledger.ledger.market.features.settlement.fails.parts import PieceOf, Pieces
 from p2pledger.ledger.market.features.settlement.fails.rules import ALLOCATED
 from p2pledger.ledger.market.features.settlement.rows import InstructionRow, legs_of
 from p2pledger.ledger.market.holdings.movement import Cause, Movement
@@ -44,9 +43,10 @@ def original_of(block: ExecutedBlock, identifier: bytes) -> Original | None:
     market = market_of(books, row.calendar) if row and not row.pair else None
     if row is None or market is None or row.by != market.central_counterparty:
         return None
-    guarantee = block.row(Guarantee, Guarantee.key(market.id, row.counterparty, identifier))
-    trade = guarantee.original if guarantee else b""
-    if trade := trade or _novated_trades(block, row.reference).get(identifier, b""):
+    link = books.row(PieceOf, PieceOf.key(identifier))
+    is_linked = link is not None and identifier == side_id(link.original, row.counterparty)
+    trade = link.original if link and is_linked else _novated_trades(block, row.reference).get(identifier)
+    if trade is not None:
         ends = ((at, end) for at, leg in enumerate(legs_of(books, trade)) for end in (leg.giver, leg.taker))
         return Original(trade, [at for at, end in ends if end == row.counterparty])
     side = _allocated_sides(block, row.by).get(identifier)

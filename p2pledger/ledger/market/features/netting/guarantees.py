@@ -28,6 +28,7 @@ from p2pledger.ledger.market.features.netting.cover import Prices, add_debt, deb
 from p2pledger.ledger.market.features.netting.debts import carry, open_claim
 from p2pledger.ledger.market.features.netting.novation import MOST_NETTED_LEGS, Trade, is_guaranteed, novate
 from p2pledger.ledger.market.features.settlement.agreement import close
+from p2pledger.ledger.market.features.settlement.fails.parts import link_piece
 from p2pledger.ledger.market.features.settlement.market_claims import agreed_parties
 from p2pledger.ledger.market.features.settlement.rows import (
     InstructionRow,
@@ -53,16 +54,12 @@ _MAX_REVIEWS: Final = 64
 
 @dataclass(frozen=True, slots=True)
 class Guarantee(PartRow):
-    """Under a market, an account and a side: its replacement cost at the last review, or 0 if that was negative.
-
-    ``original`` is the trade that the side replaced, if this row was written at the novation. Only statements read it.
-    """
+    """Under a market, an account and a side: its replacement cost at the last review, or 0 if that was negative."""
 
     table: ClassVar[Table] = Table.NETTING
     kind: ClassVar[int] = 11
 
     cost: int
-    original: bytes = b""
 
 
 @dataclass(frozen=True, slots=True)
@@ -106,13 +103,10 @@ def replacement_cost(prices: Prices, legs: Sequence[LegRow], account: bytes) -> 
     return int(cost)
 
 
-def set_cost(
-    books: Books, market: MarketRow, account: bytes, side: bytes, cost: int | None, original: bytes = b""
-) -> None:
+def set_cost(books: Books, market: MarketRow, account: bytes, side: bytes, cost: int | None) -> None:
     """Record the replacement cost of a side. None releases the side."""
     key = Guarantee.key(market.id, account, side)
-    before = books.row(Guarantee, key)
-    after = None if cost is None else Guarantee(min(max(0, cost), U64_MAX), before.original if before else original)
+    before, after = books.row(Guarantee, key), None if cost is None else Guarantee(min(max(0, cost), U64_MAX))
     if before != after:
         total = guaranteed_cost(books, market, account) + (after.cost if after else 0) - (before.cost if before else 0)
         books.put(Guarantee, key, after)
@@ -148,7 +142,8 @@ def novate_within_caps(
             return {}  # The order comes before this claim on the cover.
     sides = novate(books, market, trade, own_references=True)
     for account, side in sides.items():
-        set_cost(books, market, account, side.identifier, costs.get(account, 0), trade.identifier)
+        link_piece(books, side.identifier, trade.identifier)
+        set_cost(books, market, account, side.identifier, costs.get(account, 0))
         _schedule_review(books, place, market, side.identifier)
     return sides
 

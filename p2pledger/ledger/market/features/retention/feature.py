@@ -10,9 +10,10 @@ from p2pledger.ledger.market.conditions.needed import FirstKept, Needed
 from p2pledger.ledger.market.conditions.retired import Horizon, RetiredIds, horizon_day
 from p2pledger.ledger.market.feature import LONG_AGO_MS, Feature, NotApplicable, Retention, View
 from p2pledger.ledger.market.features.retention import instructions
-from p2pledger.ledger.market.features.retention.rows import PieceOf, Remnant, RetiredRoot, Sighting, Sweep, sighting_key
+from p2pledger.ledger.market.features.retention.rows import Remnant, RetiredRoot, Sighting, Sweep, sighting_key
 from p2pledger.ledger.market.features.retention.survey import SURVEY, Survey
 from p2pledger.ledger.market.features.retention.views import retirement
+from p2pledger.ledger.market.features.settlement.fails.parts import PieceOf
 from p2pledger.ledger.market.holdings.packed import MAX_ENTRIES
 from p2pledger.ledger.market.reading.readers import Tells
 from p2pledger.ledger.rule import BlockContext

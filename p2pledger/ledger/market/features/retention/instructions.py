@@ -6,7 +6,7 @@ Both halves of a pair leave together, with their legs and affirmations, once not
     a netting cycle            it lists the instruction until the cycle itself retires
     a guarantee                the side is not yet released
     open successors            allocations, or sides with the central counterparty
-    its original               a part or an allocation stays as long as the instruction that it was cut from
+    its original               a part, an allocation or a side stays as long as the instruction that it came from
 
 The instruction's own rows go first, so no view shows half of it. Legs beyond one step's limit follow under a
 ``Remnant``. The identifiers of successors derive from the original's, so a remnant also keeps that identifier from
@@ -32,8 +32,8 @@ from p2pledger.ledger.market.feature import LONG_AGO_MS, ROW_COST, Retention
 from p2pledger.ledger.market.features.netting.cycles import CycleRow, Entry, rank_of
 from p2pledger.ledger.market.features.netting.guarantees import Guarantee
 from p2pledger.ledger.market.features.netting.novation import MOST_NETTED_LEGS, NOVATED, side_id
-from p2pledger.ledger.market.features.retention.rows import PieceOf, Remnant, Sighting, sighting_key
-from p2pledger.ledger.market.features.settlement.fails.parts import Pieces
+from p2pledger.ledger.market.features.retention.rows import Remnant, Sighting, sighting_key
+from p2pledger.ledger.market.features.settlement.fails.parts import PieceOf, Pieces, link_piece
 from p2pledger.ledger.market.features.settlement.fails.penalty_rows import Penalty
 from p2pledger.ledger.market.features.settlement.market_claims import LateLeg
 from p2pledger.ledger.market.features.settlement.rows import (
@@ -176,7 +176,7 @@ def _mark_pieces(books: Books, place: BlockContext, key: bytes, row: Pieces) -> 
     batch = numbers[bisect_left(numbers, True, key=lambda number: _is_unmarked(books, original, number)) :][:_BATCH]
     for number in batch:
         if _is_unmarked(books, original, number):
-            books.put(PieceOf, PieceOf.key(part_id(original, number)), PieceOf(original))
+            link_piece(books, part_id(original, number), original)
     return len(batch)
 
 

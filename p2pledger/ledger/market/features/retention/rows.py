@@ -58,16 +58,6 @@ class RetiredRoot(PartRow):
 
 
 @dataclass(frozen=True, slots=True)
-class PieceOf(PartRow):
-    """Under a part or an allocation: the instruction that it was cut from."""
-
-    table: ClassVar[Table] = Table.SHARED
-    kind: ClassVar[int] = 65
-
-    original: bytes
-
-
-@dataclass(frozen=True, slots=True)
 class Remnant(PartRow):
     """Under a retired instruction of which legs, affirmations or successors are left.
 

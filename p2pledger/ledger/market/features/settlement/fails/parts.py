@@ -78,6 +78,20 @@ class Pieces(PartRow):
 
 
 @dataclass(frozen=True, slots=True)
+class PieceOf(PartRow):
+    """Under a part, an allocation or a novated side: its original. It does not retire before that."""
+
+    table: ClassVar[Table] = Table.SHARED
+    kind: ClassVar[int] = 65
+
+    original: bytes
+
+
+def link_piece(books: Books, piece: bytes, original: bytes) -> None:
+    books.put(PieceOf, PieceOf.key(piece), PieceOf(original))
+
+
+@dataclass(frozen=True, slots=True)
 class Trade:
     """The legs of an instruction that can be cut. ``at`` is the number of its delivery."""
 
