@@ -7,12 +7,18 @@ import pytest
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.features.obligations import collection
+from p2pledger.ledger.market.features.obligations.rows import DebtCause, Obligation
 from p2pledger.ledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.ledger.market.holdings.due import DueKind
 from p2pledger.ledger.market.holdings.movement import Cause, Movement
-from p2pledger.primitives.chain.transactions import Transfer
+from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.chain.versions import NEWEST_RULES, Gate
+from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.market.actions import ActionKind, AnnounceAction
+from p2pledger.primitives.market.contracts import Eligible
+from p2pledger.primitives.market.repos import AgreeRepoTerms, CloseOutRepos, OpenRepo, RepoKind
 from p2pledger.primitives.text.dates import day_text
+from p2pledger.primitives.text.rates import NO_RATE, read_rate
 from tests.ledger.market.market_world import BASE_CASH, CASH, DAY_MS, account, founded
 from tests.ledger.market.test_contracts import agreed, begun
 from tests.ledger.market.test_contracts import loan as loan_terms
@@ -20,6 +26,9 @@ from tests.ledger.market.trading import TODAY, at, calendar
 from tests.ledger.market.walk.books.contracts import Contracts
 from tests.ledger.market.walk.books.records import Block, Task
 from tests.ledger.market.walk.episodes import (
+    ISSUER,
+    MARKET,
+    PUBLISHER,
     backlog,
     chain,
     clawback,
@@ -58,6 +67,7 @@ def play(business, disturbances, seed):
     for _ in walker.play(draw_episode(walker.room, business, disturbances), kinds=()):
         pass
     walker.finish()
+    return walker
 
 
 @pytest.mark.slow
@@ -113,6 +123,43 @@ def test_a_planted_fault_is_found(monkeypatch, name, fault, business, seed, find
     monkeypatch.setattr(name, fault(resolve_name(name)))
     with pytest.raises(AssertionError, match=finding):
         play(business, [], seed)
+
+
+def _closed_out(episode, kind, cash, rate=NO_RATE):
+    """Open a repo of 1,000 units, which both sides close out on its second day at a price of 2.00."""
+    seller, buyer, _ = episode.parties
+    terms = AgreeRepoTerms(seller, buyer, CASH, (Eligible(episode.asset, NO_RATE),), (PUBLISHER,), 9, 500, 5)
+    made = OpenRepo(seller, buyer, episode.room.salt(), kind, episode.asset, 1_000, CASH, cash, rate, episode.day)
+    episode.publish(0, -1, "9" * 15)  # High enough to cover the cash at the start.
+    episode.send(0, Issue(episode.asset, seller, 1_000), terms, made)
+    episode.publish(episode.at(0, 15), 0, "2")
+    episode.send(episode.at(1, 17), CloseOutRepos(buyer, seller, CASH, agreed=True))
+    return made
+
+
+def _huge_manufactured_income(episode):
+    made, day = _closed_out(episode, RepoKind.TITLE_TRANSFER, 1_500), episode.day
+    terms = ActionKind.DIVIDEND, made.asset, 1, CASH, U64_MAX, day, day + 5, MARKET
+    episode.send(0, AnnounceAction(ISSUER, episode.room.salt(), *terms))
+
+
+def _huge_accrued_interest(episode):
+    _closed_out(episode, RepoKind.PLEDGE, U64_MAX, read_rate("36.5%"))
+
+
+@pytest.mark.parametrize(
+    ("business", "owed"),
+    [
+        (_huge_manufactured_income, 1_000 * U64_MAX + 200_000 - 1_500),
+        (_huge_accrued_interest, U64_MAX + (U64_MAX + 500) // 1_000 - 200_000),
+    ],
+)
+def test_margin_calls_and_close_outs_of_repos_are_exact_beyond_64_bits(monkeypatch, business, owed):
+    walker = play(business, [], 0)
+    assert [row.amount for _, row in walker.room.books.rows(Obligation) if row.cause is DebtCause.REPO] == [owed]
+    monkeypatch.setattr(Gate.EXACT_CONTRACT_AMOUNTS, "since", NEWEST_RULES + 1)
+    with pytest.raises(AssertionError, match="a margin call is"):
+        play(business, [], 0)
 
 
 @pytest.mark.parametrize(("utc_offset_minutes", "is_early"), [(600, False), (0, True)])

@@ -19,7 +19,6 @@ from p2pledger.ledger.market.features.repo.rows import AgreementRow, DebtRow, De
 from p2pledger.ledger.market.holdings.buckets import Encumbrance
 from p2pledger.ledger.market.holdings.due import DueKind
 from p2pledger.ledger.tables import AssetFlag
-from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.market.repos import AgreeRepoTerms, CloseOutRepos, RepoKind, agreement_id
 from p2pledger.primitives.text.rates import BILLION, NO_RATE
 from tests.ledger.market.market_world import DAY_MS, HOUR_MS
@@ -42,7 +41,8 @@ class Repos:
         elif task.kind is DueKind.REPO_DEBT:
             was, now = (books.row(DebtRow, DebtRow.key(task.reference)) for books in (task.before, task.after))
             if was and now:
-                yield from self._blame(task, now.agreement, was.delay, now.delay, {(now.payer, now.money): now.amount})
+                needs = {(now.payer, now.money): _exact(now.amount, now.excess)}
+                yield from self._blame(task, now.agreement, was.delay, now.delay, needs)
 
     def _step(self, task: Task) -> Iterator[str]:
         was, now = (books.row(RepoRow, RepoRow.key(task.reference)) for books in (task.before, task.after))
@@ -56,7 +56,7 @@ class Repos:
         if was.is_running and was.end_day and not was.rate_day and was.delay.short != (was.seller,):
             if _interest_days(now, now.end_day) > _interest_days(was, was.end_day):
                 yield f"{name(was.seller)} owes interest for a delay that it did not cause"
-        if is_alone and now.status is RepoStatus.ENDED and was.owed < U64_MAX:
+        if is_alone and now.status is RepoStatus.ENDED:
             self.counts["repurchase prices"] += 1
             due = _repurchase_price(now, today) - now.units * (now.passes_title and now.asset == now.money)
             if (paid := task.paid(now.seller, now.buyer)[now.money]) != due:
@@ -87,7 +87,7 @@ class Repos:
     def _call(self, task: Task) -> Iterator[str]:
         was, now = (books.row(AgreementRow, AgreementRow.key(task.reference)) for books in (task.before, task.after))
         terms, today = now.terms, task.time_ms // DAY_MS
-        if now.untold or now.net_payer or now.called == U64_MAX:
+        if now.untold or now.net_payer:
             return
         haircuts = {each.asset: Fraction(each.haircut - NO_RATE, BILLION) for each in terms.eligible}
         published = partial(price_of, task.after, terms, terms.money, today)
@@ -108,8 +108,8 @@ class Repos:
                 missing -= sum(floor(units * price(key[:16])) for units in (*parts, pledge.amount - sum(parts)))
         wanted = (missing, (debtor,)) if missing > terms.threshold else (0, ())
         self.counts["margin calls of repos"] += bool(now.called)
-        if (now.called, now.call.short) != wanted:
-            yield f"a margin call is {now.called}, and {name(debtor)} lacks {missing}"
+        if (called := _exact(now.called, now.excess), now.call.short) != wanted:
+            yield f"a margin call is {called}, and {name(debtor)} lacks {missing}"
         if now.call.is_overdue and not was.call.is_overdue:
             yield from self._blame(task, terms.id, was.call, now.call, {(debtor, terms.money): missing})
 
@@ -125,7 +125,7 @@ class Repos:
         if any(key[48:] == terms.id for key, _ in task.after.rows(Encumbrance)):
             yield "margin stays pledged after a close-out"
         repos = _running(books, terms.id)
-        if _has_unnoted_income(books, repos, task.time_ms) or any(row.owed == U64_MAX for row in repos):
+        if _has_unnoted_income(books, repos, task.time_ms):
             return
         obtained = {each.asset: Fraction(each.price) * scale(books, each.asset, act.money) for each in act.prices}
 
@@ -143,6 +143,11 @@ class Repos:
             yield f"{name(debtor)} paid or owes {got} after a close-out of repos, instead of {due}"
 
 
+def _exact(field: int, excess: bytes) -> int:
+    """Return an amount that a row stores as a 64-bit field and a big-endian excess."""
+    return field + int.from_bytes(excess, "big")
+
+
 def _running(books: Books, agreement: bytes) -> list[RepoRow]:
     return [row for _, row in books.rows(RepoRow) if row.is_running and row.agreement == agreement]
 
@@ -153,7 +158,7 @@ def _interest_days(row: RepoRow, day: int) -> int:
 
 def _repurchase_price(row: RepoRow, day: int, late_days: int = 0) -> int:
     interest = row.cash * Fraction(row.rate - NO_RATE, BILLION) * (_interest_days(row, day) + late_days) / row.year_days
-    return max(0, row.owed + floor(interest + Fraction(1, 2)))
+    return max(0, _exact(row.owed, row.owed_excess) + floor(interest + Fraction(1, 2)))
 
 
 def _deliveries(row: RepoRow, today: int) -> Counter[tuple[bytes, bytes]]:
@@ -180,7 +185,8 @@ def _net_debt(
         owes[row.seller] += _repurchase_price(row, day, late_days)
         owes[row.buyer] += floor(row.units * price(row.asset)) if row.passes_title and row.units else 0
     for _, debt in books.rows(DebtRow):
-        owes[debt.payer] += debt.amount * (debt.agreement == terms.id and debt.money == terms.money)
+        if debt.agreement == terms.id and debt.money == terms.money:
+            owes[debt.payer] += _exact(debt.amount, debt.excess)
     net = owes[terms.by] - owes[terms.other]
     return terms.by if net > 0 else terms.other, abs(net)
 
