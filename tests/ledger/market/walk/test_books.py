@@ -6,6 +6,7 @@ from pkgutil import resolve_name
 import pytest
 
 from p2pledger.ledger.books import Books
+from p2pledger.ledger.market.conditions.custody import Beneficiary
 from p2pledger.ledger.market.features.obligations import collection
 from p2pledger.ledger.market.features.obligations.rows import DebtCause, Obligation
 from p2pledger.ledger.market.holdings.buckets import FREE_SPOT
@@ -14,8 +15,10 @@ from p2pledger.ledger.market.holdings.movement import Cause, Movement
 from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.chain.versions import NEWEST_RULES, Gate
 from p2pledger.primitives.codec import U64_MAX
-from p2pledger.primitives.market.actions import ActionKind, AnnounceAction
+from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, FundAction
 from p2pledger.primitives.market.contracts import Eligible
+from p2pledger.primitives.market.orders import Order, Power
+from p2pledger.primitives.market.parties import Allocate
 from p2pledger.primitives.market.repos import AgreeRepoTerms, CloseOutRepos, OpenRepo, RepoKind
 from p2pledger.primitives.text.dates import day_text
 from p2pledger.primitives.text.rates import NO_RATE, read_rate
@@ -28,6 +31,7 @@ from tests.ledger.market.walk.books.records import Block, Task
 from tests.ledger.market.walk.episodes import (
     ISSUER,
     MARKET,
+    POOL,
     PUBLISHER,
     backlog,
     chain,
@@ -160,6 +164,26 @@ def test_margin_calls_and_close_outs_of_repos_are_exact_beyond_64_bits(monkeypat
     monkeypatch.setattr(Gate.EXACT_CONTRACT_AMOUNTS, "since", NEWEST_RULES + 1)
     with pytest.raises(AssertionError, match="a margin call is"):
         play(business, [], 0)
+
+
+def _income_after_a_freeze(episode):
+    """The omnibus account is frozen on the payment date. The issuer pays in after the freeze has expired."""
+    room, asset, day = episode.room, episode.asset, episode.day
+    episode.send(0, Issue(asset, POOL, 100), Allocate(POOL, b"", account("carol"), asset, 100))
+    action = AnnounceAction(ISSUER, room.salt(), ActionKind.DIVIDEND, asset, 10, CASH, 1, day, day + 1, MARKET)
+    episode.send(0, action)
+    terms = {"account": POOL, "asset": asset, "expires_ms": episode.at(1, 16)}
+    episode.send(episode.at(1, 9), Order(account("regulator"), account("court"), room.salt(), Power.FREEZE, **terms))
+    episode.send(episode.at(1, 18), FundAction(action.id, CASH, 10))
+    episode.send(episode.at(1, 19))
+
+
+def test_a_customer_keeps_its_income_through_a_freeze_that_ends_before_the_payment(monkeypatch):
+    books = play(_income_after_a_freeze, [], 0).room.books
+    assert books.row(Beneficiary, POOL + CASH + account("carol")).amount == 10
+    monkeypatch.setattr("p2pledger.ledger.market.features.corporate_actions.payout.credit_customer", lambda *_: None)
+    with pytest.raises(AssertionError, match="carol lacks 10 as a customer"):
+        play(_income_after_a_freeze, [], 0)
 
 
 @pytest.mark.parametrize(("utc_offset_minutes", "is_early"), [(600, False), (0, True)])

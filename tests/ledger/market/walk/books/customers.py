@@ -33,6 +33,8 @@ class Customers:
     announced: dict[bytes, ActionRow] = field(default_factory=dict)
     lacking: dict[bytes, Counter[Share]] = field(default_factory=dict)
     """By corporate action, from its record date until it is paid: the money that each customer has yet to get."""
+    excused: dict[bytes, set[bytes]] = field(default_factory=dict)
+    """By corporate action: the accounts that were paid under a regulatory order, whose customers may get less."""
     expected: Counter[Share] = field(default_factory=Counter)
     """The changes of shares that the tasks of this block explain."""
 
@@ -62,11 +64,15 @@ class Customers:
             elif (lacking := self.lacking.get(task.reference)) is not None:
                 lacking.subtract(got)
                 got.clear()
-                for share in lacking:
-                    lacking[share] *= not _is_ordered(task.before, share[0], task.movements)
+                moved = {account for each in task.movements for account in (each.source, each.target)}
+                excused = self.excused.setdefault(task.reference, set())
+                excused.update(
+                    at for at, _, _ in lacking if at in moved and _is_ordered(task.before, at, task.movements)
+                )
                 if row.status is ActionStatus.PAID:
                     self.counts["payments to customers of omnibus accounts"] += len(lacking)
-                    got.subtract(self.lacking.pop(task.reference))
+                    got.subtract({share: n for share, n in lacking.items() if n < 0 or share[0] not in excused})
+                    del self.lacking[task.reference], self.excused[task.reference]
             else:
                 return
         yield from _findings(got, task.before, task.movements)
