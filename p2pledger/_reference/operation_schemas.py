@@ -1083,4 +1083,66 @@ SCHEMAS: dict[int, tuple[tuple[int, int, tuple[Shape, ...]], ...]] = {
             ("bytes or nothing", 32),
         )),
     ),
+    161: (  # set_book
+        (5, 0, (
+            ("bytes", 32, 32),
+            ("text", 1, 16),
+            ("bytes", 16, 16),
+            ("bytes", 16, 16),
+            ("number", 0, 18446744073709551615),
+            ("number", 0, 18446744073709551615),
+            ("number", 0, 18446744073709551615),
+            ("number", 1, 1000000),
+            ("number", 0, 18446744073709551615),
+            ("number", 0, 20000000000),
+            ("number", 0, 1),
+            ("switch",),
+            ("text", 0, 16),
+            ("list", 0, 16, True, ("record", ("number", 0, 1439), ("number", 0, 5))),
+        )),
+    ),
+    162: (  # set_book_phase
+        (5, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+            ("number", 0, 5),
+        )),
+    ),
+    163: (  # halt_book
+        (5, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+            ("switch",),
+            ("text", 0, 64),
+        )),
+    ),
+    164: (  # admit_trader
+        (5, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+            ("switch",),
+        )),
+    ),
+    165: (  # enter_trading_order
+        (5, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 16, 16),
+            ("bytes", 32, 32),
+            ("number", 0, 1),
+            ("number", 0, 18446744073709551615),
+            ("number", 0, 18446744073709551615),
+            ("number", 0, 3),
+            ("number", 0, 18446744073709551615),
+            ("number", 0, 1),
+            ("text", 0, 64),
+            ("bytes or nothing", 32),
+            ("bytes or nothing", 32),
+        )),
+    ),
+    166: (  # cancel_trading_order
+        (5, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+        )),
+    ),
 }

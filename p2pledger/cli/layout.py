@@ -194,6 +194,16 @@ _MARKET: Final = _group(
         _send("set-off", "set_off_obligations", "Set off two mutual obligations."),
         _send("write-off", "write_off_obligation", "Forgive an amount of an obligation."),
     ),
+    _group(
+        "book",
+        "Run order books, and trade in them.",
+        Entry("set", "List a security, or change a book's terms.", operation="set_book"),
+        Entry("phase", "Move a book into another trading phase.", operation="set_book_phase"),
+        Entry("halt", "Halt or resume a book.", operation="halt_book"),
+        Entry("admit", "Admit a party to a venue's books.", operation="admit_trader"),
+        Entry("enter", "Enter a trading order.", operation="enter_trading_order"),
+        Entry("cancel", "Cancel a trading order.", operation="cancel_trading_order"),
+    ),
     _send("publish-value", "publish_value", "Publish a price or a rate for a date."),
 )
 

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass
-from typing import TYPE_CHECKING, Protocol, TypeVar
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Final, Protocol, TypeVar
 
 from p2pledger._moved import moved_names
 from p2pledger.ledger.books import Books
@@ -35,6 +35,26 @@ if not TYPE_CHECKING:
 OperationT = TypeVar("OperationT", bound=tx.Operation, contravariant=True)
 
 
+MATCHES_PER_BLOCK: Final = 2_048
+
+
+@dataclass(slots=True)
+class MatchBudget:
+    """The matches that a block's trading orders may still make beyond those that their work charge covers.
+
+    It is not in the state, because a transaction that fails has done the work too.
+    """
+
+    left: int = MATCHES_PER_BLOCK
+
+    def take(self) -> bool:
+        """Use one match, and return whether there was one."""
+        if not self.left:
+            return False
+        self.left -= 1
+        return True
+
+
 @dataclass(frozen=True, slots=True)
 class BlockContext:
     """Where a transaction is executed, beside the state: all that the rules may depend on.
@@ -51,6 +71,7 @@ class BlockContext:
     rule may apply the fix of a later version."""
     cut_off_ms: int = 0
     """The cut-off past which a backlog has delayed this settlement task; 0 if there is none."""
+    matches: MatchBudget = field(default_factory=MatchBudget, compare=False, repr=False)
 
     @property
     def as_of_ms(self) -> int:

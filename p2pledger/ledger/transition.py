@@ -57,6 +57,7 @@ from p2pledger.ledger.market.agenda import NOTHING_DUE, DueDone, run_due
 from p2pledger.ledger.market.catalogue import RULES
 from p2pledger.ledger.market.conditions.membership import require_may_sign
 from p2pledger.ledger.market.features.drafts.rules import signed_before
+from p2pledger.ledger.market.features.exchange.order_rules import forget_finished_orders
 from p2pledger.ledger.market.features.governance.seats import voters_of
 from p2pledger.ledger.market.features.indexes.maintenance import update_indexes
 from p2pledger.ledger.market.features.settlement.fails.waiting import schedule_funded
@@ -197,6 +198,7 @@ def _execute(
         # An expired transaction is refused by its height alone. Each block forgets more than it adds.
         limit = _MAX_FORGOTTEN + sum(batch.count for batch in batches) if place.has(Gate.PAGED_EXPIRY) else None
         branch.delete_below(Table.REPLAY, place.height.to_bytes(8, "big"), limit)
+        forget_finished_orders(branch, place, limit)
         if spec.restarted is not None and (restart := spec.restarted.restart_at(header.height)):
             execute_restart(parent, branch, restart, spec.restarted)
         due = run_due(branch, place, in_bulk=in_bulk)

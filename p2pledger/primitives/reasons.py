@@ -171,6 +171,14 @@ class Reason(IntEnum):
     BAD_OBLIGATION = 256, "The payment, set-off or write-off does not match the obligation."
     RETIRED = 260, "The record is finished and has left the state. A node with an index still has it."
     BEFORE_WINDOW = 261, "The date lies before the duplicate window, so the record could repeat a retired one."
+    UNKNOWN_BOOK = 330, "There is no such order book."
+    BAD_BOOK = 331, "The terms of the order book are not valid, or cannot change."
+    BOOK_CLOSED = 332, "The order book is closed or halted, or does not allow this in its present phase."
+    BAD_TRADING_ORDER = 333, "The trading order's quantity, price or time in force does not fit the book."
+    OFF_LIMITS = 334, "The price is outside the book's price limits."
+    NOT_FILLED = 335, "The book does not have enough quantity within the limit to fill the order at once."
+    UNKNOWN_TRADING_ORDER = 336, "There is no such trading order, or it ended before yesterday."
+    TRADING_ORDER_ENDED = 337, "The trading order is filled, cancelled, expired or replaced."
 
     @property
     def is_of_receipts(self) -> bool:

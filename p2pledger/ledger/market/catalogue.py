@@ -14,6 +14,7 @@ from p2pledger.ledger.market.features.contracts.feature import CONTRACTS
 from p2pledger.ledger.market.features.corporate_actions.feature import CORPORATE_ACTIONS
 from p2pledger.ledger.market.features.drafts.feature import DRAFTS
 from p2pledger.ledger.market.features.escrow.feature import ESCROW
+from p2pledger.ledger.market.features.exchange.feature import EXCHANGE
 from p2pledger.ledger.market.features.faults.feature import FAULTS
 from p2pledger.ledger.market.features.governance.feature import GOVERNANCE
 from p2pledger.ledger.market.features.indexes.feature import INDEXES
@@ -60,6 +61,7 @@ FEATURES: Final[tuple[Feature, ...]] = (
     FAULTS,
     RETENTION,
     INDEXES,
+    EXCHANGE,
 )
 """All features. Each imports only from those before it. Append new ones."""
 

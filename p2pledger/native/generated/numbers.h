@@ -243,6 +243,10 @@ enum {
     DUE_FLAG_ASSETS = 64,
     DUE_SEIZE_SHARES = 74,
     DUE_SUM_BUCKETS = 83,
+    DUE_TRADING_ORDER_EXPIRY = 84,
+    DUE_UNCROSS_BOOK = 85,
+    DUE_BOOK_TIMETABLE = 86,
+    DUE_DELIST_BOOKS = 87,
 };
 
 /* The kind of the rows of parked tasks. */

@@ -1281,6 +1281,77 @@ static const struct field FIELDS_134_0[] = {
 };
 static const struct schema SCHEMAS_134[] = {{FIELDS_134_0, 5, 5, 0}, {NULL, 0, 0, 0}};
 
+/* set_book */
+static const struct field FIELDS_161_0[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_TEXT, 0, 1, 16},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_NUMBER, 0, 1, 1000000},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_NUMBER, 0, 0, 20000000000u},
+    {FIELD_NUMBER, 0, 0, 1},
+    {FIELD_SWITCH, 0, 0, 0},
+    {FIELD_TEXT, 0, 0, 16},
+    {FIELD_ASCENDING_LIST, 3, 0, 16},
+        {FIELD_RECORD, 0, 0, 2},
+            {FIELD_NUMBER, 0, 0, 1439},
+            {FIELD_NUMBER, 0, 0, 5},
+};
+static const struct schema SCHEMAS_161[] = {{FIELDS_161_0, 5, 14, 0}, {NULL, 0, 0, 0}};
+
+/* set_book_phase */
+static const struct field FIELDS_162_0[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_NUMBER, 0, 0, 5},
+};
+static const struct schema SCHEMAS_162[] = {{FIELDS_162_0, 5, 3, 0}, {NULL, 0, 0, 0}};
+
+/* halt_book */
+static const struct field FIELDS_163_0[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_SWITCH, 0, 0, 0},
+    {FIELD_TEXT, 0, 0, 64},
+};
+static const struct schema SCHEMAS_163[] = {{FIELDS_163_0, 5, 4, 0}, {NULL, 0, 0, 0}};
+
+/* admit_trader */
+static const struct field FIELDS_164_0[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_SWITCH, 0, 0, 0},
+};
+static const struct schema SCHEMAS_164[] = {{FIELDS_164_0, 5, 3, 0}, {NULL, 0, 0, 0}};
+
+/* enter_trading_order */
+static const struct field FIELDS_165_0[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_NUMBER, 0, 0, 1},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_NUMBER, 0, 0, 3},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_NUMBER, 0, 0, 1},
+    {FIELD_TEXT, 0, 0, 64},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 32},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 32},
+};
+static const struct schema SCHEMAS_165[] = {{FIELDS_165_0, 5, 12, 0}, {NULL, 0, 0, 0}};
+
+/* cancel_trading_order */
+static const struct field FIELDS_166_0[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 32, 32},
+};
+static const struct schema SCHEMAS_166[] = {{FIELDS_166_0, 5, 2, 0}, {NULL, 0, 0, 0}};
+
 static const struct schema *const SCHEMAS[] = {
     [1] = SCHEMAS_1,
     [2] = SCHEMAS_2,
@@ -1400,6 +1471,12 @@ static const struct schema *const SCHEMAS[] = {
     [132] = SCHEMAS_132,
     [133] = SCHEMAS_133,
     [134] = SCHEMAS_134,
+    [161] = SCHEMAS_161,
+    [162] = SCHEMAS_162,
+    [163] = SCHEMAS_163,
+    [164] = SCHEMAS_164,
+    [165] = SCHEMAS_165,
+    [166] = SCHEMAS_166,
 };
 
 #endif

@@ -45,9 +45,10 @@ _CLASSES: Final = {
     (800, 0): """lock release issue redeem define accredit appeal attest allow_partial authorise_venue end_limit
         issue_claim revoke_claim publish_value reconcile set_hold set_limit set_venue trust_issuer""",
     (1_500, 0): """allocate commit_units cross fulfil_escrow open open_escrow pay_across place_offer register_party
-        release_units reserve_units return_escrow set_policy take_offer withdraw_offer""",
+        release_units reserve_units return_escrow set_policy take_offer withdraw_offer cancel_trading_order
+        admit_trader halt_book set_book_phase""",
     (1_500, 3): "instruct add_legs",
-    (3_000, 0): "affirm cancel",
+    (3_000, 0): "affirm cancel enter_trading_order",
     # These go through rows or events that their bytes do not show, so they are charged far more than was measured.
     (15_000, 3): """register_account agree_contract service_bond release_payment set_payment_policy open_repo
         novate_repo reprice_repo substitute_repo""",

@@ -24,6 +24,7 @@ from p2pledger.primitives.market.orders import ORDER_OPERATIONS
 from p2pledger.primitives.market.parties import PARTY_OPERATIONS
 from p2pledger.primitives.market.recovery import RECOVERY_OPERATIONS
 from p2pledger.primitives.market.repos import REPO_OPERATIONS
+from p2pledger.primitives.market.trading import TRADING_OPERATIONS
 from p2pledger.primitives.schema.forms import Operation
 
 __all__ = ["MARKET_OPERATIONS"]
@@ -62,4 +63,6 @@ MARKET_OPERATIONS: Final[tuple[type[Operation], ...]] = (
     *FAULT_OPERATIONS,
     # Obligations, from 132.
     *OBLIGATION_OPERATIONS,
+    # Order books, from 161.
+    *TRADING_OPERATIONS,
 )

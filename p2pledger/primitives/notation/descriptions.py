@@ -23,6 +23,7 @@ from p2pledger.primitives.schema.forms import (
     ListOf,
     Number,
     OperationCode,
+    Price,
     PublicKey,
     Rate,
     Record,
@@ -103,6 +104,8 @@ def expected(field: Field) -> str:
             return "an offset from UTC such as +08:00"
         case Rate():
             return "a rate such as 3.125% or -0.2%"
+        case Price():
+            return "a price such as 1808.08"
         case Number():
             return f"an integer from {field.least} to {field.most}"
         case Amount():

@@ -31,6 +31,7 @@ _PLACEHOLDERS: Final[Mapping[type[f.Field], str]] = {
     f.Lei: "LEI",
     f.Number: "NUMBER",
     f.OperationCode: "OPERATION",
+    f.Price: "PRICE",
     f.PublicKey: "KEY",
     f.Rate: "RATE",
     f.Reference: "ID",

@@ -36,6 +36,7 @@ from p2pledger.primitives.schema.forms import (
     Number,
     Operation,
     OperationCode,
+    Price,
     PublicKey,
     Rate,
     Reference,
@@ -59,6 +60,7 @@ from p2pledger.primitives.text.amounts import (
     units_without_asset,
 )
 from p2pledger.primitives.text.dates import WEEKDAYS, day_text, offset_text, time_of_day_text, time_text
+from p2pledger.primitives.text.prices import price_text, read_price
 from p2pledger.primitives.text.rates import rate_text, read_rate
 from p2pledger.primitives.text.typed_text import Say, narrow, plain_number, silent
 from p2pledger.primitives.text.typed_times import (
@@ -233,6 +235,9 @@ def field_value(field: Field, plain: Plain, names: Names, asset: bytes = b"") ->
             return _integer(field, _typed(field, plain, read_utc_offset, names), field.least, field.most)
         case Rate():
             return _integer(field, _typed(field, plain, read_rate, names), field.least, field.most)
+        case Price():
+            given = repr(plain) if type(plain) is float else plain  # Files have numbers with decimals of their own.
+            return _integer(field, _typed(field, given, read_price, names), field.least, field.most)
         case Number():
             return _integer(field, plain, field.least, field.most)
         case Amount():
@@ -412,6 +417,8 @@ def field_text(field: Field, value: Any, names: Names, asset: bytes = b"") -> st
             return offset_text(value)
         case Rate():
             return rate_text(value)
+        case Price():
+            return price_text(value)
         case Amount():
             if asset in names.decimals:
                 return amount_text(value, names.decimals[asset])

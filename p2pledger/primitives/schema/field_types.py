@@ -20,6 +20,7 @@ __all__ = [
     "Digest",
     "Instrument",
     "OperationCode",
+    "Price",
     "PublicKey",
     "Rate",
     "Reference",
@@ -44,6 +45,7 @@ Day: TypeAlias = Annotated[int, f.Day("day")]
 Digest: TypeAlias = Annotated[bytes, f.Digest("digest")]
 Instrument: TypeAlias = Annotated[bytes, f.Instrument("instrument")]
 OperationCode: TypeAlias = Annotated[int, f.OperationCode("operation")]
+Price: TypeAlias = Annotated[int, f.Price("price")]
 PublicKey: TypeAlias = Annotated[bytes, f.PublicKey("key")]
 Rate: TypeAlias = Annotated[int, f.Rate("rate")]
 Reference: TypeAlias = Annotated[bytes, f.Reference("reference")]

@@ -33,6 +33,7 @@ __all__ = [
     "Lei",
     "Number",
     "OperationCode",
+    "Price",
     "PublicKey",
     "Rate",
     "Reference",
@@ -267,6 +268,11 @@ class Rate(Number):
     """A rate of interest in billionths, plus ten billion, so that it is never negative; people write -0.2%."""
 
     most: int = 20_000_000_000
+
+
+@dataclass(frozen=True, slots=True)
+class Price(Number):
+    """A price in 10^-8 of a currency unit; people write 1808.08."""
 
 
 @dataclass(frozen=True, slots=True)

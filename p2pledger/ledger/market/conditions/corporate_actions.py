@@ -357,6 +357,8 @@ def end_record_days(books: Books, place: BlockContext, budget: int = U64_MAX) ->
             due = payment_for(row.terms, circulating(books, row.terms.asset))
             put_action(books, identifier, replace(row, status=ActionStatus.RECORDED, due=due))
             set_asset_flag(books, row.terms.asset, AssetFlag.MATURED, True)
+            if not books.is_empty(Table.ORDER_BOOKS):
+                schedule(books, place.time_ms, DueKind.DELIST_BOOKS, row.terms.asset.ljust(32, b"\0"))
             schedule(books, row.pay_ms, DueKind.PAY_HOLDERS, identifier)
             continue
         put_action(books, identifier, replace(row, status=ActionStatus.RECORDING))

@@ -246,6 +246,17 @@ def judge(
             raise Refused(Reason.HOLDER_LIMIT, rule=rule_name(asset, f"{rules.most_share_ppm} ppm"))
 
 
+def is_newcomer(books: Books, asset: bytes, holder: bytes, others: int) -> bool:
+    """Return whether a holder would be a new one under a limit on their number. Refuse it if ``others`` fill that."""
+    rules = books.row(HolderRules, asset)
+    if rules is None or not rules.most_holders or sum_of(books, asset, holder) != _NOTHING:
+        return False
+    count, is_issuer = holder_count(books, asset), holder_of(books, require_asset(books, asset).issuer) == holder
+    if count.amount + count.promised + others >= rules.most_holders and not is_issuer:
+        raise Refused(Reason.HOLDER_LIMIT, rule=rule_name(asset, f"{rules.most_holders} holders"))
+    return True
+
+
 def promise(books: Books, asset: bytes, account: bytes, amount: int) -> None:
     """A locked instruction will bring the account so much: it counts from now on. To be judged before."""
     if is_counted(books, asset):

@@ -19,12 +19,14 @@ from p2pledger.ledger.tables import NOBODY, AccountFlag, Table, TableRow
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.market.credit import LimitKind
 from p2pledger.primitives.market.offers import TakeOffer
+from p2pledger.primitives.market.trading import EnterTradingOrder
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.reasons import Reason
 
 __all__ = ["LimitRow", "TrustGuard", "available_under", "limit_key", "limit_prefix", "require_within"]
 
 _ONE_PER_HOLDING: Final = (LimitKind.CREDIT, LimitKind.TRUST)
+_VOLUNTARY: Final = (Transfer.code, TakeOffer.code, EnterTradingOrder.code)
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,7 +69,7 @@ def require_within(books: Books, key: bytes, row: LimitRow, amount: int) -> None
 class TrustGuard:
     """Keeps new units within the receiver's trust limit. Units that are already owed are always accepted.
 
-    asks        when an account with a trust limit receives units by a transfer, an offer, an issue or a payment
+    asks        when an account with a trust limit receives units by a transfer, an offer, a fill, an issue or a payment
     refuses     over_limit
     """
 
@@ -79,7 +81,7 @@ class TrustGuard:
 
     def entering(self, books: Books, place: BlockContext, movement: Movement) -> None:
         # If a debt could be turned away, a creditor could make his debtor default by lowering the limit.
-        if movement.cause is Cause.CREATION or movement.operation in (Transfer.code, TakeOffer.code):
+        if movement.cause is Cause.CREATION or movement.operation in _VOLUNTARY:
             assert movement.target is not None, "what enters has a target"
             key = limit_key(LimitKind.TRUST, movement.target, movement.asset, movement.target)
             row = books.row(LimitRow, key)

@@ -49,6 +49,7 @@ WIND_DOWN: Final = frozenset({
     "post_draft", "sign_draft", "execute_draft", "decline_draft", "set_recovery", "cancel_recovery",
     "retry_task", "cancel_task",
     "pay_obligation", "set_off_obligations", "write_off_obligation",
+    "cancel_trading_order", "halt_book", "set_book_phase",
 })  # fmt: skip
 """The operations that serve or end what was agreed before. ``_winds_down`` knows those that only sometimes do."""
 

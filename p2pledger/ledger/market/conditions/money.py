@@ -197,11 +197,16 @@ class MoneyGuard:
         pass
 
     def _judge(self, books: Books, movement: Movement) -> None:
-        flags = require_asset(books, movement.asset).flags
-        if flags & AssetFlag.QUARANTINED:
-            raise Refused(Reason.QUARANTINED, f"quarantine of {asset_text(movement.asset)}")
-        if flags & AssetFlag.UNAPPROVED and movement.cause is not Cause.DESTRUCTION:
-            raise Refused(Reason.UNAPPROVED_MONEY, f"payment policy of {_currency(movement.asset)}")
+        require_usable(books, movement.asset, is_redeemed=movement.cause is Cause.DESTRUCTION)
+
+
+def require_usable(books: Books, asset: bytes, *, is_redeemed: bool = False) -> None:
+    """Refuse a new use of money that is quarantined or not approved."""
+    flags = require_asset(books, asset).flags
+    if flags & AssetFlag.QUARANTINED:
+        raise Refused(Reason.QUARANTINED, f"quarantine of {asset_text(asset)}")
+    if flags & AssetFlag.UNAPPROVED and not is_redeemed:
+        raise Refused(Reason.UNAPPROVED_MONEY, f"payment policy of {_currency(asset)}")
 
 
 def _currency(asset: bytes) -> str:

@@ -68,11 +68,11 @@ FACTS: Final[Mapping[Bucket, Fact]] = MappingProxyType(
             "the instruction: its settlement, or a regulatory order",
         ),
         Bucket.ESCROWED: Fact(
-            "in an escrow or a standing offer",
-            "account, until the condition is met or the offer is taken",
+            "in an escrow, a standing offer or a trading order",
+            "account, until the condition is met or the units are sold",
             "account",
             "account",
-            "the escrow's condition or expiry; the maker of the offer",
+            "the escrow's condition or expiry; the maker of the offer or trading order",
         ),
         Bucket.PENDING: Fact(
             "in a payment that waits for reserves",

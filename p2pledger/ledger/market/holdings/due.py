@@ -63,6 +63,10 @@ class DueKind(IntEnum):
     FLAG_ASSETS = 64
     SEIZE_SHARES = 74
     SUM_BUCKETS = 83
+    TRADING_ORDER_EXPIRY = 84
+    UNCROSS_BOOK = 85
+    BOOK_TIMETABLE = 86
+    DELIST_BOOKS = 87
 
 
 @dataclass(frozen=True, slots=True)

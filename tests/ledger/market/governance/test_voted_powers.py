@@ -200,6 +200,7 @@ def test_a_genesis_states_it_from_its_rules_version_on():
 
 # These give nobody a role, a vote, or a say over an account without its owner's consent.
 GRANTS_NO_POWER = """
+    set_book_phase halt_book enter_trading_order cancel_trading_order
     add_legs affirm agree_contract agree_link agree_margin agree_repo_terms allocate allocate_block allow_partial
     announce_action appeal attest attest_latency cancel cancel_payment cancel_proposal cancel_recovery cancel_task
     change_repo_rate close_cycle close_day close_out_repos commit_units cross declare_default decline_draft

@@ -106,7 +106,7 @@ def take_legs(books: Books, place: BlockContext, identifier: bytes, row: Instruc
         books.put(LegRow, leg_key(identifier, index), LegRow(leg.giver, leg.taker, leg.asset, leg.amount))
     for giver in dict.fromkeys(leg.giver for leg in legs):
         row = with_participant(
-            books, identifier, row, giver, affirmed=from_venue and _has_authorised(books, row.by, giver)
+            books, identifier, row, giver, affirmed=from_venue and has_authorised(books, row.by, giver)
         )
     row = replace(row, legs_there=row.legs_there + len(legs), legs_digest=legs_digest(legs, row.legs_digest))
     if row.legs_there == row.leg_count:
@@ -126,7 +126,7 @@ def with_participant(
     return replace(row, participants=row.participants + 1, affirmed=row.affirmed + affirmed)
 
 
-def _has_authorised(books: Books, venue: bytes, account: bytes) -> bool:
+def has_authorised(books: Books, venue: bytes, account: bytes) -> bool:
     row = books.row(AffirmationRow, affirmation_key(venue, account))
     return row is not None and row.affirmed
 

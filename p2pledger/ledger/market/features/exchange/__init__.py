@@ -1,0 +1,1 @@
+"""The exchange: order books and auctions whose match is the settlement."""
