@@ -119,6 +119,8 @@ class Ledger(_Awaited[api.Ledger]):
     posted = _awaits(api.Ledger.posted)
     sign_posted = _awaits(api.Ledger.sign_posted)
     decline = _awaits(api.Ledger.decline)
+    board = _awaits(api.Ledger.board)
+    negotiations = _awaits(api.Ledger.negotiations)
     recovery = _awaits(api.Ledger.recovery)
     record_proof = _awaits(api.Ledger.record_proof)
     holdings = _awaits(api.Ledger.holdings)

@@ -142,6 +142,8 @@ class Ledger(Blocking[api.Ledger]):
     posted = _waits(api.Ledger.posted)
     sign_posted = _waits(api.Ledger.sign_posted)
     decline = _waits(api.Ledger.decline)
+    board = _waits(api.Ledger.board)
+    negotiations = _waits(api.Ledger.negotiations)
     recovery = _waits(api.Ledger.recovery)
     record_proof = _waits(api.Ledger.record_proof)
     holdings = _waits(api.Ledger.holdings)

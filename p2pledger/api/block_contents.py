@@ -65,20 +65,23 @@ async def taken_in(
 
     An offer leaves the state with its last lot, so earlier blocks are searched for the operation that placed it.
     """
+    from p2pledger.primitives.market.board import AcceptQuote, SendQuote
     from p2pledger.primitives.market.offers import PlaceOffer, TakeOffer
     from p2pledger.primitives.responses.views import SettledLine
 
-    takings = [
-        one for signed, code in ended if not code for one in signed.transaction.operations if type(one) is TakeOffer
-    ]
+    executed = (one for signed, code in ended if not code for one in signed.transaction.operations)
+    takings = [one for one in executed if isinstance(one, TakeOffer | AcceptQuote)]
     missing = {taking.offer for taking in takings}
     offers: dict[bytes, PlaceOffer] = {}
     oldest = max(0, height - _BLOCKS_BACK)
     while missing and height > oldest:
         for signed, code in ended:
             for placed in signed.transaction.operations:
-                if not code and type(placed) is PlaceOffer and placed.id in missing:
-                    offers[placed.id] = placed
+                if not code and isinstance(placed, PlaceOffer | SendQuote) and placed.id in missing:
+                    if isinstance(placed, SendQuote):
+                        offers[placed.id] = placed.offer(decimals[placed.security], decimals[placed.money])
+                    else:
+                        offers[placed.id] = placed
                     missing.remove(placed.id)
         height -= 1
         if missing and height > oldest:
@@ -93,7 +96,7 @@ async def taken_in(
                 (offer.by, taking.by, offer.gives, offer.gives_amount),
                 (taking.by, offer.by, offer.takes, offer.takes_amount),
             ):
-                units = taking.lots * amount
+                units = amount * (taking.lots if isinstance(taking, TakeOffer) else taking.lots_of(offer))
                 lines.append(
                     SettledLine(
                         "offer",

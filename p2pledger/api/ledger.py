@@ -27,9 +27,11 @@ from typing import Any, Final, TypeVar
 import trio
 
 from p2pledger.api.arguments import checked
+from p2pledger.api.board import Posting, board_of, negotiations_of, postings_of
 from p2pledger.api.client import Client, ConnectionLost, Outcome, TimedOut
 from p2pledger.api.drafts import Draft
 from p2pledger.api.events import Events
+from p2pledger.api.expiry import with_expiry
 from p2pledger.api.market import Market
 from p2pledger.api.names import imitated_accounts, named_nodes
 from p2pledger.api.posted import PostedDraft, PostedDrafts
@@ -252,6 +254,22 @@ class Ledger:
         account = await self._account(who, await self._names_again(fresh=True))
         return (await self._answered(lambda: self.client.recovery(account))).statement
 
+    @checked
+    async def board(self, security: str = "") -> list[Posting]:
+        """Return the indications and requests on the over-the-counter board that everybody may answer."""
+
+        async def ask() -> list[Posting]:
+            return postings_of(await board_of(self.client, security), await self.names(fresh=True))
+
+        return await self._answered(ask)
+
+    @checked
+    async def negotiations(self, who: str) -> list[Posting]:
+        """Return the open indications, requests and quotes by a party or to it."""
+        names = await self._names_again(fresh=True)
+        party = await self._account(who, names)
+        return postings_of(await self._answered(lambda: negotiations_of(self.client, party)), names)
+
     async def _made(self, operations: Sequence[tuple[str, Mapping[str, Written]]]) -> list[Operation]:
         spoken: list[tuple[str, Mapping[str, Written]]] = []
         if not operations:
@@ -263,7 +281,8 @@ class Ledger:
     async def operation(self, name: str, /, **fields: Written) -> Operation:
         """Build an operation for ``client.transact``. Raises InvalidInput, naming the wrong field."""
         plain = {field: _plain(field, value) for field, value in fields.items()}
-        plain, _ = with_offsets(name, plain, time.time_ns() // 1_000_000 + self._ahead_ms())
+        now_ms = time.time_ns() // 1_000_000 + self._ahead_ms()
+        plain, _ = with_offsets(name, with_expiry(plain, now_ms), now_ms)
         return await self._with_names(lambda names: self._operation(name, plain, names))
 
     async def _with_names(self, work: Callable[[Names], Awaitable[_T]]) -> _T:

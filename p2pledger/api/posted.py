@@ -6,14 +6,13 @@ signature for another.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable, Sequence
 from dataclasses import field
 from datetime import timedelta
-from typing import Final
 
 from p2pledger.api.client import Client, Outcome
 from p2pledger.api.drafts import Draft, aligned, operation_rows
+from p2pledger.api.expiry import duration_ms
 from p2pledger.api.signing import keys_for
 from p2pledger.primitives.chain.transactions import Operation, decode_operation
 from p2pledger.primitives.deferred import dataclass
@@ -39,8 +38,6 @@ from p2pledger.primitives.text.typed_text import narrow
 from p2pledger.primitives.text.typed_times import read_time
 
 __all__ = ["PostedDraft", "PostedDrafts"]
-
-_SECONDS: Final = {"s": 1, "m": 60, "h": 3_600, "d": 86_400}
 
 
 @dataclass(frozen=True, slots=True)
@@ -215,8 +212,8 @@ def _deadline_ms(deadline: str | timedelta, now_ms: int) -> int:
     if isinstance(deadline, timedelta):
         return max(0, now_ms + deadline // timedelta(milliseconds=1))
     text = narrow(str(deadline)).strip()
-    if span := re.fullmatch(r"([0-9]{1,7}) ?([smhd])", text.lower()):
-        return now_ms + int(span[1]) * _SECONDS[span[2]] * 1_000
+    if (span_ms := duration_ms(text)) is not None:
+        return now_ms + span_ms
     try:
         if not text.isdecimal():
             return read_time(text)

@@ -17,6 +17,7 @@ from p2pledger.primitives.chain.capacity import Capacity
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.codec import Fields, Value
 from p2pledger.primitives.errors import PeerFault
+from p2pledger.primitives.responses.board import Postings
 from p2pledger.primitives.responses.credit import MOST_CHECKS, ChecksAnswer, Limits
 from p2pledger.primitives.responses.evidence import EvidenceList
 from p2pledger.primitives.responses.fails import FailRules, Penalties
@@ -507,6 +508,16 @@ class Questions(Failover):
     async def obligations(self, party: Account, *, after: bytes = b"") -> Viewed[Obligations]:
         """The open debts of a party, then the debts to it, in pages of up to 1,000."""
         return await self.view(Obligations, "obligations", party, after)
+
+    @checked
+    async def board(self, security: AssetName = b"", *, after: bytes = b"") -> Viewed[Postings]:
+        """The indications and requests that everybody may answer, or those of one security, in pages of up to 250."""
+        return await self.view(Postings, "board", security, after)
+
+    @checked
+    async def negotiations(self, party: Account, *, after: bytes = b"") -> Viewed[Postings]:
+        """The open indications, requests and quotes by a party or to it, in pages of up to 250."""
+        return await self.view(Postings, "negotiations", party, after)
 
     @checked
     async def posted_draft(self, draft: Digest) -> Viewed[DraftLine]:

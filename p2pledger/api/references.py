@@ -171,7 +171,8 @@ def record_kinds(form: Form) -> dict[str, str]:
     from p2pledger.primitives.schema.fields import Reference
 
     fields = [field.name for field in form if isinstance(field, Reference)]
-    return {name: {"against": fields[0], "lifts": "order"}.get(name, name) for name in fields}
+    kinds = {"lifts": "order", "answers": "posting", "quote": "posting"}
+    return {name: fields[0] if name == "against" else kinds.get(name, name) for name in fields}
 
 
 def _has_account(field: Field) -> bool:

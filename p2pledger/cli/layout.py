@@ -168,6 +168,18 @@ _MARKET: Final = _group(
         _send("withdraw", "withdraw_offer", "Withdraw the rest of an offer."),
     ),
     _group(
+        "board",
+        "Negotiate over the counter: requests and quotes.",
+        Entry("list", "List the indications and requests to everybody.", "trading.board:board"),
+        Entry("negotiations", "List the open postings by a party or to it.", "trading.board:negotiations"),
+        Entry("indicate", "Post an indication of interest.", operation="post_indication"),
+        Entry("request", "Ask dealers, or everybody, for quotes.", operation="request_quotes"),
+        Entry("quote", "Answer with a firm quote or a counter-offer.", operation="send_quote"),
+        Entry("accept", "Accept a quote, and settle it.", operation="accept_quote"),
+        Entry("decline", "Decline a request or a quote.", operation="decline_posting"),
+        Entry("withdraw", "Withdraw your own posting.", operation="withdraw_posting"),
+    ),
+    _group(
         "credit",
         "Manage credit lines, limits and committed positions.",
         _send("set-limit", "set_limit", "Set or change a credit line or a limit."),

@@ -30,6 +30,7 @@ from p2pledger.ledger.market.reading.readers import Reader
 from p2pledger.ledger.rule import require_asset
 from p2pledger.primitives.chain.transactions import SignedTransaction, Transfer
 from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.board import AcceptQuote, SendQuote
 from p2pledger.primitives.market.instructions import Origin
 from p2pledger.primitives.market.offers import PlaceOffer, TakeOffer
 from p2pledger.primitives.names import AssetKind
@@ -161,11 +162,14 @@ class Pairing:
                     transfers.append(LegRow(each.source, each.target, each.asset, each.amount))
                 elif isinstance(each, PlaceOffer):
                     placed[each.id] = each
-                elif isinstance(each, TakeOffer):
+                elif isinstance(each, SendQuote):
+                    placed[each.id] = each.offer(self.asset(each.security).decimals, self.asset(each.money).decimals)
+                elif isinstance(each, TakeOffer | AcceptQuote):
                     offer = placed.get(each.offer) or before.row(OfferRow, each.offer)
                     assert offer is not None, "an offer was taken that was never placed"
-                    given = LegRow(offer.by, each.by, offer.gives, offer.gives_amount * each.lots)
-                    taken = LegRow(each.by, offer.by, offer.takes, offer.takes_amount * each.lots)
+                    lots = each.lots if isinstance(each, TakeOffer) else each.lots_of(offer)
+                    given = LegRow(offer.by, each.by, offer.gives, offer.gives_amount * lots)
+                    taken = LegRow(each.by, offer.by, offer.takes, offer.takes_amount * lots)
                     found += self._deals("offer", (given, taken))
             if found := [*found, *self._deals("transfer", transfers)]:
                 yield signed.id, found

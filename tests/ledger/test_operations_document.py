@@ -48,6 +48,7 @@ SUBJECTS = (
     (96, "Netting"),
     (104, "Repos and pledges"),
     (116, "Limits, settlement fails, obligations and parked tasks"),
+    (170, "The over-the-counter board"),
 )
 """The first code of each subject, and its title."""
 

@@ -99,6 +99,12 @@ def play(cluster: sync.Cluster) -> None:
     market.open_repo(kind="pledged_repo", units=10_000, rate="1.8%", end_day=day(14), **repo).check()
     market.move_repo_margin(**sides, asset=CASH, amount=250).check()
     market.publish_value(by="CSDC", name=BOND, day=day(1), value="97").check()
+    terms = {"security": BOND, "money": CASH, "quantity": 5_000, "expires_ms": "30d"}
+    market.post_indication(by="broker-2", side="sell", price="100.875", **terms).check()
+    asked = market.request_quotes(by="broker-4", side="buy", **terms).check()
+    market.send_quote(
+        by="broker-2", answers=asked.made, side="sell", price="100.9", **{**terms, "quantity": 50}
+    ).check()
     option = {"name": "yes", "changes": [SetParameter("due_per_block", 2_048).encode()]}
     ledger.do("propose", by="CCDC", title=f"Settle more in a block {MARKUP}", options=[option]).check()
     [proposal] = ledger.portal.call(ledger.inner.client.proposals).statement.lines

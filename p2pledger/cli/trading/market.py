@@ -176,6 +176,8 @@ def _option_help(kind: type[Operation], field: Field, *, whole_units: bool) -> s
     form = ""
     if record := record_kinds(kind.form).get(field.name):
         form = f"the {record}'s {_OTHER_NAMES.get(record, '')}identifier or a unique prefix of it"
+    elif field.name == "expires_ms":
+        form = "a time, or a duration such as 30m"
     elif field.name == "only":
         form = "controllers' names or identifiers, as 'account positions' prints them"
     elif isinstance(field, Amount) and field.counted and field.of and not whole_units:
@@ -210,6 +212,7 @@ def send_operation(
 
     import trio
 
+    from p2pledger.api.expiry import with_expiry
     from p2pledger.api.outcomes import object_of
     from p2pledger.api.zones import with_offsets
     from p2pledger.cluster.directory import ClusterState
@@ -219,7 +222,8 @@ def send_operation(
     from p2pledger.primitives.notation.operations import operation_of
 
     cluster = ClusterState.load(directory)
-    texts, zone = with_offsets(name, texts, time.time_ns() // 1_000_000 + (cluster.ahead_ms if cluster else 0))
+    now_ms = time.time_ns() // 1_000_000 + (cluster.ahead_ms if cluster else 0)
+    texts, zone = with_offsets(name, with_expiry(texts, now_ms), now_ms)
     if zone:
         say(zone)
     remote = Remote(directory)

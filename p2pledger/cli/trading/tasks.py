@@ -68,6 +68,8 @@ def tasks(
         say("an instruction that is not covered in time is retried on each business day, until the date shown")
     if any(line.what == "sign_draft" for line in lines):
         say("'p2pledger draft show ID' shows a draft; 'draft sign ID WHO' or 'draft decline ID WHO' answers it")
+    if any(line.what in ("send_quote", "accept_quote") for line in lines):
+        say("'p2pledger market board quote', 'accept' or 'decline' answers a request or a quote")
     if any(line.what == "check_recovery" for line in lines):
         say("'p2pledger account recovery show ID' shows the new keys or guardians")
     if any(line.what == "retry_task" for line in lines):

@@ -9,6 +9,7 @@ from typing import Any, Final
 from p2pledger.ledger.books import Readable
 from p2pledger.ledger.market.feature import Encumbrancer, Feature, Handler, NotApplicable, Retention
 from p2pledger.ledger.market.features.accounts.feature import ACCOUNTS
+from p2pledger.ledger.market.features.board.feature import BOARD
 from p2pledger.ledger.market.features.calendars.feature import CALENDARS
 from p2pledger.ledger.market.features.contracts.feature import CONTRACTS
 from p2pledger.ledger.market.features.corporate_actions.feature import CORPORATE_ACTIONS
@@ -62,6 +63,7 @@ FEATURES: Final[tuple[Feature, ...]] = (
     RETENTION,
     INDEXES,
     EXCHANGE,
+    BOARD,
 )
 """All features. Each imports only from those before it. Append new ones."""
 

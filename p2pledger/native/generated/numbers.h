@@ -247,6 +247,7 @@ enum {
     DUE_UNCROSS_BOOK = 85,
     DUE_BOOK_TIMETABLE = 86,
     DUE_DELIST_BOOKS = 87,
+    DUE_POSTING_EXPIRY = 90,
 };
 
 /* The kind of the rows of parked tasks. */

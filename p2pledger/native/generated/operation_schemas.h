@@ -1352,6 +1352,71 @@ static const struct field FIELDS_166_0[] = {
 };
 static const struct schema SCHEMAS_166[] = {{FIELDS_166_0, 5, 2, 0}, {NULL, 0, 0, 0}};
 
+/* post_indication */
+static const struct field FIELDS_170_0[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_NUMBER, 0, 0, 1},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+};
+static const struct schema SCHEMAS_170[] = {{FIELDS_170_0, 5, 8, 0}, {NULL, 0, 0, 0}};
+
+/* request_quotes */
+static const struct field FIELDS_171_0[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_NUMBER, 0, 0, 1},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_ASCENDING_LIST, 1, 0, 32},
+        {FIELD_BYTES, 0, 32, 32},
+};
+static const struct schema SCHEMAS_171[] = {{FIELDS_171_0, 5, 8, 0}, {NULL, 0, 0, 0}};
+
+/* send_quote */
+static const struct field FIELDS_172_0[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_NUMBER, 0, 0, 1},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+};
+static const struct schema SCHEMAS_172[] = {{FIELDS_172_0, 5, 10, 0}, {NULL, 0, 0, 0}};
+
+/* accept_quote */
+static const struct field FIELDS_173_0[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+};
+static const struct schema SCHEMAS_173[] = {{FIELDS_173_0, 5, 4, 0}, {NULL, 0, 0, 0}};
+
+/* decline_posting */
+static const struct field FIELDS_174_0[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 32, 32},
+};
+static const struct schema SCHEMAS_174[] = {{FIELDS_174_0, 5, 2, 0}, {NULL, 0, 0, 0}};
+
+/* withdraw_posting */
+static const struct field FIELDS_175_0[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 32, 32},
+};
+static const struct schema SCHEMAS_175[] = {{FIELDS_175_0, 5, 2, 0}, {NULL, 0, 0, 0}};
+
 static const struct schema *const SCHEMAS[] = {
     [1] = SCHEMAS_1,
     [2] = SCHEMAS_2,
@@ -1477,6 +1542,12 @@ static const struct schema *const SCHEMAS[] = {
     [164] = SCHEMAS_164,
     [165] = SCHEMAS_165,
     [166] = SCHEMAS_166,
+    [170] = SCHEMAS_170,
+    [171] = SCHEMAS_171,
+    [172] = SCHEMAS_172,
+    [173] = SCHEMAS_173,
+    [174] = SCHEMAS_174,
+    [175] = SCHEMAS_175,
 };
 
 #endif

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from p2pledger.primitives.market.actions import ACTION_OPERATIONS
+from p2pledger.primitives.market.board import BOARD_OPERATIONS
 from p2pledger.primitives.market.calendars import CALENDAR_OPERATIONS
 from p2pledger.primitives.market.contracts import CONTRACT_OPERATIONS
 from p2pledger.primitives.market.credit import CREDIT_OPERATIONS
@@ -65,4 +66,6 @@ MARKET_OPERATIONS: Final[tuple[type[Operation], ...]] = (
     *OBLIGATION_OPERATIONS,
     # Order books, from 161.
     *TRADING_OPERATIONS,
+    # The over-the-counter board, from 170.
+    *BOARD_OPERATIONS,
 )

@@ -29,6 +29,7 @@ const PAGES = {
   contract: "contract",
   record: "record",
   contracts: "contract",
+  board: "board",
   repo: "repos",
   repos: "repos",
   proposal: "proposals",
@@ -46,7 +47,7 @@ const MENU = {
   overview: ["overview"],
   desks: ["members", "drafts"],
   settlement: ["trades", "instructions", "exceptions", "clearing"],
-  securities: ["instruments", "repos", "contracts"],
+  securities: ["instruments", "board", "repos", "contracts"],
   oversight: ["reports", "orders", "proposals"],
   network: ["network", "blocks", "proofs"],
 };

@@ -40,6 +40,7 @@ DELETED_WHEN_FINISHED = {
     "settlement": "Statement Search MarketClaim LateLeg UseRow Debt Waiting Watch",
     "offers": "OfferRow",
     "exchange": "FinishedOrder OpenOrder Queued Level Uncrossing Interest Immediate",
+    "board": "PostingRow Listed PostingOf Negotiation",
     "payments": "Waiting",
     "orders": "OrderOver Seizing",
     "netting": "Short Gives Brings Guarantee GuaranteeSum",

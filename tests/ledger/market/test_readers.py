@@ -204,6 +204,7 @@ def test_no_view_tells_a_stranger_of_trades_orders_and_holdings(closed: World) -
         "losses_page": ("NET", ALICE, b""),
         "penalties": (ALICE, b""),
         "obligations": (ALICE, b""),
+        "negotiations": (ALICE, b""),
         "income": (ALICE,),
         "repos": (ALICE, b""),
         "repo": (repo.id,),

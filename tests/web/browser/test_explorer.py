@@ -16,6 +16,7 @@ PAGES = (
     "",
     "?attention=margin_call",
     "?members",
+    "?board",
     "?repos",
     "?proposals",
     "?member=broker-1",
@@ -43,6 +44,8 @@ PAGES = (
     [
         ("", ["Overview", "Failing instructions ✕ 1 SHORT-1", "Regulatory orders in force ! 1", FUND]),
         ("", ["Margin calls ! 1 Repo · broker-5 → broker-6", "Pending proposals … 1", MARKUP]),
+        ("?board", ["broker-2 Sell 5,000 100.875", "Request for quotes"]),
+        ("?member=broker-4", ["broker-2 broker-4 Sell 50 100.90"]),
         ("?repos", ["Pledged repo broker-5 → broker-6 10,000", "980,000.00", "Margin call"]),
         ("?statement=broker-1&first=2020-01-01", ["Reconciled", "Sale", "SETTLED-1 broker-2 50,627.50"]),
         ("?proposal=1", [MARKUP, "due_per_block", "CCDC 1 ✓ For", "1 of 4 seats have voted", "Time lock"]),

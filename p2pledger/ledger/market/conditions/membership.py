@@ -47,7 +47,7 @@ WIND_DOWN: Final = frozenset({
     "close_out_repos", "set_hold", "cancel", "lock_instruction", "settle", "allow_partial", "settle_part",
     "authorise_penalties", "end_limit", "release_units", "leave_market", "post_cover", "withdraw_cover", "close_cycle",
     "post_draft", "sign_draft", "execute_draft", "decline_draft", "set_recovery", "cancel_recovery",
-    "retry_task", "cancel_task",
+    "retry_task", "cancel_task", "decline_posting", "withdraw_posting",
     "pay_obligation", "set_off_obligations", "write_off_obligation",
     "cancel_trading_order", "halt_book", "set_book_phase",
 })  # fmt: skip

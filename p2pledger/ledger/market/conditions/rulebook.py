@@ -114,6 +114,8 @@ ARTICLES: Final[tuple[Article, ...]] = (
     Article("supervisors order, and a second one approves",
             ("order",), roles=(Role.REGULATOR,), fixed=True),
     Article("who is under an order appeals", ("appeal",), fixed=True),
+    Article("owners negotiate on the board",
+            ("post_indication", "request_quotes", "send_quote", "accept_quote", "decline_posting", "withdraw_posting")),
     Article("parties post drafts", ("post_draft",)),
     Article("who is asked signs or declines a draft", ("sign_draft", "execute_draft", "decline_draft"), fixed=True),
     Article("owners name guardians, who replace their keys",

@@ -67,6 +67,7 @@ class DueKind(IntEnum):
     UNCROSS_BOOK = 85
     BOOK_TIMETABLE = 86
     DELIST_BOOKS = 87
+    POSTING_EXPIRY = 90
 
 
 @dataclass(frozen=True, slots=True)

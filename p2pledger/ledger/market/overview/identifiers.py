@@ -14,6 +14,7 @@ from typing import Any, Final, NamedTuple
 from p2pledger.ledger import queries
 from p2pledger.ledger.market.conditions.corporate_actions import ActionRow
 from p2pledger.ledger.market.conditions.orders import OrderRow
+from p2pledger.ledger.market.conditions.postings import PostingRow
 from p2pledger.ledger.market.features.contracts.rows import ContractRow
 from p2pledger.ledger.market.features.drafts.rules import DraftRow
 from p2pledger.ledger.market.features.escrow.rules import EscrowRow
@@ -72,6 +73,10 @@ def _may_read_payment(read: Reading, identifier: bytes, row: Payment) -> object:
     return read.scope.may_read(row.payer, row.source_asset) or read.scope.may_read(row.payee, row.target_asset)
 
 
+def _may_read_posting(read: Reading, identifier: bytes, row: PostingRow) -> bool:
+    return not row.addressees or read.scope.may_read_any((row.by, *row.addressees))
+
+
 KINDS: Final = {
     "account": Kind(Account, lambda row: (), _may_read_account, is_open_by_name=True),
     "action": Kind(ActionRow, lambda row: (), _is_public),
@@ -84,6 +89,7 @@ KINDS: Final = {
     "offer": Kind(OfferRow, lambda row: (row.by, row.taker), is_open_by_name=True),
     "order": Kind(OrderRow, lambda row: (row.authority,), lambda read, _, row: may_read_order(read, row)),
     "payment": Kind(Payment, lambda row: (row.payer, row.payee), _may_read_payment),
+    "posting": Kind(PostingRow, lambda row: (row.by,), _may_read_posting),
     "proposal": Kind(NumberRow, lambda row: (), _is_public),
     "repo": Kind(RepoRow, lambda row: (row.seller, row.buyer)),
     "stake": Kind(Stake, lambda row: (row.account,), _is_public),

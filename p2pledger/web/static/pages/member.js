@@ -6,6 +6,7 @@ import { h } from "../dom.js";
 import { account, link, namedAsset, reference, referenced, sentence, text } from "../links.js";
 import { block, empty, figures, following, heading, mark, pages, section, sortedBy, table } from "../parts.js";
 import { amount, duration, number, said, t, time } from "../words.js";
+import { negotiationTable } from "./board.js";
 import { contractTable } from "./contract.js";
 import { draftTable, waitingDrafts } from "./drafts.js";
 import { instructionTable } from "./instructions.js";
@@ -47,6 +48,7 @@ async function desk(who, signal) {
     section(t("ladder"), () => get(`${path}/ladder`), ladders, { wide: true, live: signal }),
     section(t("desk.income"), () => get(`${path}/income`), incomeTable, { wide: true }),
     section(t("obligations"), () => pages(`${path}/obligations`), obligationTable, { wide: true, live: signal }),
+    section(t("board.negotiations"), () => pages("views/negotiations", { party: who }), negotiationTable, { wide: true, live: signal }),
     section(t("menu.repos"), () => pages("repos", { party: who }), repoTable, { wide: true }),
     section(t("menu.contracts"), () => get(`${path}/contracts`), contractTable, { wide: true }),
   ]);

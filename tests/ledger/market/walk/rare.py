@@ -13,6 +13,7 @@ from p2pledger.primitives.chain import transactions as tx
 from p2pledger.primitives.chain.transactions import OPERATIONS
 from p2pledger.primitives.market import (
     actions,
+    board,
     contracts,
     drafts,
     escrow,
@@ -30,11 +31,13 @@ from p2pledger.primitives.market import (
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.credit import CommitUnits
 from p2pledger.primitives.market.instruments import Accredit
+from p2pledger.primitives.market.trading import Side
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.schema.forms import Operation, operation_name
-from tests.ledger.market.market_world import BOND, DAY_MS, SHARE, account
+from tests.ledger.market.market_world import BOND, CASH, DAY_MS, SHARE, account
 from tests.ledger.market.trading import dvp, instruct
 from tests.ledger.market.walk.room import LOOSE, UNKNOWN_ASSET, Room, SeededDice, opening
+from tests.ledger.market.walk.stage import opened
 from tests.ledger.market.walk.tally import Tally
 from tests.ledger.market.walk.walker import Walker
 
@@ -71,6 +74,12 @@ def _ended_escrow(room: Room) -> list[Operation]:
         return [escrow.ReturnEscrow(room.escrows[0].id, BOB)]
     made = escrow.OpenEscrow(ALICE, room.salt(), BOND, 1, BOB, after_height=1, expires_ms=room.now_ms + DAY_MS)
     return [made, escrow.ReturnEscrow(made.id, BOB)]
+
+
+def _two_accounts_quote(room: Room) -> list[Operation]:
+    made = board.RequestQuotes(BOB, room.salt(), Side.SELL, BOND, 1, CASH, room.now_ms + DAY_MS)
+    terms = made.id, Side.BUY, BOND, 1, 1_000_000, CASH, made.expires_ms
+    return [made, *(board.SendQuote(by, room.salt(), *terms) for by in (ALICE, opened("segregated")))]
 
 
 _DRAWS: dict[str, Draw] = {
@@ -131,6 +140,11 @@ _DRAWS: dict[str, Draw] = {
         _kinds(governance.CastVote),
     ),
     "reason proposal_closed": _kinds(governance.WithdrawProposal),
+    "due work posting_expiry": _kinds(board.PostIndication),
+    **dict.fromkeys(
+        ("reason unknown_posting", "reason bad_posting", "reason not_addressed"), _kinds(board.AcceptQuote)
+    ),
+    "reason too_many_quotes": _two_accounts_quote,
     "reason retired": _ended_escrow,
     "reason before_window": lambda room: [replace(_trade(room), trade_day=room.today - 100)],
     "reason beyond_powers": _kinds(governance.Decree),

@@ -56,6 +56,7 @@ from p2pledger.primitives.market import (
     orders,
     parties,
 )
+from p2pledger.primitives.market.board import BOARD_OPERATIONS
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.calendars import (
     CloseDay,
@@ -97,7 +98,7 @@ from tests.ledger.market.market_world import (
     account,
 )
 from tests.ledger.market.trading import calendar
-from tests.ledger.market.walk import fails, netting, obligations, repos
+from tests.ledger.market.walk import board, fails, netting, obligations, repos
 from tests.ledger.market.walk.contract_terms import PRICE, draw_terms
 from tests.ledger.market.walk.credit import draw_credit
 from tests.ledger.market.walk.governance import draw_governance
@@ -316,6 +317,8 @@ class Room:
             return draw_credit(self, kind)
         if kind in OBLIGATION_OPERATIONS:
             return obligations.draw(self, kind)
+        if kind in BOARD_OPERATIONS:
+            return board.draw(self, kind)
         if kind in FAIL_OPERATIONS:
             return fails.draw(self, kind)
         operation = getattr(self, operation_name(kind))()

@@ -66,12 +66,13 @@ from p2pledger.ledger.tables import Holding, Lock, Table
 from p2pledger.primitives.chain.transactions import Issue, Operation, Redeem, Release, Transfer
 from p2pledger.primitives.chain.transactions import Lock as LockUnits
 from p2pledger.primitives.market import actions, contracts, escrow, instructions, links, money, offers, orders
+from p2pledger.primitives.market.board import SendQuote
 from p2pledger.primitives.market.credit import CommitUnits, ReleaseUnits, ReserveUnits
 from p2pledger.primitives.market.governance import PortHolding
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import Allocate
 from p2pledger.primitives.names import asset_text
-from tests.ledger.market.walk import fails, netting, obligations, repos
+from tests.ledger.market.walk import board, fails, netting, obligations, repos
 
 FREE, LOCKED, SETTLING, ESCROWED, PENDING, PAID_IN, PLEDGED, COMMITTED = Bucket
 Spot = tuple[bytes, bytes, Bucket, bytes]
@@ -194,6 +195,7 @@ class _Walked:
             netting.add_due_work(self.found, self.before, self.after, self.spots)
         repos.add_ways(self.found, self.before, self.after, [act.operation for act in self.acts], due)
         obligations.add_ways(self.found, self.before, self.after, [act.operation for act in self.acts], due)
+        board.add_ways(self.found, self.before, self.after, [act.operation for act in self.acts])
         for part in fails.new_parts(self.before, self.after):
             self._settlement(part)
         for trade in fails.retried(self.before, self.after):
@@ -411,7 +413,8 @@ class _Walked:
         # It came and went in this block.
         for act in self.acts:
             made = act.operation
-            if isinstance(made, offers.PlaceOffer) and made.id == identifier:
+            if isinstance(made, offers.PlaceOffer | SendQuote) and made.id == identifier:
+                made = board.offer_of(self.after, made) if isinstance(made, SendQuote) else made
                 return OfferRow(
                     made.by, made.gives, made.gives_amount, made.takes, made.takes_amount, made.lots,
                     made.expires_ms, made.taker, 0, 0,

@@ -12,12 +12,13 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from types import MappingProxyType
-from typing import Any, ClassVar, Final
+from typing import Annotated, Any, ClassVar, Final
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions import permissions
 from p2pledger.ledger.market.conditions.membership import require_unexpelled
 from p2pledger.ledger.market.conditions.parties import same_party
+from p2pledger.ledger.market.conditions.postings import delete_posting, fill_quote
 from p2pledger.ledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot
 from p2pledger.ledger.market.holdings.due import DueKind, schedule, unschedule
 from p2pledger.ledger.market.holdings.movement import Cause, Movement
@@ -37,7 +38,7 @@ from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.offers import PlaceOffer, TakeOffer, WithdrawOffer
 from p2pledger.primitives.market.orders import Order
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.forms import Operation, since
 
 __all__ = ["RULES", "OfferRow", "end_offer", "expire_offer", "withdraw_for_order"]
 
@@ -58,9 +59,11 @@ class OfferRow(TableRow):
     taker: bytes
     placed_height: int
     placed_ms: int
+    is_quote: Annotated[bool, since(5)] = False
+    """Whether it is also a posting of the board. The core leaves such a row to these rules, which update both."""
 
 
-def _require_offer(books: Books, identifier: bytes) -> OfferRow:
+def require_offer(books: Books, identifier: bytes) -> OfferRow:
     row = books.row(OfferRow, identifier)
     if row is None:
         raise Refused(Reason.UNKNOWN_OFFER)
@@ -82,44 +85,51 @@ class PlaceOfferRule:
         yield operation.by
 
     def execute(self, books: Books, operation: PlaceOffer, place: BlockContext) -> None:
-        require_room(0, operation.gives_amount * operation.lots)
-        given = operation.gives_amount * operation.lots
-        permissions.require(books, place, operation.by, operation.code, asset=operation.gives, amount=given)
-        identifier = operation.id
-        if books.row(OfferRow, identifier) is not None:
-            raise Refused(Reason.IDENTIFIER_USED)
-        require_amount(operation.gives_amount)
-        require_amount(operation.takes_amount)
-        require_room(0, operation.takes_amount * operation.lots)
-        require_asset(books, operation.takes)
-        if operation.gives == operation.takes:
+        place_offer(books, place, operation, operation.id)
+
+
+def place_offer(
+    books: Books, place: BlockContext, operation: PlaceOffer, identifier: bytes, *, is_quote: bool = False
+) -> None:
+    """Validate an offer, reserve its units, and write it under an identifier."""
+    require_room(0, operation.gives_amount * operation.lots)
+    given = operation.gives_amount * operation.lots
+    permissions.require(books, place, operation.by, operation.code, asset=operation.gives, amount=given)
+    if books.row(OfferRow, identifier) is not None:
+        raise Refused(Reason.IDENTIFIER_USED)
+    require_amount(operation.gives_amount)
+    require_amount(operation.takes_amount)
+    require_room(0, operation.takes_amount * operation.lots)
+    require_asset(books, operation.takes)
+    if operation.gives == operation.takes:
+        raise Refused(Reason.SELF_TRADE)
+    if operation.taker:
+        require_account(books, operation.taker)
+        if same_party(books, operation.by, operation.taker):
             raise Refused(Reason.SELF_TRADE)
-        if operation.taker:
-            require_account(books, operation.taker)
-            if same_party(books, operation.by, operation.taker):
-                raise Refused(Reason.SELF_TRADE)
-        if place.time_ms > operation.expires_ms:
-            raise Refused(Reason.LATE, "expiry of the offer")
-        spot = Spot(Bucket.ESCROWED, identifier)
-        move(
-            books,
-            place,
-            Movement(operation.gives, operation.by, FREE_SPOT, operation.by, spot, given, Cause.OWNER, operation.code),
-        )
-        row = OfferRow(
-            operation.by,
-            operation.gives,
-            operation.gives_amount,
-            operation.takes,
-            operation.takes_amount,
-            operation.lots,
-            operation.expires_ms,
-            operation.taker,
-            place.height,
-            place.time_ms,
-        )
-        books.put(OfferRow, identifier, row)
-        schedule(books, _expiry_ms(row), DueKind.OFFER_EXPIRY, identifier)
+    if place.time_ms > operation.expires_ms:
+        raise Refused(Reason.LATE, "expiry of the offer")
+    spot = Spot(Bucket.ESCROWED, identifier)
+    move(
+        books,
+        place,
+        Movement(operation.gives, operation.by, FREE_SPOT, operation.by, spot, given, Cause.OWNER, operation.code),
+    )
+    row = OfferRow(
+        operation.by,
+        operation.gives,
+        operation.gives_amount,
+        operation.takes,
+        operation.takes_amount,
+        operation.lots,
+        operation.expires_ms,
+        operation.taker,
+        place.height,
+        place.time_ms,
+        is_quote,
+    )
+    books.put(OfferRow, identifier, row)
+    schedule(books, _expiry_ms(row), DueKind.OFFER_EXPIRY, identifier)
 
 
 def _expiry_ms(row: OfferRow) -> int:
@@ -141,7 +151,7 @@ class TakeOfferRule:
         yield operation.by
 
     def execute(self, books: Books, operation: TakeOffer, place: BlockContext) -> None:
-        row = _require_offer(books, operation.offer)
+        row = require_offer(books, operation.offer)
         # Missing lots are refused below, which also covers a product beyond 64 bits.
         price = min(row.takes_amount * operation.lots, U64_MAX)
         permissions.require(books, place, operation.by, operation.code, asset=row.takes, amount=price)
@@ -158,6 +168,8 @@ class TakeOfferRule:
         spot, code = Spot(Bucket.ESCROWED, operation.offer), operation.code
         move(books, place, Movement(row.takes, operation.by, FREE_SPOT, row.by, FREE_SPOT, price, Cause.OWNER, code))
         move(books, place, Movement(row.gives, row.by, spot, operation.by, FREE_SPOT, given, Cause.OWNER, code))
+        if row.is_quote:
+            fill_quote(books, operation.offer, operation.lots)
         if operation.lots < row.lots:
             books.put(OfferRow, operation.offer, replace(row, lots=row.lots - operation.lots))
         else:
@@ -180,7 +192,7 @@ class WithdrawOfferRule:
 
     def execute(self, books: Books, operation: WithdrawOffer, place: BlockContext) -> None:
         permissions.require(books, place, operation.by, operation.code)
-        row = _require_offer(books, operation.offer)
+        row = require_offer(books, operation.offer)
         if operation.by != row.by:
             raise Refused(Reason.NOT_A_PARTICIPANT)
         end_offer(books, place, operation.offer, row, operation.code)
@@ -192,11 +204,13 @@ def end_offer(books: Books, place: BlockContext, identifier: bytes, row: OfferRo
     move(books, place, Movement(row.gives, row.by, spot, row.by, FREE_SPOT, left, Cause.RETURN, operation))
     books.put(OfferRow, identifier, None)
     unschedule(books, _expiry_ms(row), DueKind.OFFER_EXPIRY, identifier)
+    if row.is_quote:
+        delete_posting(books, identifier)
 
 
 def withdraw_for_order(books: Books, place: BlockContext, identifier: bytes) -> None:
     """Withdraw an offer from which a regulatory order takes units. All of them become the maker's free units."""
-    end_offer(books, place, identifier, _require_offer(books, identifier), Order.code)
+    end_offer(books, place, identifier, require_offer(books, identifier), Order.code)
 
 
 def expire_offer(books: Books, place: BlockContext, reference: bytes) -> int:

@@ -28,6 +28,7 @@ from p2pledger.ledger.rule import BlockContext
 from p2pledger.ledger.transition import Outcome
 from p2pledger.primitives.market.repos import CloseOutRepos
 from p2pledger.primitives.schema.forms import Operation
+from tests.ledger.market.walk.books.board import Board
 from tests.ledger.market.walk.books.contracts import Contracts
 from tests.ledger.market.walk.books.customers import Customers
 from tests.ledger.market.walk.books.cycles import Cycles
@@ -48,6 +49,7 @@ class Auditor:
         self._debts, self._income = Debts(dict(Books(version).rows(Obligation))), Income(self.counts)
         self._contracts, self._penalties = Contracts(self.counts), Penalties(self.counts)
         self._customers, self._cycles, self._repos = Customers(self.counts), Cycles(self.counts), Repos(self.counts)
+        self._board = Board(self.counts)
         close_out = SimpleNamespace(must_sign=RULES[CloseOutRepos].must_sign, execute=self._close_out)
         self._rules = {**RULES, CloseOutRepos: close_out}
         self._handlers = {kind: partial(self._run, kind, handler) for kind, handler in agenda.HANDLERS.items()}
@@ -126,6 +128,7 @@ class Auditor:
         self._contracts.enter(block)
         for book in (self._debts, self._income, self._penalties, self._customers):
             self._findings += book.block(block)
+        self._findings += self._board.block(block)
         found, self._findings = self._findings, []
         return found if place.rules_version >= 5 else []
 

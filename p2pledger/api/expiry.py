@@ -1,0 +1,22 @@
+"""Converts a duration such as ``30m`` to a time. Operations state times, because a transaction may be delayed."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from typing import Any, Final
+
+_SECONDS: Final = {"s": 1, "m": 60, "h": 3_600, "d": 86_400}
+
+
+def duration_ms(text: str) -> int | None:
+    """Return the length of a duration such as ``90s``, ``30m``, ``8h`` or ``3d``; None for any other text."""
+    span = re.fullmatch(r"([0-9]{1,7}) ?([smhd])", text.strip().lower())
+    return None if span is None else int(span[1]) * _SECONDS[span[2]] * 1_000
+
+
+def with_expiry(fields: Mapping[str, Any], now_ms: int) -> Mapping[str, Any]:
+    """Return the fields of an operation, with a duration in ``expires_ms`` counted from now."""
+    given = fields.get("expires_ms")
+    span_ms = duration_ms(given) if isinstance(given, str) else None
+    return fields if span_ms is None else {**fields, "expires_ms": str(now_ms + span_ms)}

@@ -1,0 +1,93 @@
+"""p2pledger market board list and negotiations: the postings of the over-the-counter board."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
+from p2pledger.cli.output import counted, list_command, print_list, say, short_id
+from p2pledger.cli.shared.names import account_named_by
+from p2pledger.cli.shared.views import AtOption, LookOption, WhoArgument, emit_statement, read_view, time_text, who_text
+
+if TYPE_CHECKING:
+    from p2pledger.api.queries import Viewed
+    from p2pledger.primitives.notation.operations import Names
+    from p2pledger.primitives.responses.board import Postings
+
+
+@list_command
+def board(
+    security: Annotated[str, typer.Argument(metavar="[ASSET]", help="Only this security.", show_default=False)] = "",
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    as_json: JsonOption = False,
+    reader: LookOption = "",
+    at: AtOption = "",
+) -> None:
+    """List the indications of interest and the requests for quotes that everybody may answer.
+
+    \b
+    Example: p2pledger market board list CND100000017@CSDC
+    """
+    from p2pledger.api.board import board_of
+
+    _show("board", *read_view(directory, node, lambda client, _: board_of(client, security), reader, at=at), as_json)
+
+
+@list_command
+def negotiations(
+    who: WhoArgument,
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    as_json: JsonOption = False,
+    reader: LookOption = "",
+    at: AtOption = "",
+) -> None:
+    """List the open indications, requests and firm quotes by a party or to it. The side is that of the author.
+
+    \b
+    Example: p2pledger market board negotiations broker-1
+    """
+    from p2pledger.api.board import negotiations_of
+
+    answer, names = read_view(
+        directory, node, lambda client, names: negotiations_of(client, account_named_by(names, who)), reader, at=at
+    )
+    _show("negotiations", answer, names, as_json)
+
+
+def _show(view: str, answer: Viewed[Postings], names: Names, as_json: bool) -> None:
+    from decimal import Decimal
+
+    from p2pledger.primitives.names import asset_text
+
+    if as_json:
+        emit_statement(view, answer)
+        return
+
+    def number(text: str) -> str:
+        return text and f"{Decimal(text):,f}"
+
+    lines = answer.statement.lines
+    negotiated = (
+        ("to", lambda line: ", ".join(who_text(names, each) for each in line.addressees) or "everybody"),
+        (">lot", lambda line: number(line.lot)),
+        ("origin", lambda line: short_id(line.origin)),
+    )
+    print_list(
+        lines,
+        ("posting", lambda line: short_id(line.posting)),
+        ("kind", lambda line: line.kind.replace("_", "-")),
+        ("by", lambda line: who_text(names, line.by)),
+        ("side", lambda line: line.side),
+        (">quantity", lambda line: number(line.quantity)),
+        ("security", lambda line: asset_text(line.security)),
+        (">price", lambda line: number(line.price)),
+        ("(money)", lambda line: asset_text(line.money)),
+        *(negotiated if view == "negotiations" else ()),
+        ("expires", lambda line: time_text(line.expires_ms)),
+        is_quiet=True,
+    )
+    say(f"{counted(len(lines), 'posting')} at height {answer.height}")

@@ -1,0 +1,1 @@
+"""The over-the-counter board: indications, requests for quotes, and bilateral negotiation by firm quotes."""
