@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import csv
 import json
+import re
 import shutil
 from decimal import Decimal
 from pathlib import Path
@@ -62,7 +63,8 @@ def test_three_parties_negotiate_with_their_own_keys(p2pledger: Command, tmp_pat
         height = asyncio.run(accept())
         assert "counter-offer" in run("broker-2", "market board negotiations broker-2")
         assert "60,075.00" in run("broker-2", f"network block show {height}")
-        assert "60,075.00" in run("broker-2", f"statement broker-2 --from {height} --to {height}")
+        statement = run("broker-2", "statement broker-2 --from 2016-01-01 --to 2100-01-01")
+        assert re.search(r"trade sale +broker-1 +offer \w+ +free +\+60,075.00", statement), statement
         shutil.copytree(keys, folder / "keys", dirs_exist_ok=True)
         query = "select seller, buyer, settled_quantity::int as units, price::double as price from trades"
         done = p2pledger("report", "sql", query, "--csv", "--directory", folder)
