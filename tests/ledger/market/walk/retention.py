@@ -17,6 +17,7 @@ from p2pledger.ledger.market.conditions.retired import RetiredIds, horizon_day
 from p2pledger.ledger.market.features.contracts.rows import ContractRow
 from p2pledger.ledger.market.features.corporate_actions.bonds import BondRow
 from p2pledger.ledger.market.features.escrow.rules import EscrowRow, EscrowStatus
+from p2pledger.ledger.market.features.exchange.rows import BookRow
 from p2pledger.ledger.market.features.governance.rows import NumberRow
 from p2pledger.ledger.market.features.instruments.mirrors import Statement
 from p2pledger.ledger.market.features.netting.cycles import CycleRow, Entry
@@ -44,6 +45,7 @@ from p2pledger.primitives.market.instructions import Cancel
 from p2pledger.primitives.market.obligations import WriteOffObligation
 from p2pledger.primitives.market.orders import Order, Power
 from p2pledger.primitives.market.repos import CloseOutRepos, Obtained
+from p2pledger.primitives.market.trading import BookPhase, SetBookPhase
 from p2pledger.primitives.schema.forms import Operation
 from tests.ledger.market import lifetimes
 from tests.ledger.market.market_world import BOND, DAY_MS, SHARE, account
@@ -80,6 +82,7 @@ def endings(room: Room) -> Iterator[list[Operation]]:
         if order.status is OrderStatus.STANDING:
             yield [Order(*regulators, key[:16], Power.RELEASE, lifts=key)]
     yield from ([EndContract(key[1:33])] for key, row in books.rows(ContractRow) if not row.ended_ms)
+    yield from ([SetBookPhase(row.venue, key[1:33], BookPhase.DELISTED)] for key, row in books.rows(BookRow))
     repos = [row for _, row in books.rows(RepoRow) if row.is_open]
     for row in {each.agreement: each for each in repos}.values():
         assets = {BOND, SHARE, *(each.asset for each in repos if each.agreement == row.agreement)} - {row.money}

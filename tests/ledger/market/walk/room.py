@@ -80,6 +80,7 @@ from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import AccountKind, Effect, RoleNumber, Tier
 from p2pledger.primitives.market.recovery import RECOVERY_OPERATIONS
 from p2pledger.primitives.market.repos import REPO_OPERATIONS
+from p2pledger.primitives.market.trading import TRADING_OPERATIONS, EnterTradingOrder
 from p2pledger.primitives.names import AssetKind, account_of_key, account_opened, asset_id, asset_text, isin_is_valid
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.schema import forms
@@ -98,7 +99,7 @@ from tests.ledger.market.market_world import (
     account,
 )
 from tests.ledger.market.trading import calendar
-from tests.ledger.market.walk import board, fails, netting, obligations, repos
+from tests.ledger.market.walk import board, exchange, fails, netting, obligations, repos
 from tests.ledger.market.walk.contract_terms import PRICE, draw_terms
 from tests.ledger.market.walk.credit import draw_credit
 from tests.ledger.market.walk.governance import draw_governance
@@ -166,7 +167,7 @@ def _isins() -> tuple[bytes, ...]:
 NEW_ISINS: Final = _isins()
 
 WEIGHTS: Final = {
-    Propose: 10,
+    Propose: 10, EnterTradingOrder: 20,
     tx.Transfer: 4, tx.Lock: 3, tx.Release: 3, tx.Issue: 4, tx.SetValidators: 3, tx.Report: 3,
     parties.Allocate: 3, parties.RegisterParty: 2,
     instructions.Instruct: 9, instructions.Affirm: 9, instructions.LockInstruction: 6, instructions.Settle: 6,
@@ -319,6 +320,8 @@ class Room:
             return obligations.draw(self, kind)
         if kind in BOARD_OPERATIONS:
             return board.draw(self, kind)
+        if kind in TRADING_OPERATIONS:
+            return exchange.draw(self, kind)
         if kind in FAIL_OPERATIONS:
             return fails.draw(self, kind)
         operation = getattr(self, operation_name(kind))()

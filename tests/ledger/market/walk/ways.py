@@ -17,7 +17,7 @@ won, and adds up what the operations that succeeded, and the due work whose time
     settling    settle, or its due work                                       the takers of its legs
     escrowed    take_offer, withdraw_offer, the offer's expiry; fulfil_,      the taker or beneficiary; the owner's free
                 return_escrow, the escrow's expiry; clawback (offers) and     units; the order's target
-                forced transfer
+                forced transfer; the fill or the end of a trading order
     pending     release_payment, cancel_payment, due work on its queue;       nowhere, the owner's free units; the
                 clawback and forced transfer                                  order's target
     paid_in     withdraw_action, due work on its corporate action             who holds the asset, or held it
@@ -72,7 +72,7 @@ from p2pledger.primitives.market.governance import PortHolding
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import Allocate
 from p2pledger.primitives.names import asset_text
-from tests.ledger.market.walk import board, fails, netting, obligations, repos
+from tests.ledger.market.walk import board, exchange, fails, netting, obligations, repos
 
 FREE, LOCKED, SETTLING, ESCROWED, PENDING, PAID_IN, PLEDGED, COMMITTED = Bucket
 Spot = tuple[bytes, bytes, Bucket, bytes]
@@ -196,6 +196,7 @@ class _Walked:
         repos.add_ways(self.found, self.before, self.after, [act.operation for act in self.acts], due)
         obligations.add_ways(self.found, self.before, self.after, [act.operation for act in self.acts], due)
         board.add_ways(self.found, self.before, self.after, [act.operation for act in self.acts])
+        exchange.add_ways(self.found, self.before, self.after, [act.operation for act in self.acts])
         for part in fails.new_parts(self.before, self.after):
             self._settlement(part)
         for trade in fails.retried(self.before, self.after):
