@@ -30,13 +30,14 @@ from p2pledger.bench.credit import CreditDesk
 from p2pledger.bench.histogram import Histogram
 from p2pledger.bench.instructions import ThousandLegs
 from p2pledger.bench.netting import NettingDesk
+from p2pledger.bench.order_desk import OrderFlowDesk
 from p2pledger.bench.priority import ahead_of_others
 from p2pledger.bench.progress import Progress
 from p2pledger.bench.propagation import BlockTimes, block_times
 from p2pledger.bench.stages import Breakdown, Recorder, RecordingSession, find_journeys, read_breakdown
 from p2pledger.bench.tally import Tally
 from p2pledger.bench.venue import VENUE
-from p2pledger.bench.workloads import BROKERS, CREDIT, NETTING, THOUSAND_LEG, workload
+from p2pledger.bench.workloads import BROKERS, CREDIT, NETTING, ORDERS, THOUSAND_LEG, workload
 from p2pledger.cluster.consortium import BANK, node_directory, validator_names
 from p2pledger.cluster.development import development_parameters, finality_s, lasting, with_overrides
 from p2pledger.cluster.directory import usage_of
@@ -246,7 +247,7 @@ async def run_plan(plan: Plan, progress: Progress, meanwhile: _Task | None = Non
             seed=plan.seed,
             directory=beside.path / "cluster",
             brokers=len(BROKERS),
-            members=[VENUE] if plan.workload in _DESKS else [],
+            members=[VENUE] if plan.workload in (*_DESKS, ORDERS) else [],
             parameters=plan.cluster_parameters(),
             engine=plan.engine,
             network=network if plan.network else None,
@@ -276,9 +277,13 @@ async def _run_on(
             height = (await client.status()).final_height
         valid_until = height + cluster.genesis.parameters.replay_window * 9 // 10
         venue = _DESKS[plan.workload](cluster, source.world, valid_until) if plan.workload in _DESKS else None
+        flow = OrderFlowDesk(cluster, source.world, valid_until, plan.seed) if plan.workload == ORDERS else None
         if venue is not None:
             await venue.prepare()
             orders: Iterator[Order] = map(venue.sign, source.trades)
+        elif flow is not None:
+            await flow.prepare(count)
+            orders = flow.orders()
         elif plan.workload == THOUSAND_LEG:
             instructions = ThousandLegs(cluster, source.world, count, plan.seed)
             await instructions.prepare(progress)
@@ -313,7 +318,9 @@ async def _run_on(
             if recorder is not None:
                 recorder.ended(flight, code, ended_s)
 
-        load.on_final, load.on_ended, load.on_lag = partial(_enter, books, venue), on_ended, tally.add_lag
+        load.on_ended, load.on_lag = on_ended, tally.add_lag
+        if flow is None:
+            load.on_final = partial(_enter, books, venue)
         if plan.engine in ("dpos", "poa"):
             tally.on_wait = waits.add
         await load.sign_ahead()
@@ -334,7 +341,7 @@ async def _run_on(
             ended.set()
             nursery.cancel_scope.cancel()
         progress.say("waiting until all nodes agree, and recounting")
-        faults, last_height = await _judge(cluster, plan, load, books, tally, height)
+        faults, last_height = await _judge(cluster, plan, load, books, tally, height, flow)
         if venue is not None and not faults:
             faults = await venue.faults(())
         for flight in load.flights.values() if tally.on_wait is not None else ():
@@ -431,7 +438,13 @@ async def _measure_usage(cluster: Cluster, name: str, plan: Plan, load: Generato
 
 
 async def _judge(
-    cluster: Cluster, plan: Plan, load: Generator, books: Books, tally: Tally, first_height: int
+    cluster: Cluster,
+    plan: Plan,
+    load: Generator,
+    books: Books,
+    tally: Tally,
+    first_height: int,
+    flow: OrderFlowDesk | None,
 ) -> tuple[tuple[str, ...], int]:
     """The gate: what is wrong, and how high the chain is."""
     faults: list[str] = []
@@ -445,6 +458,8 @@ async def _judge(
     try:
         async with cluster.connect() as client:
             await load.find_late(lambda orders: look_up(client, orders))
+            if flow is not None:
+                faults += await flow.recount(client, books, range(first_height + 1, height + 1), tally.committed)
             supply, findings = await supply_of(client)
             holdings = await holdings_of(client, cluster.consortium.member_keys, list(supply))
             faults += [*findings, *books.compare(supply, holdings)]

@@ -6,6 +6,7 @@
     credit         as dvp, but a venue settles them against limits and committed positions (``credit.py``)
     netting        as dvp, but a venue enters them, and cycles settle them net (``netting.py``)
     thousand-leg   instructions of a thousand legs, each settled by one operation (``instructions.py``)
+    orders         trading orders and cancellations in 20 books, one in each transaction (``order_desk.py``)
     cross          as dvp, but every trade moves a bond from one depository's register to the other's
     tape:FOLDER    a real tape of one-minute bars, expanded to single trades (``load/tape.py``)
     file:FILE      trades of a CSV file with the columns seller,buyer,asset,quantity,money,price
@@ -34,13 +35,15 @@ from p2pledger.primitives.text.saved_tables import Line, Table
 from p2pledger.primitives.text.saved_text import text_of
 from p2pledger.storage.files import read_bounded
 
-__all__ = ["BROKERS", "CREDIT", "NETTING", "THOUSAND_LEG", "WORKLOADS", "workload"]
+__all__ = ["BROKERS", "CREDIT", "NETTING", "ORDERS", "THOUSAND_LEG", "WORKLOADS", "workload"]
 
 BROKERS: Final = tuple(f"broker-{i + 1}" for i in range(16))
 CREDIT: Final = "credit"
 NETTING: Final = "netting"
 THOUSAND_LEG: Final = "thousand-leg"
 """Name of the workload whose orders are made on the ledger; here is only its world."""
+ORDERS: Final = "orders"
+"""The same holds for this one: its trades result from matching."""
 _COLUMNS: Final = ("seller", "buyer", "asset", "quantity", "money", "price")
 _PLENTY: Final = 10**16
 
@@ -58,8 +61,8 @@ def workload(name: str, count: int, seed: int, *, money_register: str) -> TradeS
     dice = random.Random(f"p2pledger bench {name} {seed}")
     if kind and rest:
         return _source_of(list(_judged(name, trades_of(name, world, dice, count))), f"{name}, seed {seed}")
-    if name not in WORKLOADS and name != THOUSAND_LEG:
-        names = [*WORKLOADS, THOUSAND_LEG, "tape:FOLDER", "file:FILE", "FILE.py:FUNCTION"]
+    if name not in WORKLOADS and name not in (THOUSAND_LEG, ORDERS):
+        names = [*WORKLOADS, THOUSAND_LEG, ORDERS, "tape:FOLDER", "file:FILE", "FILE.py:FUNCTION"]
         raise InvalidInput(
             f"no workload is called {name!r}",
             hint=suggestion(name, names) or f"One of {', '.join(names)}",
@@ -67,6 +70,8 @@ def workload(name: str, count: int, seed: int, *, money_register: str) -> TradeS
         )
     if name == THOUSAND_LEG:
         return TradeSource(world, iter(()), count, f"{count:,} instructions of a thousand legs, seed {seed}")
+    if name == ORDERS:
+        return TradeSource(world, iter(()), count, f"{count:,} trading orders and cancellations, seed {seed}")
     trades = islice(WORKLOADS[name](world, dice), count)
     return TradeSource(world, trades, count, f"{name}: {count:,} trades, seed {seed}")
 

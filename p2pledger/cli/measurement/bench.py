@@ -264,8 +264,8 @@ def bench_finality(
         typer.Option(
             "--workload",
             metavar="NAME",
-            help="dvp, transfers, hot-account, cross, credit, netting, thousand-leg, tape:FOLDER, file:FILE, "
-            "or FILE.py:FUNCTION.",
+            help="dvp, transfers, hot-account, cross, credit, netting, orders, thousand-leg, tape:FOLDER, "
+            "file:FILE, or FILE.py:FUNCTION.",
         ),
     ] = "dvp",
     validators: Annotated[
