@@ -25,11 +25,13 @@ from p2pledger.ledger.tables import EvidenceRow
 from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction
+from p2pledger.primitives.market.board import PostIndication
 from p2pledger.primitives.market.changes import SetParameter
 from p2pledger.primitives.market.contracts import AgreeContract
 from p2pledger.primitives.market.credit import CommitUnits, LimitKind
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import AccountKind, Allocate, RegisterAccount, Tier
+from p2pledger.primitives.market.trading import Side
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.responses.pages import joined
 from p2pledger.primitives.responses.views import unpack
@@ -120,6 +122,7 @@ def market():
         grant(world, LimitKind.COUNTERPARTY, other, "alice", CASH, 5)
         council.propose(world, SetParameter("due_per_block", 500 + days))
         world.do(posting(world, Transfer(ALICE, BOB, BOND, 1), by=other), other)
+        world.do(PostIndication(ALICE, salt(), Side.SELL, BOND, days, CASH, world.now_ms + 86_400_000), "alice")
     write(world, lambda books: add_rare_rows(books, world.place, trades[0]))
     values = {
         **dict.fromkeys(("party", "subject", "member", "who"), ALICE), "reader": account("regulator"), "account": POOL,

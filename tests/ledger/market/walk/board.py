@@ -21,7 +21,8 @@ _PRICES = (100_000_000, 50_000_000, 2_500_000, 1_000_000, 1_500_000, 12_345)
 def draw(room, kind):
     """A transaction that ends with an operation of this kind. It first makes a posting to act on, if there is none."""
     there = [(key[1:33], row) for key, row in room.books.rows(PostingRow) if row.by in room.signs]
-    wanted = [each for each in there if each[1].is_firm or kind is not AcceptQuote]
+    needs_quote = room.one_in(2) or (kind is AcceptQuote and not room.one_in(8))
+    wanted = [each for each in there if each[1].is_firm or not needs_quote]
     if kind in (PostIndication, RequestQuotes):
         drawn = [_notice(room, kind)]
     elif wanted and not room.one_in(5):
@@ -30,7 +31,7 @@ def draw(room, kind):
     else:
         notice = _notice(room, room.pick((PostIndication, RequestQuotes)))
         drawn = [notice, _act(room, SendQuote, notice.id, notice, getattr(notice, "dealers", ()), notice.quantity)]
-        if kind is not SendQuote:
+        if kind is not SendQuote or needs_quote:
             drawn.append(_act(room, kind, drawn[1].id, drawn[1], (notice.by,), drawn[1].quantity, True))
     if room.one_in(10):
         drawn[-1] = room.spoilt(drawn[-1])

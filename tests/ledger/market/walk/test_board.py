@@ -10,7 +10,7 @@ from tests.ledger.market.walk.walker import Walker
 
 def test_the_walk_meets_all_of_the_board():
     walker = Walker.on("pos", SeededDice.of(3), Tally())
-    for step in range(30):
+    for step in range(80):
         walker.fill(BOARD_OPERATIONS if step % 5 else KINDS)
     walker.send([], walker.stage.now_ms + 4 * DAY_MS)
     walker.finish()
