@@ -63,6 +63,7 @@ from p2pledger.primitives.responses.queries import (
 )
 from p2pledger.primitives.responses.repos import Repos
 from p2pledger.primitives.responses.storage import ChunkAnswer, StorageAnswer, TurnsAnswer
+from p2pledger.primitives.responses.trading import BookDepth, BookList, Traders, TradingOrderLine, TradingOrders
 from p2pledger.primitives.responses.views import (
     Actions,
     Beneficiaries,
@@ -518,6 +519,40 @@ class Questions(Failover):
     async def negotiations(self, party: Account, *, after: bytes = b"") -> Viewed[Postings]:
         """The open indications, requests and quotes by a party or to it, in pages of up to 250."""
         return await self.view(Postings, "negotiations", party, after)
+
+    @checked
+    async def books(
+        self, *, venue: Account = b"", security: AssetName = b"", symbol: str = "", after: bytes = b""
+    ) -> Viewed[BookList]:
+        """The order books with their terms and tickers, in pages of up to 250. The filters combine."""
+        return await self.view(BookList, "books", venue, security, symbol, after)
+
+    @checked
+    async def book(self, book: Reference, *, levels: int = 10) -> Viewed[BookDepth]:
+        """An order book with up to 1,000 levels of each side, and the indicative price of its next auction."""
+        return await self.view(BookDepth, "book", book, levels)
+
+    @checked
+    async def trading_order(self, order: Reference) -> Viewed[TradingOrderLine]:
+        """A trading order that is open, or ended today or yesterday (UTC)."""
+        return await self.view(TradingOrderLine, "trading_order", order)
+
+    @checked
+    async def trading_orders(
+        self, party: Account, *, book: Reference = b"", after: bytes = b""
+    ) -> Viewed[TradingOrders]:
+        """The open trading orders of a party or an account, or those in one book, in pages of up to 1,000."""
+        return await self.view(TradingOrders, "trading_orders", party, book, after)
+
+    @checked
+    async def book_orders(self, book: Reference, *, after: bytes = b"") -> Viewed[TradingOrders]:
+        """The open trading orders in a venue's book, bids first and by priority, in pages of up to 1,000."""
+        return await self.view(TradingOrders, "book_orders", book, after)
+
+    @checked
+    async def traders(self, venue: Account, *, after: bytes = b"") -> Viewed[Traders]:
+        """The parties that a venue has admitted to its books for members, in pages of up to 1,000."""
+        return await self.view(Traders, "traders", venue, after)
 
     @checked
     async def posted_draft(self, draft: Digest) -> Viewed[DraftLine]:

@@ -18,7 +18,7 @@ STANDING = {
     "calendars": "CalendarRow FormerCalendar",
     "settlement": "LimitRow CommitmentRow Position FailRulesRow CategoryRow Mandate Outages",
     "payments": "Money Attestation",
-    "exchange": "BookRow Ticker Trader BookOfSecurity BookOfSymbol",
+    "exchange": "BookRow Ticker Trader BookOfSecurity BookOfSymbol BookOfVenue",
     "links": "Link Flow RetiredCrossings",
     "netting": "MarketRow Member Debt DefaultRow WrittenOff",
     "corporate actions": "ClaimDays ClosedActions Resumed BondRow",

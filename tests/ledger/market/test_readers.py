@@ -30,11 +30,13 @@ from p2pledger.primitives.market.escrow import OpenEscrow
 from p2pledger.primitives.market.netting import JoinMarket, NettingMode, SetNetting
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import AccountKind, IssueClaim, RegisterAccount, Tier, TrustIssuer
+from p2pledger.primitives.market.trading import AdmitTrader
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.responses.views import InstructionList, Shortages, unpack
 from tests.ledger.market import test_repos
 from tests.ledger.market.authority import by_authority
 from tests.ledger.market.closing import close, reopen
+from tests.ledger.market.exchange import venue
 from tests.ledger.market.market_world import BOND, BOND_ACROSS, CASH, DAY_MS, SHARE, World, account, founded
 from tests.ledger.market.trading import affirm, calendar, dvp, instruct, leg, lock
 from tests.ledger.small_market import key
@@ -177,7 +179,13 @@ def test_no_view_tells_a_stranger_of_trades_orders_and_holdings(closed: World) -
     too_much = encode(Transfer(ALICE, BOB, BOND, 10**9).values())
     draft = PostDraft(BOB, bytes(16), (too_much,), closed.now_ms + DAY_MS)
     closed.do(draft, "bob")
+    ask = venue.ask("alice", 1, 100)
+    venue.listed(closed).do([AdmitTrader(venue.SSE, ALICE, True), ask], "sse", "alice")
     arguments: dict[str, tuple[Value, ...]] = {
+        "trading_order": (ask.id,),
+        "trading_orders": (ALICE, venue.BOOK, b""),
+        "book_orders": (venue.BOOK, b""),
+        "traders": (venue.SSE, b""),
         "positions": (ALICE,),
         "positions_page": (ALICE, b""),
         "look_through_page": (account("carol"), ALICE, BOND, b""),
@@ -235,7 +243,7 @@ def test_no_view_tells_a_stranger_of_trades_orders_and_holdings(closed: World) -
         answer = told.get((name, "carol"), b"")
         assert ALICE not in answer, name
         assert BOB not in answer, name
-        if not name.startswith(("investor", "look_through")):  # where Alice would ask as Carol
+        if not name.startswith(("investor", "look_through", "book_orders", "traders")):  # Carol's or the venue's
             assert (name, "alice") in told, name
     probe = [
         encode(each.values()) for each in (Transfer(ALICE, BOB, BOND, 1), Transfer(account("carol"), BOB, BOND, 9))

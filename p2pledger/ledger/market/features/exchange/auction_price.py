@@ -73,8 +73,13 @@ def indicative(book: OrderBook) -> Indicative:
             for front, levels in ((search.bid, bids), (search.ask, asks))
         )
         search = offset(replace(search, bid=bid, ask=ask))
-    if not (price := price_of(search, book)):
+    return result_at(book, price_of(search, book), search.volume)
+
+
+def result_at(book: OrderBook, price: int, volume: int) -> Indicative:
+    """Add the surplus to the price and the volume of a search."""
+    if not price:
         return Indicative(0, 0, 0)
     demand = sum(level.quantity for _, level in takewhile(lambda each: each[0] >= price, book.levels(Side.BUY)))
     supply = sum(level.quantity for _, level in takewhile(lambda each: each[0] <= price, book.levels(Side.SELL)))
-    return Indicative(price, search.volume, demand - supply)
+    return Indicative(price, volume, demand - supply)

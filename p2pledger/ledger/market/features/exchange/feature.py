@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from p2pledger.ledger.market.feature import Encumbrancer, Feature, NotApplicable
-from p2pledger.ledger.market.features.exchange import rows
+from p2pledger.ledger.market.feature import Encumbrancer, Feature, NotApplicable, View
+from p2pledger.ledger.market.features.exchange import rows, views
 from p2pledger.ledger.market.features.exchange.causes import CAUSES
 from p2pledger.ledger.market.features.exchange.invariants import check_books, check_orders
 from p2pledger.ledger.market.features.exchange.matching import expire_order, withdraw_for_order
@@ -19,9 +19,12 @@ from p2pledger.ledger.market.features.exchange.venue_rules import (
     SetBookRule,
 )
 from p2pledger.ledger.market.holdings.due import DueKind
+from p2pledger.ledger.market.reading.budget import CURSOR
+from p2pledger.ledger.market.reading.readers import Tells
 from p2pledger.ledger.tables import Table
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.trading import (
+    MAX_SYMBOL_BYTES,
     AdmitTrader,
     CancelTradingOrder,
     EnterTradingOrder,
@@ -29,14 +32,21 @@ from p2pledger.primitives.market.trading import (
     SetBook,
     SetBookPhase,
 )
+from p2pledger.primitives.responses.trading import MAX_LEVELS
+from p2pledger.primitives.schema.fields import Account, AssetName, Number, Reference, Text
 
-_PREFUNDED: Final = NotApplicable("an order is funded in full, and each fill settles at once")
+_FILTERS: Final = (
+    Account("venue", optional=True),
+    AssetName("security", optional=True),
+    Text("symbol", 0, MAX_SYMBOL_BYTES),
+)
+_BOOK: Final = Reference("book")
 
 EXCHANGE: Final = Feature(
     name="exchange",
     rows=(
         *(rows.FinishedOrder, rows.OpenOrder, rows.Queued, rows.Level, rows.BookRow, rows.Ticker, rows.Uncrossing),
-        *(rows.Interest, rows.Immediate, rows.Trader, rows.BookOfSecurity, rows.BookOfSymbol),
+        *(rows.Interest, rows.Immediate, rows.Trader, rows.BookOfSecurity, rows.BookOfSymbol, rows.BookOfVenue),
     ),
     rules={
         SetBook: SetBookRule(),
@@ -52,7 +62,19 @@ EXCHANGE: Final = Feature(
         DueKind.BOOK_TIMETABLE: follow_timetable,
         DueKind.DELIST_BOOKS: delist_books,
     },
-    views=(),
+    views=(
+        View("books", views.book_list, (*_FILTERS, CURSOR), Tells.PUBLIC),
+        View("book", views.book_depth, (_BOOK, Number("levels", 0, MAX_LEVELS)), Tells.PUBLIC),
+        View("trading_order", views.trading_order, (Reference("order"),), Tells.OWN),
+        View(
+            "trading_orders",
+            views.trading_orders,
+            (Account("party"), Reference("book", optional=True), CURSOR),
+            Tells.OWN,
+        ),
+        View("book_orders", views.book_orders, (_BOOK, CURSOR), Tells.OWN),
+        View("traders", views.traders, (Account("venue"), Account("after", optional=True)), Tells.OWN),
+    ),
     indexes=(),
     invariants=(check_orders, check_books),
     encumbrancers=(
@@ -60,9 +82,9 @@ EXCHANGE: Final = Feature(
             "trading_order", Bucket.ESCROWED, Table.ORDER_BOOKS, withdraw=withdraw_for_order, key=rows.OpenOrder.key
         ),
     ),
-    tasks=_PREFUNDED,
+    tasks=views.tasks,
     statement=(CAUSES,),
-    exposure=_PREFUNDED,
-    cash_ladder=_PREFUNDED,
+    exposure=NotApplicable("both legs of a fill move at once, so nobody is ever owed anything"),
+    cash_ladder=NotApplicable("an open order promises no payment on any date, and a bid's reserve is not free money"),
     retention=NotApplicable("a finished order is deleted after the next UTC day, and a delisted book after three"),
 )

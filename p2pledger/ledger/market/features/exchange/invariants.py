@@ -9,6 +9,7 @@ from p2pledger.ledger.books import Books, Readable
 from p2pledger.ledger.market.features.exchange.rows import (
     BookOfSecurity,
     BookOfSymbol,
+    BookOfVenue,
     BookRow,
     Immediate,
     Interest,
@@ -74,6 +75,8 @@ def check_books(state: Readable) -> Iterator[str]:
             BookOfSymbol, BookOfSymbol.key(symbol_key(row.symbol), identifier)
         ):
             yield f"{name} is not listed under its security and symbol"
+        if books.row(BookOfVenue, BookOfVenue.key(row.venue, identifier)) is None:
+            yield f"{name} is not listed under its venue"
         if bool(row.timetable or is_delisted) != is_scheduled(books, row.next_ms, DueKind.BOOK_TIMETABLE, identifier):
             yield f"the timetable of {name} is not scheduled"
         if books.row(Uncrossing, Uncrossing.key(identifier)) is not None:

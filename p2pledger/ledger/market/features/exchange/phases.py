@@ -13,7 +13,14 @@ from typing import Final
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.calendars import require_calendar
 from p2pledger.ledger.market.features.exchange.matching import OrderBook
-from p2pledger.ledger.market.features.exchange.rows import BookOfSecurity, BookOfSymbol, BookRow, Ticker, symbol_key
+from p2pledger.ledger.market.features.exchange.rows import (
+    BookOfSecurity,
+    BookOfSymbol,
+    BookOfVenue,
+    BookRow,
+    Ticker,
+    symbol_key,
+)
 from p2pledger.ledger.market.features.exchange.uncrossing import RETRY_MS, begin, next_stage, work_of
 from p2pledger.ledger.market.holdings.due import DueKind, schedule, unschedule
 from p2pledger.ledger.rule import BlockContext
@@ -64,6 +71,7 @@ def follow_timetable(books: Books, place: BlockContext, reference: bytes) -> int
         books.put(BookRow, BookRow.key(reference), None)
         books.put(Ticker, Ticker.key(reference), None)
         books.put(BookOfSymbol, BookOfSymbol.key(symbol_key(row.symbol), reference), None)
+        books.put(BookOfVenue, BookOfVenue.key(row.venue, reference), None)
     elif (time_ms := _time_ms(book, row.next_day, row.next_entry)) > place.time_ms:
         _wake_at(book, time_ms)
     else:

@@ -271,6 +271,14 @@ class BookOfSymbol(PartRow):
     kind: ClassVar[int] = 11
 
 
+@dataclass(frozen=True, slots=True)
+class BookOfVenue(PartRow):
+    """Under a venue and a book."""
+
+    table: ClassVar[Table] = Table.ORDER_BOOKS
+    kind: ClassVar[int] = 12
+
+
 def symbol_key(symbol: str) -> bytes:
     return symbol.encode().ljust(MAX_SYMBOL_BYTES, b"\0")
 

@@ -16,6 +16,7 @@ from p2pledger.ledger.market.features.exchange.phases import change_phase, start
 from p2pledger.ledger.market.features.exchange.rows import (
     BookOfSecurity,
     BookOfSymbol,
+    BookOfVenue,
     BookRow,
     Trader,
     symbol_key,
@@ -84,6 +85,7 @@ class SetBookRule:
                 raise Refused(Reason.BAD_BOOK, f"a venue has at most {MAX_BOOKS_OF_A_SECURITY} books of one security")
             books.put(BookOfSecurity, BookOfSecurity.key(row.security, row.venue, identifier), BookOfSecurity())
             books.put(BookOfSymbol, BookOfSymbol.key(symbol_key(row.symbol), identifier), BookOfSymbol())
+            books.put(BookOfVenue, BookOfVenue.key(row.venue, identifier), BookOfVenue())
             book.store(replace(row, phase=BookPhase.CLOSED, is_halted=False, halt_reason=""))
             change_phase(book, BookPhase.CLOSED if row.timetable else BookPhase.CONTINUOUS)
         if is_new or present is None or (present.calendar, present.timetable) != (row.calendar, row.timetable):
