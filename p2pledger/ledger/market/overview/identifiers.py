@@ -18,6 +18,8 @@ from p2pledger.ledger.market.conditions.postings import PostingRow
 from p2pledger.ledger.market.features.contracts.rows import ContractRow
 from p2pledger.ledger.market.features.drafts.rules import DraftRow
 from p2pledger.ledger.market.features.escrow.rules import EscrowRow
+from p2pledger.ledger.market.features.exchange.rows import FinishedOrder, OpenOrder, day_key
+from p2pledger.ledger.market.features.exchange.views import may_read_trading_order
 from p2pledger.ledger.market.features.governance.rows import NumberRow
 from p2pledger.ledger.market.features.links.rules import Crossing
 from p2pledger.ledger.market.features.obligations.rows import Obligation
@@ -93,6 +95,9 @@ KINDS: Final = {
     "proposal": Kind(NumberRow, lambda row: (), _is_public),
     "repo": Kind(RepoRow, lambda row: (row.seller, row.buyer)),
     "stake": Kind(Stake, lambda row: (row.account,), _is_public),
+    "trading_order": Kind(
+        OpenOrder, lambda row: (row.order.account,), lambda read, _, row: may_read_trading_order(read, row.order)
+    ),
 }
 
 
@@ -152,12 +157,15 @@ def line_of(read: Reading, name: str, identifier: bytes, row: Any, digits: str) 
 
 
 def _records(read: Reading, name: str, digits: str) -> Iterator[IdentifierLine]:
-    kind = KINDS[name]
-    for key, data in queries.rows(read.version, kind.row.table, kind.prefix + whole_bytes(digits)):
-        identifier = key[len(kind.prefix) :][:32]
-        if identifier.hex().startswith(digits):
-            if line := line_of(read, name, identifier, kind.row.decode(data), digits):
-                yield line
+    ranges = {KINDS[name].prefix: KINDS[name].row}
+    if name == "trading_order":
+        ranges |= {FinishedOrder.prefix(day_key(read.place.time_ms, days)): FinishedOrder for days in (0, 1)}
+    for prefix, row in ranges.items():
+        for key, data in queries.rows(read.version, row.table, prefix + whole_bytes(digits)):
+            identifier = key[len(prefix) :][:32]
+            if identifier.hex().startswith(digits):
+                if line := line_of(read, name, identifier, row.decode(data), digits):
+                    yield line
 
 
 def _transactions(read: Reading, digits: str) -> Iterator[IdentifierLine]:

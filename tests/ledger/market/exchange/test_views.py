@@ -9,6 +9,7 @@ from p2pledger.ledger.market.overview import views
 from p2pledger.primitives.market.instruments import SetVenue
 from p2pledger.primitives.market.parties import RegisterParty, RoleNumber
 from p2pledger.primitives.market.trading import AdmitTrader, HaltBook, TimeInForce
+from p2pledger.primitives.responses.identifiers import Identifiers
 from p2pledger.primitives.responses.trading import BookDepth, BookList, Traders, TradingOrderLine, TradingOrders
 from p2pledger.primitives.responses.views import Positions, Tasks, unpack
 from p2pledger.primitives.text.rates import read_rate
@@ -96,6 +97,9 @@ def test_a_trading_order_is_for_its_account_and_its_venue():
             read(world, TradingOrders, name, *arguments, reader="alice")
     with pytest.raises(views.NoView, match="may not read"):
         read(world, TradingOrders, "trading_orders", account("bob"), b"", b"", reader="sse")
+    for order, reader, count in (waiting, "bob", 1), (immediate, "sse", 1), (immediate, "alice", 0):
+        found = read(world, Identifiers, "identifiers", "trading_order", order.id.hex()[:7], reader=reader)
+        assert [line.id for line in found.lines] == [order.id] * count
     held = read(world, Positions, "positions", account("bob"), reader="bob").lines
     assert ("escrowed", waiting.id, "trading_order", 270) in [astuple(part) for each in held for part in each.buckets]
 
@@ -105,7 +109,7 @@ def test_lists_come_whole_in_pages(monkeypatch):
     monkeypatch.setattr(exchange_views, "BOOKS_PAGE", 2)
     world, csdc, dave = listed(), account("csdc"), account("dave")
     others = [replace(TERMS, symbol=f"S{number}", security=SHARE) for number in range(3)]
-    world.do(RegisterParty(account("operator"), dave, "dave", LEI, (RoleNumber.VENUE,)), "operator", "dave")
+    world.do(RegisterParty(account("operator"), dave, "dave", LEI, "CN", (RoleNumber.VENUE,)), "operator", "dave")
     enabled = [SetVenue(csdc, SHARE, SSE, True), SetVenue(csdc, BOND, dave, True)]
     world.do([*enabled, *others, replace(TERMS, venue=dave)], "csdc", "sse", "dave")
 
