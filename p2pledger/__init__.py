@@ -14,6 +14,7 @@ if TYPE_CHECKING:
     from p2pledger.api.client import Client, Outcome, Refused
     from p2pledger.api.drafts import Draft
     from p2pledger.api.events import Changed, Event, Moved
+    from p2pledger.api.executions import Execution
     from p2pledger.api.ledger import Ledger
     from p2pledger.api.posted import PostedDraft
     from p2pledger.api.staleness import StaleAnswer, allow_stale
@@ -52,6 +53,7 @@ __all__ = [
     "Define",
     "Draft",
     "Event",
+    "Execution",
     "ExternalSigner",
     "Genesis",
     "Issue",
@@ -97,6 +99,7 @@ _HOMES = {
     "ExternalSigner": "p2pledger.signers.external",
     "PostedDraft": "p2pledger.api.posted",
     "Event": "p2pledger.api.events",
+    "Execution": "p2pledger.api.executions",
     "Genesis": "p2pledger.primitives.chain.genesis",
     "Issue": _TRANSACTIONS,
     "Keypair": "p2pledger.primitives.keys",

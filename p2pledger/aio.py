@@ -27,6 +27,7 @@ from p2pledger import sync
 from p2pledger.api import ledger as api
 from p2pledger.api.client import Outcome
 from p2pledger.api.events import Event
+from p2pledger.api.executions import Execution
 from p2pledger.api.market import Market
 from p2pledger.cluster import local
 from p2pledger.primitives.chain.genesis import Genesis
@@ -135,6 +136,15 @@ class Ledger(_Awaited[api.Ledger]):
         while page := await _result(self.blocking.portal, events.page):
             for event in page:
                 yield event
+
+    async def executions(
+        self, account: str, *, after: str | int = "", until: str | int | None = None
+    ) -> AsyncIterator[Execution]:
+        """``Ledger.executions`` for ``async for`` in asyncio."""
+        executions = self.blocking.inner.executions(account, after=after, until=until)
+        while page := await _result(self.blocking.portal, executions.page):
+            for execution in page:
+                yield execution
 
 
 class Cluster(_Awaited[local.Cluster]):

@@ -28,6 +28,7 @@ from anyio.from_thread import BlockingPortal, start_blocking_portal
 from p2pledger.api import ledger as api
 from p2pledger.api.client import Outcome
 from p2pledger.api.events import Event
+from p2pledger.api.executions import Execution
 from p2pledger.api.market import Market
 from p2pledger.cluster import connecting, local
 from p2pledger.primitives.chain.genesis import Genesis
@@ -156,6 +157,12 @@ class Ledger(Blocking[api.Ledger]):
         """Like ``p2pledger.Ledger.events``, as an iterator that blocks until the next event."""
         events = self.inner.events(account, asset=asset, after=after, until=until)
         while page := started(self.portal, events.page).result():
+            yield from page
+
+    def executions(self, account: str, *, after: str | int = "", until: str | int | None = None) -> Iterator[Execution]:
+        """Like ``p2pledger.Ledger.executions``, as an iterator that blocks until the next execution."""
+        executions = self.inner.executions(account, after=after, until=until)
+        while page := started(self.portal, executions.page).result():
             yield from page
 
 

@@ -15,13 +15,13 @@ from __future__ import annotations
 
 import logging
 import re
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import field
 from datetime import UTC, datetime
 from decimal import Decimal
 from functools import cache
 from math import inf
-from typing import Any, Final
+from typing import Any, Final, Generic, Self, TypeVar
 
 import trio
 
@@ -153,8 +153,11 @@ def position_of(after: str | int) -> Position:
     return Position(int(found[1]), bytes.fromhex(found[2]), int(found[3]))
 
 
-class Events:
-    """A stream of events from ``Ledger.events``, endless unless ``until`` is given.
+_EventT = TypeVar("_EventT", bound=Event)
+
+
+class Stream(Generic[_EventT]):
+    """A stream of entries from an index, endless unless ``until`` is given.
 
     If the node with the index is unreachable, it waits or continues at another. Raises RequestFailed ``no_index`` if no
     node has one, ``not_entitled`` if the account may not be read, or ``foreign_cursor`` for another network's cursor.
@@ -185,21 +188,21 @@ class Events:
         """Accounts by name; in hexadecimal those that had none when they first came."""
         self._assets: dict[bytes, tuple[str, int]] = {}
         """The name and decimals of each asset."""
-        self._read: list[Event] = []
+        self._read: list[_EventT] = []
         self.stale: Staleness | None = None
         """Set while the stream has no current node, so that its silence means nothing."""
 
-    def __aiter__(self) -> Events:
+    def __aiter__(self) -> Self:
         return self
 
-    async def __anext__(self) -> Event:
+    async def __anext__(self) -> _EventT:
         if not self._read:
             self._read = (await self.page())[::-1]
         if not self._read:
             raise StopAsyncIteration
         return self._read.pop()
 
-    async def page(self) -> list[Event]:
+    async def page(self) -> list[_EventT]:
         """The next events, as many as there are up to 1,000; waits for the first one. None of them: this is the end."""
         names = await self._learn(fresh=False)
         account = field_value(Account("account"), self._account, names)
@@ -242,7 +245,7 @@ class Events:
         self._note(mark)
         wait_ms = _WAIT_MS if self._until is None else _LOOK_MS
         with trio.move_on_after(wait_ms / 1_000 + 2 * PATIENCE_S):
-            return await index.explained_events(account, self._position, asset=asset, wait_ms=wait_ms)
+            return await self._fetch(index, account, asset, wait_ms)
         raise ConnectionLost(f"the index of node {index.node.name} does not answer")
 
     def _note(self, mark: Staleness | None) -> None:
@@ -287,14 +290,30 @@ class Events:
         self.close()
         await trio.sleep(_PAUSE_S)
 
+    async def _know(self, accounts: Sequence[bytes], assets: Sequence[bytes]) -> None:
+        """Fetch the names again if one of these is new."""
+        if not (all(map(self._assets.__contains__, assets)) and all(map(self._called.__contains__, accounts))):
+            await self._learn(fresh=True)
+            for unnamed in accounts:
+                self._called.setdefault(unnamed, unnamed.hex())
+
+    async def _fetch(self, index: Index, account: bytes, asset: bytes, wait_ms: int) -> EventsAnswer:
+        raise NotImplementedError
+
+    async def _events_of(self, account: bytes, block: BlockEntries, answer: EventsAnswer) -> list[_EventT]:
+        raise NotImplementedError
+
+
+class Events(Stream[Event]):
+    """The stream of ``Ledger.events``: an account's movements and status changes."""
+
+    async def _fetch(self, index: Index, account: bytes, asset: bytes, wait_ms: int) -> EventsAnswer:
+        return await index.explained_events(account, self._position, asset=asset, wait_ms=wait_ms)
+
     async def _events_of(self, account: bytes, block: BlockEntries, answer: EventsAnswer) -> list[Event]:
         for entry in (movement for _, _, kind, *movement in block.entries if ENTRY_KINDS[kind] is MovementEntry):
             asset, _, source, _, _, target, *_ = entry
-            accounts = source, target, *entry[MOVEMENT_FIELDS:][-1:]
-            if not (asset in self._assets and all(map(self._called.__contains__, accounts))):
-                await self._learn(fresh=True)
-                for unnamed in accounts:
-                    self._called.setdefault(unnamed, unnamed.hex())
+            await self._know((source, target, *entry[MOVEMENT_FIELDS:][-1:]), (asset,))
         return events_of(account, block, answer.height, self._called.__getitem__, self._assets.__getitem__)
 
 
@@ -314,12 +333,12 @@ def events_of(
     events: list[Event] = []
     for place, number, kind, *fields in block.entries:
         common = block.height, block.time_ms, ids.get(number), f"{named}-{place}", newest - block.height
-        entry = _read(ENTRY_KINDS[kind], fields[:MOVEMENT_FIELDS])
+        entry = read_entry(ENTRY_KINDS[kind], fields[:MOVEMENT_FIELDS])
         if isinstance(entry, DealingEntry):
             what = entry.kind.name.lower()
             events.append(Changed(*common, what, entry.identifier, entry.reference, entry.before, entry.after))
         else:
-            why = _read(CauseEntry, fields[MOVEMENT_FIELDS:]) if len(fields) > MOVEMENT_FIELDS else CauseEntry()
+            why = read_entry(CauseEntry, fields[MOVEMENT_FIELDS:]) if len(fields) > MOVEMENT_FIELDS else CauseEntry()
             events.append(_moved(account, entry, why, common, called, *asset_of(entry.asset)))
     return events
 
@@ -368,5 +387,6 @@ def _operation_named(code: int) -> str:
     return operation_name(OPERATIONS[code]) if code in OPERATIONS else ""
 
 
-def _read(schema: type[Any], fields: list[Value]) -> Any:
+def read_entry(schema: type[Any], fields: Sequence[Value]) -> Any:
+    """Validate the fields of an entry that an index has sent."""
     return reader_of(schema)(Fields(tuple(fields), what="entry", count=len(fields)))

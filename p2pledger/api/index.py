@@ -122,6 +122,13 @@ class Index(Questions):
                 raise
         return await self.happened_to(account, position, asset=asset, limit=limit, wait_ms=wait_ms)
 
+    async def executions(
+        self, account: bytes, position: Position, *, limit: int = _PAGE, wait_ms: int = 0
+    ) -> EventsAnswer:
+        """Like ``happened_to``, for executions. An entry is its place, an ``ExecutionEntry`` and a ``BookLabel``."""
+        place = position.height, position.block, position.skip
+        return await self._reply(EventsAnswer, "executions", account, *place, limit, wait_ms)
+
     async def retired_part(self, identifier: bytes, number: int = 0) -> RetiredPart:
         """Return a part of the proof of a retired record, counted from 0. ``Client.record_proof`` joins them."""
         return await self._reply(RetiredPart, "retired", identifier, number)

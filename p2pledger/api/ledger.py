@@ -22,6 +22,7 @@ from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping, S
 from dataclasses import replace
 from datetime import timedelta
 from decimal import Decimal
+from functools import partial
 from typing import Any, Final, TypeVar
 
 import trio
@@ -31,6 +32,7 @@ from p2pledger.api.board import Posting, board_of, negotiations_of, postings_of
 from p2pledger.api.client import Client, ConnectionLost, Outcome, TimedOut
 from p2pledger.api.drafts import Draft
 from p2pledger.api.events import Events
+from p2pledger.api.executions import Executions
 from p2pledger.api.expiry import with_expiry
 from p2pledger.api.market import Market
 from p2pledger.api.names import imitated_accounts, named_nodes
@@ -337,12 +339,15 @@ class Ledger:
         ``after`` is the ``cursor`` of the last processed event, a height, ``now``, or "" for the first block. ``until``
         is the last height, ``now``, or None for no end. ``asset`` (``CNY@ICBC``) selects the movements of one asset.
         """
+        return Events(self.client, partial(self._names_with, account), account, asset, after, until)
 
-        async def names(fresh: bool) -> Names:
-            known = await self._names_again(fresh)
-            return await self._answered(lambda: with_accounts(self.client, known, account))
+    def executions(self, account: str, *, after: str | int = "", until: str | int | None = None) -> Executions:
+        """Like ``events``, for the executions of an account's trading orders, and of all orders in a venue's books."""
+        return Executions(self.client, partial(self._names_with, account), account, "", after, until)
 
-        return Events(self.client, names, account, asset, after, until)
+    async def _names_with(self, account: str, fresh: bool) -> Names:
+        known = await self._names_again(fresh)
+        return await self._answered(lambda: with_accounts(self.client, known, account))
 
     async def _names_again(self, fresh: bool) -> Names:
         return await self._answered(lambda: self.names(fresh=fresh))

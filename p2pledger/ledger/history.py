@@ -26,8 +26,10 @@ from p2pledger import core
 from p2pledger.ledger import marks
 from p2pledger.ledger.books import Books, Written
 from p2pledger.ledger.causes import causes_of
+from p2pledger.ledger.execution_streams import streams_of
 from p2pledger.ledger.market.catalogue import FEATURES
 from p2pledger.ledger.market.feature import NotApplicable, StatusEvents
+from p2pledger.ledger.market.features.exchange.executions import executions_of
 from p2pledger.ledger.market.features.settlement.rows import InstructionRow
 from p2pledger.ledger.market.holdings.movement import Cause, Movement
 from p2pledger.ledger.report import movement_of, told
@@ -138,6 +140,7 @@ def history_of(block: Block, before: core.Version, outcome: Outcome, batches: Se
                 entries[account].append(entry)
     for account in changed:
         entries[account].sort(key=itemgetter(0))
+    executions = executions_of(before, after, header.time_ms, report) if Table.ORDER_BOOKS in changes else []
     return History(
         *(header.height, block.id, header.time_ms, outcome.ids, outcome.codes, outcome.rules, dict(entries)),
         rows=_rows(changes),
@@ -147,6 +150,7 @@ def history_of(block: Block, before: core.Version, outcome: Outcome, batches: Se
         retirement=marks.encode_retirement(after, retired) if retired else b"",
         subtrees=_subtrees(changes, before, after),
         causes=causes_of(before, after, report),
+        executions=streams_of(after, executions),
     )
 
 

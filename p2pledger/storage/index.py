@@ -3,6 +3,7 @@
     blocks      height -> block, time, and the outcome of its transactions
     headers     height -> header, and the evidence for the records that the block retired
     entries     account, height -> the account's events in this block, and the business causes of its movements
+    executions  stream, height, place -> the executions of trading orders, or the trades of a book, up to this place
     rows        segment, key, height -> the row after this block, if the block changed it
     segments    the table and the heights that each segment covers
     places      where to find a transaction by its identifier, or a record by its mark
@@ -80,6 +81,8 @@ _SPARE_VERSIONS: Final = 4_096
 _COMPRESSED_FROM: Final = 700
 _CAUSES_COMPRESSED_FROM: Final = 200
 """Bytes of entries and of their causes from which they are compressed: a longer row would take a page of its own."""
+_CHUNK: Final = 250
+"""Executions in one row, so that a page of a large block does not decode all of it."""
 _RECENT_MS: Final = 3_600_000
 """For how long, by the time of blocks, a reader can rely on the rows of ``RECENT``."""
 _PRUNED_BLOCKS: Final = 64
@@ -164,6 +167,7 @@ class Index(IndexReader):
         for table in ADDED_TABLES:
             write.execute(f"CREATE TABLE {table}")
         write.execute("CREATE INDEX entries_by_height ON entries (height)")
+        write.execute("CREATE INDEX executions_by_height ON executions (height)")
         write.execute("INSERT INTO segments SELECT tbl, tbl, -1, count(*) FROM rows GROUP BY tbl")
         write.execute("ALTER TABLE entries ADD COLUMN causes BLOB")
         write.execute("INSERT INTO meta SELECT 'explained', 0 FROM entries LIMIT 1")
@@ -232,6 +236,13 @@ class Index(IndexReader):
             for account, found in history.entries.items()
         ]
         self._writer.executemany("INSERT INTO entries VALUES (?, ?, ?, ?)", sorted(entries))
+        chunks = [
+            (stream, history.height, min(at + _CHUNK, len(found)), _packed(encode_own(found[at : at + _CHUNK])))
+            for history in histories
+            for stream, found in history.executions.items()
+            for at in range(0, len(found), _CHUNK)
+        ]
+        self._writer.executemany("INSERT INTO executions VALUES (?, ?, ?, ?)", sorted(chunks))
 
     def _write_rows(self, histories: Sequence[History]) -> None:
         """Insert the versions in key order over all blocks, so that each page is written once."""
@@ -359,7 +370,7 @@ class Index(IndexReader):
             if first < base:
                 first = min(base, first + _PRUNED_BLOCKS)
                 self._writer.execute("INSERT OR IGNORE INTO meta VALUES ('pruned', x'01')")
-                for table in ("blocks", "headers", "entries"):
+                for table in ("blocks", "headers", "entries", "executions"):
                     self._writer.execute(f"DELETE FROM {table} WHERE height < ?", (first,))
                 return True
             return self._prune_segment(first) or self._prune_run(first)

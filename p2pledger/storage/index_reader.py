@@ -12,7 +12,7 @@ from bisect import bisect_right
 from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import closing, contextmanager, suppress
 from heapq import merge
-from itertools import count, groupby, repeat
+from itertools import count, groupby, islice, repeat
 from operator import itemgetter
 from pathlib import Path
 from typing import Any, Final, TypeVar
@@ -39,13 +39,17 @@ __all__ = [
 
 _T = TypeVar("_T")
 INDEX_FILE: Final = "index.db"
-INDEX_FORMAT: Final = 4
+INDEX_FORMAT: Final = 5
 _READABLE_FORMATS: Final = (2, INDEX_FORMAT)
 """A file of any other format is rebuilt."""
 ADDED_TABLES: Final = (
     "segments (segment INTEGER PRIMARY KEY, tbl INTEGER NOT NULL, after INTEGER NOT NULL, versions INTEGER NOT NULL)",
     "headers (height INTEGER PRIMARY KEY, header BLOB NOT NULL, certificate BLOB NOT NULL, retirement BLOB NOT NULL)",
     "gathered (height INTEGER PRIMARY KEY, data BLOB NOT NULL)",
+    (
+        "executions (stream BLOB NOT NULL, height INTEGER NOT NULL, last INTEGER NOT NULL, data BLOB NOT NULL, "
+        "PRIMARY KEY (stream, height, last)) WITHOUT ROWID"
+    ),
 )
 """The tables that format 2 lacks."""
 ROOTS: Final = 64
@@ -86,6 +90,7 @@ SELECT (SELECT min(height) FROM blocks),
 """
 """With the first height that is kept, in the same read: pruning may go on meanwhile."""
 _LISTS: Final = "SELECT data FROM runs CROSS JOIN places USING (run) WHERE list = ? >> (16 - bits)"
+_MAX_INTEGER: Final = 2**63 - 1
 _ZLIB: Final = 0x78
 """The first byte of compressed entries. Others begin as a MessagePack array."""
 
@@ -278,13 +283,32 @@ class IndexReader:
                 passed = skip if at == height else 0
                 some = [(place, *entry) for place, entry in enumerate(found[passed : passed + limit], passed + 1)]
                 if some:
-                    [(block, time_ms, ids)] = self._rows("SELECT id, time_ms, ids FROM blocks WHERE height = ?", at)
-                    numbers = sorted({entry[1] for entry in some} - {0})
-                    named = tuple([(number, ids[32 * (number - 1) : 32 * number]) for number in numbers])
-                    yield BlockEntries(at, block, time_ms, tuple(some), named)
+                    yield self._in_block(at, some)
                     limit -= len(some)
                 if limit <= 0:
                     return
+
+    def executions(self, stream: bytes, height: int, skip: int, limit: int) -> Iterator[BlockEntries]:
+        """Like ``entries``, for a stream of ``ledger/execution_streams.py``."""
+        sql = "SELECT height, last, data FROM executions WHERE stream = ? AND (height, last) > (?, ?) ORDER BY 1, 2"
+        with self._reading, told(self.path), closing(self._reader.cursor()) as cursor:
+            chunks = cursor.execute(sql, (stream, height, min(skip, _MAX_INTEGER)))
+            self._require_state(height if skip >= MOST_IN_BLOCK else height - 1)
+            found = (
+                (at, (place, *entry))
+                for at, last, data in chunks
+                for entries in [self._unpacked(data)]
+                for place, entry in enumerate(entries, last - len(entries) + 1)
+                if at > height or place > skip
+            )
+            for at, some in groupby(islice(found, limit), itemgetter(0)):
+                yield self._in_block(at, [entry for _, entry in some])
+
+    def _in_block(self, height: int, entries: Sequence[tuple[Any, ...]]) -> BlockEntries:
+        [(block, time_ms, ids)] = self._rows("SELECT id, time_ms, ids FROM blocks WHERE height = ?", height)
+        numbers = sorted({entry[1] for entry in entries} - {0})
+        named = tuple([(number, ids[32 * (number - 1) : 32 * number]) for number in numbers])
+        return BlockEntries(height, block, time_ms, tuple(entries), named)
 
     def _explained(self, account: bytes, data: bytes, causes: bytes | None) -> list[Any]:
         """Return the entries with their causes. These are empty for a block that no migration could execute again."""

@@ -94,7 +94,7 @@ class Follower:
 
     @_without_collector()
     def advance(self) -> set[bytes]:
-        """Takes the next blocks, some at a time; the accounts that they touched."""
+        """Index some of the next blocks. Return the accounts and the streams of executions that have new entries."""
         if not self._is_of_this_chain():
             self._begin()
         histories: list[History] = []
@@ -106,12 +106,13 @@ class Follower:
             histories.append(history := self._certified(history_of(block, before, outcome, batches)))
             transactions += len(outcome)
             room -= len(history.rows) + len(history.marks) + sum(map(len, history.entries.values()))
+            room -= sum(map(len, history.executions.values()))
             if room <= 0:
                 break
         if histories:
             self._index.write(histories)
             self._keep_snapshot()
-        return {account for history in histories for account in history.entries}
+        return {each for history in histories for each in (*history.entries, *history.executions)}
 
     def _certified(self, history: History) -> History:
         """Add the first finalisation above a retirement, so that its proof outlives the node's blocks."""

@@ -15,11 +15,13 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import Final
 
 import trio
 
 from p2pledger.ledger.books import Readable, validators_in_force
+from p2pledger.ledger.execution_streams import account_stream
 from p2pledger.ledger.market.reading.access import NoView
 from p2pledger.ledger.market.reading.readers import NotEntitled
 from p2pledger.ledger.tables import PART_KEY_WIDTH
@@ -45,6 +47,7 @@ from p2pledger.primitives.responses.history import (
 )
 from p2pledger.primitives.responses.queries import Reply, ViewAnswer
 from p2pledger.primitives.responses.storage import Pruned
+from p2pledger.server.index.executions import stream_page
 from p2pledger.server.index.follower import Follower
 from p2pledger.server.index.past import NotKept, Past
 from p2pledger.server.index.record_proofs import part_of
@@ -275,28 +278,47 @@ class Service:
 
     async def _events(self, reader: Identity, fields: Fields, *, explained: bool = False) -> EventsAnswer:
         account, asset = fields.binary("account", 32), fields.binary("asset", most=16)
+        scope = self._past.reader(reader.node_key, reader.name)
+        scope.require("the events of", [account], asset or None)
+
+        def read(position: Position, limit: int) -> EventsAnswer:
+            answer = self._page(account, asset, position, limit, explained)
+            if explained and not scope.may_read(account):
+                answer = replace(answer, blocks=tuple(map(without_cause_details, answer.blocks)))
+            return answer
+
+        return await self._follow(account, fields, read)
+
+    async def _executions(self, reader: Identity, fields: Fields) -> EventsAnswer:
+        account = fields.binary("account", 32)
+        self._past.reader(reader.node_key, reader.name).require("the executions of", [account])
+        stream = account_stream(account)
+        return await self._follow(stream, fields, partial(stream_page, self._index, stream))
+
+    async def _follow(
+        self, stream: bytes, fields: Fields, read: Callable[[Position, int], EventsAnswer]
+    ) -> EventsAnswer:
+        """Return the page of a stream that the remaining fields ask for, and wait for one if there is none yet."""
         position = Position(
             fields.integer("height", most=2**62), fields.binary("block", most=32), fields.integer("skip")
         )
         limit = fields.integer("limit", least=1, most=MOST_EVENTS)
         wait_ms = fields.integer("wait_ms", most=_MOST_WAIT_MS)
-        scope = self._past.reader(reader.node_key, reader.name)
-        scope.require("the events of", [account], asset or None)
         patience = trio.current_time() + _PATIENCE_S
         while position.height > self._finals.newest():
             if trio.current_time() > patience:
                 raise _NoAnswer("foreign_cursor", f"height {position.height} is not final here")
             await trio.sleep(_LOOK_EVERY_S)
+        answer = EventsAnswer(min(self._index.height, position.height), position, ())
         with trio.move_on_after(wait_ms / 1_000):
             while True:
                 if self._index.height >= position.height:
-                    answer = self._page(account, asset, position, limit, explained)
-                    if explained and not scope.may_read(account):
-                        answer = replace(answer, blocks=tuple(map(without_cause_details, answer.blocks)))
+                    self._require_own_chain(position)
+                    answer = read(position, limit)
                     if answer.blocks or answer.next != position:
                         return answer
-                await self._happened_to(account)
-        return EventsAnswer(self._index.height, position, ())
+                await self._happened_to(stream)
+        return answer
 
     async def _happened_to(self, account: bytes) -> None:
         """Returns when something has."""
@@ -307,7 +329,7 @@ class Service:
             if not news.statistics().tasks_waiting and self._news.get(account) is news:
                 del self._news[account]
 
-    def _page(self, account: bytes, asset: bytes, position: Position, limit: int, explained: bool) -> EventsAnswer:
+    def _require_own_chain(self, position: Position) -> None:
         index, height = self._index, position.height
         if position.block and height >= index.base:
             there = index.block_at(height) or b""
@@ -318,13 +340,16 @@ class Service:
                     "another network, or from a chain that was set back"
                 )
                 raise _NoAnswer("foreign_cursor", sentence)
-        blocks = []
-        for block in index.entries(account, height, position.skip, limit, explained=explained):
+
+    def _page(self, account: bytes, asset: bytes, position: Position, limit: int, explained: bool) -> EventsAnswer:
+        index, blocks = self._index, []
+        newest = index.height  # First: a stream with an end stops if there is nothing up to this height.
+        for block in index.entries(account, position.height, position.skip, limit, explained=explained):
             position = Position(block.height, block.block, block.entries[-1][0])
             some = [entry for entry in block.entries if not asset or (entry[2] == _MOVEMENT and entry[3] == asset)]
             if some:
                 blocks.append(BlockEntries(block.height, block.block, block.time_ms, tuple(some), block.ids))
-        return EventsAnswer(index.height, position, tuple(blocks))
+        return EventsAnswer(newest, position, tuple(blocks))
 
 
 _Respond = Callable[[Service, Identity, Fields], Awaitable[Reply | tuple[Value, ...]]]
@@ -333,6 +358,7 @@ _KINDS: Final[dict[str, tuple[int, _Respond]]] = {
     "outcomes": (1, Service._outcomes),
     "events": (7, Service._events),
     "explained_events": (7, Service._explained_events),
+    "executions": (6, Service._executions),
     "moment": (3, Service._moment),
     "at": (3, Service._at),
     "retired": (2, Service._retired),

@@ -144,6 +144,9 @@ class World:
     witnessed: bool = True
     """whether each block is executed a second time, in Python"""
 
+    batches: Sequence[core.Columns] = ()
+    """those of the newest block"""
+
     def __post_init__(self) -> None:
         self.version, self.spec = genesis_state(self.genesis), Chainspec.of(self.genesis)
 
@@ -190,7 +193,7 @@ class World:
         for leaf in result.due.swept.retired:  # The index rebuilds the leaves from the parent's state.
             end = 1 + Table(leaf[0]).key_width
             assert self.version.get(leaf[0], leaf[1:end]) == leaf[end:]
-        self.version = result.version
+        self.version, self.batches = result.version, columns
         if self.checked:
             assert check_conservation(self.version) == []
         return result

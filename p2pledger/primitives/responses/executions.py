@@ -1,0 +1,117 @@
+"""Executions: the events of trading orders, as a node's index stores and sends them (docs/integrating/history.md)."""
+
+from __future__ import annotations
+
+from enum import IntEnum
+from typing import Annotated, Final, TypeAlias
+
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.market.trading import MAX_REFERENCE_BYTES, MAX_SYMBOL_BYTES, Side, TimeInForce
+from p2pledger.primitives.reasons import MOST_RULE_BYTES
+from p2pledger.primitives.schema.field_types import AssetName, Digest
+from p2pledger.primitives.schema.forms import within
+
+_Optional: TypeAlias = Annotated[bytes, within(0, 32)]
+_OwnReference: TypeAlias = Annotated[str, within(0, MAX_REFERENCE_BYTES)]
+
+
+class ExecutionKind(IntEnum):
+    """What happened to a trading order."""
+
+    ACCEPTED = 0
+    REPLACED = 1
+    """It was accepted in place of another one, which has no execution of its own for that."""
+    FILL = 2
+    CANCELLED = 3
+    EXPIRED = 4
+
+
+class Liquidity(IntEnum):
+    """The part of a trading order in a fill."""
+
+    NONE = 0
+    RESTING = 1
+    INCOMING = 2
+    AUCTION = 3
+
+
+@dataclass(frozen=True, slots=True)
+class ExecutionEntry:
+    """One event of a trading order. Amounts are in smallest units, and prices in 10^-8 of a currency unit.
+
+    ``transaction``, ``number`` and ``trade`` count the block's transactions, executions and trades from 1; 0 means a
+    scheduled task, or no trade. ``filled`` and ``value`` are the order's totals after this event, and include the
+    orders that it replaced. ``reason`` and ``rule`` say why the ledger cancelled it.
+    """
+
+    transaction: int
+    number: int
+    kind: ExecutionKind
+    book: Digest
+    order: Digest
+    account: Digest
+    side: Side
+    price: int
+    quantity: int
+    time_in_force: TimeInForce
+    expires_ms: int
+    reference: _OwnReference
+    is_by_venue: bool
+    filled: int
+    value: int
+    trade: int = 0
+    fill_quantity: int = 0
+    fill_price: int = 0
+    fill_value: int = 0
+    liquidity: Liquidity = Liquidity.NONE
+    counterparty: _Optional = b""
+    replaces: _Optional = b""
+    replaced_reference: _OwnReference = ""
+    reason: int = 0
+    rule: Annotated[str, within(0, MOST_RULE_BYTES)] = ""
+
+    @property
+    def remaining(self) -> int:
+        """The quantity that is open after this event."""
+        return 0 if self.kind in (ExecutionKind.CANCELLED, ExecutionKind.EXPIRED) else self.quantity - self.filled
+
+    @property
+    def cancelled_by(self) -> str:
+        """``owner`` (or the venue that signed the order for it), ``venue`` or ``ledger``; empty for other kinds."""
+        if self.kind is not ExecutionKind.CANCELLED:
+            return ""
+        return "ledger" if self.reason else "venue" if self.rule else "owner"
+
+
+@dataclass(frozen=True, slots=True)
+class TapeEntry:
+    """A trade without its parties, orders and transaction. ``incoming`` is ``buy``, ``sell`` or ``auction``."""
+
+    trade: int
+    quantity: int
+    price: int
+    value: int
+    incoming: Annotated[str, within(1, 8)]
+
+
+@dataclass(frozen=True, slots=True)
+class BookLabel:
+    """The terms of a book that are needed to read its entries. In a response, these fields end each entry."""
+
+    venue: Digest
+    symbol: Annotated[str, within(1, MAX_SYMBOL_BYTES)]
+    security: AssetName
+    money: AssetName
+    tick: int
+
+
+LABEL_FIELDS: Final = 5
+
+
+def trade_id(height: int, trade: int) -> str:
+    """Return the identifier of a trade. It has only digits and a letter, as MiFIR's transaction reports require."""
+    return f"{height}T{trade}"
+
+
+def execution_id(height: int, number: int) -> str:
+    return f"{height}E{number}"
