@@ -441,6 +441,15 @@ SCHEMAS: dict[int, tuple[tuple[int, int, tuple[Shape, ...]], ...]] = {
             ("bytes", 32, 32),
             ("number", 1, 18446744073709551615),
         )),
+        (5, 4, (
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+            ("number", 1, 18446744073709551615),
+            ("bytes or nothing", 16),
+            ("number", 0, 18446744073709551615),
+            ("bytes or nothing", 16),
+            ("number", 0, 18446744073709551615),
+        )),
     ),
     59: (  # withdraw_offer
         (1, 0, (

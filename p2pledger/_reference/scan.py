@@ -27,6 +27,7 @@ OF_INSTRUCTIONS = frozenset({50, 52, 56})
 DEALINGS = frozenset({50, 52}) | ALONE
 """These, instruct and affirm: what moves the instruction or offer says, and not the operation."""
 PLACE_OFFER = 57
+TAKE_OFFER = 58
 BULK = PLAIN | DEALINGS | {PLACE_OFFER}
 
 
@@ -62,10 +63,10 @@ def bulk_operations(data: bytes, row: Row) -> list[tuple[int, bytes, bytes, byte
     reader = Reader(data, row.operations_at, row.end)
     operations: list[tuple[int, bytes, bytes, bytes, int]] = []
     for _ in range(row.operation_count):
-        reader.array()
+        count = reader.array() - 1
         number = reader.uint()
         if number in DEALINGS:
-            for shape in SCHEMAS[number][0][2]:
+            for shape in SCHEMAS[number][-1][2][:count]:
                 reader.field(shape)
             operations.append((number, b"", b"", b"", 0))
             continue
@@ -300,8 +301,8 @@ def _read_transaction(reader: Reader, network_id: bytes, limits: Limits, signatu
         signatures.append(reader.binary(64))
     if reader.position - start > limits.max_transaction_bytes:
         raise MalformedBytes("too_large", start)
-    # The bulk path reads an operation's first schema only.
-    codes = [code if has_first_schema else 0 for code, _, has_first_schema in found]
+    # The bulk path reads an operation's first schema only, but both schemas of take_offer.
+    codes = [code if has_first_schema or code == TAKE_OFFER else 0 for code, _, has_first_schema in found]
     return Row(
         start=start,
         end=reader.position,

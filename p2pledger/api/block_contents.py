@@ -69,28 +69,31 @@ async def taken_in(
     from p2pledger.primitives.market.offers import PlaceOffer, TakeOffer
     from p2pledger.primitives.responses.views import SettledLine
 
-    executed = (one for signed, code in ended if not code for one in signed.transaction.operations)
-    takings = [one for one in executed if isinstance(one, TakeOffer | AcceptQuote)]
-    missing = {taking.offer for taking in takings}
-    offers: dict[bytes, PlaceOffer] = {}
-    oldest = max(0, height - _BLOCKS_BACK)
-    while missing and height > oldest:
-        for signed, code in ended:
-            for placed in signed.transaction.operations:
-                if not code and isinstance(placed, PlaceOffer | SendQuote) and placed.id in missing:
-                    if isinstance(placed, SendQuote):
-                        offers[placed.id] = placed.offer(decimals[placed.security], decimals[placed.money])
-                    else:
-                        offers[placed.id] = placed
-                    missing.remove(placed.id)
-        height -= 1
-        if missing and height > oldest:
-            if (below := await kept_block(client, height)) is None:
-                break
-            ended = await transactions_of(client, genesis, below)
+    def executed(block: Sequence[Ended]) -> list[object]:
+        return [one for signed, code in block if not code for one in signed.transaction.operations]
+
+    # An identifier can be used again, so a taking belongs to the last placement before it.
+    placed: dict[bytes, PlaceOffer | SendQuote] = {}
+    takings: list[tuple[TakeOffer | AcceptQuote, PlaceOffer | SendQuote | None]] = []
+    for one in executed(ended):
+        if isinstance(one, PlaceOffer | SendQuote):
+            placed[one.id] = one
+        elif isinstance(one, TakeOffer | AcceptQuote):
+            takings.append((one, placed.get(one.offer)))
+    missing = {taking.offer for taking, offer in takings if offer is None}
+    earlier: dict[bytes, PlaceOffer | SendQuote] = {}
+    for before in range(height - 1, max(0, height - _BLOCKS_BACK), -1):
+        if not missing or (below := await kept_block(client, before)) is None:
+            break
+        for one in reversed(executed(await transactions_of(client, genesis, below))):
+            if isinstance(one, PlaceOffer | SendQuote) and one.id in missing:
+                earlier[one.id] = one
+                missing.remove(one.id)
     lines: list[SettledLine] = []
-    for taking in takings:
-        offer = offers.get(taking.offer)
+    for taking, in_block in takings:
+        offer = in_block or earlier.get(taking.offer)
+        if isinstance(offer, SendQuote):
+            offer = offer.offer(decimals[offer.security], decimals[offer.money])
         if offer is not None:
             for giver, taker, asset, amount in (
                 (offer.by, taking.by, offer.gives, offer.gives_amount),

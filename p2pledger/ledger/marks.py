@@ -29,6 +29,7 @@ from p2pledger.ledger import proofs
 from p2pledger.ledger.market.catalogue import FEATURES, RETENTIONS
 from p2pledger.ledger.market.conditions.retired import RetiredIds
 from p2pledger.ledger.market.features.contracts.rows import ContractRow
+from p2pledger.ledger.market.features.offers.ended import EndedOffer
 from p2pledger.ledger.market.features.retention.feature import RETENTION
 from p2pledger.ledger.market.features.retention.rows import RetiredRoot
 from p2pledger.ledger.market.holdings.packed import Page
@@ -57,7 +58,7 @@ OF_INSTRUCTIONS: Final = (Table.INSTRUCTIONS, Table.LEGS, Table.AFFIRMATIONS)
 """Their keys begin with an instruction."""
 UNKEPT_KINDS: Final = frozenset({RetiredIds.kind})
 """Kinds of rows of SHARED that the index does not keep. Each retirement rewrites a whole page, and marks say more."""
-_BOOKKEEPING_KINDS: Final = frozenset(VIEW_INDEX_KINDS).union(
+_BOOKKEEPING_KINDS: Final = frozenset({*VIEW_INDEX_KINDS, EndedOffer.kind}).union(
     row.kind
     for feature in FEATURES
     for row in feature.rows

@@ -60,6 +60,7 @@ from p2pledger.ledger.market.features.drafts.rules import signed_before
 from p2pledger.ledger.market.features.exchange.order_rules import forget_finished_orders
 from p2pledger.ledger.market.features.governance.seats import voters_of
 from p2pledger.ledger.market.features.indexes.maintenance import update_indexes
+from p2pledger.ledger.market.features.offers.ended import forget_ended_offers
 from p2pledger.ledger.market.features.settlement.fails.waiting import schedule_funded
 from p2pledger.ledger.market.features.validators.elastic import count_block
 from p2pledger.ledger.market.holdings.backlog import note_backdated
@@ -199,6 +200,8 @@ def _execute(
         limit = _MAX_FORGOTTEN + sum(batch.count for batch in batches) if place.has(Gate.PAGED_EXPIRY) else None
         branch.delete_below(Table.REPLAY, place.height.to_bytes(8, "big"), limit)
         forget_finished_orders(branch, place, limit)
+        if place.has(Gate.OFFERS_KEEP_THEIR_TERMS):
+            forget_ended_offers(branch, place, limit or _MAX_FORGOTTEN)
         if spec.restarted is not None and (restart := spec.restarted.restart_at(header.height)):
             execute_restart(parent, branch, restart, spec.restarted)
         due = run_due(branch, place, in_bulk=in_bulk)

@@ -15,6 +15,7 @@ from p2pledger.ledger.market.conditions.retired import Horizon, RetiredIds
 from p2pledger.ledger.market.features.netting import cycles
 from p2pledger.ledger.market.features.netting.defaults import DefaultRow
 from p2pledger.ledger.market.features.netting.guarantees import Guarantee
+from p2pledger.ledger.market.features.offers.ended import EndedOffer
 from p2pledger.ledger.market.features.retention.feature import PAGE_COST
 from p2pledger.ledger.market.features.retention.instructions import CORE_ROW_COST, MAX_CYCLES
 from p2pledger.ledger.market.features.settlement import indexes
@@ -112,6 +113,7 @@ def rendered() -> str:
         ("Kinds of due work", {f"DUE_{kind.name}": int(kind) for kind in DueKind}),
         ("The kind of the rows of parked tasks", {"PARKED_TASK": Parked.kind}),
         ("The kind of the row that stands while flags of permissions are updated", {"FLAGGING": Flagging.kind}),
+        ("The kind of the rows of ended offers", {"ENDED_OFFER": EndedOffer.kind}),
         ("Roles of parties", {f"ROLE_{number.name}": int(number) for number in RoleNumber}),
         ("Kinds of assets", {f"KIND_{kind.name}": int(kind) for kind in AssetKind}),
         ("What becomes of an instruction after the cut-off", {f"LATE_{kind.name}": int(kind) for kind in Lateness}),

@@ -57,6 +57,7 @@ enum {
     GATE_VOTED_POWERS = 5,
     GATE_EXPELLED_KEEPERS_YIELD = 5,
     GATE_FREE_VOTES = 5,
+    GATE_OFFERS_KEEP_THEIR_TERMS = 5,
 };
 
 /* Operations. */
@@ -258,6 +259,11 @@ enum {
 /* The kind of the row that stands while flags of permissions are updated. */
 enum {
     FLAGGING = 110,
+};
+
+/* The kind of the rows of ended offers. */
+enum {
+    ENDED_OFFER = 200,
 };
 
 /* Roles of parties. */

@@ -111,7 +111,7 @@ static int next_operation(struct p2l_reader *reader, struct operation *operation
         return 1;
     }
     if (operation->number == TAKE_OFFER) {
-        if (!p2l_take_read(reader, &terms->take))
+        if (!p2l_take_read(reader, count - 1, &terms->take))
             return 0;
         operation->account = operation->other = terms->take.by;
         return 1;
@@ -385,6 +385,9 @@ static int place_offer(struct execution *execution, const struct operation *oper
         execution->place->time_ms > offer->expires_ms || memcmp(offer->gives, offer->takes, 16) == 0 ||
         !p2l_asset_find(&execution->assets, execution->state, offer->takes)->is_there ||
         check_asset(execution, p2l_asset_find(&execution->assets, execution->state, offer->gives)) != P2L_REASON_OK)
+        return UNDECIDED;
+    if (execution->place->rules_version >= GATE_OFFERS_KEEP_THEIR_TERMS &&
+        p2l_offer_ended_recently(execution->state, placed->key, execution->place->time_ms))
         return UNDECIDED;
     if (offer->taker != NULL &&
         (!p2l_state_get(execution->state, ACCOUNTS, offer->taker, &row) ||

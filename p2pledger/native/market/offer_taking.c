@@ -1,5 +1,6 @@
 /* Acceptance of standing offers in the bulk path; see trades.h. */
 
+#include "market/offers.h"
 #include "market/trades.h"
 
 enum { OFFER_MAX = 2 + 34 + 18 + 9 + 18 + 9 + 9 + 9 + 34 + 9 + 9 };
@@ -35,6 +36,21 @@ static int read_standing(const struct p2l_state *state, const uint8_t *id, struc
     if (reader.position == at + 2)
         offer->taker = NULL;
     return p2l_read_uint(&reader, &number) && p2l_read_uint(&reader, &number) && reader.position == reader.end;
+}
+
+/* Binds the identifier of an ending offer to the terms of one lot, which follow the maker in its row. */
+static int remember_terms(struct p2l_dealings *dealings, const uint8_t *id, const struct standing *offer)
+{
+    uint8_t key[P2L_ENDED_OFFER_KEY], row[2 + 18 + 9 + 18 + 9] = {0x95, 1};
+    const uint8_t *terms = offer->by + 32;
+    const size_t size = (size_t)(offer->head.data + offer->head.size - terms);
+    if (dealings->rules_version < GATE_OFFERS_KEEP_THEIR_TERMS)
+        return 1;
+    if (2 + size > sizeof row || p2l_state_width(dealings->journal.state, SHARED) != sizeof key)
+        return 0;
+    memcpy(row + 2, terms, size);
+    p2l_offer_ended_key(id, dealings->time_ms, 0, key);
+    return p2l_journal_put(&dealings->journal, SHARED, key, row, 2 + size);
 }
 
 /* Writes what is left of an offer and of what it sets aside; one without lots is gone, and its expiry with it. What `offer`
@@ -77,10 +93,32 @@ static int read_set_aside(const struct p2l_state *state, const uint8_t *id, cons
            p2l_read_uint(&reader, amount);
 }
 
-int p2l_take_read(struct p2l_reader *reader, struct p2l_take *operation)
+/* An optional asset, and its amount. */
+static int read_stated(struct p2l_reader *reader, const uint8_t **asset, uint64_t *amount)
 {
+    if (!p2l_read_binary(reader, 0, 16, asset))
+        return 0;
+    if (reader->data + reader->position != *asset + 16)
+        *asset = NULL;
+    return p2l_read_uint(reader, amount);
+}
+
+int p2l_take_read(struct p2l_reader *reader, uint64_t field_count, struct p2l_take *operation)
+{
+    *operation = (struct p2l_take){0};
     return p2l_read_bytes(reader, 32, &operation->offer) && p2l_read_bytes(reader, 32, &operation->by) &&
-           p2l_read_uint(reader, &operation->lots);
+           p2l_read_uint(reader, &operation->lots) &&
+           (field_count == 3 || (read_stated(reader, &operation->pays, &operation->pays_amount) &&
+                                 read_stated(reader, &operation->gets, &operation->gets_amount)));
+}
+
+/* Whether the taker states no terms, or exactly these. */
+static int is_as_expected(const struct p2l_take *take, const struct standing *offer, uint64_t price, uint64_t given)
+{
+    if (take->pays == NULL || take->gets == NULL)
+        return take->pays == NULL && take->gets == NULL && take->pays_amount == 0 && take->gets_amount == 0;
+    return memcmp(take->pays, offer->takes, 16) == 0 && take->pays_amount == price &&
+           memcmp(take->gets, offer->gives, 16) == 0 && take->gets_amount == given;
 }
 
 int p2l_take(struct p2l_dealings *dealings, const struct p2l_take *operation)
@@ -97,10 +135,11 @@ int p2l_take(struct p2l_dealings *dealings, const struct p2l_take *operation)
         return 0;
     price = p2l_multiply_add(offer.takes_amount, operation->lots, 0, &price_over);
     given = p2l_multiply_add(offer.gives_amount, operation->lots, 0, &given_over);
-    return price_over == 0 && given_over == 0 && given <= set_aside &&
+    return price_over == 0 && given_over == 0 && given <= set_aside && is_as_expected(operation, &offer, price, given) &&
            p2l_is_permitted(dealings->conditions, TAKE_OFFER, operation->by, offer.takes, price) &&
            p2l_books_reserve_notes(dealings->books, 2 * P2L_MOVE_NOTES) &&
            p2l_move(dealings, offer.takes, operation->by, free_units, offer.by, price, TAKE_OFFER) &&
            p2l_move(dealings, offer.gives, offer.by, escrowed, operation->by, given, TAKE_OFFER) &&
+           (operation->lots < offer.lots || remember_terms(dealings, operation->offer, &offer)) &&
            write_rest(&dealings->journal, operation->offer, &offer, key, offer.lots - operation->lots, set_aside - given);
 }

@@ -39,6 +39,29 @@ uint64_t p2l_offer_given(const struct p2l_offer *offer)
     return given_over == 0 && taken_over == 0 && taken != 0 ? given : 0;
 }
 
+void p2l_offer_ended_key(const uint8_t id[32], uint64_t time_ms, unsigned days_before, uint8_t key[P2L_ENDED_OFFER_KEY])
+{
+    uint64_t day = time_ms / 86400000 < UINT32_MAX ? time_ms / 86400000 : UINT32_MAX;
+    memset(key, 0, P2L_ENDED_OFFER_KEY);
+    key[0] = ENDED_OFFER;
+    p2l_store32(key + 1, (uint32_t)(day > days_before ? day - days_before : 0));
+    memcpy(key + 5, id, 32);
+}
+
+int p2l_offer_ended_recently(const struct p2l_state *state, const uint8_t id[32], uint64_t time_ms)
+{
+    uint8_t key[P2L_ENDED_OFFER_KEY];
+    struct p2l_span row;
+    if (p2l_state_width(state, SHARED) != sizeof key)
+        return 0;
+    for (unsigned days_before = 0; days_before < 2; days_before++) {
+        p2l_offer_ended_key(id, time_ms, days_before, key);
+        if (p2l_state_get(state, SHARED, key, &row))
+            return 1;
+    }
+    return 0;
+}
+
 size_t p2l_offers_add(struct p2l_offers *offers, const struct p2l_offer *offer, uint32_t row)
 {
     if (offers->count == offers->capacity) {

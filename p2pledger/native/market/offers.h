@@ -18,6 +18,12 @@ void p2l_offer_id(const struct p2l_offer *offer, uint8_t id[32]);
 /* What all lots give; 0 if that is nothing or too much, or if what they take is. */
 uint64_t p2l_offer_given(const struct p2l_offer *offer);
 
+/* The key in SHARED under which the terms of an ended offer stay, as in offers/ended.py. */
+enum { P2L_ENDED_OFFER_KEY = 81 };
+void p2l_offer_ended_key(const uint8_t id[32], uint64_t time_ms, unsigned days_before, uint8_t key[P2L_ENDED_OFFER_KEY]);
+/* Whether an offer with this identifier ended today or yesterday (UTC). */
+int p2l_offer_ended_recently(const struct p2l_state *state, const uint8_t id[32], uint64_t time_ms);
+
 /* The offers of this call. One is placed if its row of the books bears its number, from 1 on. */
 struct p2l_offers {
     struct p2l_placed {

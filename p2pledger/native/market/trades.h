@@ -83,8 +83,10 @@ int p2l_advance_cycle(struct p2l_dealings *dealings, const uint8_t item[41], uin
 struct p2l_take {
     const uint8_t *offer, *by;
     uint64_t lots;
+    const uint8_t *pays, *gets; /* the stated terms of all lots; NULL and 0 where not stated */
+    uint64_t pays_amount, gets_amount;
 };
-int p2l_take_read(struct p2l_reader *reader, struct p2l_take *operation);
+int p2l_take_read(struct p2l_reader *reader, uint64_t field_count, struct p2l_take *operation);
 int p2l_take(struct p2l_dealings *dealings, const struct p2l_take *operation);
 
 #endif

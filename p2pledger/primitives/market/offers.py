@@ -8,7 +8,7 @@ from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.names import object_id
 from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, Reference, Salt, TimeMs
-from p2pledger.primitives.schema.forms import OPTIONAL, Operation, within
+from p2pledger.primitives.schema.forms import OPTIONAL, Operation, since, within
 
 __all__ = ["OFFER_OPERATIONS", "PlaceOffer", "TakeOffer", "WithdrawOffer"]
 
@@ -45,7 +45,10 @@ class PlaceOffer(Operation):
 
 @dataclass(frozen=True, slots=True)
 class TakeOffer(Operation):
-    """Takes lots of an offer. Both assets are exchanged atomically."""
+    """Takes lots of an offer. Both assets are exchanged atomically.
+
+    State all of ``pays``, ``pays_amount``, ``gets`` and ``gets_amount``, and it is refused on any other terms.
+    """
 
     code: ClassVar[int] = 58
     rules_version: ClassVar[int] = 1
@@ -54,6 +57,14 @@ class TakeOffer(Operation):
     """The account that takes the lots and pays their price."""
     lots: Annotated[int, within(1, U64_MAX)]
     """The number of lots to take."""
+    pays: Annotated[AssetName, OPTIONAL, since(5)] = b""
+    """The asset that the taker expects to pay."""
+    pays_amount: Annotated[Amount, since(5)] = 0
+    """The amount that the taker expects to pay for all these lots."""
+    gets: Annotated[AssetName, OPTIONAL, since(5)] = b""
+    """The asset that the taker expects to receive."""
+    gets_amount: Annotated[Amount, since(5)] = 0
+    """The amount that the taker expects to receive for all these lots."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -38,7 +38,7 @@ DELETED_WHEN_FINISHED = {
     "drafts": "DraftRow AccountDraft OpenDrafts",
     "obligations": "Obligation OwedBy OwedTo Collection Payable Claimable",
     "settlement": "Statement Search MarketClaim LateLeg UseRow Debt Waiting Watch",
-    "offers": "OfferRow",
+    "offers": "OfferRow EndedOffer",
     "exchange": "FinishedOrder OpenOrder Queued Level Uncrossing Interest Immediate",
     "board": "PostingRow Listed PostingOf Negotiation",
     "payments": "Waiting",

@@ -11,6 +11,7 @@ from p2pledger.ledger.market.feature import (
     StatusEvents,
 )
 from p2pledger.ledger.market.features.offers.causes import CAUSES
+from p2pledger.ledger.market.features.offers.ended import EndedOffer
 from p2pledger.ledger.market.features.offers.invariants import check_offers
 from p2pledger.ledger.market.features.offers.rules import RULES, OfferRow, expire_offer, withdraw_for_order
 from p2pledger.ledger.market.holdings.due import DueKind
@@ -21,7 +22,7 @@ _UNTIL_TAKEN: Final = NotApplicable("an offer obliges nobody until it is taken, 
 
 OFFERS: Final = Feature(
     name="offers",
-    rows=(OfferRow,),
+    rows=(OfferRow, EndedOffer),
     rules=RULES,
     scheduled_tasks={DueKind.OFFER_EXPIRY: expire_offer},
     views=(),
@@ -35,5 +36,5 @@ OFFERS: Final = Feature(
     ),
     exposure=_UNTIL_TAKEN,
     cash_ladder=_UNTIL_TAKEN,
-    retention=NotApplicable("an offer is deleted when it is taken, withdrawn or expired"),
+    retention=NotApplicable("an offer is deleted when it is taken, withdrawn or expired, and its terms after a day"),
 )

@@ -2,7 +2,7 @@
 
 The offered units are reserved at placement (bucket ESCROWED, under the offer's identifier), so they cannot be promised
 twice and a taker can rely on them. Taking moves both sides atomically, and guards validate both then. Untaken units
-return on withdrawal or expiry.
+return on withdrawal or expiry. ``ended.py`` keeps a maker from replacing an offer under its identifier.
 
 The core places offers by the same rule (``native/market/offers.c``): keep both in sync.
 """
@@ -19,6 +19,7 @@ from p2pledger.ledger.market.conditions import permissions
 from p2pledger.ledger.market.conditions.membership import require_unexpelled
 from p2pledger.ledger.market.conditions.parties import same_party
 from p2pledger.ledger.market.conditions.postings import delete_posting, fill_quote
+from p2pledger.ledger.market.features.offers.ended import EndedOffer, remember_terms, require_same_terms
 from p2pledger.ledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot
 from p2pledger.ledger.market.holdings.due import DueKind, schedule, unschedule
 from p2pledger.ledger.market.holdings.movement import Cause, Movement
@@ -75,7 +76,8 @@ class PlaceOfferRule:
 
     who may     any account owner
     signed by   by
-    needs       an unused salt; two different assets; a future expiry; enough free units for all lots
+    needs       the salt of no open offer and, from rules version 5 on, of none with other assets or amounts that ended
+                today or yesterday (UTC); two different assets; a future expiry; enough free units for all lots
     changes     the offered units move from free to escrowed; a new offer, with its expiry scheduled
     refuses     overflow, not_permitted, identifier_used, zero_amount, unknown_asset, unknown_account, self_trade, late,
                 insufficient_free, the guards
@@ -97,6 +99,7 @@ def place_offer(
     permissions.require(books, place, operation.by, operation.code, asset=operation.gives, amount=given)
     if books.row(OfferRow, identifier) is not None:
         raise Refused(Reason.IDENTIFIER_USED)
+    require_same_terms(books, place, identifier, _lot_terms(operation))
     require_amount(operation.gives_amount)
     require_amount(operation.takes_amount)
     require_room(0, operation.takes_amount * operation.lots)
@@ -136,15 +139,36 @@ def _expiry_ms(row: OfferRow) -> int:
     return min(row.expires_ms + 1, U64_MAX)
 
 
+def _lot_terms(offer: PlaceOffer | OfferRow) -> EndedOffer:
+    return EndedOffer(offer.gives, offer.gives_amount, offer.takes, offer.takes_amount)
+
+
+def _delete_offer(books: Books, place: BlockContext, identifier: bytes, row: OfferRow) -> None:
+    books.put(OfferRow, identifier, None)
+    unschedule(books, _expiry_ms(row), DueKind.OFFER_EXPIRY, identifier)
+    if not row.is_quote:  # The identifier of a quote covers its terms.
+        remember_terms(books, place, identifier, _lot_terms(row))
+
+
+def _require_expected(operation: TakeOffer, row: OfferRow) -> None:
+    """Refuse a taker that states other terms than the offer's, or only some of them."""
+    stated = operation.pays, operation.pays_amount, operation.gets, operation.gets_amount
+    actual = row.takes, row.takes_amount * operation.lots, row.gives, row.gives_amount * operation.lots
+    if any(stated) and stated != actual:
+        names = zip(("pays", "pays_amount", "gets", "gets_amount"), stated, actual, strict=True)
+        raise Refused(Reason.TERMS_DIFFER, ", ".join(name for name, one, other in names if one != other))
+
+
 class TakeOfferRule:
     """Takes lots of an offer. Both assets are exchanged atomically.
 
     who may     any account owner, or only the counterparty that the offer names
     signed by   by
-    needs       another party's unexpired offer with enough lots left; enough free units to pay the price
+    needs       another party's unexpired offer with enough lots left; exactly the stated terms, if any are stated;
+                enough free units to pay the price
     changes     the maker receives the price, and the taker the offered units; the offer shrinks or ends
     refuses     unknown_offer, not_permitted, late, not_a_participant, self_trade, expelled, insufficient_encumbered,
-                insufficient_free, the guards
+                terms_differ, insufficient_free, the guards
     """
 
     def must_sign(self, books: Books, operation: TakeOffer) -> Iterator[bytes]:
@@ -164,6 +188,7 @@ class TakeOfferRule:
         require_unexpelled(books, [row.by])
         if operation.lots > row.lots:
             raise Refused(Reason.INSUFFICIENT_ENCUMBERED, f"{row.lots} lots are left")
+        _require_expected(operation, row)
         given = row.gives_amount * operation.lots
         spot, code = Spot(Bucket.ESCROWED, operation.offer), operation.code
         move(books, place, Movement(row.takes, operation.by, FREE_SPOT, row.by, FREE_SPOT, price, Cause.OWNER, code))
@@ -173,8 +198,7 @@ class TakeOfferRule:
         if operation.lots < row.lots:
             books.put(OfferRow, operation.offer, replace(row, lots=row.lots - operation.lots))
         else:
-            books.put(OfferRow, operation.offer, None)
-            unschedule(books, _expiry_ms(row), DueKind.OFFER_EXPIRY, operation.offer)
+            _delete_offer(books, place, operation.offer, row)
 
 
 class WithdrawOfferRule:
@@ -202,8 +226,7 @@ def end_offer(books: Books, place: BlockContext, identifier: bytes, row: OfferRo
     """What is left of an offer goes back to its maker's free units."""
     spot, left = Spot(Bucket.ESCROWED, identifier), row.gives_amount * row.lots
     move(books, place, Movement(row.gives, row.by, spot, row.by, FREE_SPOT, left, Cause.RETURN, operation))
-    books.put(OfferRow, identifier, None)
-    unschedule(books, _expiry_ms(row), DueKind.OFFER_EXPIRY, identifier)
+    _delete_offer(books, place, identifier, row)
     if row.is_quote:
         delete_posting(books, identifier)
 
