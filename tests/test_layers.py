@@ -10,6 +10,7 @@ TYPE_CHECKING count too, since they are dependencies as well.
     aio, sync              (the ledger for programs that do not run Trio)
     verification           (offline checks of stores, exports and the machine)
     load                   (load generation for bench and demo)
+    fix                    (the FIX session layer and gateway)
     importing              (a market from CSV files or workbooks)
     web                    (the explorer and the HTTP API)
     data                   (the index as tables: export, SQL, audit rules)
@@ -82,7 +83,9 @@ MAP["server"] |= {"signers"}
 MAP["cluster"] |= {"signers"}
 MAP["iso20022"] = frozenset({"primitives", "ledger", "storage", "api", "cluster"})
 MAP["importing"] = frozenset({"primitives", "ledger", "api", "cluster"})
+MAP["fix"] = frozenset({"primitives", "ledger", "storage", "signers", "api", "cluster"})
 MAP["web"] |= {"reports", "iso20022"}
+MAP["load"] |= {"fix"}
 MAP["verification"] = MAP["cluster"] | {"cluster", "data"}
 # On top of everything; the command line also starts measurements, demonstrations and simulations.
 MAP["bench"] = MAP["demo"] = frozenset(MAP) - {"sim", "_core", "_reference"}

@@ -402,6 +402,12 @@ _BENCH: Final = _group(
     target="measurement.bench:app",
 )
 
+_FIX: Final = _group(
+    "fix",
+    "Connect trading systems through FIX 4.4 and 5.0 SP2.",
+    Entry("echo", "Test a FIX engine against the gateway's session layer.", "trading.fix:echo"),
+)
+
 SECTIONS: Final = {
     "Start here": (
         Entry("demo", "Settle trades on a temporary cluster, and verify the result.", "operating.demo:demo"),
@@ -413,6 +419,7 @@ SECTIONS: Final = {
         _group("draft", "Collect several parties' signatures for a transaction.", target="trading.drafts:app"),
         _INSTRUCTION,
         _group("message", "Receive and write ISO 20022 messages.", target="trading.messages:app"),
+        _FIX,
         _NETTING,
         _REPO,
         _CONTRACT,

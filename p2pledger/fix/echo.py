@@ -1,0 +1,60 @@
+"""The application and settings that QuickFIX's acceptance definitions assume, for ``p2pledger fix echo``."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Final
+
+from p2pledger.fix.dictionary import FIX44, FIXT11
+from p2pledger.fix.message import Message
+from p2pledger.fix.quickfix import read_dictionary
+from p2pledger.fix.session import Application, Session
+from p2pledger.fix.settings import Clock, Settings
+from p2pledger.fix.store import Store
+from p2pledger.fix.tags import Tag
+
+__all__ = ["Echo", "echo_sessions"]
+
+COMP_ID: Final = "ISLD"
+CLIENTS: Final = {FIX44: "TW44", FIXT11: "TW50SP2"}
+
+
+class Echo(Application):
+    """Sends NewOrderSingle and SecurityDefinition back, except an order marked PossResend that it saw since logon."""
+
+    def __init__(self, store: Store) -> None:
+        with store.transaction() as db:
+            db.execute("CREATE TABLE IF NOT EXISTS echoed (session, id, PRIMARY KEY (session, id)) WITHOUT ROWID")
+
+    def on_reset(self, session: Session, undelivered: Iterator[Message]) -> None:
+        session.store.db.execute("DELETE FROM echoed WHERE session = ?", (session.name,))
+
+    def on_message(self, session: Session, message: Message) -> None:
+        if message.type not in ("D", "d"):
+            return super().on_message(session, message)
+        if message.type == "D":
+            row = (session.name, message[Tag.ClOrdID])
+            is_new = session.store.db.execute("INSERT OR IGNORE INTO echoed VALUES (?, ?)", row).rowcount
+            if not is_new and message.header.flag(Tag.PossResend):
+                return None
+        session.send(Message(message.type, message, {Tag.PossResend: message.header.get(Tag.PossResend)}))
+        return None
+
+
+def echo_sessions(store: Store, dictionaries: Path | None, clock: Clock | None = None) -> list[Session]:
+    """Return a session for each version. ``dictionaries`` holds FIX44.xml, FIX50SP2.xml and FIXT11.xml."""
+    files = {}
+    if dictionaries is not None:
+        files[FIX44] = read_dictionary(dictionaries / "FIX44.xml")
+        files[FIXT11] = read_dictionary(dictionaries / "FIX50SP2.xml", dictionaries / "FIXT11.xml")
+    echo = Echo(store)
+    return [
+        Session(
+            Settings(version, COMP_ID, client, files.get(version), reset_on_logon=True, confirm_delivery=False),
+            store,
+            echo,
+            clock,
+        )
+        for version, client in CLIENTS.items()
+    ]
