@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Final
 
 from p2pledger.fix.dictionary import FIX44, FIXT11
-from p2pledger.fix.message import Message
+from p2pledger.fix.message import BusinessReason, BusinessReject, Message
 from p2pledger.fix.quickfix import read_dictionary
 from p2pledger.fix.session import Application, Session
 from p2pledger.fix.settings import Clock, Settings
@@ -32,14 +32,18 @@ class Echo(Application):
 
     def on_message(self, session: Session, message: Message) -> None:
         if message.type not in ("D", "d"):
-            return super().on_message(session, message)
+            answer = BusinessReject(BusinessReason.UNSUPPORTED_MESSAGE_TYPE).answer(message)
+            if session.settings.begin_string == FIXT11:
+                # The definitions expect this field. The specification has no such field here, so the gateway omits it.
+                answer[Tag.DefaultApplVerID] = "9"
+            session.send(answer)
+            return
         if message.type == "D":
             row = (session.name, message[Tag.ClOrdID])
             is_new = session.store.db.execute("INSERT OR IGNORE INTO echoed VALUES (?, ?)", row).rowcount
             if not is_new and message.header.flag(Tag.PossResend):
-                return None
+                return
         session.send(Message(message.type, message, {Tag.PossResend: message.header.get(Tag.PossResend)}))
-        return None
 
 
 def echo_sessions(store: Store, dictionaries: Path | None, clock: Clock | None = None) -> list[Session]:

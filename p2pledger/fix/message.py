@@ -108,6 +108,17 @@ class BusinessReject(PeerFault):
         self.reason, self.text, self.reference = reason, text or _words(reason), reference
         super().__init__(self.text)
 
+    def answer(self, refused: Message) -> Message:
+        """Return the BusinessMessageReject for a received message."""
+        body: dict[int, Value] = {
+            Tag.RefSeqNum: refused.sequence_number,
+            Tag.RefMsgType: refused.type,
+            Tag.BusinessRejectRefID: self.reference,
+            Tag.BusinessRejectReason: self.reason,
+            Tag.Text: self.text.replace("\x01", " "),
+        }
+        return Message("j", body, refused.reply_header())
+
 
 @lru_cache(maxsize=64)
 def parse_date(text: str) -> date | None:

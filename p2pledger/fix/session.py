@@ -543,14 +543,7 @@ class Session:
                 error if isinstance(error, BusinessReject) else BusinessReject(BusinessReason.OTHER, "Internal error")
             )
         if not is_reject:  # Two engines must not reject each other's rejects for ever.
-            body: dict[int, Value] = {
-                Tag.RefSeqNum: message.sequence_number,
-                Tag.RefMsgType: message.type,
-                Tag.BusinessRejectRefID: refusal.reference,
-                Tag.BusinessRejectReason: refusal.reason,
-                Tag.Text: refusal.text.replace("\x01", " "),
-            }
-            self._out.store(Message("j", body, message.reply_header()))
+            self._out.store(refusal.answer(message))
 
     def _receive_resend_request(self, request: Message) -> None:
         first, last = request.integer(Tag.BeginSeqNo), request.integer(Tag.EndSeqNo)
