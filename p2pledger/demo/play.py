@@ -14,7 +14,7 @@ import hashlib
 import re
 import time
 from collections.abc import Awaitable, Callable, Mapping
-from dataclasses import MISSING, dataclass, field, fields
+from dataclasses import MISSING, asdict, dataclass, field, fields
 from datetime import timedelta
 from pathlib import Path
 from typing import Any, Final
@@ -391,7 +391,7 @@ class _Player:
         return found
 
     async def _see_instruction(self, client: Client, of: Mapping[str, str]) -> dict[str, str]:
-        statement = (await client.instruction(bytes.fromhex(of["instruction"]))).statement
+        statement = (await client.instruction(_identifier(of["instruction"]))).statement
         moments = {moment.name: "yes" if moment.height else "no" for moment in statement.moments}
         line = statement.line
         return {
@@ -404,7 +404,7 @@ class _Player:
         }
 
     async def _see_forecast(self, client: Client, of: Mapping[str, str]) -> dict[str, str]:
-        found = (await client.forecast(bytes.fromhex(of["instruction"]))).statement
+        found = (await client.forecast(_identifier(of["instruction"]))).statement
         return {"locked": "yes" if found.is_locked else "no", "outcome": Reason(found.code).title, "rule": found.rule}
 
     async def _see_tasks(self, client: Client, of: Mapping[str, str]) -> dict[str, str]:
@@ -463,6 +463,22 @@ class _Player:
             "why": proved.why_not(amount),
         }
 
+    async def _see_book(self, client: Client, of: Mapping[str, str]) -> dict[str, str]:
+        depth = (await client.book(_identifier(of["book"]), levels=0)).statement
+        line, auction = depth.line, depth.indicative
+        return {
+            "phase": line.phase,
+            "halted": "yes" if line.is_halted else "no",
+            "reference_price": line.reference_price,
+            "indicative_price": auction.price if auction else "",
+            "indicative_volume": auction.volume if auction else "",
+            **{name: str(value) for name, value in asdict(line.ticker).items()},
+        }
+
+    async def _see_trading_order(self, client: Client, of: Mapping[str, str]) -> dict[str, str]:
+        line = (await client.trading_order(_identifier(of["order"]))).statement
+        return {name: getattr(line, name) for name in ("status", "filled", "remaining", "value", "reason", "rule")}
+
 
 _LOOKS: Final[Mapping[str, Callable[[_Player, Client, Mapping[str, str]], Awaitable[dict[str, str]]]]] = {
     "holding": _Player._see_holding,
@@ -474,7 +490,15 @@ _LOOKS: Final[Mapping[str, Callable[[_Player, Client, Mapping[str, str]], Awaita
     "look_through": _Player._see_through,
     "supply": _Player._see_supply,
     "proof": _Player._see_proof,
+    "book": _Player._see_book,
+    "trading_order": _Player._see_trading_order,
 }
+
+
+def _identifier(text: str) -> bytes:
+    if not re.fullmatch("[0-9a-fA-F]{64}", text):
+        raise InvalidInput(f"{text[:80]!r} is no identifier", hint="Save one in a step, and write {NAME}", code="usage")
+    return bytes.fromhex(text)
 
 
 def _expected_of(does: Act | Look | Advance) -> str:

@@ -102,6 +102,8 @@ LOOKS: Final[Mapping[str, tuple[str, ...]]] = {
     "look_through": ("reader", "account", "asset"),
     "supply": ("asset",),
     "proof": ("account", "asset", "amount"),
+    "book": ("book",),
+    "trading_order": ("order",),
 }
 """Names that each kind of look needs (``of``); asset and amount of a permission may be left out."""
 _MAY_LACK: Final = {("permission", "asset"), ("permission", "amount")}

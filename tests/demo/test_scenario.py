@@ -358,6 +358,13 @@ def test_a_day_is_closed_after_a_trade_was_locked_for_it(tmp_path: Path) -> None
 
 
 @pytest.mark.slow
+def test_a_day_at_the_exchange() -> None:
+    code, report, talk = play("exchange_day")
+    assert (code, report["passed"], report["findings"]) == (0, True, []), talk
+    assert "VERDICT: GREEN" in talk
+
+
+@pytest.mark.slow
 def test_the_joint_bond_ledger_of_two_depositories() -> None:
     code, report, talk = play("joint_bond_ledger")
     assert code == 0, talk

@@ -76,6 +76,7 @@ def demo(
     Examples: p2pledger demo
               p2pledger demo --kill
               p2pledger demo --scenario joint_bond_ledger
+              p2pledger demo --scenario exchange_day
               p2pledger demo --scenario multi_venue_equity --stay
               p2pledger demo --seconds 20 --rate 500 --json
               p2pledger demo --rate 1000 --set block_interval_ms=40
