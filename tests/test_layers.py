@@ -9,6 +9,7 @@ TYPE_CHECKING count too, since they are dependencies as well.
     pytest_plugin          (a market for tests)
     aio, sync              (the ledger for programs that do not run Trio)
     verification           (offline checks of stores, exports and the machine)
+    venues                 (venues from a file, and their conformance tests)
     load                   (load generation for bench and demo)
     fix                    (the FIX session layer and gateway)
     importing              (a market from CSV files or workbooks)
@@ -84,6 +85,7 @@ MAP["cluster"] |= {"signers"}
 MAP["iso20022"] = frozenset({"primitives", "ledger", "storage", "api", "cluster"})
 MAP["importing"] = frozenset({"primitives", "ledger", "api", "cluster"})
 MAP["fix"] = frozenset({"primitives", "ledger", "storage", "signers", "api", "cluster"})
+MAP["venues"] = frozenset({"primitives", "ledger", "storage", "api", "cluster", "importing", "fix"})
 MAP["web"] |= {"reports", "iso20022"}
 MAP["load"] |= {"fix"}
 MAP["verification"] = MAP["cluster"] | {"cluster", "data"}

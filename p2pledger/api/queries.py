@@ -63,7 +63,14 @@ from p2pledger.primitives.responses.queries import (
 )
 from p2pledger.primitives.responses.repos import Repos
 from p2pledger.primitives.responses.storage import ChunkAnswer, StorageAnswer, TurnsAnswer
-from p2pledger.primitives.responses.trading import BookDepth, BookList, Traders, TradingOrderLine, TradingOrders
+from p2pledger.primitives.responses.trading import (
+    BookDepth,
+    BookList,
+    Traders,
+    TradingOrderLine,
+    TradingOrders,
+    VenueStanding,
+)
 from p2pledger.primitives.responses.views import (
     Actions,
     Beneficiaries,
@@ -553,6 +560,11 @@ class Questions(Failover):
     async def traders(self, venue: Account, *, after: bytes = b"") -> Viewed[Traders]:
         """The parties that a venue has admitted to its books for members, in pages of up to 1,000."""
         return await self.view(Traders, "traders", venue, after)
+
+    @checked
+    async def venue_standing(self, venue: Account, accounts: Sequence[Account] = ()) -> Viewed[VenueStanding]:
+        """Whether a venue is expelled, and which of up to 256 accounts have authorised it."""
+        return await self.view(VenueStanding, "venue_standing", venue, tuple(accounts))
 
     @checked
     async def posted_draft(self, draft: Digest) -> Viewed[DraftLine]:

@@ -154,7 +154,8 @@ _MARKET: Final = _group(
     ),
     _group(
         "venue",
-        "Authorise trading venues, and report their instructions.",
+        "Bring in trading venues, test them, and report their instructions.",
+        Entry("apply", "Bring the venues of a file onto the ledger.", "trading.venue_file:apply"),
         _send("authorise", "authorise_venue", "Let a venue instruct for an account, or revoke that."),
         _send("enable", "set_venue", "Enable or disable a venue for an asset."),
         target="oversight.venue:venue_app",

@@ -57,7 +57,7 @@ async def import_market(
     ``timeout_s`` is for each 1,024 rows. After any error or cancellation, calling it again continues the import.
     It waits for other imports with the same directory.
     """
-    async with _exclusive(Path(directory), progress):
+    async with exclusive(Path(directory), progress):
         remote = Remote(Path(directory))
         with Staging() as staging:
 
@@ -82,7 +82,7 @@ async def import_market(
 
 
 @asynccontextmanager
-async def _exclusive(directory: Path, progress: Progress) -> AsyncIterator[None]:
+async def exclusive(directory: Path, progress: Progress) -> AsyncIterator[None]:
     """Two imports would each make a key for a new party. Without the lock, the ledger still refuses a row twice."""
     with ExitStack() as stack:
         with suppress(OSError):

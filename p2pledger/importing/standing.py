@@ -147,7 +147,7 @@ class Standing:
         """A key is durable before its account is opened, and an account exists before it signs."""
         if not sender.is_dry_run:
             for key in self._keys:
-                await trio.to_thread.run_sync(key.save, _key_path(self._market.remote.directory / "keys", key.name))
+                await trio.to_thread.run_sync(key.save, free_key_path(self._market.remote.directory / "keys", key.name))
         unopened = set()
 
         def opened(job: Job, outcome: Outcome) -> None:
@@ -177,7 +177,7 @@ def _roles(text: str) -> list[Role]:
     return [Role(name) for name in dict.fromkeys(names)]
 
 
-def _key_path(folder: Path, name: str) -> Path:
+def free_key_path(folder: Path, name: str) -> Path:
     """A key file holds its party's name, so its own name need only be free."""
     path = key_path(folder, name)
     return key_path(folder, f"{name}-{sha256(name.encode()).hexdigest()[:8]}") if path.exists() else path

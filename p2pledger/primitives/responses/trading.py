@@ -13,6 +13,8 @@ from p2pledger.primitives.deferred import dataclass
 
 MAX_LEVELS: Final = 1_000
 """Of each side in one response."""
+MAX_ACCOUNTS: Final = 256
+"""Of one question for a venue's standing."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -167,3 +169,14 @@ class Traders:
     venue: bytes
     members: tuple[bytes, ...]
     next: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class VenueStanding:
+    """Whether a venue is expelled, and whether each account that was named has authorised it.
+
+    Each value is ``yes`` or ``no``, or ``hidden`` if the reader may read neither the venue nor that account.
+    """
+
+    expelled: str
+    authorities: tuple[str, ...]

@@ -32,6 +32,7 @@ from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import AccountKind, IssueClaim, RegisterAccount, Tier, TrustIssuer
 from p2pledger.primitives.market.trading import AdmitTrader
 from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.responses.trading import VenueStanding
 from p2pledger.primitives.responses.views import InstructionList, Shortages, unpack
 from tests.ledger.market import test_repos
 from tests.ledger.market.authority import by_authority
@@ -186,6 +187,7 @@ def test_no_view_tells_a_stranger_of_trades_orders_and_holdings(closed: World) -
         "trading_orders": (ALICE, venue.BOOK, b""),
         "book_orders": (venue.BOOK, b""),
         "traders": (venue.SSE, b""),
+        "venue_standing": (venue.SSE, (ALICE,)),
         "positions": (ALICE,),
         "positions_page": (ALICE, b""),
         "look_through_page": (account("carol"), ALICE, BOND, b""),
@@ -245,6 +247,8 @@ def test_no_view_tells_a_stranger_of_trades_orders_and_holdings(closed: World) -
         assert BOB not in answer, name
         if not name.startswith(("investor", "look_through", "book_orders", "traders")):  # Carol's or the venue's
             assert (name, "alice") in told, name
+    standings = [unpack(VenueStanding, told["venue_standing", who]) for who in ("carol", "alice")]
+    assert standings == [VenueStanding("hidden", ("hidden",)), VenueStanding("hidden", ("no",))]
     probe = [
         encode(each.values()) for each in (Transfer(ALICE, BOB, BOND, 1), Transfer(account("carol"), BOB, BOND, 9))
     ]

@@ -52,14 +52,7 @@ class SetCalendarRule:
         present = books.row(CalendarRow, key)
         if present is not None and acting_for(books, present.owner) != operation.by:
             raise Refused(Reason.NOT_PERMITTED, present.title)
-        opening, settlement, cut_off = (
-            operation.opening_minute,
-            operation.settlement_minute,
-            operation.cut_off_minute,
-        )
-        if not opening <= settlement < cut_off or "\0" in operation.name:
-            raise Refused(Reason.BAD_CALENDAR, f"calendar {operation.name}")
-        _require_sound(operation)
+        require_sound(operation)
         row = CalendarRow(
             operation.by if present is None else present.owner,
             operation.name,
@@ -67,9 +60,9 @@ class SetCalendarRule:
             operation.utc_offset,
             operation.weekend,
             operation.holidays,
-            opening,
-            cut_off,
-            settlement,
+            operation.opening_minute,
+            operation.cut_off_minute,
+            operation.settlement_minute,
             operation.late,
             operation.working_days,
             operation.half_days,
@@ -79,8 +72,10 @@ class SetCalendarRule:
         put_calendar(books, place, row)
 
 
-def _require_sound(operation: SetCalendar) -> None:
-    """That single days fit the others: ``bad_calendar`` names the first that does not."""
+def require_sound(operation: SetCalendar) -> None:
+    """Refuse a calendar whose times are out of sequence, or name the first day that does not fit the others."""
+    if not operation.opening_minute <= operation.settlement_minute < operation.cut_off_minute or "\0" in operation.name:
+        raise Refused(Reason.BAD_CALENDAR, f"calendar {operation.name}")
     holidays = set(operation.holidays)
     for day in operation.working_days:
         if weekday_of(day) not in operation.weekend:

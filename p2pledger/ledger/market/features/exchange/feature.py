@@ -74,6 +74,7 @@ EXCHANGE: Final = Feature(
         ),
         View("book_orders", views.book_orders, (_BOOK, CURSOR), Tells.OWN),
         View("traders", views.traders, (Account("venue"), Account("after", optional=True)), Tells.OWN),
+        View("venue_standing", views.venue_standing, (Account("venue"), views.ACCOUNTS), Tells.OWN),
     ),
     indexes=(),
     invariants=(check_orders, check_books),

@@ -11,7 +11,7 @@ from typing import Final
 
 from p2pledger.ledger import queries
 from p2pledger.ledger.books import Books
-from p2pledger.ledger.market.conditions.membership import acting_for
+from p2pledger.ledger.market.conditions.membership import acting_for, is_expelled
 from p2pledger.ledger.market.features.exchange import auction_price, uncrossing
 from p2pledger.ledger.market.features.exchange.matching import OrderBook
 from p2pledger.ledger.market.features.exchange.rows import (
@@ -30,6 +30,7 @@ from p2pledger.ledger.market.features.exchange.rows import (
     require_book,
     symbol_key,
 )
+from p2pledger.ledger.market.features.settlement.agreement import has_authorised
 from p2pledger.ledger.market.holdings.buckets import Encumbrance
 from p2pledger.ledger.market.reading.access import PAGE, NoView, Reading, optional
 from p2pledger.ledger.market.reading.budget import cursor_of
@@ -39,6 +40,7 @@ from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.trading import MAX_SYMBOL_BYTES, BookPhase, Side, TradingOrderStatus
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.trading import (
+    MAX_ACCOUNTS,
     MAX_LEVELS,
     BookDepth,
     BookLine,
@@ -50,12 +52,16 @@ from p2pledger.primitives.responses.trading import (
     Traders,
     TradingOrderLine,
     TradingOrders,
+    VenueStanding,
 )
 from p2pledger.primitives.responses.views import TaskLine
+from p2pledger.primitives.schema.fields import Account
+from p2pledger.primitives.schema.forms import ListOf
 from p2pledger.primitives.text.amounts import amount_text
 from p2pledger.primitives.text.prices import price_text
 from p2pledger.primitives.text.rates import NO_RATE, rate_text
 
+ACCOUNTS: Final = ListOf("accounts", Account("account"), 0, MAX_ACCOUNTS)
 BOOKS_PAGE: Final = 250
 MAX_SCREENED: Final = 2_000
 """The pricing steps of one indicative price. Anybody may ask for it, and a step costs far more than a row."""
@@ -140,6 +146,18 @@ def traders(read: Reading, fields: Fields) -> Traders:
     rows = read.books.rows(Trader, Trader.prefix(venue), Trader.key(venue, after) if after else None)
     members = tuple(key[33:65] for key, _ in islice(rows, PAGE + 1))
     return Traders(venue, members[:PAGE], members[PAGE - 1] if len(members) > PAGE else b"")
+
+
+def venue_standing(read: Reading, fields: Fields) -> VenueStanding:
+    """Whether a venue is expelled, and which of some accounts have authorised it to sign for them."""
+    venue, accounts = fields.binary("venue", 32), ACCOUNTS.read(fields)
+    read.require_account(venue)
+
+    def answer(is_so: bool, *readers: bytes) -> str:
+        return ("yes" if is_so else "no") if read.scope.may_read_any(readers) else "hidden"
+
+    authorities = (answer(has_authorised(read.books, venue, each), venue, each) for each in accounts)
+    return VenueStanding(answer(is_expelled(read.books, venue), venue), tuple(authorities))
 
 
 def tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:

@@ -1,0 +1,97 @@
+"""``p2pledger market venue apply`` and ``conformance``: the commands that read a venue file."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from dataclasses import asdict
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Final
+
+import typer
+
+from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
+from p2pledger.cli.output import ExitCode, command, counted, emit, say, table
+from p2pledger.cli.shared.sending import TimeoutOption
+
+if TYPE_CHECKING:
+    from p2pledger.venues.steps import Report
+
+FileArgument = Annotated[Path, typer.Argument(metavar="FILE", help="The venue file (TOML).")]
+_MAX_NAMED: Final = 10
+
+
+@command
+def apply(
+    file: FileArgument,
+    dry_run: Annotated[
+        bool, typer.Option("--dry-run", help="Check the file and show its difference from the ledger; send nothing.")
+    ] = False,
+    venue: Annotated[
+        list[str] | None, typer.Option("--venue", metavar="NAME", help="Only this venue; may be repeated.")
+    ] = None,
+    prune: Annotated[
+        bool, typer.Option("--prune", help="Also remove these venues' books, members and securities that it lacks.")
+    ] = False,
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    timeout: TimeoutOption = 60.0,
+    as_json: JsonOption = False,
+) -> None:
+    """Bring the venues of a file onto the ledger.
+
+    Every entry is checked first, and nothing is sent if one is bad (exit code 2). It sends what differs from the ledger
+    and can be signed here, and names the parties that must run it for the rest. Exit code 1 if the ledger refuses a
+    step. After a crash, run it again.
+
+    \b
+    Examples: p2pledger market venue apply venues.toml --dry-run
+              p2pledger market venue apply venues.toml --venue XHBR
+    """
+    import trio
+
+    from p2pledger.venues.apply import apply_venues
+
+    applying = partial(apply_venues, venues=venue or (), dry_run=dry_run, prune=prune, node=node, timeout_s=timeout)
+    report = trio.run(applying, file, directory)
+    if as_json:
+        summary = {"ok": report.ok, "is_complete": report.is_complete, "waits_for": report.waits_for}
+        emit("p2pledger.venue.apply/1", summary | asdict(report))
+    elif report.problems:
+        _print_problems(report)
+    else:
+        _print_steps(report)
+    if not report.ok:
+        raise SystemExit(ExitCode.USAGE if report.problems else ExitCode.FAILED)
+
+
+def _print_problems(report: Report) -> None:
+    """A bad default is a problem of every venue, and is printed once."""
+    alike = defaultdict(list)
+    for problem in report.problems:
+        alike[problem.key, problem.cause].append(problem)
+    for first, *others in alike.values():
+        print(f"{first}" + f" (also in {counted(len(others), 'other venue')})" * bool(others), flush=True)
+    say(f"{counted(len(alike), 'problem')}; nothing was sent")
+
+
+def _print_steps(report: Report) -> None:
+    from p2pledger.primitives.text.display import visible
+    from p2pledger.venues.steps import Status
+
+    rows = [
+        (step.venue, f"{step.kind} {step.subject}", step.change, step.status, step.refusal or ", ".join(step.waits_for))
+        for step in report.steps
+        if step.status is not Status.PRESENT
+    ]
+    if rows:
+        print(table(("venue", "step", "change", "status", "for"), rows))
+    counts = report.counts
+    print(", ".join(f"{counts[status]:,} {status}" for status in Status if counts[status]), flush=True)
+    if report.is_dry_run:
+        say("dry run: nothing was sent")
+    if counts[Status.EXTRA]:
+        say("Extra entries are only on the ledger. --prune removes them.")
+    if names := report.waits_for:
+        more = f" and {len(names) - _MAX_NAMED:,} more" * (len(names) > _MAX_NAMED)
+        say(visible(f"NOT COMPLETE: the same command must be run by {', '.join(names[:_MAX_NAMED])}{more}"))
