@@ -17,6 +17,7 @@ from tests.ledger.market.walk.books.auditor import Auditor
 from tests.ledger.market.walk.books.retirements import Retirements
 from tests.ledger.market.walk.episodes import Episode, draw_episode
 from tests.ledger.market.walk.room import KINDS, MINUTE_MS, Dice, Room, SeededDice
+from tests.ledger.market.walk.sessions import Blocks, draw_session
 from tests.ledger.market.walk.stage import Stage, founded
 from tests.ledger.market.walk.tally import Tally
 
@@ -34,6 +35,7 @@ _MAX_FILL = 12
 """Transactions in a block."""
 _EPISODE_STEPS = 220
 """An episode begins only if so many steps are left, so that most reach their end."""
+_SESSION_STEPS = 70
 _PACE_MS = 59 * MINUTE_MS
 """A task that is over an hour late proves an outage."""
 
@@ -110,6 +112,12 @@ class Walker:
             time_ms = max(time_ms, room.now_ms)
             yield send((), time_ms + cue) if isinstance(cue, int) else send(cue(), time_ms)
 
+    def trade(self, session: Blocks) -> Iterator[None]:
+        """Play a trading session, and yield after each block."""
+        self.tally.others["trading sessions"] += 1
+        for transactions, time_ms in session:
+            yield self.send([self.room.transaction(each) for each in transactions], time_ms)
+
     def upgrade(self) -> None:
         """Go on under the newest rules, with all open business. A block's header names its rules."""
         self.tally.others["upgrades from rules version 4"] += bool(self.stage.earlier_rules)
@@ -164,6 +172,8 @@ class Walker:
         while True:
             if self.stage.auditor and last - self.tally.steps > _EPISODE_STEPS and room.one_in(40):
                 yield from self.play(draw_episode(room))
+            if self.stage.rules_version >= 5 and last - self.tally.steps > _SESSION_STEPS and room.one_in(70):
+                yield from self.trade(draw_session(room))
             if self.stage.retirements and self.stage.rules_version >= 5 and room.one_in(10):
                 yield self.try_retention()
             match room.dice.below(20):

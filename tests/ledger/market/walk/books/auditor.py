@@ -33,6 +33,7 @@ from tests.ledger.market.walk.books.contracts import Contracts
 from tests.ledger.market.walk.books.customers import Customers
 from tests.ledger.market.walk.books.cycles import Cycles
 from tests.ledger.market.walk.books.debts import Debts
+from tests.ledger.market.walk.books.exchange import Exchange
 from tests.ledger.market.walk.books.income import Income
 from tests.ledger.market.walk.books.penalties import Penalties
 from tests.ledger.market.walk.books.records import Block, Task, differences
@@ -49,7 +50,7 @@ class Auditor:
         self._debts, self._income = Debts(dict(Books(version).rows(Obligation))), Income(self.counts)
         self._contracts, self._penalties = Contracts(self.counts), Penalties(self.counts)
         self._customers, self._cycles, self._repos = Customers(self.counts), Cycles(self.counts), Repos(self.counts)
-        self._board = Board(self.counts)
+        self._board, self._exchange = Board(self.counts), Exchange(self.counts)
         close_out = SimpleNamespace(must_sign=RULES[CloseOutRepos].must_sign, execute=self._close_out)
         self._rules = {**RULES, CloseOutRepos: close_out}
         self._handlers = {kind: partial(self._run, kind, handler) for kind, handler in agenda.HANDLERS.items()}
@@ -80,7 +81,7 @@ class Auditor:
         task = Task(kind, reference, place.time_ms, before, books, movements, changes, written)
         self.counts["changes of debts by scheduled tasks"] += len(task.debts)
         with self._containing():
-            for book in (self._debts, self._income, self._contracts, self._customers, self._cycles):
+            for book in (self._debts, self._income, self._contracts, self._customers, self._cycles, self._exchange):
                 self._findings += book.task(task)
             if place.rules_version >= 5:
                 self._findings += self._repos.task(task)
@@ -115,18 +116,20 @@ class Auditor:
     ) -> list[str]:
         """Enter the block that was watched, and return a sentence for each fault in it."""
         after, next_ms = outcome.version, next_due_ms(outcome.version)
+        movements = list(report.movements(outcome, batches))
         block = Block(
             place.time_ms,
             place.rules_version,
             Books(before),
             Books(after),
             operations,
-            [each.movement for each in report.movements(outcome, batches)],
+            [each.movement for each in movements],
             changed,
             has_backlog=next_ms is not None and next_ms < place.time_ms,
+            task_movements=sum(each.transaction is None for each in movements),
         )
         self._contracts.enter(block)
-        for book in (self._debts, self._income, self._penalties, self._customers):
+        for book in (self._debts, self._income, self._penalties, self._customers, self._exchange):
             self._findings += book.block(block)
         self._findings += self._board.block(block)
         found, self._findings = self._findings, []

@@ -63,7 +63,10 @@ class Task:
 
 @dataclass(frozen=True)
 class Block:
-    """``operations`` succeeded. ``has_backlog``: a task that was due is still in the queue."""
+    """``operations`` succeeded. ``has_backlog``: a task that was due is still in the queue.
+
+    The first ``task_movements`` of the movements are those of scheduled tasks.
+    """
 
     time_ms: int
     rules_version: int
@@ -73,6 +76,7 @@ class Block:
     movements: Sequence[Movement]
     rows: Sequence[ChangedRow]
     has_backlog: bool
+    task_movements: int = 0
 
     def changed(self, kind: Any) -> Iterator[tuple[bytes, Any, Any]]:
         """Yield (key, row before, row after) for the changed rows of a kind; None where there is no row."""
