@@ -4,7 +4,8 @@ Collection is a scheduled task (``features/obligations/``), so other transaction
 of units and their collection. Until then the units are *reserved*: the debtor may use only those above its debts.
 
 Units that return from the debtor's own encumbrance start a collection too, but are not reserved before it. Settlement
-frees committed units for an instant, and the trade has the prior right to them.
+frees committed units for an instant, and the trade has the prior right to them. Escrowed units are reserved at
+once: the debtor could cancel an offer or a trading order, and pass them on in the same transaction.
 
 An account has the flag INDEBTED while it has a ``Payable`` row. All other accounts stay on the bulk path.
 """
@@ -16,7 +17,7 @@ from typing import ClassVar, Final
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.custody import is_omnibus
 from p2pledger.ledger.market.conditions.held import disposable
-from p2pledger.ledger.market.holdings.buckets import FREE_SPOT
+from p2pledger.ledger.market.holdings.buckets import FREE_SPOT, Bucket
 from p2pledger.ledger.market.holdings.due import DueKind, schedule, unschedule
 from p2pledger.ledger.market.holdings.movement import Cause, Movement
 from p2pledger.ledger.rule import BlockContext, Refused
@@ -139,7 +140,7 @@ class DebtGuard:
             reserve(books, source, asset, 0)
         if target is None or movement.target_spot != FREE_SPOT:
             return
-        if target == source:
+        if target == source and movement.source_spot.bucket is not Bucket.ESCROWED:
             reserve(books, target, asset, 0, exempt=movement.amount)
         else:
             reserve(books, target, asset, movement.amount)

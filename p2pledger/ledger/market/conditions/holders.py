@@ -233,7 +233,8 @@ def judge(
     present = sum_of(books, asset, holder)
     if rules.most_holders and present == _NOTHING:
         count = holder_count(books, asset)
-        leaves = giver is not None and sum_of(books, asset, giver) == HolderSum(amount)
+        given = _NOTHING if giver is None else sum_of(books, asset, giver)
+        leaves = giver is not None and (given.amount, given.promised) == (amount, 0)  # An ask may want 2^64 or more.
         if count.amount + count.promised + 1 - int(leaves) > rules.most_holders:
             raise Refused(Reason.HOLDER_LIMIT, rule=rule_name(asset, f"{rules.most_holders} holders"))
     if rules.most_share_ppm:

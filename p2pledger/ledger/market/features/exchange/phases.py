@@ -3,6 +3,9 @@
 The timetable's task wakes on every day, so that it follows later changes of the calendar. On a day without business
 each entry closes the book. On a half-day, the entries after the cut-off all run at the cut-off. After an outage, the
 missed entries run in their order.
+
+An entry waits for the book's work, except while the book trades: there each block's orders could bring new work, and
+put the entry off for ever. That work then finishes in the new phase.
 """
 
 from __future__ import annotations
@@ -33,6 +36,7 @@ DELISTED_MS: Final = 3 * DAY_MS
 """A delisted book outlasts the rows of its finished orders."""
 _PAGE: Final = 16
 _CLOSED_PHASES: Final = (BookPhase.CLOSED, BookPhase.DELISTED)
+_TRADING_PHASES: Final = (BookPhase.CONTINUOUS, BookPhase.BATCH)
 
 
 def change_phase(book: OrderBook, phase: BookPhase) -> None:
@@ -46,7 +50,8 @@ def change_phase(book: OrderBook, phase: BookPhase) -> None:
     book.store(replace(row, phase=phase, must_close=row.must_close or phase in _CLOSED_PHASES))
     if phase is BookPhase.DELISTED:
         book.books.put(BookOfSecurity, BookOfSecurity.key(row.security, row.venue, book.id), None)
-        _wake_at(book, book.place.time_ms + DELISTED_MS)
+        book.store(replace(book.row, next_day=0))
+        _wake_at(book, book.place.time_ms + RETRY_MS)
     has_collected = row.phase.is_call or row.phase is BookPhase.BATCH
     begin(book, next_stage(book, ends_call=has_collected and not phase.is_call and phase is not BookPhase.DELISTED))
 
@@ -65,8 +70,11 @@ def follow_timetable(books: Books, place: BlockContext, reference: bytes) -> int
     """Scheduled task: applies the next entry of a timetable, or deletes a delisted book."""
     book = OrderBook(books, place, reference)
     row = book.row
-    if work_of(book) is not None:
+    if row.phase not in _TRADING_PHASES and work_of(book) is not None:
         _wake_at(book, place.time_ms + RETRY_MS)
+    elif row.phase is BookPhase.DELISTED and not row.next_day:  # Its last order has ended, perhaps after an outage.
+        book.store(replace(row, next_day=(place.time_ms + DELISTED_MS) // DAY_MS))
+        _wake_at(book, place.time_ms + DELISTED_MS)
     elif row.phase is BookPhase.DELISTED:
         books.put(BookRow, BookRow.key(reference), None)
         books.put(Ticker, Ticker.key(reference), None)

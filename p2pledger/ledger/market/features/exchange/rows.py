@@ -114,7 +114,8 @@ class BookRow(PartRow):
 
     ``tick_value`` is the money for one lot at one tick. Prices lie from ``lowest`` to ``highest``. ``must_close``: the
     book has closed, and the sweep of its orders has not begun. The timetable's next entry is number ``next_entry`` of
-    ``next_day``, and its task is at ``next_ms``; 0 without one.
+    ``next_day``, and its task is at ``next_ms``; 0 without one. A delisted book is deleted on ``next_day``, which is 0
+    until its orders have ended.
     """
 
     table: ClassVar[Table] = Table.ORDER_BOOKS

@@ -12,7 +12,8 @@ costs 1. While the ``Uncrossing`` row exists, the book's orders and cancellation
 
 Screening cancels an order that could not fill completely, so that it does not move the price. That includes one that
 crosses an order of its own party which the search has read before; bids are read first. A fill can still fail, if a
-freeze arrives between two blocks. The book may then stay crossed, and another round prices the rest.
+freeze arrives between two blocks. The book may then stay crossed, and another round prices the rest. After
+``MAX_ROUNDS`` the rest goes through MATCHING.
 
 An obstacle for the whole book, such as a suspended instrument, halts it instead of cancelling its orders.
 
@@ -49,6 +50,8 @@ from p2pledger.primitives.reasons import Reason
 
 PAGE_STEPS: Final = 32
 RETRY_MS: Final = 1_000
+MAX_ROUNDS: Final = 4
+"""Each round reads the crossing orders again, so orders that vanish one by one could make an auction quadratic."""
 
 
 def work_of(book: OrderBook) -> Uncrossing | None:
@@ -174,7 +177,7 @@ def _match(book: OrderBook, work: Uncrossing) -> Uncrossing:
     if bid is None or ask is None or bid.order.price < ask.order.price:
         return Uncrossing(Stage.CLEARING)
     if work.stage is Stage.FILLING and not bid.order.price >= work.low >= ask.order.price:
-        return Uncrossing(Stage.PRICING, work.round + 1)
+        return Uncrossing(Stage.PRICING, work.round + 1) if work.round < MAX_ROUNDS else Uncrossing(Stage.MATCHING)
     book.match(bid, ask, work.low)
     return work
 
