@@ -1,8 +1,9 @@
 """Four days of market business under the newest rules, drawn from a seed.
 
 Four dealers trade a security over its record date, lend to each other, run out of money and get new money. The calendar
-changes, the whole network goes down over a cut-off, and regulators renew a clawback during a backlog. In the end
-everybody gets enough to pay, so no debt may remain. Any transaction after the opening may be refused.
+changes, the whole network goes down over a cut-off, and regulators renew a clawback during a backlog. An order book
+opens with an auction, trades and is delisted. In the end everybody gets enough to pay, so no debt may remain. Any
+transaction after the opening may be refused.
 
 The business has its own members and register, so the ordinary orders of ``market.py`` run beside it undisturbed.
 """
@@ -26,16 +27,28 @@ from p2pledger.primitives.market.calendars import CloseDay, Lateness, ReopenDay,
 from p2pledger.primitives.market.contracts import AgreeContract, PublishValue
 from p2pledger.primitives.market.fails import AuthorisePenalties, SetFailRules
 from p2pledger.primitives.market.instructions import Instruct, Leg, Origin
+from p2pledger.primitives.market.instruments import SetVenue
 from p2pledger.primitives.market.obligations import PayObligation, SetOffObligations, WriteOffObligation
 from p2pledger.primitives.market.offers import PlaceOffer
 from p2pledger.primitives.market.orders import Order, Power
+from p2pledger.primitives.market.trading import (
+    AuctionRule,
+    BookPhase,
+    EnterTradingOrder,
+    SetBook,
+    SetBookPhase,
+    Side,
+    TimeInForce,
+)
 from p2pledger.primitives.names import account_named, asset_id, asset_text
 from p2pledger.primitives.text.dates import day_text
+from p2pledger.primitives.text.prices import PRICE_SCALE
 from p2pledger.primitives.text.rates import read_rate
 
 _DEALERS: Final = tuple(f"dealer-{letter}" for letter in "abcd")
 MEMBERS: Final = {
     "registrar": ("depository", "bank"),
+    "venue": ("venue",),
     "issuer": ("issuer",),
     "regulator": ("regulator",),
     "court": ("regulator",),
@@ -46,6 +59,7 @@ REGISTER: Final = Register("DEAL", "registrar", "Market business")
 _REGISTRAR, _ISSUER = account_named("registrar"), account_named("issuer")
 _SECURITY, _SEIZED = asset_id("US0378331005@DEAL"), asset_id("US5949181045@DEAL")
 _CASH, _LOAN_CASH = asset_id("USD@DEAL"), asset_id("CHF@DEAL")
+_LISTED, _BOOK_CASH = asset_id("DE0005140008@DEAL"), asset_id("EUR@DEAL")
 _MARKET: Final = "DEALS"
 _CALENDAR: Final = SetCalendar(_REGISTRAR, _MARKET, 1_440, (), (), 9 * 60, 22 * 60, 21 * 60, Lateness.MOVE)
 """Settlement at 21:00 and the cut-off at 22:00 UTC: late, so that a grace period ends after few hourly retries."""
@@ -72,6 +86,7 @@ class Plan:
         self.cues: list[Cue] = []
         for part in (self._open, self._trades, self._income, self._loans, self._clawback, self._disturb, self._close):
             part()
+        self._exchange()
         self.cues.sort(key=lambda cue: cue.time_ms)
 
     def _at(self, days: int, hour: float) -> int:
@@ -166,6 +181,31 @@ class Plan:
         self._send(0, *locked, order, Issue(_SEIZED, target, len(offers)), *offers)
         renewed = replace(order, salt=chance.randbytes(16), expires_ms=expires_ms + 9 * _HOUR_MS)
         self.cues.insert(0, Cue(expires_ms + 1, lambda _: [Release(holder, _SEIZED, 300, controller), renewed]))
+
+    def _exchange(self) -> None:
+        """A call whose auction takes several blocks, and continuous trading during the outage or before it."""
+        chance, venue = self._chance, account_named("venue")
+        book = SetBook(
+            venue, "LISTED", _LISTED, _BOOK_CASH, PRICE_SCALE, 1, auction_rule=chance.choice(list(AuctionRule))
+        )
+
+        def orders(count: int) -> list[Operation]:
+            sides = [Side(chance.randrange(2)) for _ in range(count)]
+            return [
+                EnterTradingOrder(
+                    *(chance.choice(self._dealers[side : side + 3]), chance.randbytes(16), book.id, side),
+                    *(chance.randrange(1, 9), chance.randrange(18, 23) * PRICE_SCALE, TimeInForce(chance.randrange(3))),
+                )
+                for side in sides
+            ]
+
+        assets = Define(_LISTED, 0, 0, _ISSUER, "Listed"), Define(_BOOK_CASH, 1, 0, _REGISTRAR, "Euro")
+        self._send(0, *assets, SetVenue(_REGISTRAR, _LISTED, venue, True), book)
+        funds = [Issue(asset, who, _PLENTY) for who in self._dealers for asset in (_LISTED, _BOOK_CASH)]
+        self._send(0, *funds, SetBookPhase(venue, book.id, BookPhase.CALL))
+        self._send(self._at(0, 12), *orders(30), SetBookPhase(venue, book.id, BookPhase.CONTINUOUS))
+        self._send(self._at(chance.randrange(3), 21.25), *orders(12))
+        self._send(self._at(36, 12), SetBookPhase(venue, book.id, BookPhase.DELISTED))
 
     def _disturb(self) -> None:
         """An outage over a cut-off, and a day that is closed or made a holiday, perhaps only for a while."""

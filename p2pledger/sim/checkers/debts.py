@@ -6,6 +6,7 @@ position from the events that do change it:
 
     issue, redemption, write-off   by the signed amount
     a trade that settles           by its legs
+    a fill of a trading order      by the quantity and the money that the order's row shows, within its limit
     a penalty                      by its amount, if the debtor was at fault
     a record date                  by the income of the holders, and of trades that settle after it
     a loan                         by the next events of its schedule; at a default, by its balance
@@ -31,6 +32,7 @@ from p2pledger.sim.checkers.books import History, digest, unpack
 from p2pledger.sim.evidence import BlockChanges, Evidence
 
 _HOLDINGS, _INSTRUCTIONS, _ACTIONS, _CONTRACTS, _FAILS, _OBLIGATIONS = 3, 30, 47, 48, 52, 62
+_ORDER_BOOKS: Final = 57
 _MARKET_CLAIM, _INCOME, _CONTRACT = 0, 1, 2
 _LATE, _ENDED, _DEFAULTED = 2, 3, 5
 _MINUTE_MS: Final = 60_000
@@ -107,6 +109,8 @@ class MarketBooks:
         self._announced: list[Any] = []
         self._recorded: list[Any] = []
         self._loans: dict[bytes, _Loan] = {}
+        self._listed = b"", b""
+        self._filled: dict[bytes, tuple[int, int]] = {}
 
     def enter(self, block: BlockChanges, operations: list[Any]) -> Iterator[str]:
         for action in [each for each in self._announced if block.time_ms // _DAY_MS > each[8]]:
@@ -134,6 +138,8 @@ class MarketBooks:
                 yield from self._fine(self._instructions[key[1:33]], new)
             elif (table, key[0]) == (_CONTRACTS, 1) and old and key[1:33] in self._loans:
                 statuses[key[1:33]] = old[3], new[3]
+            elif table == _ORDER_BOOKS and key[0] in (0, 1) and new:
+                yield from self._fill(new[1], key[1:33] if key[0] else key[5:37])
         yield from self._service_loans(statuses, block.time_ms // _DAY_MS)
         # Between the record date and the last market claim, the ledger shows income neither as paid nor as owed.
         is_paying = any(key[0] in (7, 19) or (key[0] == 1 and row[5] < 4) for key, row in self._rows[_ACTIONS].items())
@@ -154,6 +160,8 @@ class MarketBooks:
             yield f"the loan to {self._names[loan.borrower]} has not ended"
         if 2 * self.counts["trades"] != len(self._instructions):
             yield "a funded trade has not settled"
+        if self._rows[_ORDER_BOOKS]:
+            yield "a delisted book has left rows in the state"
 
     def _operate(self, operation: Any, debtors: dict[bytes, bytes]) -> None:
         match operation:
@@ -185,6 +193,18 @@ class MarketBooks:
             case (134, creditor, obligation, asset, amount, *_):
                 self.counts["write-offs"] += 1
                 self._move(creditor, debtors[obligation], asset, amount)
+            case (161, _, _, security, money, *_):
+                self._listed = security, money
+
+    def _fill(self, order: Any, identifier: bytes) -> Iterator[str]:
+        _, account, is_ask, limit, _, filled, value, *_ = order
+        (security, money), (had_filled, had_value) = self._listed, self._filled.get(identifier, (0, 0))
+        sign, self._filled[identifier] = -1 if is_ask else 1, (filled, value)
+        self.counts["fills"] += filled > had_filled
+        self._expected[security, account] += sign * (filled - had_filled)
+        self._expected[money, account] -= sign * (value - had_value)
+        if sign * (value * 10**8 - filled * limit) > 0:
+            yield f"an order of {self._names[account]} filled beyond its limit"
 
     def _move(self, source: bytes, target: bytes, asset: bytes, amount: int) -> None:
         self._expected[asset, source] -= amount

@@ -27,6 +27,7 @@ from p2pledger.primitives.market import (
     parties,
     recovery,
     repos,
+    trading,
 )
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.credit import CommitUnits
@@ -44,6 +45,12 @@ from tests.ledger.market.walk.walker import Walker
 ALICE, BOB = account("alice"), account("bob")
 _STAGES, _STEPS = 20, 40
 """The limits of one pursuit."""
+_BOOK = trading.SetBook(account("sse"), "BOND", BOND, CASH, 10**6, 1)
+_DELISTED, _REDEMPTION = trading.BookPhase.DELISTED, actions.ActionKind.REDEMPTION
+_OF_ORDERS = (
+    "reason book_closed", "reason bad_trading_order", "reason off_limits", "reason not_filled",
+    "reason trading_order_ended", "due work trading_order_expiry", "due work uncross_book",
+)  # fmt: skip
 
 Draw = Callable[[Room], list[Operation]]
 
@@ -145,6 +152,17 @@ _DRAWS: dict[str, Draw] = {
         ("reason unknown_posting", "reason bad_posting", "reason not_addressed"), _kinds(board.AcceptQuote)
     ),
     "reason too_many_quotes": _two_accounts_quote,
+    **dict.fromkeys(_OF_ORDERS, _kinds(trading.EnterTradingOrder, trading.CancelTradingOrder, trading.SetBookPhase)),
+    "reason bad_book": lambda room: [replace(_BOOK, lot=0)],
+    "reason unknown_book": lambda room: [trading.HaltBook(_BOOK.venue, bytes(32), True)],
+    "reason unknown_trading_order": lambda room: [trading.CancelTradingOrder(ALICE, bytes(32))],
+    "due work book_timetable": lambda room: [_BOOK, trading.SetBookPhase(_BOOK.venue, _BOOK.id, _DELISTED)],
+    "due work delist_books": lambda room: [
+        _BOOK,
+        actions.AnnounceAction(
+            account("issuer"), room.salt(), _REDEMPTION, BOND, 1, CASH, 1, room.today, room.today + 1
+        ),
+    ],
     "reason retired": _ended_escrow,
     "reason before_window": lambda room: [replace(_trade(room), trade_day=room.today - 100)],
     "reason beyond_powers": _kinds(governance.Decree),

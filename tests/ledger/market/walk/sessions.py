@@ -25,6 +25,7 @@ from p2pledger.primitives.market.trading import (
     CancelTradingOrder,
     EnterTradingOrder,
     HaltBook,
+    PhaseChange,
     SetBook,
     SetBookPhase,
     Side,
@@ -176,6 +177,10 @@ def crowded(room: Room) -> Blocks:
     traders = TRADERS
     founding, terms = _own_security(room, traders, 2_000)
     session, is_auction = Session(room, _plain(terms, auction_rule=terms.auction_rule), traders), not room.one_in(3)
+    if room.one_in(2):  # The next entry of this timetable comes while the book is busy.
+        minute, phase = (room.now_ms // 60_000 + 2) % 1_440, room.pick((BookPhase.CALL, BookPhase.CLOSED))
+        entries = sorted({(minute + 720) % 1_440: BookPhase.CONTINUOUS, minute: phase}.items())
+        session.terms = replace(session.terms, timetable=tuple(PhaseChange(*each) for each in entries))
     yield from session.run(founding, 0)
     if is_auction:
         bids, asks = (session.crowd(side, room.pick((20, 45)), range(17, 24)) for side in Side)
@@ -186,7 +191,7 @@ def crowded(room: Room) -> Blocks:
         yield session.crowd(side, room.pick((256, 257, 330)), (19, 20, 21)), room.now_ms
         terms = terms.id, side.opposite, 600, FEN * (21 if side else 19), room.pick(tuple(TimeInForce))
         last = EnterTradingOrder(traders[side.opposite], room.salt(), *terms)
-    yield [[last]], room.now_ms
+    yield [[last]], max(room.now_ms, session.row.next_ms - 1_500 if session.row else 0)
     yield from session.blocks(8)
     yield [[SetBookPhase(VENUE, session.terms.id, BookPhase.DELISTED)]], room.now_ms
 

@@ -18,7 +18,7 @@ from p2pledger.primitives.schema.forms import Operation
 BEYOND = {
     Reason.RESTRICTED: "no rule refuses so any more: what flags forbid, guards refuse by reasons of their own",
     Reason.INTERNAL_FAULT: "a fault fails the walk",
-    Reason.BLOCK_FULL: "work is not counted on the stages",
+    Reason.BLOCK_FULL: "work is not counted on the stages, so only a busy order book gives it",
 }
 """Reasons of receipts that no walk can meet, and why."""
 

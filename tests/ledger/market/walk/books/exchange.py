@@ -58,13 +58,13 @@ def _require(condition: object, finding: str) -> None:
 class Exchange:
     """``changes`` are the phases that this block's tasks set (None: deleted), each after the book's open quantity then.
 
-    Tasks only lower that quantity, so it places a change among their movements.
+    Tasks only lower that quantity, so it places a change among their movements. The flag says that the book was busy.
     """
 
     counts: Counter[str]
     books: dict[bytes, OrderBook] = field(default_factory=dict)
     members: set[tuple[bytes, bytes]] = field(default_factory=set)
-    changes: dict[bytes, deque[tuple[int, BookPhase | None]]] = field(default_factory=dict)
+    changes: dict[bytes, deque[tuple[int, BookPhase | None, bool]]] = field(default_factory=dict)
     turns: int = 0
 
     def task(self, task: Task) -> Iterator[str]:
@@ -81,7 +81,8 @@ class Exchange:
             if not is_right:
                 yield f"a task moved book {was.symbol} into a phase that is not in its timetable"
             ticker = rows.ticker_of(task.before, key[1:33])
-            self.changes.setdefault(key[1:33], deque()).append((ticker.bid_total + ticker.ask_total, phase))
+            is_busy = task.before.row(rows.Uncrossing, rows.Uncrossing.key(key[1:33])) is not None
+            self.changes.setdefault(key[1:33], deque()).append((ticker.bid_total + ticker.ask_total, phase, is_busy))
             self.counts[f"exchange: phases set by {task.kind.name.lower()}"] += 1
 
     def block(self, block: Block) -> Iterator[str]:
@@ -139,10 +140,11 @@ class _Replay:
     def _phase_changes(self) -> None:
         for identifier, changes in self.exchange.changes.items():
             while changes and changes[0][0] == sum(order.rest for order in self.books[identifier].orders.values()):
-                if (phase := changes.popleft()[1]) is None:
+                _, phase, is_busy = changes.popleft()
+                if phase is None:
                     _require(not self.books.pop(identifier).orders, "a book was deleted with its orders")
                 else:
-                    self.books[identifier].change_phase(phase)
+                    self.books[identifier].change_phase(phase, is_busy=is_busy)
 
     def _uncross(self, book: OrderBook) -> None:
         work, pair = book.uncrossing, book.crossing()
@@ -249,7 +251,7 @@ class _Replay:
         asset, amount = book.reserve(order)
         self._moved("a reserve", asset, amount, order.account, FREE_SPOT, order.account, _spot(order))
         self._require_free_to_fill(book, order, order.rest, price)
-        book.orders[order.id], book.uncrossing, book.was_halted = order, None, False
+        book.orders[order.id], book.uncrossing, book.was_halted, book.was_busy = order, None, False, False
         self.joined.add(act.book)
         self._count(f"orders entered, {book.phase.name.lower()}")
         if book.phase is BookPhase.CONTINUOUS:
@@ -378,7 +380,7 @@ class _Replay:
             is_true = order.has_expired(self.now_ms) or (is_at_close and (not book.uncrossing or book.was_halted))
             stated += " at the close" * (not order.has_expired(self.now_ms))
         elif reason is Reason.NOT_FILLED:
-            is_over = book.phase not in CALLS and (not book.uncrossing or book.was_halted)
+            is_over = (book.phase not in CALLS or book.was_busy) and (not book.uncrossing or book.was_halted)
             is_true = time_in_force is TimeInForce.IOC and is_over
         elif reason is Reason.BOOK_CLOSED:
             is_true = book.phase is BookPhase.DELISTED

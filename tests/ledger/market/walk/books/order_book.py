@@ -64,6 +64,7 @@ class OrderBook:
     """``unit`` is the money for one smallest unit at a price of 1.
 
     ``is_closing`` and ``was_halted`` last until the book is idle. ``phase_set_ms``: when the venue last set the phase.
+    ``was_busy``: the phase began while the work of the one before it went on.
     """
 
     terms: SetBook
@@ -74,6 +75,7 @@ class OrderBook:
     phase_set_ms: int = -1
     is_halted: bool = False
     was_halted: bool = False
+    was_busy: bool = False
     is_closing: bool = False
     uncrossing: Uncrossing | None = None
     busy_blocks: int = 0
@@ -101,7 +103,7 @@ class OrderBook:
         low, high = (floor(self.reference * (1 + sign * rate) / tick + _HALF) * tick for sign in (-1, 1))
         return min(max(tick, low), greatest), min(max(tick, high), greatest)
 
-    def change_phase(self, phase: BookPhase) -> None:
+    def change_phase(self, phase: BookPhase, *, is_busy: bool = False) -> None:
         if phase is self.phase:
             return
         self.take_closing_price()
@@ -109,6 +111,9 @@ class OrderBook:
             self.last_price = 0
         has_collected, self.phase = self.phase in (*CALLS, BookPhase.BATCH), phase
         self.is_closing |= phase in SHUT
+        self.was_busy = is_busy or (self.was_busy and phase in CALLS)
+        if is_busy and phase is not BookPhase.DELISTED:
+            return
         if phase in CALLS or phase is BookPhase.DELISTED:
             self.uncrossing = None
         elif has_collected or phase is not BookPhase.CLOSED:
