@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
+from copy import deepcopy
 from dataclasses import replace
 from functools import cache
 
@@ -12,6 +13,7 @@ from typer.testing import CliRunner
 from p2pledger.cli.measurement.sim import app
 from p2pledger.ledger.market import agenda
 from p2pledger.ledger.market.features.contracts.rows import ContractRow
+from p2pledger.ledger.market.features.exchange.rows import FinishedOrder
 from p2pledger.ledger.market.features.obligations import collection
 from p2pledger.ledger.market.holdings.due import DueKind
 from p2pledger.primitives.chain.versions import NEWEST_RULES, Gate
@@ -63,6 +65,7 @@ def test_one_run_has_every_kind_of_business():
     faults, counts = audit(evidence, replay(evidence))
     assert not faults
     assert counts >= Counter(("trades", "penalties", "market claims", "defaults", "payments", "set-offs", "write-offs"))
+    assert counts["fills"] > 10
 
 
 def test_the_books_agree_while_finished_records_retire():
@@ -75,6 +78,18 @@ def test_the_books_agree_while_finished_records_retire():
 def test_a_debt_that_falls_without_a_payment_is_found(monkeypatch):
     monkeypatch.setattr(collection, "move", lambda *_: None)
     assert "neither paid nor owed" in findings(alone(6))
+
+
+def test_a_fill_that_no_order_shows_is_found():
+    evidence = deepcopy(sound(4))
+    at, block = next((at, x) for at, x in enumerate(evidence.changes) if any(map(_is_filled_order, x.rows)))
+    evidence.changes[at] = replace(block, rows=tuple(row for row in block.rows if not _is_filled_order(row)))
+    assert "neither paid nor owed" in audit(evidence, replay(evidence))[0][0]
+
+
+def _is_filled_order(row):
+    table, key, value = row
+    return (table, key[0]) == (FinishedOrder.table, FinishedOrder.kind) and FinishedOrder.decode(value).order.filled
 
 
 @pytest.mark.parametrize(("since", "finding"), [(5, "fault_contained"), (NEWEST_RULES + 1, "exception: node-0")])
