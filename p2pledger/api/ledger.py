@@ -19,7 +19,7 @@ import logging
 import os
 import time
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping, Sequence
-from dataclasses import replace
+from dataclasses import astuple, replace
 from datetime import timedelta
 from decimal import Decimal
 from functools import partial
@@ -27,8 +27,10 @@ from typing import Any, Final, TypeVar
 
 import trio
 
+from p2pledger.api import trading
 from p2pledger.api.arguments import checked
 from p2pledger.api.board import Posting, board_of, negotiations_of, postings_of
+from p2pledger.api.book_names import book_named, books_of, trading_order_named, trading_orders_of
 from p2pledger.api.client import Client, ConnectionLost, Outcome, TimedOut
 from p2pledger.api.drafts import Draft
 from p2pledger.api.events import Events
@@ -51,6 +53,7 @@ from p2pledger.primitives.notation.operations import operation_of
 from p2pledger.primitives.notation.values import Names, field_value
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.responses.keys import Recovery
+from p2pledger.primitives.responses.trading import MAX_LEVELS
 from p2pledger.primitives.schema.fields import Account
 from p2pledger.primitives.text.amounts import IN_SMALLEST_UNITS
 from p2pledger.primitives.text.display import html_table
@@ -271,6 +274,135 @@ class Ledger:
         names = await self._names_again(fresh=True)
         party = await self._account(who, names)
         return postings_of(await self._answered(lambda: negotiations_of(self.client, party)), names)
+
+    @checked
+    async def books(self, *, venue: str = "", security: str = "", symbol: str = "") -> list[trading.Book]:
+        """Return the order books that pass the filters. ``market.set_book`` lists a security in a new one."""
+        names = await self._names_with(venue, fresh=True)
+        answer = await self._answered(lambda: books_of(self.client, names, venue, security, symbol))
+        return [trading.book_of(line, names) for line in answer.statement.lines]
+
+    @checked
+    async def book(self, book: str) -> trading.Book:
+        """Return an order book by ``SYMBOL@VENUE``, or by a symbol that only one venue has."""
+        return (await self.depth(book, levels=0)).book
+
+    @checked
+    async def depth(self, book: str, *, levels: int = 10) -> trading.Depth:
+        """Return up to 1,000 price levels of each side of a book, and in a call its indicative price."""
+
+        async def ask(names: Names) -> trading.Depth:
+            identifier = (await book_named(self.client, names, book)).book
+            return trading.depth_of((await self.client.book(identifier, levels=levels)).statement, names)
+
+        if levels > MAX_LEVELS:
+            raise InvalidInput(f"a depth has at most {MAX_LEVELS:,} levels", code="usage")
+        return await self._answered(lambda: self._with_names(ask))
+
+    @checked
+    async def trading_orders(self, who: str = "", *, book: str = "") -> list[trading.TradingOrder]:
+        """Return a party's open trading orders, or those in one book. Without ``who``, a venue gets all in its book."""
+        names = await self._names_with(who, fresh=True)
+        answer = await self._answered(lambda: trading_orders_of(self.client, names, who, book))
+        return [trading.order_of(line, names) for line in answer.statement.lines]
+
+    @checked
+    async def trading_order(self, order: str | bytes, *, by: str = "") -> trading.TradingOrder:
+        """Return a trading order by its ``id`` or a prefix, or an open one of ``by`` by its own reference."""
+
+        async def ask(names: Names) -> trading.TradingOrder:
+            account = await self._account(by, names) if by else b""
+            identifier = await trading_order_named(self.client, names, order, account)
+            return trading.order_of((await self.client.trading_order(identifier)).statement, names)
+
+        return await self._answered(lambda: self._with_names(ask))
+
+    @checked
+    async def buy(
+        self,
+        /,
+        who: str,
+        book: str,
+        quantity: str | int | Decimal,
+        *,
+        price: str | int | Decimal | None = None,
+        market: bool = False,
+        time_in_force: str = "",
+        once: str = "",
+        timeout_s: float = 60.0,
+        **fields: Written,
+    ) -> trading.OrderOutcome:
+        """Enter a bid at the limit ``price``, or a ``market`` order that it caps. The outcome has the ``order``.
+
+        ``time_in_force`` is day, gtc, ioc or fok. ``fields`` are the others of ``enter_trading_order``, such as
+        ``reference`` and ``expires_ms``.
+        """
+        terms = trading.order_terms(price, market, time_in_force, **fields)
+        return await self._ordered(
+            {**terms, "by": who, "book": book, "side": "buy", "quantity": quantity}, once, timeout_s
+        )
+
+    @checked
+    async def sell(
+        self,
+        /,
+        who: str,
+        book: str,
+        quantity: str | int | Decimal,
+        *,
+        price: str | int | Decimal | None = None,
+        market: bool = False,
+        time_in_force: str = "",
+        once: str = "",
+        timeout_s: float = 60.0,
+        **fields: Written,
+    ) -> trading.OrderOutcome:
+        """Enter an ask, with the arguments of ``buy``."""
+        terms = trading.order_terms(price, market, time_in_force, **fields)
+        return await self._ordered(
+            {**terms, "by": who, "book": book, "side": "sell", "quantity": quantity}, once, timeout_s
+        )
+
+    @checked
+    async def replace_trading_order(
+        self,
+        order: str | bytes,
+        *,
+        by: str = "",
+        quantity: str | int | Decimal | None = None,
+        price: str | int | Decimal | None = None,
+        time_in_force: str = "",
+        expires_ms: str | int | None = None,
+        reference: str = "",
+        once: str = "",
+        timeout_s: float = 60.0,
+    ) -> trading.OrderOutcome:
+        """Replace a trading order, keeping the terms that are not given. ``quantity`` includes what has filled."""
+        terms = trading.replacement_terms(order, by, quantity, price, time_in_force, expires_ms, reference)
+        return await self._ordered(terms, once, timeout_s)
+
+    @checked
+    async def cancel_trading_order(
+        self, order: str | bytes, *, by: str = "", once: str = "", timeout_s: float = 60.0
+    ) -> trading.OrderOutcome:
+        """Cancel the rest of a trading order, named as in ``trading_order``. ``by`` may be the book's venue."""
+
+        async def ask(names: Names) -> bytes:
+            return await trading_order_named(self.client, names, order, await self._account(by, names) if by else b"")
+
+        identifier = await self._answered(lambda: self._with_names(ask), timeout_s)
+        fields: dict[str, Written] = {"order": identifier.hex(), **({"by": by} if by else {})}
+        outcome = await self.all_of([("cancel_trading_order", fields)], once=once, timeout_s=timeout_s)
+        return await self._with_order(outcome, identifier)
+
+    async def _ordered(self, fields: Mapping[str, Written], once: str, timeout_s: float) -> trading.OrderOutcome:
+        outcome = await self.all_of([("enter_trading_order", fields)], once=once, timeout_s=timeout_s)
+        return await self._with_order(outcome, bytes.fromhex(outcome.made))
+
+    async def _with_order(self, outcome: Outcome, identifier: bytes) -> trading.OrderOutcome:
+        line = await trading.order_after(self.client, identifier) if outcome.ok else None
+        order = None if line is None else trading.order_of(line, self._names or Names())
+        return replace(trading.OrderOutcome(*astuple(outcome)), order=order)
 
     async def _made(self, operations: Sequence[tuple[str, Mapping[str, Written]]]) -> list[Operation]:
         spoken: list[tuple[str, Mapping[str, Written]]] = []

@@ -47,6 +47,11 @@ def is_prefix(text: object) -> bool:
     return isinstance(text, str) and _PREFIX.fullmatch(text) is not None
 
 
+def is_whole(text: str) -> bool:
+    """Return whether a text is all 64 digits of an identifier."""
+    return _WHOLE.fullmatch(text) is not None
+
+
 async def identifier_named(client: Questions, kind: str, name: str | bytes) -> bytes:
     """Return the identifier of a record of a kind, given in full or by a prefix.
 
@@ -87,7 +92,7 @@ async def line_named(client: Questions, kind: str, text: str) -> IdentifierLine:
             others = [line for line in lines if line.id != found.id]
             lines = [IdentifierLine(found.id, kind, f"number {found.number}", found.number), *others]
     if len(lines) > 1:
-        raise _ambiguous(text, f"{kind}s", [(line.id, line.detail) for line in lines])
+        raise ambiguous(text, f"{kind}s", [(line.id, line.detail) for line in lines])
     if not lines:
         hint = "" if has_index else "The nodes have no index. Only an index (--index) can search the past"
         why = f"no identifier that you may read begins with {text}"
@@ -133,7 +138,7 @@ async def _matches(client: Questions, kind: str, digits: str) -> tuple[list[Iden
     return lines + [line for line in past or () if all(line.id != each.id for each in lines)], past is not None
 
 
-def _ambiguous(text: str, kinds: str, candidates: Sequence[tuple[bytes, str]]) -> InvalidInput:
+def ambiguous(text: str, kinds: str, candidates: Sequence[tuple[bytes, str]]) -> InvalidInput:
     """Each candidate is shown with enough digits to tell it from the others."""
     length = next((n for n in (16, 32) if len({each.hex()[:n] for each, _ in candidates}) == len(candidates)), 64)
     shown = [f"{each.hex()[:length]} {detail}".strip() for each, detail in candidates]
@@ -168,10 +173,13 @@ def _account_prefixes(given: object) -> Iterator[str]:
 
 def record_kinds(form: Form) -> dict[str, str]:
     """Return the kind of record that each identifier field of an operation names."""
+    from p2pledger.primitives.market.trading import CancelTradingOrder
     from p2pledger.primitives.schema.fields import Reference
 
     fields = [field.name for field in form if isinstance(field, Reference)]
-    kinds = {"lifts": "order", "answers": "posting", "quote": "posting"}
+    kinds = {"lifts": "order", "answers": "posting", "quote": "posting", "replaces": "trading_order"}
+    if form is CancelTradingOrder.form:
+        kinds["order"] = "trading_order"
     return {name: fields[0] if name == "against" else kinds.get(name, name) for name in fields}
 
 
@@ -187,6 +195,7 @@ async def completed(
     client: Questions, names: Names, operation: str, fields: Mapping[str, Any]
 ) -> tuple[dict[str, Any], Names]:
     """Return the fields of an operation with whole identifiers, and ``names`` for its accounts."""
+    from p2pledger.api.book_names import with_trading_fields
     from p2pledger.primitives.notation.operations import list_items
     from p2pledger.primitives.notation.values import operation_kind
     from p2pledger.primitives.schema.fields import PublicKey
@@ -194,6 +203,7 @@ async def completed(
 
     form, given = operation_kind(operation).form, dict(fields)
     names = await with_accounts(client, names, [given.get(field.name) for field in form if _has_account(field)])
+    given = await with_trading_fields(client, names, operation, given)
     for field, kind in record_kinds(form).items():
         text = given.get(field)
         if not isinstance(text, str) or not text or _WHOLE.fullmatch(text):
@@ -233,7 +243,7 @@ async def _encumbrances_named(
         controller, digits = names.find_account(text), text.lower() if is_prefix(text) else None
         found = [(key, what) for key, what in held.items() if key == controller or key.hex()[: len(text)] == digits]
         if len(found) > 1:
-            raise _ambiguous(text, "encumbrances", found)
+            raise ambiguous(text, "encumbrances", found)
         if not found:
             raise InvalidInput(
                 f"{text!r} names no lock or encumbrance of this holder" + (f" in {asset_text(asset)}" if asset else ""),
@@ -294,7 +304,7 @@ async def instruction_named(
         )
     raise InvalidInput(
         f"{text} names {len(lines)} instructions",
-        why=_ambiguous(text, "instructions", senders).why,
+        why=ambiguous(text, "instructions", senders).why,
         hint="Give the first digits of one identifier. 'instruction show' and 'simulate' also take the sender, as --by",
         code="unknown_instruction",
     )
@@ -426,7 +436,7 @@ async def record_named(client: Questions, names: Names, name: str | bytes, *, by
     others = [line for kind in kinds for line in await past_identifiers(client, kind, name) or ()]
     if others and len(others) + len(lines) > 1:
         described = [(line.id, f"{line.kind} {line.detail}") for line in others]
-        raise _ambiguous(name, "records", [*((line.id, INSTRUCTION) for line in lines), *described])
+        raise ambiguous(name, "records", [*((line.id, INSTRUCTION) for line in lines), *described])
     if others:
         return others[0].id
     return (

@@ -63,6 +63,10 @@ _TX: Final = _group(
         _send("decline-draft", "decline_draft", "See 'draft decline'."),
         _send("agree-contract", "agree_contract", "See 'contract agree'."),
         _send("service-bond", "service_bond", "See 'contract service'."),
+        Entry("set-book-phase", "See 'book phase'.", operation="set_book_phase"),
+        Entry("halt-book", "See 'book halt'.", operation="halt_book"),
+        Entry("enter-trading-order", "See 'book buy'.", operation="enter_trading_order"),
+        Entry("cancel-trading-order", "See 'book cancel'.", operation="cancel_trading_order"),
         _send("set-recovery", "set_recovery", "See 'account recovery set'."),
         _send("start-recovery", "start_recovery", "See 'account recovery start'."),
         _send("order-recovery", "order_recovery", "See 'account recovery order'."),
@@ -142,6 +146,25 @@ _CONTRACT: Final = _group(
     target="trading.contract_files:app",
 )
 
+_BOOK: Final = _group(
+    "book",
+    "Run order books and auctions, and trade in them.",
+    Entry("list", "List the books, with their best prices.", "trading.book:books"),
+    Entry("show", "Show a book's terms, depth and indicative price.", "trading.book:show"),
+    Entry("buy", "Enter a bid: a limit or market order.", "trading.book_sending:buy"),
+    Entry("sell", "Enter an ask: a limit or market order.", "trading.book_sending:sell"),
+    Entry("replace", "Change the terms of a trading order.", "trading.book_sending:replace"),
+    Entry("cancel", "Cancel a trading order.", "trading.book_sending:cancel"),
+    Entry("orders", "List the open trading orders of a party or a book.", "trading.book:orders"),
+    Entry("order", "Show a trading order, open or finished.", "trading.book:order"),
+    Entry("set", "As a venue, list a security or change a book's terms.", operation="set_book"),
+    Entry("phase", "Move a book into another trading phase.", "trading.book_sending:phase"),
+    Entry("halt", "Halt a book.", "trading.book_sending:halt"),
+    Entry("resume", "Resume a halted book.", "trading.book_sending:resume"),
+    Entry("admit", "Admit a party to a venue's books, or end that.", operation="admit_trader"),
+    Entry("members", "List the parties that a venue has admitted.", "trading.book:members"),
+)
+
 _MARKET: Final = _group(
     "market",
     "Calendars, venues, offers, limits, penalties and debts.",
@@ -206,16 +229,6 @@ _MARKET: Final = _group(
         _send("pay", "pay_obligation", "Pay an obligation, in full or in part."),
         _send("set-off", "set_off_obligations", "Set off two mutual obligations."),
         _send("write-off", "write_off_obligation", "Forgive an amount of an obligation."),
-    ),
-    _group(
-        "book",
-        "Run order books, and trade in them.",
-        Entry("set", "List a security, or change a book's terms.", operation="set_book"),
-        Entry("phase", "Move a book into another trading phase.", operation="set_book_phase"),
-        Entry("halt", "Halt or resume a book.", operation="halt_book"),
-        Entry("admit", "Admit a party to a venue's books.", operation="admit_trader"),
-        Entry("enter", "Enter a trading order.", operation="enter_trading_order"),
-        Entry("cancel", "Cancel a trading order.", operation="cancel_trading_order"),
     ),
     _send("publish-value", "publish_value", "Publish a price or a rate for a date."),
 )
@@ -418,6 +431,7 @@ SECTIONS: Final = {
         _TX,
         Entry("import", "Import a market from a workbook or CSV files.", "trading.importing:import_files"),
         _group("draft", "Collect several parties' signatures for a transaction.", target="trading.drafts:app"),
+        _BOOK,
         _INSTRUCTION,
         _group("message", "Receive and write ISO 20022 messages.", target="trading.messages:app"),
         _FIX,
@@ -434,13 +448,11 @@ SECTIONS: Final = {
         _ASSET,
         _MONEY,
     ),
-    "Report and verify": (
+    "Report, verify and operate": (
         _REPORT,
         _AUDIT,
         _PROOF,
         Entry("verify", "Verify stored data offline, from the genesis on.", "proofs.verify:verify"),
-    ),
-    "Operate": (
         _NODE,
         _NETWORK,
         _group("keys", "Create, encrypt and inspect key files.", target="operating.keys:app"),

@@ -110,6 +110,11 @@ _NEXT = {
     "second_approver": "Name two parties of role regulator, who both sign",
     "identifier_used": "It was entered before, so do not send it again. A new record needs another --salt",
     "before_window": "Check with 'p2pledger instruction show' whether it has settled; if not, agree a later trade date",
+    "venue_off": "The asset's depository enables a venue with 'p2pledger market venue enable'",
+    "book_closed": "'p2pledger book show' shows the book's phase",
+    "off_limits": "'p2pledger book show' shows the price limits",
+    "not_filled": "'p2pledger book show' shows the depth; --ioc takes a partial fill",
+    "trading_order_ended": "'p2pledger book order' shows how it ended",
     "retired": "Nothing can change it any more; 'p2pledger proof record' shows how it ended",
 }
 """The next step after a refusal, by reason. Other reasons refer to the operation's reference."""

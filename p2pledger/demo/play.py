@@ -21,6 +21,7 @@ from typing import Any, Final
 
 import trio
 
+from p2pledger.api.book_names import with_trading_fields
 from p2pledger.api.client import Client, RequestFailed
 from p2pledger.api.zones import ZONED, with_offsets
 from p2pledger.cluster.consortium import suggestion
@@ -248,6 +249,7 @@ class _Player:
         for number, call in enumerate(act.calls):
             given, _ = with_offsets(call.operation, self._expanded(call.fields), self._now_ms)
             names = await self._names(client, call.operation, given)
+            given = await with_trading_fields(client, names, call.operation, given)
             operations.append(operation_of(call.operation, given, names, self._salt(f"{step.number}.{number}")))
         transaction = await client.draft(operations, self._account(act.by), salt=self._salt(str(step.number)))
         data = transaction.sign(self._keypair(name) for name in act.sign)

@@ -16,10 +16,12 @@ from p2pledger.primitives.market.drafts import PostDraft
 from p2pledger.primitives.market.escrow import OpenEscrow
 from p2pledger.primitives.market.governance import PortAccount
 from p2pledger.primitives.market.instructions import AuthoriseVenue, Leg
+from p2pledger.primitives.market.instruments import SetVenue
 from p2pledger.primitives.market.netting import JoinMarket, PostCover
 from p2pledger.primitives.market.orders import Order, Power
 from p2pledger.primitives.market.parties import AccountKind, RegisterAccount, Tier
 from p2pledger.primitives.market.repos import AgreeRepoTerms, NovateRepo, OpenRepo, RepoKind
+from p2pledger.primitives.market.trading import AdmitTrader, EnterTradingOrder, SetBook, Side
 from p2pledger.primitives.names import account_opened, asset_text
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.text.rates import read_rate
@@ -79,6 +81,8 @@ def plant(directory: Path, secrets: Secrets) -> Planted:
     draft = PostDraft(HIDDEN, SALT, (encode(Transfer(partner, HIDDEN, BOND, units).values()),), at(TODAY + 5, 9))
     order = Order(account("regulator"), account("court"), SALT, Power.FREEZE, b"", HIDDEN, SHARE, catches_later=True)
     limit = SetLimit(account("icbc"), partner, LimitKind.CREDIT, CASH, 10**9 + units)
+    book = SetBook(SSE, "BOND", BOND, CASH, 10**6, 1)
+    ask = EnterTradingOrder(HIDDEN, SALT, book.id, Side.SELL, 5, 10**8, reference=secrets.reference)
     trades = [
         trade("SETTLED", swap(HIDDEN, partner, units)),
         trade("FAILING", swap(HIDDEN, partner, 10**6 + units)),
@@ -96,6 +100,9 @@ def plant(directory: Path, secrets: Secrets) -> Planted:
         *(AuthoriseVenue(each, SSE, True) for each in (VAULT, HIDDEN, partner)),
         PostCover(partner, NET, CASH, 100_000),
         *(JoinMarket(each, NET, CASH, cap) for each, cap in ((HIDDEN, 0), (partner, 100_000))),
+        SetVenue(CSDC, BOND, SSE, True),
+        book,
+        AdmitTrader(SSE, owner, True),
         PublishValue(AUDITOR, asset_text(BOND), TODAY, "1"),
         AgreeRepoTerms(HIDDEN, partner, CASH, (Eligible(BOND, read_rate("10%")),), (AUDITOR,), 30, 100),
     ]
@@ -105,7 +112,7 @@ def plant(directory: Path, secrets: Secrets) -> Planted:
         first = days.world.height
         days.block(
             at(TODAY, 9),
-            *(([each], everybody) for each in (loan, repo, escrow, draft, order, limit)),
+            *(([each], everybody) for each in (loan, repo, escrow, draft, order, limit, ask)),
             *(([each], "sse") for each in trades),
             ([Transfer(HIDDEN, partner, BOND, units), Transfer(partner, HIDDEN, CASH, units)], everybody),
             ([Transfer(CAROL, VAULT, CASH, 100), Transfer(VAULT, CAROL, BOND, 1)], "carol vault"),
@@ -116,6 +123,7 @@ def plant(directory: Path, secrets: Secrets) -> Planted:
         days.index()
         heights = range(first, days.world.height + 1)
     records = {"instruction": trades, "contract": [loan], "repo": [repo], "draft": [draft], "other": [escrow, order]}
+    records |= {"book": [book], "order": [ask]}
     probes = [
         EndContract(loan.id),
         NovateRepo(repo.id, CAROL),

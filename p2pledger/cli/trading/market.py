@@ -33,6 +33,7 @@ if TYPE_CHECKING:
     from p2pledger.cluster.remote import Remote
     from p2pledger.primitives.keys import Keypair
     from p2pledger.primitives.notation.operations import Names
+    from p2pledger.primitives.responses.trading import TradingOrderLine
     from p2pledger.primitives.schema.forms import Field, Operation
 
 __all__ = ["app", "known_names", "send_operation"]
@@ -43,7 +44,13 @@ if not TYPE_CHECKING:
 _FIELD: Final = "field_"
 """Beginning of the name of a parameter that is a field, so that none clashes with an option of every command."""
 
-_OTHER_NAMES: Final = {INSTRUCTION: "reference, its ", "contract": "contractID, its ", "proposal": "number, its "}
+_OTHER_NAMES: Final = {
+    INSTRUCTION: "reference, its ",
+    "book": "SYMBOL@VENUE, its ",
+    "contract": "contractID, its ",
+    "proposal": "number, its ",
+    "trading_order": "own reference, its ",
+}
 
 _FORMATS: Final = {
     "PARTY": "the name of a party or the identifier of an account",
@@ -76,6 +83,18 @@ SignOption = Annotated[
     list[str] | None,
     typer.Option("--sign", metavar="NAME", help="A signer; may be repeated. By default all required signers."),
 ]
+
+SENDING_OPTIONS: Final[tuple[tuple[str, Any, Any], ...]] = (
+    ("sign", SignOption, None),
+    ("directory", DirectoryOption, DEFAULT_DIRECTORY),
+    ("node", NodeOption, ""),
+    ("simulate", SimulateOption, False),
+    ("timeout", TimeoutOption, 60.0),
+    ("max_fee", MaxFeeOption, None),
+    ("as_json", JsonOption, False),
+    ("draft", DraftOption, None),
+)
+"""The last parameters of ``send_operation``, with their annotations and defaults."""
 
 
 class MarketCommands(TyperGroup):
@@ -140,17 +159,9 @@ def operation_command(operation: str, *, whole_units: bool = False) -> Any:
                 annotation=Annotated[str | None if may_lack else str, option],
             )
         )
-    common: tuple[tuple[str, Any, Any], ...] = (
-        ("sign", SignOption, None),
-        ("directory", DirectoryOption, DEFAULT_DIRECTORY),
-        ("node", NodeOption, ""),
-        ("simulate", SimulateOption, False),
-        ("timeout", TimeoutOption, 60.0),
-        ("max_fee", MaxFeeOption, None),
-        ("as_json", JsonOption, False),
-        ("draft", DraftFileOption if any(item.name == "draft" for item in kind.form) else DraftOption, None),
-    )
-    for parameter, annotation, default in common:
+    has_draft = any(item.name == "draft" for item in kind.form)
+    for parameter, usual, default in SENDING_OPTIONS:
+        annotation = DraftFileOption if parameter == "draft" and has_draft else usual
         parameters.append(
             inspect.Parameter(parameter, inspect.Parameter.KEYWORD_ONLY, default=default, annotation=annotation)
         )
@@ -175,7 +186,7 @@ def _option_help(kind: type[Operation], field: Field, *, whole_units: bool) -> s
 
     form = ""
     if record := record_kinds(kind.form).get(field.name):
-        form = f"the {record}'s {_OTHER_NAMES.get(record, '')}identifier or a unique prefix of it"
+        form = f"the {record.replace('_', ' ')}'s {_OTHER_NAMES.get(record, '')}identifier or a unique prefix of it"
     elif field.name == "expires_ms":
         form = "a time, or a duration such as 30m"
     elif field.name == "only":
@@ -215,6 +226,8 @@ def send_operation(
     from p2pledger.api.expiry import with_expiry
     from p2pledger.api.outcomes import object_of
     from p2pledger.api.zones import with_offsets
+    from p2pledger.cli.shared.views import plain_of
+    from p2pledger.cli.trading.book import progress_text
     from p2pledger.cluster.directory import ClusterState
     from p2pledger.cluster.remote import Remote
     from p2pledger.primitives.errors import InvalidInput
@@ -250,20 +263,28 @@ def send_operation(
         tell_draft(trio.run(leave, draft), draft, as_json=as_json)
         return
 
-    async def run() -> tuple[Operation, Ending, str]:
+    async def run() -> tuple[Operation, Ending, str, TradingOrderLine | None]:
         async with remote.connect(asker, node) as client:
             operation, names = await asked_for(client)
             payer, keypairs = await _signing(client, remote, operation, names, sign)
             transaction = await client.draft((operation,), payer, max_fee=max_fee)
             ending = await finish(client, transaction, keypairs, simulate=simulate, timeout_s=timeout)
-            return operation, ending, await _break_after(client, operation, ending)
+            return (
+                operation,
+                ending,
+                await _break_after(client, operation, ending),
+                await _order_after(client, operation, ending),
+            )
 
-    operation, ending, found = trio.run(run)
+    operation, ending, found, order = trio.run(run)
     called, made = name.replace("-", "_"), object_of(operation)
     if as_json:
-        emit("p2pledger.market/1", {"operation": called, "object": made, **ending.values})
+        more = {"order": plain_of(order)} if order else {}
+        emit("p2pledger.market/1", {"operation": called, "object": made, **ending.values, **more})
     else:
         ending.tell(operation=called, made=made)
+        if order:
+            print(progress_text(order))
         if found:
             say(found)
     if ending.code != 0:
@@ -279,6 +300,16 @@ async def _break_after(client: Client, operation: Operation, ending: Ending) -> 
         return ""
     lines = (await client.breaks(operation.asset)).statement.lines
     return f"the totals do not agree:\n{break_table(lines)}" if lines else ""
+
+
+async def _order_after(client: Client, operation: Operation, ending: Ending) -> TradingOrderLine | None:
+    """Return the trading order that an operation has entered or cancelled."""
+    from p2pledger.api.trading import order_after
+    from p2pledger.primitives.market.trading import CancelTradingOrder, EnterTradingOrder
+
+    if not isinstance(operation, EnterTradingOrder | CancelTradingOrder) or ending.code or ending.is_simulated:
+        return None
+    return await order_after(client, operation.id if isinstance(operation, EnterTradingOrder) else operation.order)
 
 
 async def _signing(

@@ -200,8 +200,8 @@ class EnterTradingOrder(Operation):
     """The book."""
     side: Side
     """Whether it buys or sells."""
-    quantity: Annotated[int, fields.Number("quantity")]
-    """The quantity in the security's smallest units. It includes what a replaced order has filled."""
+    quantity: Annotated[int, fields.Quantity("quantity")]
+    """The quantity of the security. It includes what a replaced order has filled."""
     price: Price
     """The limit, or the cap of a market order. 0 makes a market order that the book's price limit caps."""
     time_in_force: TimeInForce = TimeInForce.DAY

@@ -25,6 +25,7 @@ from p2pledger.primitives.schema.forms import (
     OperationCode,
     Price,
     PublicKey,
+    Quantity,
     Rate,
     Record,
     Reference,
@@ -106,6 +107,8 @@ def expected(field: Field) -> str:
             return "a rate such as 3.125% or -0.2%"
         case Price():
             return "a price such as 1808.08"
+        case Quantity():
+            return "a quantity such as 100 or 2.5"
         case Number():
             return f"an integer from {field.least} to {field.most}"
         case Amount():

@@ -33,6 +33,7 @@ _PLACEHOLDERS: Final[Mapping[type[f.Field], str]] = {
     f.OperationCode: "OPERATION",
     f.Price: "PRICE",
     f.PublicKey: "KEY",
+    f.Quantity: "AMOUNT",
     f.Rate: "RATE",
     f.Reference: "ID",
     f.RegisterCode: "REGISTER",

@@ -38,6 +38,7 @@ from p2pledger.primitives.schema.forms import (
     OperationCode,
     Price,
     PublicKey,
+    Quantity,
     Rate,
     Reference,
     RegisterCode,
@@ -238,6 +239,8 @@ def field_value(field: Field, plain: Plain, names: Names, asset: bytes = b"") ->
         case Price():
             given = repr(plain) if type(plain) is float else plain  # Files have numbers with decimals of their own.
             return _integer(field, _typed(field, given, read_price, names), field.least, field.most)
+        case Quantity() if isinstance(plain, str):
+            return _integer(field, plain.removesuffix(_UNITS), field.least, field.most)
         case Number():
             return _integer(field, plain, field.least, field.most)
         case Amount():
@@ -419,6 +422,8 @@ def field_text(field: Field, value: Any, names: Names, asset: bytes = b"") -> st
             return rate_text(value)
         case Price():
             return price_text(value)
+        case Quantity():
+            return f"{value:,}{_UNITS}"
         case Amount():
             if asset in names.decimals:
                 return amount_text(value, names.decimals[asset])

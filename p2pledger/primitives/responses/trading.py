@@ -167,7 +167,7 @@ class Traders:
     """A page of the parties that a venue has admitted to its books for members."""
 
     venue: bytes
-    members: tuple[bytes, ...]
+    lines: tuple[bytes, ...]
     next: bytes
 
 

@@ -35,6 +35,7 @@ __all__ = [
     "OperationCode",
     "Price",
     "PublicKey",
+    "Quantity",
     "Rate",
     "Reference",
     "RegisterCode",
@@ -273,6 +274,11 @@ class Rate(Number):
 @dataclass(frozen=True, slots=True)
 class Price(Number):
     """A price in 10^-8 of a currency unit; people write 1808.08."""
+
+
+@dataclass(frozen=True, slots=True)
+class Quantity(Number):
+    """Smallest units of an asset that only the state names. Clients look it up, so people write whole units."""
 
 
 @dataclass(frozen=True, slots=True)

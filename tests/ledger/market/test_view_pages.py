@@ -11,6 +11,7 @@ import pytest
 from p2pledger.contracts.terms import Terms
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.features.drafts import views as draft_views
+from p2pledger.ledger.market.features.exchange import views as exchange_views
 from p2pledger.ledger.market.features.indexes.maintenance import update_indexes
 from p2pledger.ledger.market.features.instruments.mirrors import Statement
 from p2pledger.ledger.market.features.netting import views as netting_views
@@ -29,15 +30,17 @@ from p2pledger.primitives.market.board import PostIndication
 from p2pledger.primitives.market.changes import SetParameter
 from p2pledger.primitives.market.contracts import AgreeContract
 from p2pledger.primitives.market.credit import CommitUnits, LimitKind
+from p2pledger.primitives.market.instruments import SetVenue
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import AccountKind, Allocate, RegisterAccount, Tier
-from p2pledger.primitives.market.trading import Side
+from p2pledger.primitives.market.trading import AdmitTrader, Side
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.responses.pages import joined
 from p2pledger.primitives.responses.views import unpack
 from p2pledger.primitives.text.rates import NO_RATE
 from tests.ledger.market.authority import by_authority
 from tests.ledger.market.credit_world import grant
+from tests.ledger.market.exchange import venue
 from tests.ledger.market.governance import council
 from tests.ledger.market.market_world import BOND, CASH, SHARE, account, opened
 from tests.ledger.market.netting.house import NET, SSE, house, run, trade
@@ -58,7 +61,7 @@ TWINS = {name: paged for name in VIEWS if (paged := f"{name.removesuffix('_with_
 """Released views without a cursor, and the views that give the same lines in pages."""
 SINGLE = {
     "one record": "contract contract_with_progress forecast instruction instruction_reasons posted_draft proposal "
-    "recovery repo",
+    "recovery repo book trading_order",
     "the network's or a market's settings": "capacity fail_rules money_supply netting readers retirement rulebook",
     "at most ten matches": "contracts_named identifiers",
     "the operations in the question": "explain shortages signers",
@@ -123,12 +126,18 @@ def market():
         council.propose(world, SetParameter("due_per_block", 500 + days))
         world.do(posting(world, Transfer(ALICE, BOB, BOND, 1), by=other), other)
         world.do(PostIndication(ALICE, salt(), Side.SELL, BOND, days, CASH, world.now_ms + 86_400_000), "alice")
+        terms = replace(venue.TERMS, symbol=other)
+        world.do(
+            [SetVenue(account("csdc"), BOND, SSE, True), terms, AdmitTrader(SSE, account(other), True)], "sse", "csdc"
+        )
+    world.do([replace(venue.ask("alice", 1, 100), book=terms.id) for _ in OTHERS], "alice")
     write(world, lambda books: add_rare_rows(books, world.place, trades[0]))
     values = {
         **dict.fromkeys(("party", "subject", "member", "who"), ALICE), "reader": account("regulator"), "account": POOL,
         "venue": SSE, "asset": BOND, "market": NET, "calendar": NET, "cycle": 1, "height": height, "all": True,
         "instruction": trades[0], "limit": 100, "reference": "", "operation": Transfer.code, "number": 1,
         "operations": (encode(Issue(BOND, BOB, 1).values()),), "kind": "repo", "digits": "abcd",
+        "book": terms.id, "symbol": "", "levels": 1, "order": bytes(32),
         **dict.fromkeys(("contract", "repo", "draft"), bytes(32)), **dict.fromkeys(("skip", "amount", "removed"), 0),
     }  # fmt: skip
     return world, values
@@ -177,6 +186,7 @@ def test_the_pages_of_a_view_are_its_whole_list(name, monkeypatch):
             monkeypatch.setattr(module, "PAGE", 2 if module is repo_views else 1)
     for module, limit in ((budget, "_PAGE_BYTES"), (draft_views, "_PAGE_BYTES"), (netting_views, "_MOST_NETS")):
         monkeypatch.setattr(module, limit, 1)
+    monkeypatch.setattr(exchange_views, "BOOKS_PAGE", 1)
     pages = pages_of(name, limit=1)
     assert 0 < len(lines_of(pages[0])) < len(lines_of(whole))
     assert tuple(line for page in pages for line in lines_of(page)) == lines_of(whole)

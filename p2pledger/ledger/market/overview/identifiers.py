@@ -18,7 +18,7 @@ from p2pledger.ledger.market.conditions.postings import PostingRow
 from p2pledger.ledger.market.features.contracts.rows import ContractRow
 from p2pledger.ledger.market.features.drafts.rules import DraftRow
 from p2pledger.ledger.market.features.escrow.rules import EscrowRow
-from p2pledger.ledger.market.features.exchange.rows import FinishedOrder, OpenOrder, day_key
+from p2pledger.ledger.market.features.exchange.rows import BookRow, FinishedOrder, OpenOrder, day_key
 from p2pledger.ledger.market.features.exchange.views import may_read_trading_order
 from p2pledger.ledger.market.features.governance.rows import NumberRow
 from p2pledger.ledger.market.features.links.rules import Crossing
@@ -82,6 +82,7 @@ def _may_read_posting(read: Reading, identifier: bytes, row: PostingRow) -> bool
 KINDS: Final = {
     "account": Kind(Account, lambda row: (), _may_read_account, is_open_by_name=True),
     "action": Kind(ActionRow, lambda row: (), _is_public),
+    "book": Kind(BookRow, lambda row: (row.venue,), _is_public),
     "contract": Kind(ContractRow, lambda row: (row.terms.by, row.terms.other)),
     "crossing": Kind(Crossing, lambda row: (row.account,)),
     "draft": Kind(DraftRow, lambda row: (row.by,), lambda read, _, row: read.scope.may_read_any(row.concerned)),

@@ -29,7 +29,7 @@ def pages(world, kind, name, *arguments):
     after, lines = b"", []
     while True:
         page = read(world, kind, name, *arguments, after)
-        lines += page.members if kind is Traders else page.lines
+        lines += page.lines
         if not (after := page.next):
             return lines
 

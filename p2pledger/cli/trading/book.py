@@ -1,0 +1,290 @@
+"""p2pledger book list, show, orders, order and members: read order books and trading orders."""
+
+from __future__ import annotations
+
+from decimal import Decimal
+from functools import partial
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
+from p2pledger.cli.output import counted, list_command, print_list, say, short_id, table, wants_csv
+from p2pledger.cli.shared.names import account_named_by
+from p2pledger.cli.shared.views import AtOption, LookOption, emit_statement, read_view, time_text, who_text
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from p2pledger.api.queries import Questions, Viewed
+    from p2pledger.primitives.notation.operations import Names
+    from p2pledger.primitives.responses.trading import BookDepth, BookLine, TradingOrderLine, TradingOrders
+
+BookArgument = Annotated[str, typer.Argument(metavar="BOOK", help="SYMBOL@VENUE, or a symbol that only one venue has.")]
+OrderArgument = Annotated[
+    str, typer.Argument(metavar="ORDER", help="The first digits of its identifier; with --by also its own reference.")
+]
+_LevelsOption = Annotated[int, typer.Option("--levels", min=1, max=1_000, help="The price levels of each side.")]
+
+
+def _number(text: str) -> str:
+    return text and f"{Decimal(text):,f}"
+
+
+def _phase(line: BookLine) -> str:
+    return line.phase + ", halted" * line.is_halted + ", uncrossing" * line.is_uncrossing
+
+
+@list_command
+def books(
+    symbol: Annotated[str, typer.Argument(metavar="[SYMBOL]", help="Only this symbol.", show_default=False)] = "",
+    venue: Annotated[str, typer.Option("--venue", metavar="PARTY", help="Only this venue's books.")] = "",
+    security: Annotated[str, typer.Option("--security", metavar="ASSET", help="Only books of this security.")] = "",
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    as_json: JsonOption = False,
+    reader: LookOption = "",
+    at: AtOption = "",
+) -> None:
+    """List the order books, with their phases and best prices.
+
+    \b
+    Example: p2pledger book list --venue VENUE-A
+    """
+    from p2pledger.api.book_names import book_name, books_of
+    from p2pledger.primitives.names import asset_text
+
+    answer, names = read_view(
+        directory, node, lambda client, names: books_of(client, names, venue, security, symbol), reader, at=at
+    )
+    if as_json:
+        emit_statement("books", answer)
+        return
+    print_list(
+        answer.statement.lines,
+        ("book", lambda line: book_name(names, line)),
+        ("security", lambda line: asset_text(line.security)),
+        ("money", lambda line: asset_text(line.money)),
+        ("phase", _phase),
+        (">bid", lambda line: _number(line.ticker.best_bid)),
+        (">ask", lambda line: _number(line.ticker.best_ask)),
+        (">last", lambda line: _number(line.ticker.last_price)),
+        (">volume", lambda line: _number(line.ticker.volume)),
+        ("+>turnover", lambda line: line.ticker.turnover),
+        ("+>tick", lambda line: line.tick),
+        ("+>lot", lambda line: line.lot),
+        ("+id", lambda line: line.book.hex()),
+        is_quiet=True,
+    )
+    say(f"{counted(len(answer.statement.lines), 'book')} at height {answer.height}")
+
+
+@list_command
+def show(
+    book: BookArgument,
+    levels: _LevelsOption = 10,
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    as_json: JsonOption = False,
+    reader: LookOption = "",
+    at: AtOption = "",
+) -> None:
+    """Show a book's terms, phase, ticker and depth, and in a call its indicative price. --csv gives the depth.
+
+    \b
+    Example: p2pledger book show BOND@VENUE-A --levels 5
+    """
+    from itertools import zip_longest
+
+    from p2pledger.api.book_names import book_named
+    from p2pledger.primitives.responses.trading import LevelLine
+
+    async def ask(client: Questions, names: Names) -> Viewed[BookDepth]:
+        return await client.book((await book_named(client, names, book)).book, levels=levels)
+
+    answer, names = read_view(directory, node, ask, reader, at=at)
+    if as_json:
+        emit_statement("book", answer)
+        return
+    found = answer.statement
+    _print_facts(_facts(found, names))
+    print()
+    print_list(
+        zip_longest(found.bids, found.asks, fillvalue=LevelLine("", "", 0)),
+        (">bids", lambda pair: pair[0].count or ""),
+        (">bid quantity", lambda pair: _number(pair[0].quantity)),
+        (">bid", lambda pair: _number(pair[0].price)),
+        (">ask", lambda pair: _number(pair[1].price)),
+        (">ask quantity", lambda pair: _number(pair[1].quantity)),
+        (">asks", lambda pair: pair[1].count or ""),
+        is_quiet=True,
+    )
+    say(f"{'' if found.bids or found.asks else 'no open orders '}at height {answer.height}")
+
+
+def _print_facts(facts: Sequence[tuple[str, str]]) -> None:
+    first, *others = (each for each in facts if each[1])
+    print(table(first, others))
+
+
+def _facts(found: BookDepth, names: Names) -> list[tuple[str, str]]:
+    from p2pledger.api.book_names import book_name
+    from p2pledger.primitives.names import asset_text
+
+    line, ticker, auction = found.line, found.line.ticker, found.indicative
+    terms = [f"tick {line.tick}", f"lot {line.lot}", line.buy_lot and f"buy lot {line.buy_lot}"]
+    terms += [f"quoted per {line.quoted_per:,}" * (line.quoted_per > 1), f"auction rule {line.auction_rule}"]
+    limits = line.price_limit and f", limits {_number(line.lowest)} to {_number(line.highest)} ({line.price_limit})"
+    prices = {"first": ticker.first_price, "high": ticker.high_price, "low": ticker.low_price}
+    indicative = "" if auction is None else "nothing crosses"
+    if auction is not None and auction.price:
+        indicative = f"{_number(auction.volume)} at {_number(auction.price)}"
+        indicative += auction.surplus_side and f", {auction.surplus_side} surplus {_number(auction.surplus)}"
+        indicative += ", before invalid orders are excluded" * (auction.basis == "levels")
+    timetable = ", ".join(f"{each.time} {each.phase}" for each in line.timetable)
+    return [
+        ("book", f"{book_name(names, line)}: {asset_text(line.security)} for {asset_text(line.money)}"),
+        ("phase", _phase(line) + (line.halt_reason and f": {line.halt_reason}")),
+        ("terms", ", ".join(filter(None, (*terms, "members only" * line.members_only)))),
+        ("timetable", timetable and f"{timetable} ({line.calendar or 'UTC'}); next {time_text(line.next_phase_ms)}"),
+        ("reference", _number(line.reference_price) + limits),
+        ("trades", f"{ticker.trades:,}, volume {_number(ticker.volume)}, turnover {_number(ticker.turnover)}"),
+        (
+            "last",
+            ticker.last_price
+            and ", ".join(
+                [_number(ticker.last_price), *(f"{name} {_number(price)}" for name, price in prices.items())]
+            ),
+        ),
+        ("open", f"{_number(ticker.bid_total)} bid, {_number(ticker.ask_total)} offered"),
+        ("indicative", indicative),
+    ]
+
+
+@list_command
+def orders(
+    who: Annotated[str, typer.Argument(metavar="[WHO]", help="A party or an account.", show_default=False)] = "",
+    book: Annotated[
+        str, typer.Option("--book", metavar="BOOK", help="Only this book; without WHO all its orders, for its venue.")
+    ] = "",
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    as_json: JsonOption = False,
+    reader: LookOption = "",
+    at: AtOption = "",
+) -> None:
+    """List open trading orders: a party's, or all in a book by priority. Regulatory orders: 'account orders'.
+
+    \b
+    Example: p2pledger book orders broker-1
+    """
+    from p2pledger.api.book_names import trading_orders_of
+
+    async def ask(client: Questions, names: Names) -> Viewed[TradingOrders]:
+        return await trading_orders_of(client, names, who, book)
+
+    answer, names = read_view(directory, node, ask, reader, at=at)
+    if as_json:
+        emit_statement("trading_orders", answer)
+        return
+    _print_orders(answer.statement.lines, names)
+    say(f"{counted(len(answer.statement.lines), 'open trading order')} at height {answer.height}")
+
+
+def _print_orders(lines: Sequence[TradingOrderLine], names: Names) -> None:
+    from p2pledger.api.book_names import book_name
+
+    print_list(
+        lines,
+        ("order", lambda line: short_id(line.order)),
+        ("book", lambda line: book_name(names, line)),
+        ("account", lambda line: who_text(names, line.account)),
+        ("side", lambda line: line.side),
+        (">price", lambda line: _number(line.price)),
+        (">quantity", lambda line: _number(line.quantity)),
+        (">filled", lambda line: _number(line.filled)),
+        ("+>value", lambda line: line.value),
+        ("in force", lambda line: line.time_in_force),
+        ("reference", lambda line: line.reference),
+        ("+entered", lambda line: time_text(line.entered_ms)),
+        ("expires", lambda line: time_text(line.expires_ms)),
+        ("+status", lambda line: line.status),
+        ("+reason", lambda line: line.reason),
+        ("+rule", lambda line: line.rule),
+        is_quiet=True,
+    )
+
+
+def progress_text(line: TradingOrderLine) -> str:
+    """Such as ``open: 40 of 100 filled for 3,980.00 CNY@ICBC``."""
+    from p2pledger.primitives.names import asset_text
+
+    why = ": ".join(filter(None, (line.reason, line.rule)))
+    value = f" for {_number(line.value)} {asset_text(line.money)}" if Decimal(line.filled) else ""
+    return f"{line.status}{why and f' ({why})'}: {_number(line.filled)} of {_number(line.quantity)} filled{value}"
+
+
+@list_command
+def order(
+    order: OrderArgument,
+    by: Annotated[str, typer.Option("--by", metavar="WHO", help="The party whose open order has that reference.")] = "",
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    as_json: JsonOption = False,
+    reader: LookOption = "",
+    at: AtOption = "",
+) -> None:
+    """Show a trading order that is open, or ended today or yesterday (UTC). For an older one, give --at."""
+    from p2pledger.api.book_names import book_name, trading_order_named
+
+    async def ask(client: Questions, names: Names) -> Viewed[TradingOrderLine]:
+        account = account_named_by(names, by) if by else b""
+        return await client.trading_order(await trading_order_named(client, names, order, account))
+
+    answer, names = read_view(directory, node, ask, reader, at=at)
+    line = answer.statement
+    if as_json:
+        emit_statement("trading_order", answer)
+    elif wants_csv():
+        _print_orders([line], names)
+    else:
+        _print_facts(
+            [
+                ("trading order", line.order.hex()),
+                ("book", book_name(names, line)),
+                ("account", who_text(names, line.account) + ", signed by the venue" * line.is_by_venue),
+                ("terms", f"{line.side} {_number(line.quantity)} at {_number(line.price)}, {line.time_in_force}"),
+                ("status", progress_text(line)),
+                ("reference", line.reference),
+                ("replaces", line.replaces.hex()),
+                ("entered", time_text(line.entered_ms)),
+                ("expires", time_text(line.expires_ms)),
+                ("ended", time_text(line.finished_ms)),
+            ]
+        )
+
+
+@list_command
+def members(
+    venue: Annotated[str, typer.Argument(metavar="VENUE", help="The venue.")],
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    as_json: JsonOption = False,
+    reader: LookOption = "",
+    at: AtOption = "",
+) -> None:
+    """List the parties that a venue has admitted to its books for members."""
+    from p2pledger.api.book_names import all_pages
+
+    answer, names = read_view(
+        directory,
+        node,
+        lambda client, names: all_pages(partial(client.traders, account_named_by(names, venue))),
+        reader,
+        at=at,
+    )
+    if as_json:
+        emit_statement("traders", answer)
+        return
+    print_list(sorted(who_text(names, each) for each in answer.statement.lines), ("member", str), is_quiet=True)
+    say(f"{counted(len(answer.statement.lines), 'member')} at height {answer.height}")
