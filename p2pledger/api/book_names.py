@@ -12,7 +12,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from p2pledger.api.connection import RequestFailed
-from p2pledger.api.references import ambiguous, is_prefix, is_whole
+from p2pledger.api.prefixes import ambiguous, is_prefix, is_whole
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.trading import MAX_SYMBOL_BYTES
 from p2pledger.primitives.names import asset_id, asset_text

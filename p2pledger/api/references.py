@@ -12,6 +12,7 @@ from contextvars import ContextVar
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final
 
+from p2pledger.api.prefixes import ambiguous, is_prefix, is_whole
 from p2pledger.primitives.errors import InvalidInput
 
 if TYPE_CHECKING:  # The command line loads a client only when it needs one.
@@ -29,27 +30,13 @@ TYPED: Final[ContextVar[object]] = ContextVar("typed", default=())
 """The arguments of the running command. ``all_names`` looks up the account prefixes in them."""
 _RETIRING: Final = ("action", "contract", "crossing", "draft", "escrow", "order", "payment", "repo")
 """The kinds of record, other than instructions, that ``record_named`` looks for."""
-_PREFIX: Final = re.compile("[0-9a-fA-F]{4,63}")
-_WHOLE: Final = re.compile("[0-9a-fA-F]{64}")
 _MOST_PAGES: Final = 10
 """Pages of instructions among which a mistyped reference is looked for."""
 _MAX_NAMESAKES: Final = 1_000
 """Instructions with one reference among which a choice is made."""
 _DELIBERATE_DIGITS: Final = 8
 """A reference of this many digits does not begin an identifier by chance."""
-_MOST_NAMED: Final = 5
-"""Candidates that an error names."""
 _MAY_HAVE_RETIRED: Final = ". It may have retired: ask a node with an index that reaches back to that day"
-
-
-def is_prefix(text: object) -> bool:
-    """Return whether a value is 4 to 63 hexadecimal digits."""
-    return isinstance(text, str) and _PREFIX.fullmatch(text) is not None
-
-
-def is_whole(text: str) -> bool:
-    """Return whether a text is all 64 digits of an identifier."""
-    return _WHOLE.fullmatch(text) is not None
 
 
 async def identifier_named(client: Questions, kind: str, name: str | bytes) -> bytes:
@@ -69,7 +56,7 @@ async def identifier_named(client: Questions, kind: str, name: str | bytes) -> b
 
 def _needs_lookup(kind: str, text: str) -> bool:
     if kind == "contract":
-        return bool(text) and not _WHOLE.fullmatch(text)
+        return bool(text) and not is_whole(text)
     return is_prefix(text) or (kind == "proposal" and re.fullmatch("[0-9]{1,3}", text) is not None)
 
 
@@ -78,7 +65,7 @@ async def line_named(client: Questions, kind: str, text: str) -> IdentifierLine:
     from p2pledger.api.connection import RequestFailed
     from p2pledger.primitives.responses.identifiers import MIN_DIGITS, IdentifierLine
 
-    is_digits = len(text) >= MIN_DIGITS and (kind != "contract" or is_prefix(text) or _WHOLE.fullmatch(text))
+    is_digits = len(text) >= MIN_DIGITS and (kind != "contract" or is_prefix(text) or is_whole(text))
     lines, has_index = await _matches(client, kind, text) if is_digits else ([], True)
     if kind == "contract":
         lines += [line for line in await _contracts_named(client, text, is_needed=not lines) if line not in lines]
@@ -134,17 +121,8 @@ async def _matches(client: Questions, kind: str, digits: str) -> tuple[list[Iden
         hint = "Give all 64 digits" + " and --valid-until" * (kind == "transaction")
         what = f"a node of an earlier release cannot look up a {kind} by {digits}"
         raise InvalidInput(what, hint=hint, code="bad_field") from None
-    past = [] if lines and _WHOLE.fullmatch(digits) else await past_identifiers(client, kind, digits)
+    past = [] if lines and is_whole(digits) else await past_identifiers(client, kind, digits)
     return lines + [line for line in past or () if all(line.id != each.id for each in lines)], past is not None
-
-
-def ambiguous(text: str, kinds: str, candidates: Sequence[tuple[bytes, str]]) -> InvalidInput:
-    """Each candidate is shown with enough digits to tell it from the others."""
-    length = next((n for n in (16, 32) if len({each.hex()[:n] for each, _ in candidates}) == len(candidates)), 64)
-    shown = [f"{each.hex()[:length]} {detail}".strip() for each, detail in candidates]
-    why = ", ".join(shown[:_MOST_NAMED]) + (", ..." if len(shown) > _MOST_NAMED else "")
-    hint = "Give more digits" if is_prefix(text) else "Give the first digits of one identifier"
-    return InvalidInput(f"{text} names several {kinds}", why=why, hint=hint, code="ambiguous")
 
 
 async def with_accounts(client: Questions, names: Names, given: object) -> Names:
@@ -206,7 +184,7 @@ async def completed(
     given = await with_trading_fields(client, names, operation, given)
     for field, kind in record_kinds(form).items():
         text = given.get(field)
-        if not isinstance(text, str) or not text or _WHOLE.fullmatch(text):
+        if not isinstance(text, str) or not text or is_whole(text):
             continue
         if kind == INSTRUCTION:
             given[field] = (await instruction_meant(client, names, operation, given)).hex()
@@ -230,7 +208,7 @@ async def _encumbrances_named(
     from p2pledger.primitives.notation.values import field_value
     from p2pledger.primitives.schema.fields import Account, AssetName
 
-    short = [text for text in items if isinstance(text, str) and not _WHOLE.fullmatch(text)]
+    short = [text for text in items if isinstance(text, str) and not is_whole(text)]
     holder = order.get("account") or order.get("party")
     if not short or not holder:
         return list(items)
@@ -273,7 +251,7 @@ async def instruction_named(
     """
     from p2pledger.api.retired import retired_instructions
 
-    if _WHOLE.fullmatch(text):
+    if is_whole(text):
         return bytes.fromhex(text)
     lines = await _instructions_referenced(client, text, party, by)
     is_long_prefix = is_prefix(text) and len(text) >= _DELIBERATE_DIGITS

@@ -37,15 +37,15 @@ def test_a_venue_and_two_brokers_trade_with_their_own_keys(p2pledger, tmp_path):
             return done.talk if code else done.data
 
         def rows(member, line):
-            return list(csv.DictReader(run(member, f"{line} --csv").lstrip("\ufeff").splitlines()))
+            return list(csv.DictReader(run(member, f"{line} --csv --as {member}").lstrip("\ufeff").splitlines()))
 
         run("VENUE-A", f"book set --venue VENUE-A --symbol FUND --security {FUND} --money {CASH} --tick 0.1 --lot 0.5")
-        assert "open: 0 of 10.50 filled" in run("broker-2", "book sell broker-2 FUND 10.5 --price 20.1 --reference S-1")
+        assert "open: 0.00 of 10.50" in run("broker-2", "book sell broker-2 FUND 10.5 --price 20.1 --reference S-1")
         bought = json.loads(run("broker-1", "book buy broker-1 FUND@VENUE-A 4 --market --price 21 --json"))
         assert (bought["order"]["order"], bought["order"]["value"]) == (bought["object"], "80.40")
         assert "filled: 4.00 of 4.00 filled for 80.40" in run("broker-1", f"book order {bought['object'][:8]}")
         assert "tick 0.1" in run("broker-1", "book buy broker-1 FUND 1 --price 20.15", 1)
-        assert "may not read" in run("broker-1", "book orders --book FUND", 1)
+        assert "may not read" in run("broker-1", "book orders --book FUND --as broker-1", 2)
         assert "4.00 of 12.00" in run("broker-2", "book replace S-1 --by broker-2 --quantity 12 --gtc")
         [line] = rows("VENUE-A", "book orders --book FUND")
         assert [line[name] for name in ("account", "price", "in_force", "reference")] == [

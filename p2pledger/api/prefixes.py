@@ -1,0 +1,33 @@
+"""Recognises identifiers and their prefixes, and reports a text that names several records."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from typing import Final
+
+from p2pledger.primitives.errors import InvalidInput
+
+_PREFIX: Final = re.compile("[0-9a-fA-F]{4,63}")
+_WHOLE: Final = re.compile("[0-9a-fA-F]{64}")
+_MAX_NAMED: Final = 5
+"""Candidates that an error names."""
+
+
+def is_prefix(text: object) -> bool:
+    """Return whether a value is 4 to 63 hexadecimal digits."""
+    return isinstance(text, str) and _PREFIX.fullmatch(text) is not None
+
+
+def is_whole(text: str) -> bool:
+    """Return whether a text is all 64 digits of an identifier."""
+    return _WHOLE.fullmatch(text) is not None
+
+
+def ambiguous(text: str, kinds: str, candidates: Sequence[tuple[bytes, str]]) -> InvalidInput:
+    """Each candidate is shown with enough digits to tell it from the others."""
+    length = next((n for n in (16, 32) if len({each.hex()[:n] for each, _ in candidates}) == len(candidates)), 64)
+    shown = [f"{each.hex()[:length]} {detail}".strip() for each, detail in candidates]
+    why = ", ".join(shown[:_MAX_NAMED]) + (", ..." if len(shown) > _MAX_NAMED else "")
+    hint = "Give more digits" if is_prefix(text) else "Give the first digits of one identifier"
+    return InvalidInput(f"{text} names several {kinds}", why=why, hint=hint, code="ambiguous")
