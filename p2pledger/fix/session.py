@@ -16,8 +16,8 @@ An inbound message is checked in this order:
 
 The application then gets each business message once and in order, in the transaction that counts its number.
 
-FIX has no acknowledgements. A message counts as *confirmed* when the counterparty answers a later TestRequest, logs out
-in order, or names a later NextExpectedMsgSeqNum. Only confirmed messages are pruned, or dropped by a reset.
+FIX has no acknowledgements. A message counts as *confirmed* when the counterparty answers a later TestRequest, begins an
+orderly logout, or names a later NextExpectedMsgSeqNum. Only confirmed messages are pruned, or dropped by a reset.
 """
 
 from __future__ import annotations
@@ -26,6 +26,7 @@ import logging
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from enum import Enum, auto
+from heapq import heappop, heappush
 from math import inf
 from typing import Final
 
@@ -55,6 +56,7 @@ LOGON_TIMEOUT_S: Final = 10.0
 LOGOUT_TIMEOUT_S: Final = 2.0
 MAX_QUEUED_BYTES: Final = 2**20
 """Of messages that wait for a gap to be filled. Further ones are dropped; the resend brings them again."""
+_ENTRY_BYTES: Final = 64
 _MAX_HEARTBEAT_S: Final = 86_400
 _MAX_RESEND_REQUESTS: Final = 3
 _MIN_RESEND_WAIT_S: Final = 10.0
@@ -137,10 +139,10 @@ class Session:
         self._forget_numbers()
 
     def _forget_numbers(self) -> None:
-        self._queue: dict[int, bytes] = {}
-        """Early frames by number. An empty one has been handled, and only its number remains to be counted."""
+        self._queue: list[tuple[int, bytes]] = []
+        """A heap of early frames by number. An empty one has been handled, and only its number is still to count."""
         self._queued_bytes = self._highest_seen = self._requested_to = self._requests = self._probe = 0
-        self._gap_deadline_s = inf
+        self._skip_target, self._gap_deadline_s = 0, inf
 
     # For applications
 
@@ -170,8 +172,13 @@ class Session:
 
     def logout(self, text: str = "") -> None:
         """Begin an orderly logout, if there is a connection."""
+        self._log_out(text, confirm=True)
+
+    def _log_out(self, text: str, *, confirm: bool = False) -> None:
         if self.state is State.ACTIVE:
             with self.store.transaction():
+                if confirm and self.settings.confirm_delivery and not self.is_initiator:
+                    self._confirm_delivery()
                 self._out.last = self._out.store(Message("5", {Tag.Text: text}))
             self.state, self.close_reason = State.LOGOUT_SENT, text or "logged out"
             self._state_deadline_s = self._clock.monotonic_s() + LOGOUT_TIMEOUT_S
@@ -391,10 +398,10 @@ class Session:
         except Reject:
             return self._fail("MsgSeqNum is missing or malformed")
         if message.header.get(Tag.BeginString) != self.settings.begin_string:
-            return self.logout("Incorrect BeginString")
+            return self._log_out("Incorrect BeginString")
         if grave := self._identity_fault(message):
             self._reject(message, number, grave)
-            return self.logout(grave.text)
+            return self._log_out(grave.text)
         is_duplicate = message.header.flag(Tag.PossDupFlag)
         try:
             if message.type == "4" and not message.flag(Tag.GapFillFlag) and fault is None:
@@ -448,30 +455,27 @@ class Session:
     def _skip_to(self, number: int, lowest: int) -> None:
         if number < lowest:
             raise Reject(Reason.VALUE_IS_INCORRECT, None, f"NewSeqNo {number} would lower the sequence number")
-        # Messages that arrived early are still handled, even if the counterparty will not send them again.
-        for early in sorted(each for each in self._queue if each < number):
-            self._process_queued(early)
-        if self.state is not State.CLOSING:
-            self._count(max(number, self.next_in) - 1)
+        self._skip_target = max(self._skip_target, number)
 
     def _enqueue(self, number: int, raw: bytes) -> None:
         self._highest_seen = max(self._highest_seen, number)
-        if number not in self._queue and self._queued_bytes + len(raw) < MAX_QUEUED_BYTES:
-            self._queue[number] = raw
-            self._queued_bytes += len(raw) + 64
-
-    def _process_queued(self, number: int) -> None:
-        if (raw := self._queue.pop(number, None)) is None:
-            return
-        self._queued_bytes -= len(raw) + 64
-        if number >= self.next_in and self.state is not State.CLOSING:
-            self._count(number)
-            if raw:
-                self._process(*self.dictionary.read(raw))
+        if self._queued_bytes + len(raw) < MAX_QUEUED_BYTES:
+            heappush(self._queue, (number, raw))
+            self._queued_bytes += len(raw) + _ENTRY_BYTES
 
     def _drain_queue(self) -> None:
-        while self.next_in in self._queue and self.state is not State.CLOSING:
-            self._process_queued(self.next_in)
+        """Handle the early messages whose turn has come, including those that a SequenceReset passes over."""
+        while self._queue and self._queue[0][0] <= max(self.next_in, self._skip_target):
+            if self.state is State.CLOSING:
+                return
+            number, raw = heappop(self._queue)
+            self._queued_bytes -= len(raw) + _ENTRY_BYTES
+            if number >= self.next_in:
+                self._count(number)
+                if raw:
+                    self._process(*self.dictionary.read(raw))
+        if self._skip_target > self.next_in:
+            self._count(self._skip_target - 1)
         if self._requested_to and self.next_in > self._requested_to:
             self._requested_to, self._requests, self._gap_deadline_s = 0, 0, inf
         if not self._requested_to and self._highest_seen >= self.next_in and self.state is State.ACTIVE:
@@ -554,7 +558,8 @@ class Session:
         self._out.resend(first, last)
 
     def _receive_logout(self, logout: Message) -> None:
-        if not self._out.is_resending and not logout.get(Tag.Text):  # A text may report a failure.
+        # The side that begins a logout must read on until our answer. A text may report a failure, though.
+        if self.state is State.ACTIVE and not self._out.is_resending and Tag.Text not in logout:
             self._out.confirm(self._log.numbers.written)
         reason = "the counterparty logged out" + (f": {logout[Tag.Text]}" if Tag.Text in logout else "")
         if self.state is State.ACTIVE:
@@ -602,5 +607,5 @@ class Session:
         if self.state is State.LOGON_SENT:
             self._out.send_first(Message("5", {Tag.Text: text}))
         else:
-            self.logout(text)
+            self._log_out(text)
         self.close(text)

@@ -69,7 +69,7 @@ _TERMS: Final = """OrderQty CashOrderQty Price StopPx Currency TimeInForce Expir
 _ORDER: Final = f"""{_REQUEST} TransactTime! OrdType! {_TERMS} ExDestination {_ALLOCATIONS}
     NoTradingSessions( TradingSessionID TradingSessionSubID ) {_TEXT}"""
 _SIDE: Final = f"""SecondaryOrderID ClOrdID {_PARTIES} Account OrderCapacity Commission CommType NetMoney
-    5:AggressorIndicator {_ALLOCATIONS}"""
+    5:AggressorIndicator NoAllocs( AllocAccount IndividualAllocID AllocQty )"""
 _TRADE: Final = f"""TradeReportID!4 5:TradeID TradeReportTransType TradeReportType TradeReportRefID TrdType TrdMatchID
     ExecID {_ROOT_PARTIES} {_INSTRUMENT}"""
 
@@ -95,7 +95,7 @@ _MESSAGES: Final = {
     "9": f"OrderID! ClOrdID! OrigClOrdID!4 OrdStatus! CxlRejResponseTo! CxlRejReason Account TransactTime {_TEXT}",
     "AE": f"""{_TRADE} ExecType PreviouslyReported!4 LastQty!4 LastPx!4 LastMkt TradeDate!4 TransactTime!4 SettlType
         SettlDate MatchStatus CopyMsgIndicator 5:Currency 5:SettlCurrency 5:GrossTradeAmt
-        NoSides!( Side! OrderID!4 {_SIDE} 4:Currency 4:SettlCurrency 4:GrossTradeAmt {_TEXT} )""",
+        NoSides!4( Side! OrderID!4 {_SIDE} 4:Currency 4:SettlCurrency 4:GrossTradeAmt {_TEXT} )""",
     "AR": f"{_TRADE} ExecType!4 TrdRptStatus TradeReportRejectReason TransactTime 5:RejectText {_TEXT}",
     "J": f"""AllocID! AllocTransType! AllocType! RefAllocID AllocNoOrdersType!4
         NoOrders( ClOrdID OrderID SecondaryOrderID SecondaryClOrdID OrderQty )

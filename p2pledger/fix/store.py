@@ -142,7 +142,8 @@ class Store:
                 db.execute("COMMIT")
             else:
                 db.execute("RELEASE nested")
-                self._undo[-2] = before | self._undo[-2]
+                for log, numbers in before.items():
+                    self._undo[-2].setdefault(log, numbers)
         except BaseException as error:
             for log, numbers in before.items():
                 log.numbers = numbers
