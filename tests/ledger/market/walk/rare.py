@@ -32,11 +32,12 @@ from p2pledger.primitives.market import (
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.credit import CommitUnits
 from p2pledger.primitives.market.instruments import Accredit
+from p2pledger.primitives.market.offers import TakeOffer
 from p2pledger.primitives.market.trading import Side
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.schema.forms import Operation, operation_name
 from tests.ledger.market.market_world import BOND, CASH, DAY_MS, SHARE, account
-from tests.ledger.market.trading import dvp, instruct
+from tests.ledger.market.trading import dvp, instruct, offer
 from tests.ledger.market.walk.room import LOOSE, UNKNOWN_ASSET, Room, SeededDice, opening
 from tests.ledger.market.walk.stage import opened
 from tests.ledger.market.walk.tally import Tally
@@ -81,6 +82,11 @@ def _ended_escrow(room: Room) -> list[Operation]:
         return [escrow.ReturnEscrow(room.escrows[0].id, BOB)]
     made = escrow.OpenEscrow(ALICE, room.salt(), BOND, 1, BOB, after_height=1, expires_ms=room.now_ms + DAY_MS)
     return [made, escrow.ReturnEscrow(made.id, BOB)]
+
+
+def _other_terms(room: Room) -> list[Operation]:
+    made = offer(expires_ms=room.now_ms + DAY_MS)
+    return [made, TakeOffer(made.id, account("bob"), 1, CASH, made.takes_amount - 1, BOND, made.gives_amount)]
 
 
 def _two_accounts_quote(room: Room) -> list[Operation]:
@@ -163,6 +169,7 @@ _DRAWS: dict[str, Draw] = {
             account("issuer"), room.salt(), _REDEMPTION, BOND, 1, CASH, 1, room.today, room.today + 1
         ),
     ],
+    "reason terms_differ": _other_terms,
     "reason retired": _ended_escrow,
     "reason before_window": lambda room: [replace(_trade(room), trade_day=room.today - 100)],
     "reason beyond_powers": _kinds(governance.Decree),

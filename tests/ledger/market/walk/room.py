@@ -30,6 +30,7 @@ from p2pledger.ledger.market.conditions.instruments import InstrumentRow
 from p2pledger.ledger.market.conditions.orders import OrderRow, OrderStatus
 from p2pledger.ledger.market.features.contracts.execution import ContractRow, pledges_of
 from p2pledger.ledger.market.features.escrow.rules import EscrowRow, EscrowStatus
+from p2pledger.ledger.market.features.offers.rules import OfferRow
 from p2pledger.ledger.market.features.payments.rules import Payment, PaymentStatus
 from p2pledger.ledger.market.features.settlement.rows import InstructionRow, Matched, Processing, participants_of
 from p2pledger.ledger.queries import rows
@@ -837,7 +838,11 @@ class Room:
             return self.place_offer()
         identifier, by = found
         taker = self.other(by) if not self.one_in(12) else by
-        return offers.TakeOffer(identifier, taker, self.pick((1, 1, 1, 2, 9)))
+        lots, row = self.pick((1, 1, 1, 2, 9)), self.books.row(OfferRow, identifier)
+        if row is None or lots > row.lots or self.one_in(2):
+            return offers.TakeOffer(identifier, taker, lots)
+        price = row.takes_amount * lots - self.one_in(4)
+        return offers.TakeOffer(identifier, taker, lots, row.takes, price, row.gives, row.gives_amount * lots)
 
     def withdraw_offer(self) -> Operation:
         found = self.an_offer()
