@@ -218,8 +218,15 @@ cdef extern from "p2l.h" nogil:
     struct p2l_written:
         uint8_t *rows
         size_t size, capacity
+    struct p2l_named_rule:
+        size_t transaction
+        const char *rule
+    struct p2l_trading:
+        uint64_t matches_left
+        p2l_named_rule *rules
+        size_t count, capacity
     int p2l_execute(p2l_state *state, const p2l_columns *columns, size_t start, const p2l_place *place, uint8_t *codes,
-                    uint64_t *collected, p2l_written *written, p2l_moved *moved, size_t *next)
+                    uint64_t *collected, p2l_written *written, p2l_moved *moved, p2l_trading *trading, size_t *next)
     int p2l_check_trades(const p2l_state *state, uint64_t time_ms, const uint8_t *venue, size_t count,
                          const uint8_t *accounts, const uint8_t *assets, const uint8_t *amounts, uint8_t *verdicts,
                          uint8_t *available)
@@ -1503,6 +1510,8 @@ cdef class Branch(_State):
 
     cdef bint busy
     cdef object _fees_taken
+    cdef uint64_t _matches_left
+    cdef tuple _rules_named
     cdef bytes _dealings_written
     cdef bytes _dealings_moved
 
@@ -1642,11 +1651,21 @@ cdef class Branch(_State):
 
     @property
     def dealings_moved(self):
-        """What moved when transactions of the last execute_plain settled instructions and took offers."""
+        """What moved when transactions of the last execute_plain settled instructions, took offers and traded."""
         return self._dealings_moved
 
+    @property
+    def matches_left(self):
+        """What the last execute_plain left of its `matches`."""
+        return self._matches_left
+
+    @property
+    def rules_named(self):
+        """The index and the rule of each transaction that the last execute_plain refused by name."""
+        return self._rules_named or ()
+
     def execute_plain(
-        self, columns, start, height, replay_window, fee, codes, time_ms=None, rules_version=1, surcharges=0
+        self, columns, start, height, replay_window, fee, codes, time_ms=None, rules_version=1, surcharges=0, matches=0
     ):
         """Executes the maximal run of transactions of the bulk path from index `start`; returns the first that it cannot
         decide."""
@@ -1658,8 +1677,10 @@ cdef class Branch(_State):
         cdef uint64_t collected = 0
         cdef p2l_written written
         cdef p2l_moved moved
+        cdef p2l_trading trading
         cdef Py_buffer view
         cdef int status
+        memset(&trading, 0, sizeof(trading))
         memset(&written, 0, sizeof(written))
         memset(&moved, 0, sizeof(moved))
         try:
@@ -1675,6 +1696,7 @@ cdef class Branch(_State):
             place.judges_rules = time_ms is not None
             place.rules_version = as_uint64(rules_version, "rules_version")
             place.surcharges = as_index(surcharges, 3, "surcharges")
+            trading.matches_left = as_uint64(matches, "matches")
             if not isinstance(codes, bytearray):
                 raise TypeError(f"codes must be a bytearray, not {type(codes).__name__}")
             PyObject_GetBuffer(codes, &view, PyBUF_WRITABLE)
@@ -1684,7 +1706,7 @@ cdef class Branch(_State):
                 with nogil:
                     status = p2l_execute(
                         state, native, first, &place, <uint8_t *> view.buf, &collected, &written, &moved,
-                        &next_index
+                        &trading, &next_index
                     )
             finally:
                 PyBuffer_Release(&view)
@@ -1694,8 +1716,13 @@ cdef class Branch(_State):
             self._fees_taken += collected
             self._dealings_written = copied(written.rows, written.size) if written.size else b""
             self._dealings_moved = copied(moved.movements, moved.size) if moved.size else b""
+            self._matches_left = trading.matches_left
+            self._rules_named = tuple([
+                (trading.rules[i].transaction, trading.rules[i].rule.decode("ascii")) for i in range(trading.count)
+            ])
             return next_index
         finally:
+            free(trading.rules)
             free(written.rows)
             free(moved.movements)
             self.leave()

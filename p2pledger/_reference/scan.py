@@ -22,13 +22,13 @@ PLAIN = frozenset({1, 2, 3})
 SIMPLE_OPERATIONS = 64
 ALONE = frozenset({56, 58})
 """Settle and take an offer, which the compiled core does if nothing else is in the transaction."""
-OF_INSTRUCTIONS = frozenset({50, 52, 56})
-"""Instruct, affirm and settle: it also does a transaction that has only these."""
-DEALINGS = frozenset({50, 52}) | ALONE
-"""These, instruct and affirm: what moves the instruction or offer says, and not the operation."""
+TOGETHER = frozenset({50, 52, 56, 165, 166})
+"""Instruct, affirm, settle, and enter and cancel a trading order: it also does a transaction that has only these."""
+DEALINGS = ALONE | TOGETHER
+"""The state decides what these move, and not the operation alone."""
 PLACE_OFFER = 57
 TAKE_OFFER = 58
-BULK = PLAIN | DEALINGS | {PLACE_OFFER}
+BULK = PLAIN | ALONE | {50, 52, PLACE_OFFER}
 
 
 @dataclass(frozen=True, slots=True)
@@ -208,7 +208,7 @@ class Columns:
     def movements(self, codes: Buffer, start: int = 0, end: int | None = None) -> list[PlainMovement]:
         """What transactions of the bulk path from ``start`` to ``end`` moved that succeeded by these receipt codes.
 
-        Those have no operations but 1 to 3, 50, 52 and 56 to 58. codes: 4 bytes for each transaction, as
+        Those have no operations but 1 to 3, 57 and DEALINGS. codes: 4 bytes for each transaction, as
         `execute_plain` writes them. They do not say who executed a transaction: the range is to hold only what
         `execute_plain` decided. Fees are no movements.
         """
@@ -314,7 +314,7 @@ def _read_transaction(reader: Reader, network_id: bytes, limits: Limits, signatu
         operation_count=operation_count,
         plain=all(number in PLAIN for number in codes),
         bulk=all(number in BULK and (number not in ALONE or operation_count == 1) for number in codes)
-        or all(number in OF_INSTRUCTIONS for number in codes),
+        or all(number in TOGETHER for number in codes),
         rules_version=max(rules_version for _, rules_version, _ in found),
         public_keys=b"".join(public_keys),
         signatures=b"".join(signatures),

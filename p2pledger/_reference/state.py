@@ -199,13 +199,13 @@ class Version:
 class Branch:
     """A state being written. It has one owner at a time; a second thread in it raises BranchInUse."""
 
-    __slots__ = ("__weakref__", "_fees_taken", "_lock", "_tables_or_none")
+    __slots__ = ("__weakref__", "_fees_taken", "_lock", "_matches_left", "_tables_or_none")
 
     def __init__(self, tables: Tables) -> None:
         if not isinstance(tables, Tables):
             raise TypeError("branches come from Version.branch()")
         self._tables_or_none: Tables | None = tables
-        self._fees_taken = 0
+        self._fees_taken = self._matches_left = 0
         self._lock = threading.Lock()
 
     @contextmanager
@@ -323,6 +323,16 @@ class Branch:
         offer, asset, giver, taker, and the amount in 8. Nothing here."""
         return b""
 
+    @property
+    def matches_left(self) -> int:
+        """What the last execute_plain left of its `matches`. All of them here, since trading is left to the rules."""
+        return self._matches_left
+
+    @property
+    def rules_named(self) -> tuple[tuple[int, str], ...]:
+        """The index and the rule of each transaction that the last execute_plain refused by name. None here."""
+        return ()
+
     def execute_plain(
         self,
         columns: Columns,
@@ -334,6 +344,7 @@ class Branch:
         time_ms: int | None = None,
         rules_version: int = 1,
         surcharges: int = 0,
+        matches: int = 0,
     ) -> int:
         """Executes the maximal run of plain transactions from index `start` by the protocol's rules.
 
@@ -350,6 +361,8 @@ class Branch:
         `surcharges` is 0 where there are none, 1 while their budget lasts and 2 once it is spent
         (ledger/surcharges.py). No core decides a transaction that bears one. With 2 the compiled core also answers
         `block_full` where the rules would.
+
+        `matches` is what is left of the block's budget for trading orders (`MatchBudget` in ledger/rule.py).
         """
         with self._owned() as tables:
             if not isinstance(columns, Columns):
@@ -361,6 +374,7 @@ class Branch:
                 as_uint64(time_ms, "time_ms")
             rules = as_uint64(rules_version, "rules_version")
             has_surcharges = as_index(surcharges, 3, "surcharges") != 0
+            self._matches_left = as_uint64(matches, "matches")
             if not isinstance(codes, bytearray):
                 raise TypeError(f"codes must be a bytearray, not {type(codes).__name__}")
             if len(codes) < 4 * columns.count:
@@ -387,8 +401,8 @@ class Branch:
             return columns.count
 
     def settle_due(self, height: int, time_ms: int, budget: int, rules_version: int = 1) -> tuple[int, bytes]:
-        """Settles the instructions that are due, from the first item of DUE on, up to one that it cannot decide or
-        until their legs reach the budget; returns the number of legs and the movements, as `dealings_moved`.
+        """Runs the scheduled tasks that are due, from the first item of DUE on, up to one that it cannot decide or
+        until their cost reaches the budget; returns the cost and the movements, as `dealings_moved`.
 
         This one leaves all of them to the rules, like everything that the market adds.
         """

@@ -31,10 +31,15 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput, NodeStopped, PeerFault
 from p2pledger.primitives.market.instructions import Affirm, Instruct, Settle
 from p2pledger.primitives.market.offers import PlaceOffer, TakeOffer
+from p2pledger.primitives.market.trading import CancelTradingOrder, EnterTradingOrder
 
-BULK_OPERATIONS: Final = (Transfer, Lock, Release, Instruct, Affirm, Settle, PlaceOffer, TakeOffer)
+BULK_OPERATIONS: Final = (
+    Transfer, Lock, Release, Instruct, Affirm, Settle, PlaceOffer, TakeOffer, EnterTradingOrder, CancelTradingOrder,
+)  # fmt: skip
 """The operations that the compiled core may execute. Its C header of operation codes is generated from this list."""
-BULK_TASKS: Final = frozenset({DueKind.SETTLE, DueKind.RECYCLE, DueKind.CYCLE})
+BULK_TASKS: Final = frozenset(
+    {DueKind.SETTLE, DueKind.RECYCLE, DueKind.CYCLE, DueKind.TRADING_ORDER_EXPIRY, DueKind.UNCROSS_BOOK}
+)
 """The scheduled tasks that the compiled core may execute."""
 
 _RULE_ERRORS: Final = (

@@ -16,10 +16,10 @@ Before the transactions the engine's own rows are kept (``elections/``), and the
 are updated (``market/features/indexes/``).
 
 Rule by rule in Python is slow. So a block is executed in runs: the core executes transfers, locks, releases, standing
-offers and instructions by the very same rules, those about holders, permissions and calendars included, until it meets
-a transaction that it cannot decide, or that a rule of the market refuses; that one is executed here, over the same
-tree, and the core resumes behind it. It settles what is due in the same way. The result is that of strict order,
-transaction after transaction, which ``execute_block_in_python`` shows to the tests.
+offers, instructions and trading orders by the very same rules, those about holders, permissions and calendars included,
+until it meets a transaction that it cannot decide; that one is executed here, over the same tree, and the core resumes
+behind it. It runs scheduled tasks in the same way. The result is that of strict order, transaction after transaction,
+which ``execute_block_in_python`` shows to the tests.
 
 By which rules a block is executed its header says (``rules_in_force.py``); by which parameters, the state after its
 parent (``parameters_in_force.py``). What is refused for want of capacity says ``capacity.py``.
@@ -118,8 +118,8 @@ class Outcome:
     """By index, for each transaction that was executed here and not in bulk, what its rules told beside the rows that
     they wrote. ``report.py`` makes the report of a block from it."""
     dealings: tuple[tuple[int, bytes, bytes], ...] = ()
-    """What the core told of instructions and offers (``Branch.dealings_written`` and ``dealings_moved``), each time
-    behind the number of transactions before those that it counts."""
+    """What the core told of instructions, offers and trades (``Branch.dealings_written`` and ``dealings_moved``),
+    each time behind the number of transactions before those that it counts."""
     faults: tuple[Fault, ...] = ()
     """The faults that were contained, in scheduled tasks and then in transactions. Each is a bug."""
 
@@ -227,9 +227,13 @@ def _execute(
                 if in_bulk:
                     mode = 0 if surcharges is None else surcharges.mode(columns.maker)
                     at = branch.execute_plain(
-                        columns, at, place.height, window, least_fee, codes, place.time_ms, place.rules_version, mode
+                        *(columns, at, place.height, window, least_fee, codes, place.time_ms, place.rules_version),
+                        *(mode, place.matches.left),
                     )
-                    if branch.dealings_written:
+                    place.matches.left = branch.matches_left
+                    for index, rule in branch.rules_named:
+                        rules[done + index] = rule
+                    if branch.dealings_written or branch.dealings_moved:
                         dealings.append((done, branch.dealings_written, branch.dealings_moved))
                 if at < columns.count:
                     # The core's scan has validated its encoding already; PeerFault here would mean that two scanners

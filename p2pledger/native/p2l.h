@@ -97,7 +97,7 @@ struct p2l_row {
     uint32_t fee_payer_at, operations_at, operation_count;
     uint32_t first_signature, signature_count;
     uint32_t plain; /* transfers, locks and releases alone */
-    uint32_t bulk;  /* these, standing offers and instructions */
+    uint32_t bulk;  /* these, standing offers, instructions and trading orders */
     uint32_t rules_version; /* the first that knows all of its operations */
 };
 
@@ -265,20 +265,29 @@ struct p2l_written {
     uint8_t *rows; /* to be freed by the caller */
     size_t size, capacity;
 };
-/* What moved when instructions settled and offers were taken: of each movement P2L_MOVED bytes, the big-endian index of the
- * transaction, the operation, the buckets that units left and came to, the identifier of the instruction or offer, asset,
- * giver, taker and the big-endian amount. */
+/* What moved for instructions, offers that were taken and trading orders: of each movement P2L_MOVED bytes, the big-endian index
+ * of the transaction, the operation, the buckets that units left and came to, the identifier of the instruction, offer or order,
+ * asset, giver, taker and the big-endian amount. */
 enum { P2L_MOVED = 4 + 3 + 32 + 16 + 32 + 32 + 8 };
 struct p2l_moved {
-    uint64_t cost; /* legs that settled */
+    uint64_t cost; /* of the scheduled tasks that ran */
     uint8_t *movements; /* to be freed by the caller */
     size_t size, capacity;
+};
+/* What trading orders take from a block and add to its receipts. */
+struct p2l_trading {
+    uint64_t matches_left; /* in and out: MatchBudget in ledger/rule.py */
+    struct p2l_named_rule {
+        size_t transaction;
+        const char *rule;
+    } *rules; /* of the refusals that name one; to be freed by the caller */
+    size_t count, capacity;
 };
 /* Executes transactions from index `start` (execute.c); *next is the first that it did not decide, *collected what the
  * payers paid. */
 int p2l_execute(struct p2l_state *state, const struct p2l_columns *columns, size_t start, const struct p2l_place *place,
                 uint8_t *codes, uint64_t *collected, struct p2l_written *written, struct p2l_moved *moved,
-                size_t *next);
+                struct p2l_trading *trading, size_t *next);
 
 /* Answers `count` pre-trade checks (pretrade.c): accounts of 32 bytes, assets of 16, amounts of 8, big-endian; for each a
  * verdict of 1 byte and what is available, of 8. Returns 0 if the rows of the market cannot be read, else 1. */
@@ -286,7 +295,7 @@ int p2l_check_trades(const struct p2l_state *state, uint64_t time_ms, const uint
                      const uint8_t *accounts, const uint8_t *assets, const uint8_t *amounts, uint8_t *verdicts,
                      uint8_t *available);
 
-/* Settles what is due up to the time of the block (settlement.c), from the first item of DUE on, until one is for the rules in
+/* Runs the tasks that are due up to the time of the block (scheduled_tasks.c), from the first item of DUE on, until one is for the rules in
  * Python or the cost reaches the budget. */
 int p2l_settle_due(struct p2l_state *state, uint64_t height, uint64_t time_ms, uint64_t rules_version, uint64_t budget,
                    struct p2l_moved *moved);

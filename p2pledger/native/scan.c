@@ -196,7 +196,7 @@ static const struct schema *read_by_schemas(struct p2l_reader *reader, const str
     return NULL;
 }
 
-static int read_operation(struct p2l_reader *reader, struct p2l_row *row, uint32_t *only_instructions)
+static int read_operation(struct p2l_reader *reader, struct p2l_row *row, uint32_t *only_dealings)
 {
     size_t start = reader->position, at;
     uint64_t count, number;
@@ -214,9 +214,10 @@ static int read_operation(struct p2l_reader *reader, struct p2l_row *row, uint32
     if (schema == NULL)
         return 0;
     if (schema != SCHEMAS[number] && number != TAKE_OFFER) /* of the others, the bulk path reads the first schema only */
-        row->plain = row->bulk = *only_instructions = 0;
+        row->plain = row->bulk = *only_dealings = 0;
     row->plain &= number <= RELEASE;
-    *only_instructions &= number == INSTRUCT || number == AFFIRM || number == SETTLE;
+    *only_dealings &= number == INSTRUCT || number == AFFIRM || number == SETTLE || number == ENTER_TRADING_ORDER ||
+                      number == CANCEL_TRADING_ORDER;
     row->bulk &= number <= RELEASE || number == PLACE_OFFER || number == INSTRUCT || number == AFFIRM ||
                  (number == TAKE_OFFER && row->operation_count == 1);
     if (schema->rules_version > row->rules_version)
@@ -301,12 +302,12 @@ static int read_transaction(struct p2l_columns *columns, struct p2l_reader *read
     }
     row->operations_at = (uint32_t)reader->position;
     row->operation_count = (uint32_t)count;
-    uint32_t only_instructions = 1;
+    uint32_t only_dealings = 1;
     row->plain = row->bulk = row->rules_version = 1;
     for (uint64_t i = 0; i < count; i++)
-        if (!read_operation(reader, row, &only_instructions))
+        if (!read_operation(reader, row, &only_dealings))
             return P2L_MALFORMED;
-    row->bulk |= only_instructions; /* what a settlement moves is told apart, and cannot be sorted among transfers */
+    row->bulk |= only_dealings; /* what a settlement or a fill moves is told apart, and cannot be sorted among transfers */
     body_end = reader->position;
     if (!p2l_read_array(reader, &count))
         return P2L_MALFORMED;

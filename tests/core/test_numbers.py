@@ -12,6 +12,7 @@ from p2pledger.ledger.market.conditions.corporate_actions import ClaimDays, Mark
 from p2pledger.ledger.market.conditions.markets import MarketRow, Member
 from p2pledger.ledger.market.conditions.permissions import Flagging
 from p2pledger.ledger.market.conditions.retired import Horizon, RetiredIds
+from p2pledger.ledger.market.features.exchange import order_rules, rows, uncrossing
 from p2pledger.ledger.market.features.netting import cycles
 from p2pledger.ledger.market.features.netting.defaults import DefaultRow
 from p2pledger.ledger.market.features.netting.guarantees import Guarantee
@@ -39,6 +40,7 @@ from p2pledger.ledger.market.reading.indexes import PAGE_BYTES, SUBJECT_BYTES, I
 from p2pledger.ledger.tables import AccountFlag, AssetFlag, Table
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.market import trading
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.calendars import Lateness
 from p2pledger.primitives.market.credit import LimitKind
@@ -48,6 +50,7 @@ from p2pledger.primitives.market.parties import RoleNumber
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.responses.credit import CheckVerdict
 from p2pledger.primitives.schema.forms import growth_of, operation_name
+from p2pledger.primitives.text.rates import NO_RATE
 
 HEADER = Path(p2pledger.__file__).parent / "native" / "generated" / "numbers.h"
 _STATUSES = (*Processing, *Matched, *Settlement)  # pending is 0 in the first and in the last
@@ -100,6 +103,36 @@ def rendered() -> str:
         "INDEX_SUBJECT_BYTES": SUBJECT_BYTES,
         **{f"INDEX_{name}": getattr(indexes, name).number for name in _INDEXES},
     }
+    exchange = {
+        "EXCHANGE_FINISHED": rows.FinishedOrder.kind,
+        "EXCHANGE_OPEN": rows.OpenOrder.kind,
+        "EXCHANGE_QUEUED": rows.Queued.kind,
+        "EXCHANGE_LEVEL": rows.Level.kind,
+        "EXCHANGE_BOOK": rows.BookRow.kind,
+        "EXCHANGE_TICKER": rows.Ticker.kind,
+        "EXCHANGE_UNCROSSING": rows.Uncrossing.kind,
+        "EXCHANGE_INTEREST": rows.Interest.kind,
+        "EXCHANGE_IMMEDIATE": rows.Immediate.kind,
+        "EXCHANGE_TRADER": rows.Trader.kind,
+        "TRADING_BOOK_FIELDS": growth_of(rows.BookRow).counts[0],
+        "TRADING_INCLUDED_MATCHES": order_rules.INCLUDED_MATCHES,
+        "TRADING_MAX_MATCHES": order_rules.MAX_MATCHES,
+        "TRADING_MAX_LOCK_MS": order_rules.MAX_LOCK_MS,
+        "TRADING_MAX_ROUNDS": uncrossing.MAX_ROUNDS,
+        "TRADING_PAGE_STEPS": uncrossing.PAGE_STEPS,
+        "TRADING_REFERENCE_BYTES": trading.MAX_REFERENCE_BYTES,
+        "TRADING_NO_RATE": NO_RATE,
+    }
+    choices = {
+        "SIDE": trading.Side,
+        "TIME_IN_FORCE": trading.TimeInForce,
+        "SELF_TRADE": trading.SelfTradePolicy,
+        "AUCTION": trading.AuctionRule,
+        "BOOK": trading.BookPhase,
+        "TRADING": trading.TradingOrderStatus,
+        "STAGE": rows.Stage,
+    }
+    exchange |= {f"{prefix}_{each.name}": int(each) for prefix, kind in choices.items() for each in kind}
     groups = (
         ("The first rules version of each gate", {f"GATE_{gate.name}": gate.since for gate in Gate}),
         ("Operations", {name: kind.code for name, kind in operations.items()}),
@@ -122,6 +155,7 @@ def rendered() -> str:
         ("Kinds of rows of netting, and what else a cycle reads", netting),
         ("Retention, and the kinds of rows that keep an instruction in the state", retention),
         ("The layout of indexes, and the numbers of those of instructions", indexed),
+        ("The exchange: kinds of rows, limits, and the values of its enumerations", exchange),
         ("Who instructs", {f"ORIGIN_{origin.name}": int(origin) for origin in Origin}),
         ("Where an instruction stands", {status.name: int(status) for status in _STATUSES}),
         ("Limits of instructions, the version of their rules, and the kind of rows with days of market claims", limits),

@@ -38,7 +38,7 @@ struct p2l_conditions *p2l_conditions_open(const struct p2l_state *state, uint64
                   {HOLDER_SUMS, 48}, {CLAIMS, 80},      {TRUSTED, 48},     {FLOWS, 16},       {OFFERS, 32},
                   {DUE, 41},         {ENCUMBRANCES, 80}, {CALENDARS, 16},   {INSTRUCTIONS, 32},
                   {LEGS, 36},        {AFFIRMATIONS, 64}, {MATCHING, 64},
-                  {VENUES, 48}};
+                  {VENUES, 48},      {ORDER_BOOKS, 81},  {SHARED, 81}};
     struct p2l_conditions *conditions;
     for (size_t i = 0; i < sizeof TABLES / sizeof *TABLES; i++)
         if (p2l_state_width(state, TABLES[i].table) != TABLES[i].width)
@@ -298,7 +298,8 @@ int p2l_may_hold(struct p2l_conditions *conditions, const struct p2l_holder_rule
 
 static unsigned operation_bit(uint64_t operation)
 {
-    static const uint64_t JUDGED[] = {TRANSFER, LOCK, PLACE_OFFER, INSTRUCT, AFFIRM, SETTLE, TAKE_OFFER};
+    static const uint64_t JUDGED[] = {TRANSFER, LOCK, PLACE_OFFER, INSTRUCT, AFFIRM, SETTLE, TAKE_OFFER,
+                                      ENTER_TRADING_ORDER, CANCEL_TRADING_ORDER};
     for (unsigned i = 0; i < sizeof JUDGED / sizeof *JUDGED; i++)
         if (operation == JUDGED[i])
             return 1U << i;

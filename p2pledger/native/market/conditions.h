@@ -41,7 +41,7 @@ int p2l_holder_rules_read(const struct p2l_conditions *conditions, const uint8_t
 /* Whether a holder other than the issuer fulfils the conditions: topics and countries, not numbers and shares. */
 int p2l_may_hold(struct p2l_conditions *conditions, const struct p2l_holder_rules *rules, const uint8_t *holder);
 
-/* Whether the permissions of the ledger let an account transfer, lock, offer, instruct, affirm or settle so much of an asset;
+/* Whether the permissions of the ledger let an account transfer, lock, offer, instruct, affirm, settle or trade so much of an asset;
  * of an operation that is about none, `asset` is NULL. The rulebook has nothing against it: it leaves these operations to those who
  * sign. */
 int p2l_is_permitted(struct p2l_conditions *conditions, uint64_t operation, const uint8_t *account,

@@ -1,5 +1,5 @@
-/* The bulk path: executes transfers, locks, releases, standing offers and instructions in order, by the rules of
- * docs/reference/protocol/transactions.md.
+/* The bulk path: executes transfers, locks, releases, standing offers, instructions and trading orders in order, by the rules
+ * of docs/reference/protocol/transactions.md.
  *
  * In a large state nearly every look at a row waits for memory, so transactions are taken in windows: what all of a
  * window will look at is searched for together (p2l_state_search), then they are executed one after another over what
@@ -14,12 +14,13 @@
  *
  * Where the time of the block is known, offers and assets with rules about holders or permissions are judged as well
  * (conditions.c), and instructions enter and settle (trades.h), as in ledger/market/. What a rule of the market refuses is left
- * undecided: Python names the rule.
+ * undecided: Python names the rule. Only the everyday refusals of trading orders are decided here (exchange/exchange.h).
  *
  * Where work is counted, a simple transaction that meets flags may bear a surcharge (ledger/surcharges.py). Python counts those, so
  * this path leaves it each transaction that bears one. Once the budget is spent, it answers block_full itself. */
 
 #include "allocator.h"
+#include "exchange/exchange.h"
 #include "market/assets.h"
 #include "market/trades.h"
 #include "market/holders.h"
@@ -31,7 +32,7 @@
 enum { WHOLE_TRANSACTION = 65535 };
 
 /* What judging one step can end with, besides a reason of its own (>= 0, P2L_REASON_OK being none). */
-enum { UNDECIDED = -100 };
+enum { UNDECIDED = P2L_UNDECIDED };
 
 struct operation {
     uint64_t number, amount;                /* of an offer: all that it gives, or 0 */
@@ -47,6 +48,7 @@ union terms {
     struct p2l_affirm affirm;
     struct p2l_settle settle;
     struct p2l_take take;
+    struct p2l_order_operation order;
 };
 
 /* One transaction of the window. */
@@ -82,9 +84,16 @@ struct execution {
     struct p2l_dealings dealings;
     struct window window;
     struct p2l_assets assets;
+    struct p2l_exchange exchange;
+    struct p2l_trading *trading;
 };
 
 /* Windows ------------------------------------------------------------------------------------------------------- */
+
+static int is_trading(const struct operation *operation)
+{
+    return operation->number == ENTER_TRADING_ORDER || operation->number == CANCEL_TRADING_ORDER;
+}
 
 /* The scan has checked these bytes; a read that fails can only mean that they are not the scanned ones. */
 static int next_operation(struct p2l_reader *reader, struct operation *operation, union terms *terms)
@@ -116,6 +125,12 @@ static int next_operation(struct p2l_reader *reader, struct operation *operation
         operation->account = operation->other = terms->take.by;
         return 1;
     }
+    if (is_trading(operation)) {
+        if (!p2l_order_operation_read(reader, operation->number, &terms->order))
+            return 0;
+        operation->account = operation->other = terms->order.by;
+        return 1;
+    }
     if (operation->number == PLACE_OFFER) {
         struct p2l_offer *offer = &terms->offer;
         if (!p2l_offer_read(reader, offer))
@@ -134,11 +149,11 @@ static int next_operation(struct p2l_reader *reader, struct operation *operation
            p2l_read_bytes(reader, 32, &operation->other);
 }
 
-/* About an instruction or an offer, which says itself what moves. */
+/* About an instruction, an offer or a trading order, which says itself what moves. */
 static int is_dealing(const struct operation *operation)
 {
     return operation->number == INSTRUCT || operation->number == AFFIRM || operation->number == SETTLE ||
-           operation->number == TAKE_OFFER;
+           operation->number == TAKE_OFFER || is_trading(operation);
 }
 
 /* The place of an account among those of the window, of which the last few are the transaction's own. */
@@ -262,6 +277,8 @@ static int window_open(struct execution *execution, size_t start)
             }
             operation->account_at = window_account(window, first, operation->account);
             operation->other_at = window_account(window, first, operation->other);
+            if (operation->number == ENTER_TRADING_ORDER)
+                p2l_order_identify(&terms->order);
             if (is_dealing(operation))
                 continue;
             operation->source = p2l_books_row(books, HOLDINGS, operation->asset, operation->account, NULL);
@@ -452,6 +469,10 @@ static int apply(struct execution *execution, const struct operation *operation)
         return p2l_settle(&execution->dealings, &terms->settle) ? P2L_REASON_OK : UNDECIDED;
     if (operation->number == TAKE_OFFER)
         return p2l_take(&execution->dealings, &terms->take) ? P2L_REASON_OK : UNDECIDED;
+    if (operation->number == ENTER_TRADING_ORDER)
+        return p2l_order_enter(&execution->exchange, &terms->order);
+    if (operation->number == CANCEL_TRADING_ORDER)
+        return p2l_order_cancel(&execution->exchange, &terms->order);
     if (amount == 0)
         return P2L_REASON_ZERO_AMOUNT;
     if (operation->number != RELEASE) {
@@ -564,6 +585,21 @@ static uint64_t flags_of_signers(const struct operation *operations, uint32_t co
     return ACCOUNT_ORDERED | ACCOUNT_OMNIBUS | ACCOUNT_TRUST_LIMITED | ACCOUNT_INDEBTED;
 }
 
+/* Reports the rule that refused a transaction; 0 without memory. */
+static int name_rule(struct p2l_trading *trading, size_t transaction, const char *rule)
+{
+    if (trading->count == trading->capacity) {
+        size_t capacity = trading->capacity > 0 ? 2 * trading->capacity : 16;
+        void *memory = p2l_reallocate(trading->rules, capacity * sizeof *trading->rules);
+        if (memory == NULL)
+            return 0;
+        trading->rules = memory;
+        trading->capacity = capacity;
+    }
+    trading->rules[trading->count++] = (struct p2l_named_rule){transaction, rule};
+    return 1;
+}
+
 /* One transaction of the window. P2L_OK: decided, and its code written. */
 static int execute_one(struct execution *execution, size_t start, size_t index, uint8_t code[4])
 {
@@ -573,6 +609,7 @@ static int execute_one(struct execution *execution, size_t start, size_t index, 
     struct window *window = &execution->window;
     struct step *step = &window->steps[index];
     const struct operation *operations = window->operations + step->operations_at;
+    struct p2l_exchange *exchange = &execution->exchange;
     struct p2l_books_row *payer = NULL;
     const uint64_t allowed = flags_of_signers(operations, row->operation_count);
     uint64_t due = 0;
@@ -626,6 +663,8 @@ static int execute_one(struct execution *execution, size_t start, size_t index, 
     /* Rule 6. From here on the transaction is remembered, whether it succeeds or fails. */
     execution->dealings.journal.transaction = (uint32_t)(start + index);
     moved = execution->dealings.moved->size;
+    exchange->rule = NULL;
+    exchange->has_begun_work = 0;
     for (i = 0; i < row->operation_count; i++) {
         reason = apply(execution, &operations[i]);
         if (reason != P2L_REASON_OK)
@@ -644,20 +683,25 @@ static int execute_one(struct execution *execution, size_t start, size_t index, 
         if (reason == UNDECIDED || guarding != UNGUARDED)
             return UNDECIDED;
     }
+    execution->trading->matches_left = exchange->matches_left; /* a transaction that fails has done the work too */
+    if (reason == P2L_REASON_BLOCK_FULL) /* it waits for a later block, and leaves no trace */
+        return refuse(code, reason, i, guarding);
+    if (exchange->rule != NULL && !name_rule(execution->trading, start + index, exchange->rule))
+        return P2L_NO_MEMORY;
     if (payer != NULL) {
         payer = &execution->books.rows[step->payer_row]; /* rows may have moved */
         payer->amounts[0] -= due;
         payer->changed = 1;
         execution->collected += due;
     }
-    p2l_memory_add(&execution->memory, step->replay_key, execution->place->height, reason, i);
+    p2l_memory_add(&execution->memory, step->replay_key, execution->place->height, reason, i, exchange->rule);
     decide(code, reason, i);
     return P2L_OK;
 }
 
 int p2l_execute(struct p2l_state *state, const struct p2l_columns *columns, size_t start, const struct p2l_place *place,
                 uint8_t *codes, uint64_t *collected, struct p2l_written *written, struct p2l_moved *moved,
-                size_t *next)
+                struct p2l_trading *trading, size_t *next)
 {
     const uint64_t fee = place->fee, failed_before = p2l_failed_allocations();
     struct step steps[STEPS_MAX];
@@ -685,6 +729,9 @@ int p2l_execute(struct p2l_state *state, const struct p2l_columns *columns, size
     execution.dealings.height = place->height;
     execution.dealings.time_ms = place->time_ms;
     execution.dealings.rules_version = place->rules_version;
+    execution.trading = trading;
+    execution.exchange.dealings = &execution.dealings;
+    execution.exchange.matches_left = trading->matches_left;
     execution.window.steps = steps;
     execution.books.secret = execution.memory.secret = execution.assets.secret = execution.secret;
     p2l_random((uint8_t *)execution.secret, sizeof execution.secret); /* without it the prints are no secret */

@@ -111,6 +111,35 @@ int p2l_holders_promise(struct p2l_conditions *conditions, const struct p2l_hold
     return 1;
 }
 
+int p2l_holders_admit(struct p2l_conditions *conditions, const struct p2l_holder_rules *rules, struct p2l_books *books,
+                      const struct p2l_state *state, const uint8_t *target, uint64_t amount)
+{
+    static const uint64_t UNKNOWN[2] = {0, 0};
+    struct p2l_books_row *sum, *counts;
+    const uint8_t *holder;
+    if (!p2l_holder_of(state, target, &holder) || !read_sums(books, state, rules->asset, holder, &sum, &counts) ||
+        sum->amounts[0] + sum->amounts[1] > UINT64_MAX - amount)
+        return 0;
+    return memcmp(holder, rules->issuer, 32) == 0 ||
+           (p2l_may_hold(conditions, rules, holder) && is_within(rules, UNKNOWN, sum->amounts, counts->amounts, amount));
+}
+
+int p2l_holders_count_newcomer(const struct p2l_holder_rules *rules, struct p2l_books *books, const struct p2l_state *state,
+                               const uint8_t *holder, uint64_t *newcomers)
+{
+    struct p2l_books_row *sum, *counts;
+    if (rules->most_holders == 0)
+        return 1;
+    if (!read_sums(books, state, rules->asset, holder, &sum, &counts))
+        return 0;
+    if (sum->amounts[0] != 0 || sum->amounts[1] != 0)
+        return 1;
+    if (counts->amounts[0] + counts->amounts[1] + *newcomers >= rules->most_holders && memcmp(holder, rules->issuer, 32) != 0)
+        return 0;
+    ++*newcomers;
+    return 1;
+}
+
 int p2l_holders_withdraw(struct p2l_books *books, const struct p2l_state *state, const uint8_t *asset,
                          const uint8_t *target, uint64_t amount)
 {

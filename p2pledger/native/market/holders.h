@@ -21,4 +21,11 @@ int p2l_holders_promise(struct p2l_conditions *conditions, const struct p2l_hold
 int p2l_holders_withdraw(struct p2l_books *books, const struct p2l_state *state, const uint8_t *asset,
                          const uint8_t *target, uint64_t amount);
 
+/* Whether the rules let an account receive so much from a holder that is not known yet. Rows of the books may move. */
+int p2l_holders_admit(struct p2l_conditions *conditions, const struct p2l_holder_rules *rules, struct p2l_books *books,
+                      const struct p2l_state *state, const uint8_t *target, uint64_t amount);
+/* Adds a holder to the newcomers of an auction if it would be a new one under a limit on their number. 0 if there is no room. */
+int p2l_holders_count_newcomer(const struct p2l_holder_rules *rules, struct p2l_books *books, const struct p2l_state *state,
+                               const uint8_t *holder, uint64_t *newcomers);
+
 #endif

@@ -229,11 +229,13 @@ int p2l_memory_holds(const struct p2l_memory *memory, const uint8_t key[40])
     return *memory_slot(memory, key) != 0;
 }
 
-void p2l_memory_add(struct p2l_memory *memory, const uint8_t key[40], uint64_t height, int reason, uint32_t operation)
+void p2l_memory_add(struct p2l_memory *memory, const uint8_t key[40], uint64_t height, int reason, uint32_t operation,
+                    const char *rule)
 {
     struct p2l_remembered *row = &memory->rows[memory->count];
     size_t size = 2;
     memcpy(row->key, key, 40);
+    row->rule = rule;
     row->value[0] = 0x94;
     row->value[1] = 1;
     size += p2l_write_uint(row->value + size, height);
@@ -243,18 +245,39 @@ void p2l_memory_add(struct p2l_memory *memory, const uint8_t key[40], uint64_t h
     *memory_slot(memory, key) = (uint32_t)++memory->count;
 }
 
+/* A row with the name of a rule has version 2, and one field more. */
+static int named_write(const struct p2l_remembered *row, struct p2l_state *state)
+{
+    const size_t length = strlen(row->rule);
+    uint8_t value[sizeof row->value + 2 + P2L_RULE_NAME_MAX] = {0x95, 2};
+    size_t size = row->size;
+    memcpy(value + 2, row->value + 2, size - 2);
+    if (length >= 32)
+        value[size++] = 0xd9;
+    value[size++] = (uint8_t)(length >= 32 ? length : 0xa0 + length);
+    memcpy(value + size, row->rule, length);
+    return p2l_state_put(state, REPLAY, row->key, value, size + length);
+}
+
 int p2l_memory_write(const struct p2l_memory *memory, struct p2l_state *state)
 {
     struct p2l_change *rows;
-    int status;
+    size_t count = 0;
+    int status = P2L_OK;
     if (memory->count == 0)
         return P2L_OK;
     rows = p2l_allocate(memory->count * sizeof *rows);
     if (rows == NULL)
         return P2L_NO_MEMORY;
-    for (size_t i = 0; i < memory->count; i++)
-        rows[i] = (struct p2l_change){memory->rows[i].key, memory->rows[i].value, memory->rows[i].size};
-    status = p2l_state_insert_all(state, REPLAY, rows, memory->count);
+    for (size_t i = 0; i < memory->count && status == P2L_OK; i++) {
+        const struct p2l_remembered *row = &memory->rows[i];
+        if (row->rule != NULL)
+            status = named_write(row, state);
+        else
+            rows[count++] = (struct p2l_change){row->key, row->value, row->size};
+    }
+    if (status == P2L_OK)
+        status = p2l_state_insert_all(state, REPLAY, rows, count);
     free(rows);
     return status;
 }

@@ -44,6 +44,7 @@ struct p2l_books {
 struct p2l_memory {
     const uint64_t *secret;
     struct p2l_remembered {
+        const char *rule; /* the name of the rule that refused it, or NULL */
         uint8_t key[40], value[2 + 9 + 3 + 3], size; /* reasons and operations have 16 bits (Limits) */
     } *rows;
     size_t count, capacity;
@@ -106,8 +107,10 @@ static inline void p2l_books_keep(struct p2l_books *books)
 
 int p2l_memory_reserve(struct p2l_memory *memory, size_t more);
 int p2l_memory_holds(const struct p2l_memory *memory, const uint8_t key[40]);
-/* Room was reserved, and the key is not there. */
-void p2l_memory_add(struct p2l_memory *memory, const uint8_t key[40], uint64_t height, int reason, uint32_t operation);
+/* Room was reserved, and the key is not there. `rule` is NULL, or a constant of at most P2L_RULE_NAME_MAX bytes. */
+enum { P2L_RULE_NAME_MAX = 64 };
+void p2l_memory_add(struct p2l_memory *memory, const uint8_t key[40], uint64_t height, int reason, uint32_t operation,
+                    const char *rule);
 int p2l_memory_write(const struct p2l_memory *memory, struct p2l_state *state);
 void p2l_memory_free(struct p2l_memory *memory);
 

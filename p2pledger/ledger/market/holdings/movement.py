@@ -125,7 +125,8 @@ def moved_in_bulk(data: bytes) -> Iterator[tuple[int, Movement]]:
     """The movements that the core tells apart (``Branch.dealings_moved``), each with the index of its transaction."""
     for index, operation, left, came, reference, asset, giver, taker, amount in _MOVED.iter_unpack(data):
         source, target = (Spot(Bucket(bucket), reference) if bucket else FREE_SPOT for bucket in (left, came))
-        cause = _CAUSES.get(source.bucket, Cause.OWNER)
+        is_release = source.bucket is Bucket.ESCROWED and giver == taker
+        cause = Cause.RETURN if is_release else _CAUSES.get(source.bucket, Cause.OWNER)
         yield index, Movement(asset, giver, source, taker, target, amount, cause, operation)
 
 
