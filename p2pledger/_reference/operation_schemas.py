@@ -954,6 +954,11 @@ SCHEMAS: dict[int, tuple[tuple[int, int, tuple[Shape, ...]], ...]] = {
             ("bytes", 32, 32),
             ("bytes", 32, 32),
         )),
+        (5, 1, (
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+            ("list", 0, 1, False, ("record", ("bytes", 16, 16), ("number", 0, 18446744073709551615), ("bytes", 16, 16), ("number", 0, 18446744073709551615), ("number", 0, 20000000000), ("number", 0, 4294967295), ("number", 0, 4294967295), ("number", 0, 4294967295), ("number", 0, 20000000000))),
+        )),
     ),
     115: (  # close_out_repos
         (4, 0, (

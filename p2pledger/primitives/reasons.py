@@ -183,7 +183,7 @@ class Reason(IntEnum):
     BAD_POSTING = 346, "The assets, side, price or quantity are not valid, or do not fit the answered posting."
     NOT_ADDRESSED = 347, "The request or quote is not addressed to this account."
     TOO_MANY_QUOTES = 348, "The indication or request has no room for another negotiation."
-    TERMS_DIFFER = 360, "The assets or amounts differ from those that the signer stated."
+    TERMS_DIFFER = 360, "The terms of the offer or repo differ from those that the signer stated."
 
     @property
     def is_of_receipts(self) -> bool:

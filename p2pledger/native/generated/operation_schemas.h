@@ -1120,7 +1120,22 @@ static const struct field FIELDS_114_0[] = {
     {FIELD_BYTES, 0, 32, 32},
     {FIELD_BYTES, 0, 32, 32},
 };
-static const struct schema SCHEMAS_114[] = {{FIELDS_114_0, 4, 2, 0}, {NULL, 0, 0, 0}};
+static const struct field FIELDS_114_1[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_LIST, 10, 0, 1},
+        {FIELD_RECORD, 0, 0, 9},
+            {FIELD_BYTES, 0, 16, 16},
+            {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+            {FIELD_BYTES, 0, 16, 16},
+            {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+            {FIELD_NUMBER, 0, 0, 20000000000u},
+            {FIELD_NUMBER, 0, 0, 4294967295u},
+            {FIELD_NUMBER, 0, 0, 4294967295u},
+            {FIELD_NUMBER, 0, 0, 4294967295u},
+            {FIELD_NUMBER, 0, 0, 20000000000u},
+};
+static const struct schema SCHEMAS_114[] = {{FIELDS_114_0, 4, 2, 0}, {FIELDS_114_1, 5, 3, 1}, {NULL, 0, 0, 0}};
 
 /* close_out_repos */
 static const struct field FIELDS_115_0[] = {

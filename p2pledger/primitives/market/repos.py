@@ -15,7 +15,7 @@ from p2pledger.primitives.market.contracts import Eligible
 from p2pledger.primitives.names import object_id
 from p2pledger.primitives.schema import fields
 from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, Day, Rate, Reference, Salt
-from p2pledger.primitives.schema.forms import ASCENDING, OPTIONAL, Formed, Operation, within, zero_is
+from p2pledger.primitives.schema.forms import ASCENDING, OPTIONAL, Formed, Operation, since, within, zero_is
 from p2pledger.primitives.text.rates import BILLION, NO_RATE
 
 __all__ = [
@@ -29,6 +29,7 @@ __all__ = [
     "IncomeTo",
     "MoveRepoMargin",
     "NovateRepo",
+    "NovatedTerms",
     "Obtained",
     "OpenRepo",
     "PairOffRepos",
@@ -256,6 +257,30 @@ class PairOffRepos(Operation):
 
 
 @dataclass(frozen=True, slots=True)
+class NovatedTerms(Formed):
+    """The terms of a repo that its two sides can change without the central counterparty."""
+
+    asset: AssetName
+    """The collateral."""
+    units: Amount
+    """The quantity of collateral."""
+    money: AssetName
+    """The money of the master agreement."""
+    cash: Amount
+    """The purchase price."""
+    rate: Rate
+    """The annual repo rate."""
+    end_day: Annotated[Day, zero_is("open")] = 0
+    """The repurchase date."""
+    roll_to: Annotated[Day, zero_is("none")] = 0
+    """The repurchase date of an agreed roll."""
+    rate_day: Annotated[Day, zero_is("none")] = 0
+    """The date of an agreed change of the rate."""
+    next_rate: Rate = NO_RATE
+    """The rate from that date on."""
+
+
+@dataclass(frozen=True, slots=True)
 class NovateRepo(Operation):
     """Novates a repo into two, with a central counterparty between its sides. Signed by all three."""
 
@@ -264,6 +289,8 @@ class NovateRepo(Operation):
     repo: Reference
     ccp: Account
     """The central counterparty. It needs a master agreement with each side."""
+    terms: Annotated[tuple[NovatedTerms, ...], within(0, 1), since(5)] = ()
+    """The terms that the central counterparty accepts. Without them, it accepts any later change by the two sides."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -21,6 +21,7 @@ from p2pledger.primitives.market.repos import (
     ChangeRepoRate,
     DeliverRepoPart,
     EndRepo,
+    NovatedTerms,
     NovateRepo,
     OpenRepo,
     PairOffRepos,
@@ -214,6 +215,29 @@ def test_the_halves_of_a_novation_stay_paired_when_their_rate_changes(world: Wor
     world.do(ChangeRepoRate(repo, read_rate("0.5%"), MARCH + 24), "alice", "bob")
     novated(world, repo)
     assert until(world, 26) == START + end(CASH + 10_931 + 27_327)
+
+
+@pytest.mark.parametrize(
+    ("change", "differing", "after"),
+    [
+        (
+            lambda repo: ChangeRepoRate(repo, read_rate("90%"), MARCH + 24),
+            "rate_day, next_rate",
+            {"rate_day": MARCH + 24, "next_rate": read_rate("90%")},
+        ),
+        (lambda repo: RollRepo(repo, MARCH + 29), "roll_to", {"roll_to": MARCH + 29}),
+        (lambda repo: EndRepo(repo, MARCH + 25), "end_day", {"end_day": MARCH + 25}),
+        (lambda repo: SubstituteRepo(repo, OTHER_GILT, NOMINAL), "asset", {"asset": OTHER_GILT}),
+    ],
+)
+def test_the_sides_cannot_change_the_terms_that_a_novation_states(world: World, change, differing, after) -> None:
+    repo, read = traded(world), NovatedTerms(GILT, NOMINAL, GBP, CASH, read_rate("0.4%"), MARCH + 26)
+    publish(world, 22, "1.0075", OTHER_GILT)
+    signers = "alice", "bob", "csdc"
+    world.do([replace(TERMS, other=CCP), replace(TERMS, by=CCP)], *signers)
+    world.do(change(repo), "alice", "bob")
+    world.refuse("terms_differ", NovateRepo(repo, CCP, (read,)), *signers, rule=differing)
+    world.do(NovateRepo(repo, CCP, (replace(read, **after),)), *signers)
 
 
 def test_the_central_counterparty_pays_when_the_seller_does_not(world: World) -> None:

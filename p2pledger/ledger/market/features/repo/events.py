@@ -45,6 +45,7 @@ from p2pledger.primitives.market.repos import (
     ChangeRepoRate,
     DeliverRepoPart,
     EndRepo,
+    NovatedTerms,
     NovateRepo,
     PairOffRepos,
     RepoKind,
@@ -55,6 +56,7 @@ from p2pledger.primitives.market.repos import (
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.text.rates import NO_RATE
 
 __all__ = ["RULES"]
 
@@ -315,15 +317,22 @@ class PairOffReposRule:
             put_repo(books, place, replace(row, paired_with=partner.id, package=one.package, delay=ON_TIME))
 
 
+def _require_stated(row: RepoRow, stated: NovatedTerms) -> None:
+    """Refuse a novation whose repo has other terms than its central counterparty accepted."""
+    actual = row if row.rate_day else replace(row, next_rate=NO_RATE)  # A successor keeps the rate of the last change.
+    if differing := [each.name for each in stated.form if getattr(stated, each.name) != getattr(actual, each.name)]:
+        raise Refused(Reason.TERMS_DIFFER, ", ".join(differing))
+
+
 class NovateRepoRule:
     """Puts a central counterparty between the sides of a repo.
 
     who may     both sides with the central counterparty
     signed by   seller, buyer, then ccp
     needs       an open repo with transfer of title; a master agreement of the central counterparty with each side,
-                under which the collateral is eligible
+                under which the collateral is eligible; exactly the stated terms, if any are stated
     changes     two repos on the same terms replace it; nothing moves
-    refuses     (unknown_repo), bad_repo, not_permitted, ineligible, holder_limit, order_stops
+    refuses     (unknown_repo), bad_repo, not_permitted, terms_differ, ineligible, holder_limit, order_stops
     """
 
     def must_sign(self, books: Books, operation: NovateRepo) -> Iterator[bytes]:
@@ -335,6 +344,8 @@ class NovateRepoRule:
         permissions.require(books, place, operation.ccp, operation.code, asset=row.asset, amount=row.units)
         require(row.passes_title, "pledged collateral cannot be passed on")
         require(operation.ccp not in (row.seller, row.buyer), "the central counterparty is a side of the repo")
+        for stated in operation.terms:
+            _require_stated(row, stated)
         first, second = unused_id(books, row.id, b"seller"), unused_id(books, row.id, b"buyer")
         put_repo(books, place, replace(row, status=RepoStatus.REPLACED, successors=(first, second)))
         for half in (
