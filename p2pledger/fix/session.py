@@ -16,8 +16,8 @@ An inbound message is checked in this order:
 
 The application then gets each business message once and in order, in the transaction that counts its number.
 
-FIX has no acknowledgements. A message counts as *confirmed* when the counterparty answers a later TestRequest, begins an
-orderly logout, or names a later NextExpectedMsgSeqNum. Only confirmed messages are pruned, or dropped by a reset.
+FIX has no acknowledgements. A message counts as *confirmed* when the counterparty answers a later TestRequest, begins
+an orderly logout, or names a later NextExpectedMsgSeqNum. Only confirmed messages are pruned, or dropped by a reset.
 """
 
 from __future__ import annotations

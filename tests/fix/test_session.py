@@ -1,4 +1,4 @@
-"""The session protocol, without sockets. ``8#5* 17=a`` is an ExecutionReport with number 5, PossDupFlag and ExecID a."""
+"""The session protocol, without sockets. ``8#5* 17=a`` is a report with number 5, PossDupFlag and ExecID a."""
 
 import pytest
 
