@@ -26,7 +26,6 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import BadConfiguration, PeerFault
 from p2pledger.storage.errors import StorageFailed
 
-__all__ = ["Acceptor", "Credentials", "listen", "server_tls"]
 
 _MAX_LOGON_BYTES: Final = 8_192
 _HANDOVER_S: Final = 0.5

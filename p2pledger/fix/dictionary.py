@@ -28,7 +28,6 @@ from p2pledger.fix.message import (
     parse_timestamp,
 )
 
-__all__ = ["FIX44", "FIXT11", "Dictionary", "Field", "Layout", "define_field"]
 
 FIX44: Final = "FIX.4.4"
 FIXT11: Final = "FIXT.1.1"

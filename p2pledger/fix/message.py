@@ -20,19 +20,6 @@ from typing import Final, TypeAlias
 from p2pledger.fix.tags import Tag
 from p2pledger.primitives.errors import PeerFault
 
-__all__ = [
-    "ADMIN_TYPES",
-    "BusinessReason",
-    "BusinessReject",
-    "Fields",
-    "Message",
-    "Reason",
-    "Reject",
-    "Value",
-    "format_timestamp",
-    "parse_date",
-    "parse_timestamp",
-]
 
 ADMIN_TYPES: Final = frozenset("012345A")
 """The message types of the session protocol. All others are business messages."""

@@ -50,7 +50,6 @@ from p2pledger.fix.tags import Tag
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.storage.errors import StorageFailed
 
-__all__ = ["Application", "Session", "State"]
 
 LOGON_TIMEOUT_S: Final = 10.0
 LOGOUT_TIMEOUT_S: Final = 2.0

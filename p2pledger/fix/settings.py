@@ -12,8 +12,6 @@ from p2pledger.fix.standard import standard_dictionary
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import BadConfiguration
 
-__all__ = ["Clock", "Settings"]
-
 
 class Clock:
     """The machine's clocks. Tests replace them."""

@@ -2,8 +2,6 @@
 
 from enum import IntEnum
 
-__all__ = ["Tag"]
-
 
 class Tag(IntEnum):
     """A field's number. A plain ``int`` works wherever a tag is expected."""
