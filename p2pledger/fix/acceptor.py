@@ -26,7 +26,6 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import BadConfiguration, PeerFault
 from p2pledger.storage.errors import StorageFailed
 
-
 _MAX_LOGON_BYTES: Final = 8_192
 _HANDOVER_S: Final = 0.5
 """How long a Logon waits for the session's previous connection to finish closing."""

@@ -15,7 +15,6 @@ from zlib import adler32
 from p2pledger.fix.message import Fields, Message, Reason, Reject
 from p2pledger.primitives.errors import InvalidInput
 
-
 MAX_MESSAGE_BYTES: Final = 262_144
 """The default limit of BodyLength."""
 

@@ -11,7 +11,6 @@ import trio
 from p2pledger.fix.codec import Framer
 from p2pledger.fix.session import Session, State
 
-
 WRITE_TIMEOUT_S: Final = 30.0
 """A counterparty that does not take one chunk in this time is dropped. Its messages stay in the store."""
 STREAM_ERRORS: Final = (trio.BrokenResourceError, trio.ClosedResourceError, OSError)

@@ -28,7 +28,6 @@ from p2pledger.fix.message import (
     parse_timestamp,
 )
 
-
 FIX44: Final = "FIX.4.4"
 FIXT11: Final = "FIXT.1.1"
 """The BeginString of FIX 5.0 SP2."""

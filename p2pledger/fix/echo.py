@@ -14,7 +14,6 @@ from p2pledger.fix.settings import Clock, Settings
 from p2pledger.fix.store import Store
 from p2pledger.fix.tags import Tag
 
-
 COMP_ID: Final = "ISLD"
 CLIENTS: Final = {FIX44: "TW44", FIXT11: "TW50SP2"}
 

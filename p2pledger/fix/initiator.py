@@ -26,7 +26,6 @@ from p2pledger.fix.settings import Settings
 from p2pledger.fix.store import Store
 from p2pledger.primitives.errors import P2PLedgerError
 
-
 _MAX_UNREAD: Final = 100_000
 
 

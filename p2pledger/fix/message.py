@@ -20,7 +20,6 @@ from typing import Final, TypeAlias
 from p2pledger.fix.tags import Tag
 from p2pledger.primitives.errors import PeerFault
 
-
 ADMIN_TYPES: Final = frozenset("012345A")
 """The message types of the session protocol. All others are business messages."""
 

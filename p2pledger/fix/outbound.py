@@ -18,7 +18,6 @@ from p2pledger.fix.settings import Clock, Settings
 from p2pledger.fix.store import SessionLog, StoredMessage
 from p2pledger.fix.tags import Tag
 
-
 _CHUNK_BYTES: Final = 65_536
 _MAX_RESENDS: Final = 16
 _MAX_SCANNED: Final = 4_096

@@ -16,7 +16,6 @@ from p2pledger.fix.message import ADMIN_TYPES
 from p2pledger.fix.standard import standard_dictionary
 from p2pledger.primitives.errors import BadConfiguration
 
-
 MAX_FILE_BYTES: Final = 8 * 2**20
 _MAX_DEPTH: Final = 32
 _MAX_MEMBERS: Final = 2_000_000

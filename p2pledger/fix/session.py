@@ -50,7 +50,6 @@ from p2pledger.fix.tags import Tag
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.storage.errors import StorageFailed
 
-
 LOGON_TIMEOUT_S: Final = 10.0
 LOGOUT_TIMEOUT_S: Final = 2.0
 MAX_QUEUED_BYTES: Final = 2**20

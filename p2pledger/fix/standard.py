@@ -16,7 +16,6 @@ from p2pledger.fix.dictionary import FIX44, FIXT11, Dictionary, Layout, define_f
 from p2pledger.fix.tags import Tag
 from p2pledger.primitives.errors import BadConfiguration
 
-
 _TYPES: Final = {
     "SEQNUM": """BeginSeqNo EndSeqNo MsgSeqNum NewSeqNo RefSeqNum LastMsgSeqNumProcessed NextExpectedMsgSeqNum
         HopRefID""",

@@ -29,7 +29,6 @@ from p2pledger.storage.errors import StorageFailed
 from p2pledger.storage.files import sync_directory
 from p2pledger.storage.lock import DirectoryLock
 
-
 FILE: Final = "fix.sqlite"
 _FORMAT: Final = 1
 _TABLES: Final = f"""
