@@ -58,6 +58,7 @@ _KEEPERS: Final = {
     "committed": "venue position",
 }
 """The usual holder of the units in each bucket, for objects that the positions of the account do not show."""
+_TRADING: Final = ("enter_trading_order", "cancel_trading_order")
 _DEALINGS: Final = {int(kind): kind.name.lower() for kind in DealingKind}
 _WAIT_MS: Final = 1
 """The index has all blocks of a statement, so there is nothing to wait for."""
@@ -308,6 +309,7 @@ class _Lines:
         if event.change >= 0:
             parts.append((event.target_bucket, event.amount, event.source))
         dealing = event.reference or ("" if event.operation == "transfer" else transaction.hex())
+        dealing = "" if event.operation in _TRADING else dealing
         why = event.business_cause, event.own_reference, event.cause_detail, event.cause_id, event.business_counterparty
         for bucket, amount, other in parts:
             place, when = (account, event.asset, bucket), (event.height, event.time_ms)
@@ -344,6 +346,8 @@ def _kept_for(event: Moved, called: Mapping[bytes, str]) -> str:
     buckets, reference = {event.source_bucket, event.target_bucket}, bytes.fromhex(event.reference)
     if "locked" in buckets:
         return f"controller {called.get(reference, event.reference[:16])}"
+    if event.operation in _TRADING:  # The reference of received units is the other side's order.
+        return f"trading order {event.cause_id[:8]}".strip()
     if event.operation == "take_offer":
         return f"offer {event.reference[:8]}"
     if reference[16:].startswith(b"netting "):  # It is a market's name, and "netting cycle" or "netting cover".

@@ -1,4 +1,4 @@
-"""Reads a block's transactions with their receipts, and the trades that resulted from accepted offers."""
+"""Reads a block's transactions with their receipts, and the trades that resulted from offers and order books."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from p2pledger.primitives.market.offers import PlaceOffer
     from p2pledger.primitives.responses.views import SettledLine
 
-__all__ = ["Ended", "kept_block", "taken_in", "transactions_of"]
+__all__ = ["Ended", "filled_in", "kept_block", "taken_in", "transactions_of"]
 
 Ended = tuple["SignedTransaction", int]
 """A transaction, and the code with which it ended."""
@@ -56,6 +56,24 @@ async def transactions_of(client: Client, genesis: Genesis, answer: BlockAnswer)
             code = int.from_bytes(answer.codes[at : at + 2], "big")
             found.append((SignedTransaction.decode(columns.transaction(index)), code))
     return found
+
+
+async def filled_in(client: Client, height: int) -> list[SettledLine] | None:
+    """Return both legs of each trade in an order book in a block. None if no index has them."""
+    from p2pledger.api.client import RequestFailed
+    from p2pledger.api.retired import NO_ANSWER, history_of
+    from p2pledger.primitives.responses.views import Settled
+
+    lines: list[SettledLine] = []
+    try:
+        async with history_of(client, height) as past:
+            while page := (await past.view(Settled, "settled_fills", height, len(lines))).statement.lines:
+                lines += page
+    except RequestFailed as error:
+        if error.code not in (*NO_ANSWER, "pruned", "index_behind"):
+            raise
+        return None
+    return lines
 
 
 async def taken_in(

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from p2pledger.api.connection import RequestFailed
 from p2pledger.api.prefixes import ambiguous, is_prefix, is_whole
+from p2pledger.api.retired import past_identifiers
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.trading import MAX_SYMBOL_BYTES
 from p2pledger.primitives.names import asset_id, asset_text
@@ -114,12 +115,14 @@ async def trading_order_named(client: Questions, names: Names, name: str | bytes
         own = {line.order: f"with reference {name}" for line in lines if line.reference == name}
         # A reference such as 1001 often begins the identifier of somebody else's order.
         found = own if own and len(name) < 8 else found | own
+    if not found and is_prefix(name):
+        found = {each.id: each.detail for each in await past_identifiers(client, "trading_order", name) or ()}
     if len(found) > 1:
         raise ambiguous(name, "trading orders", list(found.items()))
     if not found:
         why = "no identifier that you may read begins so, and "
         why += "no open order of the account has this reference" if account else "a reference needs its account"
-        hint = "'p2pledger book orders WHO' shows the open ones. Finished ones stay until the end of the next UTC day"
+        hint = "'p2pledger book orders WHO' shows the open ones. Those that ended before yesterday need an index"
         raise InvalidInput(f"there is no trading order {name!r}", why=why, hint=hint, code="unknown_trading_order")
     return next(iter(found))
 

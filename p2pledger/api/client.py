@@ -40,12 +40,13 @@ from p2pledger.api.deliveries import Deliveries, NotFinalInTime
 from p2pledger.api.index import Earlier, earlier
 from p2pledger.api.outcomes import News, Outcome, Refused
 from p2pledger.api.queries import Viewed
-from p2pledger.api.retired import fetch_record_proof, retired_view, settled_at
+from p2pledger.api.retired import fetch_record_proof, history_of, retired_view, settled_at
 from p2pledger.api.submissions import MAX_SUBMITTED, Progressions, Settlements, Submission
 from p2pledger.network.transport import CannotConnect
 from p2pledger.primitives.chain.messages import ProgressStatus
 from p2pledger.primitives.codec import Value
-from p2pledger.primitives.responses.history import UNKNOWN_RECORDS
+from p2pledger.primitives.responses.executions import BookBars, BookTrades
+from p2pledger.primitives.responses.history import INDEXED_RECORDS
 from p2pledger.primitives.responses.queries import (
     AssetLine,
     AssetsAnswer,
@@ -68,6 +69,7 @@ from p2pledger.primitives.responses.queries import (
     SupplyLine,
 )
 from p2pledger.primitives.responses.views import Settled
+from p2pledger.primitives.schema.field_types import Reference
 
 __all__ = [
     "MAX_SUBMITTED",
@@ -130,10 +132,22 @@ class Client(Deliveries):
         try:
             return await super().view(kind, name, *arguments)
         except RequestFailed as error:
-            if error.code not in UNKNOWN_RECORDS:
+            if error.code not in INDEXED_RECORDS:
                 raise
             refusal = error
         return await retired_view(self, refusal, kind, name, arguments)
+
+    @checked
+    async def book_trades(self, book: Reference, *, limit: int = 100, after: bytes = b"") -> Viewed[BookTrades]:
+        """Return a page of up to 1,000 anonymous trades of a book, the newest first. It needs an index."""
+        async with history_of(self, await self.final_height()) as past:
+            return await past.book_trades(book, limit=limit, after=after)
+
+    @checked
+    async def book_bars(self, book: Reference, *, interval_s: int = 0, limit: int = 100) -> Viewed[BookBars]:
+        """Return the newest bars of a book's trades, as ``Earlier.book_bars`` does. It needs an index."""
+        async with history_of(self, await self.final_height()) as past:
+            return await past.book_bars(book, interval_s=interval_s, limit=limit)
 
     @checked
     async def settled(self, height: int, *, skip: int = 0) -> Viewed[Settled]:

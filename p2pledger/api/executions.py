@@ -9,6 +9,7 @@ These are streams like those of ``events.py``: each entry arrives once and in or
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from decimal import Decimal
 
 from p2pledger.api.events import Event, Stream, read_entry
@@ -86,39 +87,40 @@ class Executions(Stream[Execution]):
 
     async def _events_of(self, account: bytes, block: BlockEntries, answer: EventsAnswer) -> list[Execution]:
         ids, named, found = dict(block.ids), f"{block.height}-{block.block[:8].hex()}", []
+        behind = answer.height - block.height
         for place, *fields in block.entries:
             entry = read_entry(ExecutionEntry, fields[:-LABEL_FIELDS])
             book = read_entry(BookLabel, fields[-LABEL_FIELDS:])
             await self._know((book.venue, entry.account, entry.counterparty), (book.security, book.money))
-            common = block.height, block.time_ms, ids.get(entry.transaction), f"{named}-{place}"
-            found.append(self._execution(entry, book, *common, answer.height - block.height))
+            common = block.height, block.time_ms, ids.get(entry.transaction), f"{named}-{place}", behind
+            found.append(execution_of(entry, book, common, self._called.__getitem__, self._assets.__getitem__))
         return found
 
-    def _execution(
-        self,
-        entry: ExecutionEntry,
-        book: BookLabel,
-        height: int,
-        time_ms: int,
-        transaction: bytes | None,
-        cursor: str,
-        behind: int,
-    ) -> Execution:
-        (security, unit_decimals), (money, money_decimals) = self._assets[book.security], self._assets[book.money]
-        quantity, filled, remaining, fill_quantity = (
-            Decimal(each).scaleb(-unit_decimals)
-            for each in (entry.quantity, entry.filled, entry.remaining, entry.fill_quantity)
-        )
-        value, fill_value = (Decimal(each).scaleb(-money_decimals) for each in (entry.value, entry.fill_value))
-        price, fill_price = (Decimal(price_text(each, book.tick)) for each in (entry.price, entry.fill_price))
-        return Execution(
-            height, time_ms, transaction, cursor, behind,
-            entry.kind.name.lower(), execution_id(height, entry.number),
-            entry.book, self._called[book.venue], book.symbol, security, money,
-            entry.order, self._called[entry.account], entry.side, price, quantity, entry.time_in_force,
-            entry.expires_ms, entry.reference, entry.is_by_venue, filled, value, remaining,
-            trade_id(height, entry.trade) if entry.trade else "", fill_quantity, fill_price, fill_value,
-            entry.liquidity.name.lower() if entry.trade else "", self._called[entry.counterparty],
-            entry.replaces, entry.replaced_reference, entry.cancelled_by,
-            Reason(entry.reason).title if entry.reason else "", entry.rule if entry.reason else "",
-        )  # fmt: skip
+
+def execution_of(
+    entry: ExecutionEntry,
+    book: BookLabel,
+    common: tuple[int, int, bytes | None, str, int],
+    called: Callable[[bytes], str],
+    asset_of: Callable[[bytes], tuple[str, int]],
+) -> Execution:
+    """``common`` has the fields of ``Event``. The functions are those of ``events_of``."""
+    height = common[0]
+    (security, unit_decimals), (money, money_decimals) = asset_of(book.security), asset_of(book.money)
+    quantity, filled, remaining, fill_quantity = (
+        Decimal(each).scaleb(-unit_decimals)
+        for each in (entry.quantity, entry.filled, entry.remaining, entry.fill_quantity)
+    )
+    value, fill_value = (Decimal(each).scaleb(-money_decimals) for each in (entry.value, entry.fill_value))
+    price, fill_price = (Decimal(price_text(each, book.tick)) for each in (entry.price, entry.fill_price))
+    return Execution(
+        *common,
+        entry.kind.name.lower(), execution_id(height, entry.number),
+        entry.book, called(book.venue), book.symbol, security, money,
+        entry.order, called(entry.account), entry.side, price, quantity, entry.time_in_force,
+        entry.expires_ms, entry.reference, entry.is_by_venue, filled, value, remaining,
+        trade_id(height, entry.trade) if entry.trade else "", fill_quantity, fill_price, fill_value,
+        entry.liquidity.name.lower() if entry.trade else "", called(entry.counterparty) if entry.trade else "",
+        entry.replaces, entry.replaced_reference, entry.cancelled_by,
+        Reason(entry.reason).title if entry.reason else "", entry.rule if entry.reason else "",
+    )  # fmt: skip

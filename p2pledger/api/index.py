@@ -10,6 +10,7 @@ import re
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import replace
+from decimal import Decimal, localcontext
 from typing import Final, TypeVar
 
 import trio
@@ -22,6 +23,7 @@ from p2pledger.network.transport import CannotConnect
 from p2pledger.primitives.chain.messages import MAX_MESSAGE_BYTES
 from p2pledger.primitives.codec import Value
 from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.responses.executions import Bar, BookBars, BookTrades
 from p2pledger.primitives.responses.freshness import Staleness
 from p2pledger.primitives.responses.history import (
     EventsAnswer,
@@ -164,6 +166,35 @@ class Earlier(Index):
         return replace(
             found, time_ms=(self.of if found.height == self.of.height else await self.moment(found.height)).time_ms
         )
+
+    async def book_trades(self, book: bytes, *, limit: int = 100, after: bytes = b"") -> Viewed[BookTrades]:
+        """Return a page of up to 1,000 anonymous trades of a book, the newest first."""
+        return await self.view(BookTrades, "book_trades", book, limit, after)
+
+    async def book_bars(self, book: bytes, *, interval_s: int = 0, limit: int = 100) -> Viewed[BookBars]:
+        """Return up to 1,000 whole bars of a book's trades, the newest first.
+
+        Without an interval, the index chooses the shortest that fits the recent trades into ``limit`` bars.
+        """
+        first = await self.view(BookBars, "book_bars", book, interval_s, limit, b"")
+        page, bars = first.statement, list(first.statement.lines)
+        while page.is_cut and len(bars) <= limit:
+            page = (await self.view(BookBars, "book_bars", book, page.interval_s, limit, page.next)).statement
+            for bar in page.lines:
+                bars.append(_joined(bar, bars.pop()) if bar.time_ms == bars[-1].time_ms else bar)
+        return replace(first, statement=replace(page, lines=tuple(bars[:limit]), is_cut=False, next=b""))
+
+
+def _joined(earlier: Bar, later: Bar) -> Bar:
+    """Join two parts of one bar."""
+    with localcontext(prec=80):
+        volume, turnover = (
+            Decimal(earlier.volume) + Decimal(later.volume),
+            Decimal(earlier.turnover) + Decimal(later.turnover),
+        )
+    high, low = max(earlier.high, later.high, key=Decimal), min(earlier.low, later.low, key=Decimal)
+    count = earlier.trades + later.trades
+    return Bar(later.time_ms, earlier.open, high, low, later.close, f"{volume:f}", f"{turnover:f}", count)
 
 
 def read_moment(at: str) -> tuple[str, int]:

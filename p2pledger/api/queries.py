@@ -541,7 +541,7 @@ class Questions(Failover):
 
     @checked
     async def trading_order(self, order: Reference) -> Viewed[TradingOrderLine]:
-        """A trading order that is open, or ended today or yesterday (UTC)."""
+        """A trading order. One that ended before yesterday (UTC) comes from an index."""
         return await self.view(TradingOrderLine, "trading_order", order)
 
     @checked

@@ -16,6 +16,7 @@ from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.codec import Value
 from p2pledger.primitives.responses.history import (
     UNKNOWN_RECORDS,
+    UNKNOWN_TRADING_ORDER,
     RetiredPart,
     Retirement,
     encode_record_proof,
@@ -45,7 +46,7 @@ async def retirement_of(client: Questions) -> Retirement:
 
 @asynccontextmanager
 async def history_of(client: Questions, height: int) -> AsyncIterator[Earlier]:
-    """Open the newest state of an index that has reached a height, at which the client's node retired records.
+    """Open the newest state of an index that has reached a height.
 
     Raises RequestFailed ``no_index``, ``cannot_connect`` or ``index_behind``.
     """
@@ -60,7 +61,7 @@ async def history_of(client: Questions, height: int) -> AsyncIterator[Earlier]:
                 await trio.sleep(_PAUSE_S)
             past.of = await past.moment(reached)
         if past is None or waiting.cancelled_caught:
-            what = f"records have retired up to height {height}, and no index has reached that height"
+            what = f"the answer needs the history up to height {height}, and no index has reached that height"
             raise RequestFailed(what, hint="Ask again when it has caught up", code="index_behind")
         yield past
     finally:
@@ -75,7 +76,8 @@ async def retired_view(
 
     Raises the node's ``refusal`` if no index can be asked, or if none has the record.
     """
-    if height := (await retirement_of(client)).height:
+    is_trading_order = refusal.code == UNKNOWN_TRADING_ORDER
+    if height := client.seen_height if is_trading_order else (await retirement_of(client)).height:
         try:
             async with history_of(client, height) as past:
                 return await past.view(kind, name, *arguments)
@@ -130,7 +132,7 @@ async def retired_instructions(client: Questions, text: str, party: bytes, by: b
 
 async def past_identifiers(client: Questions, kind: str, digits: str) -> list[IdentifierLine] | None:
     """Return the retired records, the transactions or the blocks with these first digits; None if no index answers."""
-    height = (await retirement_of(client)).height
+    height = client.seen_height if kind == "trading_order" else (await retirement_of(client)).height
     if not height and kind not in ("transaction", "block"):
         return []
     try:

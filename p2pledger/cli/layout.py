@@ -157,6 +157,10 @@ _BOOK: Final = _group(
     Entry("cancel", "Cancel a trading order.", "trading.book_sending:cancel"),
     Entry("orders", "List the open trading orders of a party or a book.", "trading.book:orders"),
     Entry("order", "Show a trading order, open or finished.", "trading.book:order"),
+    Entry(
+        "executions", "List or follow the fills and other events of trading orders.", "trading.book_history:executions"
+    ),
+    Entry("trades", "List a book's anonymous trades, or their bars.", "trading.book_history:trades"),
     Entry("set", "As a venue, list a security or change a book's terms.", operation="set_book"),
     Entry("phase", "Move a book into another trading phase.", "trading.book_sending:phase"),
     Entry("halt", "Halt a book.", "trading.book_sending:halt"),

@@ -19,12 +19,14 @@ from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.instructions import Origin
+from p2pledger.primitives.responses.executions import BookLabel, ExecutionEntry, trade_id
 from p2pledger.primitives.text.dates import day_of_text
 from p2pledger.reports.fulfilment import Fulfilment, fulfilment_of
 from p2pledger.reports.instructions import Found, Instructions
 from p2pledger.reports.names import amount_of
 from p2pledger.reports.period import reading_at
-from p2pledger.reports.trades import Deal, Pairing, price_of, total_by_asset
+from p2pledger.reports.trades import Deal, Pairing, legs_of_sale, price_of, total_by_asset
+from p2pledger.server.index.executions import may_read_execution, may_read_trade, trades_at
 
 BUCKETS: Final = {int(bucket): bucket.name.lower() for bucket in Bucket}
 LAST_DAY: Final = day_of_text("9999-12-31")
@@ -87,7 +89,8 @@ def finished_trades(source: Source) -> Iterator[Row]:
     """Yield each trade in the block in which its last piece settled or was cancelled, so that a row never changes."""
     found = _Trades(source)
     for height, changes in found.instructions.blocks(max(0, source.selection.first - 1)):
-        if not changes and not source.index.receipts(height)[0]:
+        fills = list(trades_at(source.index, height))
+        if not changes and not fills and not source.index.receipts(height)[0]:
             continue
         block, ended = _Block(source, height), dict.fromkeys(each.key for each in changes if each.is_end)
         touched = found.of_pieces((found.instructions.at(key, height) for key in ended), height)
@@ -95,6 +98,7 @@ def finished_trades(source: Source) -> Iterator[Row]:
             each for each in touched if not each.is_open and any(piece.key in ended for piece in each.pieces)
         )
         yield from block.transacted()
+        yield from block.filled(fills)
 
 
 class _Trades:
@@ -158,6 +162,36 @@ class _Block:
             owners = Owners(self._source, _sides([each for _, own in transactions for each in own]))
             for identifier, own in transactions:
                 yield from self._rows(owners, identifier, own, None)
+
+    def filled(self, fills: Iterable[tuple[ExecutionEntry, ExecutionEntry, BookLabel]]) -> Iterator[Row]:
+        """Yield the trades in order books. Each side's reference is for its own readers and the venue's."""
+        source, height, scope = self._source, self._height, self._source.scope
+        shown = (
+            (sale, purchase, book)
+            for sale, purchase, book in fills
+            if source.selects(height, (book.security, book.money), (sale.account, purchase.account))
+            and (scope is None or may_read_trade(scope, sale, book))
+        )
+        for page in pages(shown):
+            named = (each for sale, _, book in page for each in (sale.account, sale.counterparty, book.venue))
+            owners = Owners(source, named)
+            for sale, purchase, book in page:
+                delivery, payment = legs_of_sale(sale, book)
+                sides = [
+                    (side.hex(), owners.name(side, height, book.security)) for side in (sale.account, purchase.account)
+                ]
+                references = [
+                    side.reference if scope is None or may_read_execution(scope, side, book) else ""
+                    for side in (sale, purchase)
+                ]
+                (asset, quantity), (currency, amount) = self._amount(delivery), self._amount(payment)
+                yield (
+                    height, trade_id(height, sale.trade), 1, "book", owners.name(book.venue, height),
+                    *sides[0], *sides[1],
+                    asset, quantity, quantity, self._price(delivery, payment), currency, amount, amount,
+                    *(each or None for each in references),
+                    *(day if day <= LAST_DAY else None for day in (self._today(book.security[12:]),) * 2), "settled",
+                )  # fmt: skip
 
     def _rows(self, owners: Owners, identifier: bytes, deals: Sequence[Deal], done: Fulfilment | None) -> Iterator[Row]:
         """Yield the rows of an instruction or a transaction. The first row of a basket has its whole payment."""

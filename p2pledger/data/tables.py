@@ -16,6 +16,7 @@ from typing import Final
 from p2pledger import core
 from p2pledger.data.business import BUCKETS, LAST_DAY, finished_trades, postings, trades
 from p2pledger.data.columns import COLUMNS, SCHEMA_VERSION, Column, Row, decimal_text
+from p2pledger.data.executions import executions
 from p2pledger.data.movements import merged
 from p2pledger.data.source import Owners, Source, pages
 from p2pledger.ledger.books import Books
@@ -407,6 +408,15 @@ _ALL: Final = (
         "a trade, in the block in which all of it has settled or was cancelled",
         _TRADE,
         finished_trades,
+    ),
+    DataTable(
+        "executions",
+        "an event of a trading order; a trade has two, so sum turnover in trades",
+        """transaction_index transaction_id execution_id execution_kind venue symbol asset currency trading_order_id
+        account party side limit_price order_quantity time_in_force own_reference filled_quantity filled_amount
+        open_quantity trade_id fill_quantity fill_price fill_amount liquidity counterparty_account counterparty
+        replaced_order_id cancelled_by cancel_reason rule""",
+        executions,
     ),
     DataTable("instructions", "an instruction after a block that changed it", _INSTRUCTION, _instructions),
     DataTable(

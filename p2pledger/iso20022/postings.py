@@ -194,6 +194,7 @@ class _Block:
         }
         if told is None:
             payments = list(self._payments_beside(moved))
+            posting["TradId"] = _trade_of(moved) or None
         else:
             own, to = await self.answers.own_side(told.line.id, "", self.account)
             if (whole := await self.wholes.of(self.account, own.told)) != own.told.line.id:
@@ -258,9 +259,15 @@ class _Block:
             yield _amount(asset, amount, pays=moved.change > 0) if len(self.moves[key]) == len(money) + 1 else None
 
 
+def _trade_of(moved: Moved) -> str:
+    """Return the identifier of a trade in an order book, with which the detail of its movements begins."""
+    found = re.match(r"trade (\w+)", moved.cause_detail) if moved.operation == "enter_trading_order" else None
+    return found[1] if found else ""
+
+
 def _business(moved: Moved) -> _Business:
     """Return a key that the movements of one business share; empty if there is none."""
-    if subject := moved.cause_id or moved.cause_detail:
+    if subject := _trade_of(moved) or moved.cause_id or moved.cause_detail:
         return moved.transaction, subject
     return moved.transaction or moved.reference
 

@@ -27,6 +27,7 @@ from p2pledger.ledger.market.reading.causes import Delivery, ExecutedBlock, Orig
 from p2pledger.ledger.report import movement_of
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.codec import Value
+from p2pledger.primitives.responses.executions import ExecutionEntry
 from p2pledger.primitives.responses.history import MAX_CAUSE_CHARACTERS
 
 _LEG: Final = attrgetter("source", "target", "asset")
@@ -48,10 +49,17 @@ _BY_ENCUMBRANCER: Final = [
 
 
 def causes_of(
-    before: core.Version, after: core.Version, report: Iterable[tuple[int | None, Any]]
+    before: core.Version,
+    after: core.Version,
+    report: Iterable[tuple[int | None, Any]],
+    height: int = 0,
+    executions: Sequence[ExecutionEntry] = (),
 ) -> dict[bytes, list[Value]]:
-    """Return, by account, the stored cause of each of its movements in order. ``report`` comes from ``report.told``."""
-    explainer = _Explainer(before, after)
+    """Return, by account, the stored cause of each of its movements in order. ``report`` comes from ``report.told``.
+
+    A block with trading orders needs its ``height`` and its ``executions``.
+    """
+    explainer = _Explainer(ExecutedBlock(before, after, _own_reference, _original, height, executions))
     for _, group in groupby(report, itemgetter(0)):
         items = [item for _, item in group]
         legs = [_LEG(item) for item in items if type(item) is core.PlainMovement and item.code == Transfer.code]
@@ -63,8 +71,8 @@ def causes_of(
 
 
 class _Explainer:
-    def __init__(self, before: core.Version, after: core.Version) -> None:
-        self._block = ExecutedBlock(before, after, _own_reference, _original)
+    def __init__(self, block: ExecutedBlock) -> None:
+        self._block = block
         self._transfers: dict[tuple[tuple[bytes, bytes, bytes], ...], list[tuple[bytes, str]]] = {}
         self._encumbrancers: dict[tuple[int, bytes], MovementCauses | None] = {}
         self.causes: defaultdict[bytes, list[Value]] = defaultdict(list)

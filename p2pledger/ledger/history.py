@@ -141,6 +141,7 @@ def history_of(block: Block, before: core.Version, outcome: Outcome, batches: Se
     for account in changed:
         entries[account].sort(key=itemgetter(0))
     executions = executions_of(before, after, header.time_ms, report) if Table.ORDER_BOOKS in changes else []
+    found.update(marks.order_marks(executions))
     return History(
         *(header.height, block.id, header.time_ms, outcome.ids, outcome.codes, outcome.rules, dict(entries)),
         rows=_rows(changes),
@@ -149,7 +150,7 @@ def history_of(block: Block, before: core.Version, outcome: Outcome, batches: Se
         marks=sorted(found),
         retirement=marks.encode_retirement(after, retired) if retired else b"",
         subtrees=_subtrees(changes, before, after),
-        causes=causes_of(before, after, report),
+        causes=causes_of(before, after, report, header.height, executions),
         executions=streams_of(after, executions),
     )
 

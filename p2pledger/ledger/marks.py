@@ -12,6 +12,7 @@ A mark is 8 bytes and a number. The index stores it with the height (``storage/i
     ``reference_mark``            3 bytes of the id   an instruction or contract with this reference entered or retired
     ``record_mark``               0                   the record retired
     of another record's id        IN_TABLE + table    the record retired
+    of a trading order's id       ENDED_ORDER         it ended
 
 Different keys may share 8 bytes, so a reader checks each find against the rows.
 """
@@ -29,6 +30,7 @@ from p2pledger.ledger import proofs
 from p2pledger.ledger.market.catalogue import FEATURES, RETENTIONS
 from p2pledger.ledger.market.conditions.retired import RetiredIds
 from p2pledger.ledger.market.features.contracts.rows import ContractRow
+from p2pledger.ledger.market.features.exchange.rows import BookRow, FinishedOrder, OpenOrder, Trader
 from p2pledger.ledger.market.features.offers.ended import EndedOffer
 from p2pledger.ledger.market.features.retention.feature import RETENTION
 from p2pledger.ledger.market.features.retention.rows import RetiredRoot
@@ -39,6 +41,7 @@ from p2pledger.ledger.transition import Outcome
 from p2pledger.primitives.chain.transactions import SignedTransaction
 from p2pledger.primitives.codec import decode_own, encode_own
 from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.responses.executions import ExecutionEntry
 from p2pledger.primitives.responses.history import VIEW_INDEX_KINDS
 
 Mark = tuple[bytes, int]
@@ -47,6 +50,7 @@ Place = tuple[int, bytes]
 
 IN_TABLE: Final = 0xFFFF00
 OWN_ROWS: Final = IN_TABLE + Table.INSTRUCTIONS
+ENDED_ORDER: Final = IN_TABLE + Table.ORDER_BOOKS
 BOOKKEEPING: Final = frozenset(
     {
         Table.REPLAY, Table.ENGINE, Table.DUE, Table.MATCHING, Table.LOOKALIKES, Table.HOLDER_SUMS,
@@ -64,13 +68,17 @@ _BOOKKEEPING_KINDS: Final = frozenset({*VIEW_INDEX_KINDS, EndedOffer.kind}).unio
     for row in feature.rows
     if issubclass(row, PartRow) and row.table is Table.SHARED and (feature is RETENTION or issubclass(row, Page))
 )
+_TRADING_KINDS: Final = frozenset(row.kind for row in (BookRow, OpenOrder, FinishedOrder, Trader))
+"""The other rows of ORDER_BOOKS are queues and sums."""
 _RECORDS: Final = tuple(
     bytes([each.row.table]) + (each.row.prefix() if issubclass(each.row, PartRow) else b"") for each in RETENTIONS
 )
 """How the leaves of records begin. Other retired rows are their dependants."""
 _PREFIXES: Final = {kind.row.table: kind.prefix for name, kind in KINDS.items() if name != "instruction"}
 """By table, the bytes before the identifier in the keys of the records that can be named by their first digits."""
-_UNSEARCHED: Final = frozenset({*BOOKKEEPING, *OF_INSTRUCTIONS, Table.HOLDINGS, Table.ENCUMBRANCES, Table.NATIVE})
+_UNSEARCHED: Final = frozenset(
+    {*BOOKKEEPING, *OF_INSTRUCTIONS, Table.HOLDINGS, Table.ENCUMBRANCES, Table.NATIVE, Table.ORDER_BOOKS}
+)
 """Tables that name no instruction, or whose keys follow from an instruction's legs."""
 _NAME_CONTRACTS: Final = frozenset({Table.CONTRACTS, Table.OBLIGATIONS, Table.ORDERS, Table.SHARED})
 _DEPENDANTS: Final = frozenset({Table.LEGS, Table.AFFIRMATIONS})
@@ -81,6 +89,8 @@ _NOT_IN_STATE: Final = (Reason.RETIRED, Reason.UNKNOWN_INSTRUCTION)
 
 def is_bookkeeping(table: int, key: bytes) -> bool:
     """Return whether a row only repeats or organises other rows, so that no trail shows it."""
+    if table == Table.ORDER_BOOKS:
+        return key[0] not in _TRADING_KINDS
     return table in BOOKKEEPING or (table == Table.SHARED and key[0] in _BOOKKEEPING_KINDS)
 
 
@@ -115,6 +125,15 @@ def record_marks(retired: Iterable[Place]) -> Iterator[Mark]:
             yield record_mark(name_of(key)), 0
             if (prefix := _PREFIXES.get(table)) is not None and key.startswith(prefix):
                 yield key[len(prefix) :][:8], IN_TABLE + table
+
+
+def order_marks(executions: Iterable[ExecutionEntry]) -> Iterator[Mark]:
+    """Yield a mark for each trading order that ended."""
+    for each in executions:
+        if each.replaces:
+            yield each.replaces[:8], ENDED_ORDER
+        if not each.remaining:
+            yield each.order[:8], ENDED_ORDER
 
 
 def encode_retirement(version: core.Version, places: Sequence[Place]) -> bytes:

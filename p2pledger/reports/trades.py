@@ -1,8 +1,8 @@
 """The consolidated feed: every settled trade, whichever venue it came from.
 
-A trade is a delivery of securities against money that goes the other way. It settles in one of three ways: by an
-instruction, by transfers in one transaction, or by taking a standing offer. Where several deliveries share their
-payments (a basket), the ledger does not know the price of each, and the line has none.
+A trade is a delivery of securities against money that goes the other way. It settles in one of four ways: by an
+instruction, by transfers in one transaction, by taking a standing offer, or in an order book. Where several deliveries
+share their payments (a basket), the ledger does not know the price of each, and the line has none.
 """
 
 from __future__ import annotations
@@ -34,10 +34,12 @@ from p2pledger.primitives.market.board import AcceptQuote, SendQuote
 from p2pledger.primitives.market.instructions import Origin
 from p2pledger.primitives.market.offers import PlaceOffer, TakeOffer
 from p2pledger.primitives.names import AssetKind
+from p2pledger.primitives.responses.executions import BookLabel, ExecutionEntry, trade_id
 from p2pledger.reports.blocks import block_at
 from p2pledger.reports.instructions import Change, Found, Instructions
 from p2pledger.reports.names import amount_of, party_text
 from p2pledger.reports.successors import agreed_legs
+from p2pledger.server.index.executions import may_read_trade, trades_at
 from p2pledger.server.index.past import Past
 
 __all__ = ["Trade", "trades"]
@@ -50,8 +52,9 @@ _MAX_CACHED: Final = 65_536
 class Trade:
     """One settled delivery against payment. ``venue`` is empty where the parties dealt directly.
 
-    ``price`` is ``value`` for one unit, rounded to 8 decimals. ``way`` is instruction, transfer or offer. ``id`` names
-    the instruction or the transaction, and ``part`` counts its trades from 1. Only instructions have a ``trade_day``.
+    ``price`` is ``value`` for one unit, rounded to 8 decimals. ``way`` is instruction, transfer, offer or book. ``id``
+    names the instruction, the transaction or, in a book, the block; ``part`` counts its trades from 1. In a book,
+    ``reference`` is the trade's identifier. Only instructions have a ``trade_day``.
     """
 
     time_ms: int
@@ -96,9 +99,10 @@ def trades(
             for each, moment in first_settled(instructions, changes, is_told)
             for trade in pricing.of_instruction(each.key, moment, each.books)
         ]
+        read.version.get(InstructionRow.table, bytes(32))  # A state with a time limit ends a long search here.
         if not venue:
-            read.version.get(InstructionRow.table, bytes(32))  # A state with a time limit ends a long search here.
             found += pricing.of_transactions(past, height)
+        found += pricing.of_books(past, height)
         for trade in reversed(found) if newest_first else found:
             is_wanted = wanted_venue in ("", trade.venue) and wanted_party in ("", trade.seller, trade.buyer)
             if is_wanted and trade.security.startswith(asset):
@@ -187,6 +191,14 @@ class Pairing:
         return (deal for deal in sides.values() if deal.deliveries and deal.payments)
 
 
+def legs_of_sale(sale: ExecutionEntry, book: BookLabel) -> tuple[LegRow, LegRow]:
+    """Return the delivery and the payment of a trade in an order book, from the seller's fill."""
+    return (
+        LegRow(sale.account, sale.counterparty, book.security, sale.fill_quantity),
+        LegRow(sale.counterparty, sale.account, book.money, sale.fill_value),
+    )
+
+
 def total_by_asset(legs: Sequence[LegRow]) -> list[LegRow]:
     """Return the first leg of each asset, with the amount of all its legs."""
     totals: dict[bytes, LegRow] = {}
@@ -228,6 +240,13 @@ class _Pricing:
             for part, (way, delivery, payment) in enumerate(_lines(deals), 1):
                 if any(scope.may_read_any((leg.giver, leg.taker), leg.asset) for leg in (delivery, payment) if leg):
                     yield Trade(time_ms, height, "", *self._terms(delivery, payment), "", 0, way, identifier, part)
+
+    def of_books(self, past: Past, height: int) -> Iterator[Trade]:
+        if found := [each for each in trades_at(past.index, height) if may_read_trade(self._read.scope, *each[1:])]:
+            time_ms, block = past.index.time_at(height) or 0, past.index.block_at(height) or b""
+        for sale, _, book in found:
+            terms, name = self._terms(*legs_of_sale(sale, book)), trade_id(height, sale.trade)
+            yield Trade(time_ms, height, self.name(book.venue), *terms, name, 0, "book", block, sale.trade)
 
     def _terms(
         self, delivery: LegRow, payment: LegRow | None

@@ -86,8 +86,12 @@ def _side(who: str, decision: str) -> tuple[tuple[str, str, str], ...]:
 
 _TABLE: Final = (
     ("Report status", "yes", "NEWT: a settled trade is never cancelled"),
-    ("Transaction reference number", "yes", "from the identifier of the instruction or transaction"),
-    ("Trading venue transaction identification code", "partly", "the reference of a venue's instruction"),
+    ("Transaction reference number", "yes", "from the identifier of the instruction, transaction or block"),
+    (
+        "Trading venue transaction identification code",
+        "partly",
+        "an order book's trade, or the venue's reference",
+    ),
     ("Executing entity identification code", "partly", "the LEI of the party for which the report is made"),
     ("Investment firm covered by Directive 2014/65/EU", *_FIRM),
     ("Submitting entity identification code", *_FIRM),
@@ -96,7 +100,7 @@ _TABLE: Final = (
     ("Transmission of order indicator", *_FIRM),
     ("Transmitting firm identification code for the buyer", *_FIRM),
     ("Transmitting firm identification code for the seller", *_FIRM),
-    ("Trading date time", "partly", "the block's time for an offer; only the day for an instruction"),
+    ("Trading date time", "partly", "the block's time for an offer or an order book; only the day for an instruction"),
     ("Trading capacity", *_FIRM),
     ("Quantity", "yes", "in units"),
     ("Quantity currency", "no", "the ledger counts units, not nominal values"),
@@ -179,7 +183,7 @@ def transaction_report(
     entity = lei_of(party_text(read.known, party)) if party else ""
     for trade in settled:
         buyer, seller, mic = lei_of(trade.buyer), lei_of(trade.seller), mics.get(trade.venue, "")
-        instrument, is_timed = described(trade.security), trade.way == "offer"
+        instrument, is_timed = described(trade.security), trade.way in ("offer", "book")
         there: dict[int, object] = {
             3: trade.reference or not trade.venue, 4: entity, 7: buyer, 16: seller, 28: is_timed, 33: trade.money,
             34: trade.money, 36: mic,

@@ -14,6 +14,7 @@ from itertools import chain
 from typing import Final
 
 from p2pledger.ledger.books import Books
+from p2pledger.ledger.execution_streams import TAPE_STREAMS, label_of
 from p2pledger.ledger.market.conditions.calendars import require_calendar
 from p2pledger.ledger.market.conditions.markets import first_attempt_ms
 from p2pledger.ledger.market.features.settlement.rows import Moment
@@ -38,6 +39,7 @@ class VenueTimes:
     Percentiles are by nearest rank, in seconds, over those that settled or failed. ``p50_s``, ``p99_s`` and ``max_s``
     count from entry. Those named ``due`` count from the settlement time, so they leave out the agreed wait.
     ``measured`` of the outcomes have the node's own time of finality, and the others that of their block.
+    ``book_trades`` counts the trades in its order books, which settle as they match.
     """
 
     venue: str
@@ -51,6 +53,7 @@ class VenueTimes:
     due_p50_s: float | None
     due_p99_s: float | None
     measured: int
+    book_trades: int = 0
 
 
 def venue_times(past: Past, read: Reading, after: int = 0) -> tuple[VenueTimes, ...]:
@@ -89,12 +92,14 @@ def venue_times(past: Past, read: Reading, after: int = 0) -> tuple[VenueTimes, 
             due_ms = due_ms_of(row.calendar, row.settle_day, row.entry)
             since_entry[venue].append(told_ms - row.entry.time_ms)
             since_due[venue].append(max(0, told_ms - due_ms))
+    for stream, trades, height in past.index.streamed_counts(TAPE_STREAMS, after + 1, read.place.height):
+        counts[named(label_of(past.index.at(height), stream[1:33])[0])]["book_trades"] += trades
     lines = []
     for venue, count in sorted(counts.items()):
         entry, due = sorted(since_entry[venue]), sorted(since_due[venue])
         times = _rank(entry, 50), _rank(entry, 99), _rank(entry, 100), _rank(due, 50), _rank(due, 99)
         values = count["settled"], count["failed"], count["cancelled"], count["waiting"], *times, count["measured"]
-        lines.append(VenueTimes(venue, *values))
+        lines.append(VenueTimes(venue, *values, count["book_trades"]))
     return tuple(lines)
 
 

@@ -45,6 +45,7 @@ from p2pledger.primitives.responses.history import VIEW_INDEX_KINDS, VIEW_INDEX_
 from p2pledger.storage.index_reader import (
     ADDED_TABLES,
     APPLICATION_ID,
+    CHUNK_ENTRIES,
     INDEX_FILE,
     INDEX_FORMAT,
     MOST_IN_BLOCK,
@@ -81,8 +82,6 @@ _SPARE_VERSIONS: Final = 4_096
 _COMPRESSED_FROM: Final = 700
 _CAUSES_COMPRESSED_FROM: Final = 200
 """Bytes of entries and of their causes from which they are compressed: a longer row would take a page of its own."""
-_CHUNK: Final = 250
-"""Executions in one row, so that a page of a large block does not decode all of it."""
 _RECENT_MS: Final = 3_600_000
 """For how long, by the time of blocks, a reader can rely on the rows of ``RECENT``."""
 _PRUNED_BLOCKS: Final = 64
@@ -237,10 +236,11 @@ class Index(IndexReader):
         ]
         self._writer.executemany("INSERT INTO entries VALUES (?, ?, ?, ?)", sorted(entries))
         chunks = [
-            (stream, history.height, min(at + _CHUNK, len(found)), _packed(encode_own(found[at : at + _CHUNK])))
+            (stream, history.height, at + len(chunk), _packed(encode_own(chunk)))
             for history in histories
             for stream, found in history.executions.items()
-            for at in range(0, len(found), _CHUNK)
+            for at in range(0, len(found), CHUNK_ENTRIES)
+            for chunk in [found[at : at + CHUNK_ENTRIES]]
         ]
         self._writer.executemany("INSERT INTO executions VALUES (?, ?, ?, ?)", sorted(chunks))
 

@@ -64,6 +64,8 @@ SUBTREES: Final = 66
 PLACE_BYTES: Final = 16
 """The size of a transaction's entry in a list: 8 bytes of its identifier, and 8 of its position."""
 MOST_IN_BLOCK: Final = 1 << 24
+CHUNK_ENTRIES: Final = 250
+"""Executions in one row, so that a page of a large block does not decode all of it."""
 CACHE_KIB: Final = 32_768
 _FORGOTTEN: Final = (Reason.EXPIRED, Reason.TOO_FAR_AHEAD, Reason.DUPLICATE, Reason.BLOCK_FULL)
 """Receipt codes that do not rule out another outcome of the same transaction in another block."""
@@ -303,6 +305,40 @@ class IndexReader:
             )
             for at, some in groupby(islice(found, limit), itemgetter(0)):
                 yield self._in_block(at, [entry for _, entry in some])
+
+    def streamed_at(self, prefix: bytes, height: int) -> list[Any]:
+        """Return a block's entries in all streams with a prefix."""
+        sql = "SELECT data FROM executions WHERE height = ? AND substr(stream, 1, ?) = ?"
+        chunks = self._rows(sql, height, len(prefix), prefix)
+        self._require_state(height - 1)
+        return [entry for (data,) in chunks for entry in self._unpacked(data)]
+
+    def streamed_before(self, stream: bytes, height: int, place: int) -> Iterator[tuple[int, int, Sequence[Any]]]:
+        """Yield (height, time, entries) of a stream before a place, the newest chunk first.
+
+        The entries of a chunk are in order, each led by its place. It ends where the index begins.
+        """
+        sql = (
+            "SELECT height, last, time_ms, data FROM executions CROSS JOIN blocks USING (height) "
+            "WHERE stream = ? AND (height, last) < (?, ?) ORDER BY height DESC, last DESC LIMIT ?"
+        )
+        end = height, place + CHUNK_ENTRIES
+        while chunks := self._rows(sql, stream, *end, _ENTRIES_PAGE):
+            for at, last, time_ms, data in chunks:
+                entries = self._unpacked(data)
+                numbered = [(number, *entry) for number, entry in enumerate(entries, last - len(entries) + 1)]
+                if some := numbered if at < height else [each for each in numbered if each[0] < place]:
+                    yield at, time_ms, some
+            end = chunks[-1][:2]
+
+    def streamed_counts(self, prefix: bytes, first: int, last: int) -> list[tuple[bytes, int, int]]:
+        """Return (stream, number of entries, height of the last) of the streams with a prefix, between two heights."""
+        blocks = (
+            "SELECT stream, height, max(last) AS size FROM executions "
+            "WHERE stream >= ? AND stream < ? AND height BETWEEN ? AND ? GROUP BY stream, height"
+        )
+        sql = f"SELECT stream, sum(size), max(height) FROM ({blocks}) GROUP BY stream"
+        return self._rows(sql, prefix, prefix + _BEHIND_ALL, first, last)
 
     def _in_block(self, height: int, entries: Sequence[tuple[Any, ...]]) -> BlockEntries:
         [(block, time_ms, ids)] = self._rows("SELECT id, time_ms, ids FROM blocks WHERE height = ?", height)

@@ -27,6 +27,7 @@ from p2pledger.primitives.responses.freshness import Staleness
 from p2pledger.primitives.text.display import plain_of
 from p2pledger.web import (
     attention,
+    books,
     chain,
     clearing,
     contracts,
@@ -69,6 +70,7 @@ RESOURCES: Final = (
     *votes.RESOURCES,
     *chain.RESOURCES,
     *market.RESOURCES,
+    *books.RESOURCES,
     *members.RESOURCES,
     *ladder.RESOURCES,
     *statements.RESOURCES,

@@ -21,6 +21,7 @@ from p2pledger.ledger.market.features.contracts.indexes import OPEN_CONTRACTS, W
 from p2pledger.ledger.market.features.contracts.rows import ContractStatus, require_contract
 from p2pledger.ledger.market.features.corporate_actions.indexes import WAITING_BONDS
 from p2pledger.ledger.market.features.corporate_actions.views import unpaid_actions
+from p2pledger.ledger.market.features.exchange.rows import BookRow
 from p2pledger.ledger.market.features.governance.rows import PendingRow, ProposalRow
 from p2pledger.ledger.market.features.netting.cover import Debt, Prices
 from p2pledger.ledger.market.features.netting.defaults import DefaultRow
@@ -43,6 +44,7 @@ from p2pledger.ledger.market.holdings.due import DueItem, DueKind, Parked
 from p2pledger.ledger.tables import Table
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.market.trading import BookPhase
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.schema.forms import within
 from p2pledger.primitives.text.dates import DAY_MS
@@ -64,9 +66,9 @@ _RECENT_MS: Final = 30 * DAY_MS
 class AttentionItem:
     """One object that needs attention.
 
-    ``target`` (market, party, instrument, instruction, order, contract, repo, proposal or validator) and ``id`` name
-    the resource that describes it. ``party`` has to act or has failed, and ``counterparty`` is affected. ``amount`` is
-    0 if there is none. ``since`` is when it began, and ``deadline`` when it falls due.
+    ``target`` (market, party, instrument, instruction, order, contract, repo, proposal, validator or book) and ``id``
+    name the resource that describes it. ``party`` has to act or has failed, and ``counterparty`` is affected.
+    ``amount`` is 0 if there is none. ``since`` is when it began, and ``deadline`` when it falls due.
     """
 
     target: str
@@ -273,6 +275,13 @@ def _parked_tasks(look: Look, own: _Own) -> _Items:
             yield AttentionItem("party", party.hex(), title.lower().replace("_", " "), party, since_ms=row.time_ms)
 
 
+def _halted_books(look: Look, own: _Own) -> _Items:
+    for key, row in look.read.books.rows(BookRow):
+        if row.is_halted and row.phase is not BookPhase.DELISTED:
+            title = f"{row.symbol}: {row.halt_reason}" if row.halt_reason else row.symbol
+            yield AttentionItem("book", key[1:33].hex(), title, row.venue, asset=row.security)
+
+
 def _orders(look: Look, own: _Own) -> _Items:
     after = b""
     while True:
@@ -315,6 +324,7 @@ KINDS: Final[Mapping[str, tuple[str, Callable[[Look, _Own], _Items]]]] = {
     "late_repo": ("critical", _late_repos),
     "late_contract": ("critical", _late_contracts),
     "failing_instruction": ("critical", partial(_troubled_instructions, is_failing=True)),
+    "halted_book": ("warning", _halted_books),
     "recovery": ("warning", _recoveries),
     "margin_call": ("warning", _margin_calls),
     "penalty": ("warning", _penalties),

@@ -12,6 +12,7 @@ from unicodedata import normalize
 
 from p2pledger.ledger.market.conditions.markets import MarketRow
 from p2pledger.ledger.market.conditions.orders import OrderRow
+from p2pledger.ledger.market.features.exchange.rows import BookRow
 from p2pledger.ledger.market.features.settlement.rows import InstructionRow
 from p2pledger.ledger.tables import Asset, Party
 from p2pledger.primitives.deferred import dataclass
@@ -34,9 +35,9 @@ _MOST_COMPARED: Final = 20_000
 
 @dataclass(frozen=True, slots=True)
 class Found:
-    """``kind``: block, transaction, party, account, instrument, instruction, order, contract, repo, market or
-    (retired) record. ``id`` identifies it in its own resource. Unless ``at`` is 0, request that height, because a later
-    record has the same identifier."""
+    """``kind``: block, transaction, party, account, instrument, instruction, order, contract, repo, market, book,
+    trading_order or (retired) record. ``id`` identifies it in its own resource. Unless ``at`` is 0, request that
+    height, because a later record has the same identifier."""
 
     kind: str
     id: str
@@ -54,8 +55,8 @@ class SearchAnswer:
 
 
 def search(look: Look, text: Annotated[str, within(1, 200)]) -> SearchAnswer:
-    """Find instruments, markets and parties by part of their name, and other records by reference, by identifier, or by
-    its first 8 digits or more. An instruction needs only 4."""
+    """Find instruments, markets, books and parties by part of their name, and other records by reference, by
+    identifier, or by its first 8 digits or more. An instruction needs only 4."""
     wanted = text.strip() or text
     lines = list({(one.kind, one.id, one.at): one for one in islice(_found(look, wanted), _MOST)}.values())
     return SearchAnswer(tuple(lines), () if lines else tuple(_near(look, wanted)))
@@ -88,10 +89,11 @@ def _records(look: Look, text: str) -> Iterator[Found]:
     with suppress(InvalidInput):  # Too long for a reference, or more contracts than one query may read.
         lines += look.view("contracts_named", text).lines
     if re.fullmatch("[0-9a-fA-F]{8,63}", text):
-        kinds = "account", "contract", "order", "repo"
+        kinds = "account", "contract", "order", "repo", "trading_order"
         lines += [line for kind in kinds for line in look.view("identifiers", kind, text).lines]
         index, finals = look.past.index, look.past.finals
-        lines += islice(past_identifiers(index, finals, look.reading, "transaction", text.lower(), look.height), _MOST)
+        for kind in "transaction", "trading_order":
+            lines += islice(past_identifiers(index, finals, look.reading, kind, text.lower(), look.height), _MOST)
     for line in lines:
         yield from _identified(look, line.id)
 
@@ -113,8 +115,10 @@ def _identified(look: Look, identifier: bytes) -> Iterator[Found]:
         name = look.read.called(identifier) if look.scope.may_read(identifier) else look.called(identifier)
         kind = "party" if look.read.books.row(Party, identifier) else "account"
         yield Found(kind, digits, name or digits[:16], f"{kind} {digits[:16]}")
-    kinds = [kind for kind in ("instruction", "contract", "repo") if look.has(kind, identifier)]
-    yield from (Found(kind, digits, f"{kind} {digits[:16]}", "") for kind in kinds)
+    kinds = [kind for kind in ("instruction", "contract", "repo", "trading_order") if look.has(kind, identifier)]
+    yield from (Found(kind, digits, f"{kind.replace('_', ' ')} {digits[:16]}", "") for kind in kinds)
+    if (book := look.read.books.row(BookRow, BookRow.key(identifier))) is not None:
+        yield Found("book", digits, book.symbol, look.called(book.venue))
     if not kinds and may_read_record(look.past, look.scope, identifier, look.height):
         yield Found("record", digits, f"record {digits[:16]}", "retired")
     if look.read.books.row(OrderRow, identifier) is not None:
@@ -145,6 +149,8 @@ def _named(look: Look) -> Iterator[Found]:
         yield Found("instrument", asset_text(asset), asset_text(asset), row.name)
     for _, market in look.read.books.rows(MarketRow):
         yield Found("market", market.name, market.name, "")
+    for key, book in look.read.books.rows(BookRow):
+        yield Found("book", key[1:33].hex(), book.symbol, f"; {look.called(book.venue)}, {asset_text(book.security)}")
     for account, party in look.read.books.rows(Party):
         yield Found("party", account.hex(), party.name, f"{party.lei}; {', '.join(party.roles)}")
 

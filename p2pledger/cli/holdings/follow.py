@@ -68,7 +68,7 @@ def follow(
                 await _print_csv(events)
                 return
             async for event in events:
-                print(json.dumps(_plain(event), ensure_ascii=False), flush=True)
+                print(json.dumps(plain_event(event), ensure_ascii=False), flush=True)
 
     trio.run(run)
 
@@ -83,7 +83,7 @@ async def _print_csv(events: Events) -> None:
     names = ["event", "time", *dict.fromkeys(each.name for kind in (Moved, Changed) for each in fields(kind))]
 
     def row(event: Event) -> list[str | Decimal]:
-        texts = _plain(event) | {"time": f"{event.time:%Y-%m-%d %H:%M:%S}"}
+        texts = plain_event(event) | {"time": f"{event.time:%Y-%m-%d %H:%M:%S}"}
         values = ((name, getattr(event, name, None)) for name in names)
         return [Decimal(value) if isinstance(value, int | Decimal) else texts.get(name) or "" for name, value in values]
 
@@ -92,11 +92,14 @@ async def _print_csv(events: Events) -> None:
         print_csv((), map(row, page))
 
 
-def _plain(event: Event) -> dict[str, Any]:
+def plain_event(event: Event) -> dict[str, Any]:
     from dataclasses import asdict
     from decimal import Decimal
+    from enum import Enum
 
     def plain(value: object) -> object:
+        if isinstance(value, Enum):
+            return value.name.lower()
         if isinstance(value, bytes):
             return value.hex()
         return f"{value:f}" if isinstance(value, Decimal) else value

@@ -134,7 +134,7 @@ def show(
     """
     import trio
 
-    from p2pledger.api.block_contents import kept_block, taken_in, transactions_of
+    from p2pledger.api.block_contents import filled_in, kept_block, taken_in, transactions_of
     from p2pledger.cli.shared.names import known_names
     from p2pledger.cluster.remote import Remote
     from p2pledger.primitives.chain.blocks import Block
@@ -157,6 +157,10 @@ def show(
             names = await known_names(client, remote)
             settled = await _settled(client, height)
             settled += await taken_in(client, consortium.genesis, height, ended, names.decimals)
+            if height and await _has_books(client):
+                if (fills := await filled_in(client, height)) is None:
+                    say("trades in order books are not shown: no index has this block")
+                settled += fills or ()
             return answer, found, before_ms, ended, names, settled
 
     answer, found, before_ms, transactions, names, settled = trio.run(run)
@@ -217,6 +221,17 @@ def show(
         columns = ("from", "to", "asset", "amount")
         cells = [[row["what"], *(row[title] for title in columns)] for row in moved]
         print(f"\n{table(('settled', *columns), cells, right=('amount',))}")
+
+
+async def _has_books(client: Client) -> bool:
+    from p2pledger.api.client import RequestFailed
+
+    try:
+        return bool((await client.books()).statement.lines)
+    except RequestFailed as refusal:
+        if refusal.code != "unknown_view":  # Nodes of earlier releases have no exchange.
+            raise
+        return False
 
 
 async def _settled(client: Client, height: int) -> list[SettledLine]:

@@ -234,7 +234,7 @@ def order(
     reader: LookOption = "",
     at: AtOption = "",
 ) -> None:
-    """Show a trading order that is open, or ended today or yesterday (UTC). For an older one, give --at."""
+    """Show a trading order. One that ended before yesterday (UTC) needs an index."""
     from p2pledger.api.book_names import book_name, trading_order_named
 
     async def ask(client: Questions, names: Names) -> Viewed[TradingOrderLine]:

@@ -27,6 +27,8 @@ class BusinessCause(StrEnum):
     SETTLEMENT_RELEASE = auto()
     OFFER_RESERVATION = auto()
     OFFER_RELEASE = auto()
+    TRADING_RESERVATION = auto()
+    TRADING_RELEASE = auto()
     VENUE_RESERVATION = auto()
     VENUE_RELEASE = auto()
     CONTROLLER_LOCK = auto()

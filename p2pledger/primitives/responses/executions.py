@@ -84,17 +84,6 @@ class ExecutionEntry:
 
 
 @dataclass(frozen=True, slots=True)
-class TapeEntry:
-    """A trade without its parties, orders and transaction. ``incoming`` is ``buy``, ``sell`` or ``auction``."""
-
-    trade: int
-    quantity: int
-    price: int
-    value: int
-    incoming: Annotated[str, within(1, 8)]
-
-
-@dataclass(frozen=True, slots=True)
 class BookLabel:
     """The terms of a book that are needed to read its entries. In a response, these fields end each entry."""
 
@@ -106,6 +95,7 @@ class BookLabel:
 
 
 LABEL_FIELDS: Final = 5
+MAX_INTERVAL_S: Final = 366 * 86_400
 
 
 def trade_id(height: int, trade: int) -> str:
@@ -115,3 +105,58 @@ def trade_id(height: int, trade: int) -> str:
 
 def execution_id(height: int, number: int) -> str:
     return f"{height}E{number}"
+
+
+@dataclass(frozen=True, slots=True)
+class TapeLine:
+    """A trade of a book, without its parties. Numbers are exact decimal texts, as in ``trading.py``.
+
+    ``incoming`` is the side of the order that met a resting one, or ``auction``.
+    """
+
+    trade_id: str
+    height: int
+    time_ms: int
+    price: str
+    quantity: str
+    value: str
+    incoming: str
+
+
+@dataclass(frozen=True, slots=True)
+class BookTrades:
+    """A page of a book's trades, the newest first."""
+
+    book: bytes
+    symbol: str
+    lines: tuple[TapeLine, ...]
+    next: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class Bar:
+    """The trades of the interval that begins at ``time_ms``. Intervals count from 1970, in UTC."""
+
+    time_ms: int
+    open: str
+    high: str
+    low: str
+    close: str
+    volume: str
+    turnover: str
+    trades: int
+
+
+@dataclass(frozen=True, slots=True)
+class BookBars:
+    """A page of a book's bars, the newest first. An interval without trades has none.
+
+    ``is_cut``: the limit on a page's work has ended it, so the next page may have more of its last bar.
+    """
+
+    book: bytes
+    symbol: str
+    interval_s: int
+    lines: tuple[Bar, ...]
+    is_cut: bool
+    next: bytes

@@ -56,6 +56,9 @@ UNKNOWN_RECORDS: Final = frozenset(
     {"retired", *(f"unknown_{kind}" for kind in ("instruction", "contract", "repo", "draft", "proposal", "cycle"))}
 )
 """The codes with which a view says that the state lacks a record of a kind that retires."""
+UNKNOWN_TRADING_ORDER: Final = "unknown_trading_order"
+INDEXED_RECORDS: Final = UNKNOWN_RECORDS | {UNKNOWN_TRADING_ORDER}
+"""The codes for which an index may have the record. Trading orders leave the state even without retention."""
 
 _MAX_HEADER_BYTES: Final = 1_024
 _Word: TypeAlias = Annotated[str, within(0, 64)]

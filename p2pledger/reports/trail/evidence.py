@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from p2pledger import core
 from p2pledger.ledger.books import Books, Readable
 from p2pledger.ledger.market.features.contracts.rows import ContractRow, MarginRow
+from p2pledger.ledger.market.features.exchange.rows import BookRow
 from p2pledger.ledger.market.features.settlement.fees import hidden_legs
 from p2pledger.ledger.market.features.settlement.rows import InstructionRow, legs_of
 from p2pledger.ledger.market.features.settlement.views import concerns
@@ -21,6 +22,7 @@ from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.chain.transactions import SignedTransaction
 from p2pledger.reports.trail.steps import Evidence, Executed, Witness
 from p2pledger.reports.trail.subject import Subject
+from p2pledger.reports.trail.trading import is_order, named_by, names_any, order_in
 
 Place = tuple[Table, bytes]
 
@@ -56,11 +58,13 @@ def select_evidence(block: Candidates, subject: Subject, read: Reading) -> Evide
     if not changed and not subject.is_in(*(batch.data for batch in block.batches)):
         return None
     causes = _contract_causes(block, subject.marks[0]) if subject.kind == "contract" else block.causes(changed)
+    trading = named_by(changed, before, after) if subject.kind == "instrument" else set()
     everything = enumerate(batch.transaction(at) for batch in block.batches for at in range(batch.count))
     transactions = tuple(
         Executed(index, signed, block.receipt(index))
         for index, signed in everything
-        if (index in causes or subject.is_in(signed)) and contents.concerns(read.scope, signed)
+        if (index in causes or subject.is_in(signed) or names_any(signed, trading))
+        and contents.concerns(read.scope, signed)
     )
     if not changed and not transactions:
         return None
@@ -89,6 +93,10 @@ def _contract_causes(block: Candidates, identifier: bytes) -> set[int | None]:
 def _may_read(read: Reading, block: Candidates, table: Table, key: bytes) -> bool:
     if read.scope.reads_all:
         return True
+    if is_order(table, key) and (found := order_in(key, Books(block.before), Books(block.after))):
+        return read.scope.may_read_any((found[0].account, found[1].venue))
+    if table is Table.ORDER_BOOKS:
+        return key[0] == BookRow.kind or read.scope.may_read(key[1:33]) != ""  # Else it is a venue's member.
     # An instruction that has retired by the end of the period is judged as this block saw it. Another one may have
     # its identifier by then, with a later trade date.
     own = None

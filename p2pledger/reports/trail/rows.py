@@ -19,6 +19,7 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.text.dates import day_text, time_text
 from p2pledger.primitives.text.display import plain_of
+from p2pledger.primitives.text.prices import price_text
 from p2pledger.primitives.text.rates import rate_text
 from p2pledger.reports.names import amount_of
 
@@ -36,8 +37,11 @@ _MONEY_AMOUNTS: Final = frozenset(
     | {"daily_limit", "debited"}
 )
 """In a record that names a ``money``, or whose terms do, these are amounts of it."""
-_RATES: Final = frozenset({"rate", "next_rate", "cash_rate", "haircut", "price_tolerance"})
-_INTERNAL: Final = frozenset({"legs_digest", "legs_there", "due_kind", "is_principal", "over"})
+_RATES: Final = frozenset({"rate", "next_rate", "cash_rate", "haircut", "price_tolerance", "price_limit"})
+_BOOK_PRICES: Final = frozenset({"tick", "lowest", "highest", "reference_price"})
+_INTERNAL: Final = frozenset(
+    {"legs_digest", "legs_there", "due_kind", "is_principal", "over", "must_close", "next_entry"}
+)
 _KINDS: Final[dict[tuple[Table, int | None], Any]] = {
     (row.table, row.kind if issubclass(row, PartRow) else None): row for feature in FEATURES for row in feature.rows
 }
@@ -189,7 +193,7 @@ def _asset_of(record: Any, name: str, asset: bytes) -> Any:
     return asset if name in _AMOUNTS or name == "owed" else b""
 
 
-def _amount_text(books: Books, units: int, asset: bytes) -> str:
+def units_text(books: Books, units: int, asset: bytes) -> str:
     try:
         row = books.asset(asset)
     except PeerFault:  # The proofs of earlier releases lack the rows of some assets.
@@ -228,12 +232,14 @@ def _text(books: Books, name: str, value: Any, asset: Any = b"") -> str:
             return "yes" if value else "no"
         case int() if name.endswith(("_ms", "_day")):
             return (time_text if name.endswith("_ms") else day_text)(value) if value else ""
+        case int() if name in _BOOK_PRICES:
+            return price_text(value)
         case int() if name in _RATES:
             return rate_text(value)
         case int() if isinstance(asset, bytes) and len(asset) == 16:
-            return _amount_text(books, value, asset)
+            return units_text(books, value, asset)
         case bytes() if name == "owed" and asset:
-            return _amount_text(books, int.from_bytes(value, "big"), asset)
+            return units_text(books, int.from_bytes(value, "big"), asset)
         case bytes() if name == "terms":
             return terms_text(value)
         case bytes():

@@ -26,6 +26,7 @@ from p2pledger.primitives.schema.forms import operation_name
 from p2pledger.reports.trail.contracts import Execution, executions_of, readable
 from p2pledger.reports.trail.rows import Change, account_text, change_of, terms_text
 from p2pledger.reports.trail.subject import Subject
+from p2pledger.reports.trail.trading import is_order, order_change
 
 __all__ = ["Action", "Authority", "Evidence", "Executed", "Step", "Witness", "step_of"]
 
@@ -122,7 +123,10 @@ def step_of(evidence: Evidence, scope: Reader | None = None, subject: Subject | 
     actions = tuple(_action(each, before, after) for each in evidence.transactions)
     gone = {key for table, key in evidence.changed if table is Table.INSTRUCTIONS and not after.read(table, key)}
     shown = [(table, key) for table, key in evidence.changed if table not in _DEPENDANTS or key[:32] not in gone]
-    changes = {place: change_of(*place, before, after) for place in shown}
+    worded = {
+        at: order_change(at[1], before, after) if is_order(*at) else change_of(*at, before, after) for at in shown
+    }
+    changes = {place: change for place, change in worded.items() if change is not None}
     executions: tuple[Execution, ...] = ()
     for table, key in changes:
         if table is Table.CONTRACTS and key[0] == ContractRow.kind:

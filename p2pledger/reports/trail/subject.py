@@ -28,6 +28,7 @@ from p2pledger.reports.names import find_assets, find_party
 from p2pledger.reports.period import reading_at
 from p2pledger.reports.successors import successors_of
 from p2pledger.reports.trail.rows import account_text
+from p2pledger.reports.trail.trading import is_order, order_in
 from p2pledger.server.index.past import Past
 from p2pledger.server.index.retired import contracts_named, instructions_named, is_contract_named
 
@@ -74,6 +75,9 @@ class Subject:
 
     def covers(self, table: Table, key: bytes, before: Books, after: Books) -> bool:
         """Return whether a block's change to a row belongs to the trail."""
+        if is_order(table, key):
+            found = order_in(key, before, after)
+            return found is not None and self.is_in(found[0].account, found[1].venue, found[1].security, found[1].money)
         if self.is_in(key, before.read(table, key), after.read(table, key)):
             return True
         if self.kind == "contract":

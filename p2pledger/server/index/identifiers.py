@@ -9,6 +9,7 @@ from p2pledger.ledger import marks
 from p2pledger.ledger.market.overview.identifiers import KINDS, line_of, may_find_transactions, whole_bytes
 from p2pledger.ledger.market.reading.access import NoView, Reading
 from p2pledger.primitives.responses.identifiers import MAX_MATCHES, IdentifierLine
+from p2pledger.server.index.executions import ended_orders
 from p2pledger.server.index.retired import retired_at, retirement_of
 from p2pledger.storage.final_blocks import Finals
 from p2pledger.storage.index_reader import IndexReader
@@ -27,6 +28,13 @@ def past_identifiers(
         for found, at in index.transactions_beginning(start) if may_find_transactions(read_at(height), digits) else ():
             if at <= height and found.hex().startswith(digits):
                 yield IdentifierLine(found, name, f"height {at}")
+    elif name == "trading_order":
+        ended = set[bytes]()
+        for found, at, row in ended_orders(index, start, height):
+            if found.hex().startswith(digits) and found not in ended:
+                ended.add(found)
+                if line := line_of(read_at(at), name, found, row, digits):
+                    yield replace(line, detail=f"{line.detail}, {row.status.name.lower()}")
     elif name in KINDS:
         kind = KINDS[name]
         table, seen = kind.row.table, set[bytes]()

@@ -32,14 +32,17 @@ from p2pledger.ledger.snapshot import import_chunks
 from p2pledger.primitives.chain.blocks import Block, Header
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.codec import Fields, Value, decode_own
-from p2pledger.primitives.responses.history import UNKNOWN_RECORDS, Moment
+from p2pledger.primitives.responses.executions import BookBars, BookTrades
+from p2pledger.primitives.responses.history import INDEXED_RECORDS, UNKNOWN_TRADING_ORDER, Moment
 from p2pledger.primitives.responses.identifiers import MAX_MATCHES, Identifiers
 from p2pledger.primitives.responses.storage import Pruned
-from p2pledger.primitives.responses.views import InstructionLine, InstructionList, pack
+from p2pledger.primitives.responses.views import InstructionLine, InstructionList, Settled, pack
 from p2pledger.primitives.text.dates import day_of_text
 from p2pledger.server.config import INDEX_FOLDER, SNAPSHOTS_FOLDER, load_genesis, load_keypair
+from p2pledger.server.index.executions import settled_fills
 from p2pledger.server.index.identifiers import past_identifiers
 from p2pledger.server.index.retired import instructions_named, last_height_of_view, repos_beginning, trade_day_at
+from p2pledger.server.index.tape import book_bars, book_trades
 from p2pledger.storage.errors import StorageFailed
 from p2pledger.storage.final_blocks import Finals
 from p2pledger.storage.index_reader import IndexReader
@@ -224,6 +227,9 @@ class Past:
             matches = past_identifiers(self.index, self.finals, read_at, kind, digits, self.place(height).height)
             return height, pack(Identifiers(tuple(islice(matches, MAX_MATCHES))))
 
+        if name in ("book_trades", "book_bars", "settled_fills"):
+            return height, pack(self._of_executions(name, arguments, height, scope))
+
         def respond(state: Readable, at: int = height) -> bytes:
             return views.view(state, self.place(at), scope.key, name, arguments, scope)
 
@@ -235,6 +241,17 @@ class Past:
                 return found
             last = self.last_height(refusal, height, respond)
         return last, respond(self.index.at(last), last)
+
+    def _of_executions(
+        self, name: str, arguments: tuple[Value, ...], height: int, scope: Reader
+    ) -> BookTrades | BookBars | Settled:
+        read, what = Reading(self.index.at(height), self.place(height), scope.key, scope), f"view {name}"
+        if name == "book_trades":
+            return book_trades(self.index, read, Fields(arguments, what=what, count=3))
+        if name == "book_bars":
+            return book_bars(self.index, read, Fields(arguments, what=what, count=4))
+        fields = Fields(arguments, what=what, count=2)
+        return settled_fills(self.index, read, fields.integer("height"), fields.integer("skip"))
 
     def _retired_repo(self, start: bytes, height: int, scope: Reader) -> tuple[int, bytes] | None:
         """Return ``view_at`` for the retired repo whose identifier begins so, among those that the reader may see."""
@@ -248,12 +265,15 @@ class Past:
 
     def last_height(self, refusal: NoView, height: int, respond: Callable[[Readable], object]) -> int:
         """Return the last height with the retired record for which a view was refused. Else raise the refusal."""
-        if refusal.code not in UNKNOWN_RECORDS:
+        if refusal.code not in INDEXED_RECORDS:
             raise refusal
         if (last := last_height_of_view(self.index, height, respond)) is not None:
             return last
         sentence, base = refusal.sentence.removesuffix(MAY_HAVE_RETIRED), self.index.base
-        if base and sentence != refusal.sentence:
+        if refusal.code == UNKNOWN_TRADING_ORDER:
+            sentence = "there is no such trading order"
+            sentence += f", or it ended up to height {base}, where this index begins" if base else ""
+        elif base and sentence != refusal.sentence:
             sentence += f". It may have retired up to height {base}, where this index begins"
         raise NoView(refusal.code, sentence)
 

@@ -14,11 +14,13 @@ from typing import Final
 from p2pledger.ledger import marks
 from p2pledger.ledger.books import Readable
 from p2pledger.ledger.market.features.contracts.rows import ContractRow
+from p2pledger.ledger.market.features.exchange.rows import OpenOrder
 from p2pledger.ledger.market.features.repo.rows import RepoRow
 from p2pledger.ledger.market.features.settlement.rows import InstructionRow
 from p2pledger.ledger.market.reading.access import NoView
 from p2pledger.ledger.tables import Table
-from p2pledger.primitives.responses.history import UNKNOWN_RECORDS
+from p2pledger.primitives.responses.history import UNKNOWN_RECORDS, UNKNOWN_TRADING_ORDER
+from p2pledger.server.index.executions import ended_orders
 from p2pledger.storage.index_reader import IndexReader
 
 _MAX_MISSING: Final = 8
@@ -47,6 +49,9 @@ def last_height_of_view(index: IndexReader, height: int, respond: Callable[[Read
     try:
         respond(state)
     except NoView as refusal:
+        if refusal.code == UNKNOWN_TRADING_ORDER:
+            orders = (key[1:33] for table, key in state.missing if (table, key[0]) == (OpenOrder.table, OpenOrder.kind))
+            return next((at for order in orders for _, at, _ in ended_orders(index, order, height)), None)
         if refusal.code in UNKNOWN_RECORDS:
             return next((heights[0] - 1 for at in state.missing if (heights := retirement_of(index, at, height))), None)
     return None

@@ -30,6 +30,9 @@ const PAGES = {
   record: "record",
   contracts: "contract",
   board: "board",
+  book: "books",
+  books: "books",
+  trading_order: "books",
   repo: "repos",
   repos: "repos",
   proposal: "proposals",
@@ -47,12 +50,12 @@ const MENU = {
   overview: ["overview"],
   desks: ["members", "drafts"],
   settlement: ["trades", "instructions", "exceptions", "clearing"],
-  securities: ["instruments", "board", "repos", "contracts"],
+  securities: ["instruments", "books", "board", "repos", "contracts"],
   oversight: ["reports", "orders", "proposals"],
   network: ["network", "blocks", "proofs"],
 };
 /** Page -> the list that it belongs to, where that is not its plural. */
-const LISTS = { attention: "overview", statement: "members", transaction: "blocks" };
+const LISTS = { attention: "overview", statement: "members", trading_order: "books", transaction: "blocks" };
 
 const main = h("main", { id: "main" });
 let leave = new AbortController();

@@ -38,6 +38,7 @@ export const block = (height, label = null) => link(address("block", height), la
 
 /** Kind of object -> its page. */
 const PAGES = {
+  book: "book", fill: "book", trading_order: "trading_order",
   contract: "contract", controller: "member", instruction: "instruction", instrument: "instrument", market: "clearing", order: "order",
   proposal: "proposal", repo: "repo", "repo margin": "repo", transaction: "transaction", validator: "network",
 };

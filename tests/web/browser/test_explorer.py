@@ -17,6 +17,8 @@ PAGES = (
     "?attention=margin_call",
     "?members",
     "?board",
+    "?books",
+    "?book=GOV/17",
     "?repos",
     "?proposals",
     "?member=broker-1",
@@ -44,6 +46,9 @@ PAGES = (
     [
         ("", ["Overview", "Failing instructions ✕ 1 SHORT-1", "Regulatory orders in force ! 1", FUND]),
         ("", ["Margin calls ! 1 Repo · broker-5 → broker-6", "Pending proposals … 1", MARKUP]),
+        ("", ["Halted order books ! 1 GOV/17: news pending"]),
+        ("?book=GOV/17@VENUE-B", ["Halted", "Last 100.25", "100.25 20 (1)", "100.25 10 Buy", "in bars of 1.0 s"]),
+        ("?member=broker-8", ["ASK-1 GOV/17 Sell 100.25 30 10 Good till cancelled"]),
         ("?board", ["broker-2 Sell 5,000 100.875", "Request for quotes"]),
         ("?member=broker-4", ["broker-2 broker-4 Sell 50 100.90"]),
         ("?repos", ["Pledged repo broker-5 → broker-6 10,000", "980,000.00", "Margin call"]),

@@ -17,6 +17,7 @@ from p2pledger.ledger.market.holdings.movement import Movement
 from p2pledger.primitives.market.actions import ActionKind
 from p2pledger.primitives.market.business_causes import BusinessCause
 from p2pledger.primitives.names import AssetKind, asset_text
+from p2pledger.primitives.responses.executions import ExecutionEntry
 from p2pledger.primitives.text.dates import day_text
 
 INCOME_CAUSES: Final[Mapping[ActionKind, BusinessCause]] = {
@@ -77,6 +78,7 @@ class ExecutedBlock:
     ``siblings``: the movements of the current transaction. ``notes``: the latest ``Note`` on each record so far.
     ``memo``: results that a feature wants to reuse within the block. ``own_reference`` returns the reference that users
     gave to a record of any feature, and ``original`` the instruction that any feature replaced by a given one.
+    ``executions``: those of the block's trading orders.
     """
 
     def __init__(
@@ -85,7 +87,10 @@ class ExecutedBlock:
         after: core.Version,
         own_reference: Callable[[ExecutedBlock, bytes], str],
         original: Callable[[ExecutedBlock, bytes], Original | None],
+        height: int,
+        executions: Sequence[ExecutionEntry],
     ) -> None:
+        self.height, self.executions = height, executions
         self.before, self.after = Books(before), Books(after)
         self.scan = after.scan
         self.siblings: Sequence[Movement] = ()

@@ -74,12 +74,12 @@ async function one(id) {
 
 /** What changed hands in a block: what objects of the ledger settled, and what its transactions transferred. */
 async function movements(height) {
-  const [settled, { rows, more }] = await Promise.all([get("views/settled", { height }), pages(`blocks/${height}/transactions`, { limit: 1000 })]);
+  const [settled, fills, { rows, more }] = await Promise.all([get("views/settled", { height }), get(`blocks/${height}/fills`), pages(`blocks/${height}/transactions`, { limit: 1000 })]);
   const transfers = rows.filter((line) => line.code === "ok").flatMap((line) =>
     line.operations.filter((each) => each.operation === "transfer").map(({ fields }) => ({
       what: "transaction", id: line.id, name: "", giver: fields.source, giver_name: fields.source, taker: fields.target, taker_name: fields.target, asset: fields.asset, amount: fields.amount.replaceAll(",", ""),
     })));
-  return { lines: [...settled.lines, ...transfers], isWhole: !more && Number(settled.count) <= settled.lines.length };
+  return { lines: [...settled.lines, ...fills.settled.lines, ...transfers], isWhole: !more && !fills.next && Number(settled.count) <= settled.lines.length };
 }
 
 const settledTable = ({ lines, isWhole }) =>

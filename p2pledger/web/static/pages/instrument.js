@@ -52,7 +52,7 @@ async function one(name) {
     title: `${instrument.asset} ${instrument.name}`,
     body: [
       heading(instrument.asset, text(instrument.name), instrumentState(instrument.status), h("small", {}, t("as_of"), " ", time(at.time)),
-        instrument.kind === "security" && h("div", { class: "choices" }, link(address("trades", instrument.asset), t("menu.trades")))),
+        instrument.kind === "security" && h("div", { class: "choices" }, link(address("trades", instrument.asset), t("menu.trades")), link(address("books", instrument.asset), t("menu.books")))),
       figures([
         [t("outstanding"), number(instrument.outstanding)],
         [t("issued"), number(instrument.issued)],

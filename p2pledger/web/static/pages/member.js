@@ -7,6 +7,7 @@ import { account, link, namedAsset, reference, referenced, sentence, text } from
 import { block, empty, figures, following, heading, mark, pages, section, sortedBy, table } from "../parts.js";
 import { amount, duration, number, said, t, time } from "../words.js";
 import { negotiationTable } from "./board.js";
+import { tradingOrderTable } from "./books.js";
 import { contractTable } from "./contract.js";
 import { draftTable, waitingDrafts } from "./drafts.js";
 import { instructionTable } from "./instructions.js";
@@ -48,6 +49,7 @@ async function desk(who, signal) {
     section(t("ladder"), () => get(`${path}/ladder`), ladders, { wide: true, live: signal }),
     section(t("desk.income"), () => get(`${path}/income`), incomeTable, { wide: true }),
     section(t("obligations"), () => pages(`${path}/obligations`), obligationTable, { wide: true, live: signal }),
+    section(t("book.open_orders"), () => pages(`${path}/trading-orders`), tradingOrderTable, { wide: true, live: signal }),
     section(t("board.negotiations"), () => pages("views/negotiations", { party: who }), negotiationTable, { wide: true, live: signal }),
     section(t("menu.repos"), () => pages("repos", { party: who }), repoTable, { wide: true }),
     section(t("menu.contracts"), () => get(`${path}/contracts`), contractTable, { wide: true }),
@@ -107,7 +109,7 @@ function taskTable({ party, lines, time: now }) {
 const OBJECTS = {
   add_legs: "instruction", affirm: "instruction", buy_in: "instruction", cancel: "instruction", cover: "instruction", set_hold: "instruction",
   publish_value: "contract", release_collateral: "contract", secure_contract: "contract", transfer: "contract",
-  close_out_repos: "repo", cover_repo: "repo", move_repo_margin: "repo",
+  resume_book: "book", close_out_repos: "repo", cover_repo: "repo", move_repo_margin: "repo",
 };
 
 function taskLink(task) {

@@ -28,7 +28,7 @@ const tradeTable = ({ rows, more }) =>
     rows,
     more,
     columns: [
-      { head: t("time"), cell: (line) => [reference(line.way === "instruction" ? line.way : "transaction", line.id, time(line.time)), h("span", { class: "why" }, text(line.reference))] },
+      { head: t("time"), cell: (line) => [line.way === "book" ? link(address("block", line.height), time(line.time)) : reference(line.way === "instruction" ? line.way : "transaction", line.id, time(line.time)), h("span", { class: "why" }, text(line.reference))] },
       { head: t("venue"), cell: (line) => (line.venue ? party(line.venue) : t("report.direct")) },
       { head: t("asset"), cell: (line) => asset(line.security) },
       { head: t("report.seller"), cell: (line) => party(line.seller) },
@@ -57,7 +57,7 @@ const venueTable = ({ lines }) =>
     rows: lines,
     columns: [
       { head: t("venue"), cell: (line) => party(line.venue) },
-      ...["settled", "failed", "waiting"].map((field) => figure(field, number)),
+      ...["settled", "failed", "waiting", "book_trades"].map((field) => figure(field, number)),
       ...["p50_s", "p99_s", "due_p99_s"].map((field) => figure(field, (seconds) => duration(1000 * seconds))),
     ],
   }) : empty(t("report.no_venues"));

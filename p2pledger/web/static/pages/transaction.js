@@ -3,13 +3,15 @@
 import { get, part } from "../api.js";
 import { h } from "../dom.js";
 import { account, accounts, block as blockLink, short, text } from "../links.js";
-import { block, heading, record } from "../parts.js";
+import { block, heading, pages, record } from "../parts.js";
 import { outcome } from "../states.js";
 import { blockSteps } from "../steps.js";
 import { said, t } from "../words.js";
+import { executionTable } from "./books.js";
 
 export default async function ({ id }) {
   const answer = await get(`transactions/${part(id)}`);
+  const executions = await pages(`transactions/${answer.id}/executions`);
   const { transaction } = answer;
   const isDone = answer.code === "ok";
   return {
@@ -29,6 +31,7 @@ export default async function ({ id }) {
           [t("transaction.keys"), transaction.signers.map((key) => h("div", {}, short(key)))],
           [t("identifier"), h("code", {}, answer.id)],
         ])),
+        executions.rows.length > 0 && block(t("book.executions"), executionTable(executions), { wide: true }),
         transaction
           ? operationBlocks(transaction.operations)
           : h("p", { class: "empty" }, t("transaction.of_others"))),

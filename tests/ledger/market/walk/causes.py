@@ -4,6 +4,8 @@ from collections import Counter
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.causes import causes_of
+from p2pledger.ledger.market.features.exchange.executions import executions_of
+from p2pledger.ledger.market.features.exchange.rows import FinishedOrder, OpenOrder
 from p2pledger.ledger.report import movements, told
 from p2pledger.ledger.tables import Holding, Table
 from p2pledger.primitives.market.business_causes import BusinessCause
@@ -33,9 +35,27 @@ MONEY_ONLY = {
 }
 
 
-def check_causes(before, outcome, columns, changed) -> Counter[str]:
+def check_executions(before, outcome, columns, header, changed):
+    """Return the executions, whose totals must lead from each order's row before the block to its row after it."""
+    executions = executions_of(before, outcome.version, header.time_ms, told(outcome, columns))
+    totals = {each.replaces: (each.filled, each.value, 0) for each in executions if each.replaces}
+    totals = {each.order: (each.filled, each.value, each.remaining) for each in executions} | totals
+    rows = {}
+    for row in (each for each in changed if each.table is Table.ORDER_BOOKS and each.after):
+        if row.key[0] == OpenOrder.kind:
+            order = OpenOrder.decode(row.after).order
+            rows[row.key[1:33]] = order.filled, order.value, order.remaining
+        elif row.key[0] == FinishedOrder.kind:
+            order = FinishedOrder.decode(row.after).order
+            rows[row.key[5:37]] = order.filled, order.value, 0
+    assert totals == rows
+    return executions
+
+
+def check_causes(before, outcome, columns, header, changed) -> Counter[str]:
     """Return how often each cause occurred."""
-    stored = {account: list(own) for account, own in causes_of(before, outcome.version, told(outcome, columns)).items()}
+    executions = check_executions(before, outcome, columns, header, changed)
+    stored = causes_of(before, outcome.version, told(outcome, columns), header.height, executions)
     books, moved, seen = Books(outcome.version), Counter(), Counter()
     for movement in (each.movement for each in movements(outcome, columns)):
         is_money = books.asset(movement.asset).kind is AssetKind.MONEY

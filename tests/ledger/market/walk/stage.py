@@ -271,11 +271,11 @@ class Stage:
                 for operation in operations
             ]
             changed = list(changed_rows(before, self.version, without=(Table.REPLAY, Table.ENGINE)))
-            self.causes += check_causes(before, outcome, columns, changed)
             if auditor:
                 place = BlockContext(at.height, time_ms, self.spec, self.rules_version)
                 findings = auditor.findings(before, outcome, columns, [act.operation for act in acts], changed, place)
                 assert not findings, findings
+            self.causes += check_causes(before, outcome, columns, at, changed)
             if self.retirements:
                 sent = [operations for _, operations in transactions]
                 assert not (found := list(self.retirements.findings(before, outcome, sent, columns, at, self.spec))), (
