@@ -92,6 +92,7 @@ MAP["verification"] = MAP["cluster"] | {"cluster", "data"}
 # On top of everything; the command line also starts measurements, demonstrations and simulations.
 MAP["bench"] = MAP["demo"] = frozenset(MAP) - {"sim", "_core", "_reference"}
 MAP["bench"] |= {"sim"}
+MAP["book_replay"] = frozenset({"core", "primitives", "ledger", "api", "cluster", "load", "demo"})
 MAP["cli"] = frozenset(MAP) - {"_core", "_reference"}
 MAP["__main__"] = frozenset({"cli"})
 MAP["sync"] = frozenset({"primitives", "api", "cluster"})

@@ -167,6 +167,7 @@ _BOOK: Final = _group(
     Entry("resume", "Resume a halted book.", "trading.book_sending:resume"),
     Entry("admit", "Admit a party to a venue's books, or end that.", operation="admit_trader"),
     Entry("members", "List the parties that a venue has admitted.", "trading.book:members"),
+    Entry("replay", "Run a file of orders through the rules; print the trades.", "trading.book_replay:replay"),
 )
 
 _MARKET: Final = _group(
