@@ -147,9 +147,11 @@ class ClusterLedger:
         return await self._client.transact(operations, account_named(signers[0]), keypairs, timeout_s=_PATIENCE_S)
 
     async def depth(self, book: bytes, levels: int) -> BookDepth:
-        while (found := (await self._client.book(book, levels=levels)).statement).line.is_uncrossing:
+        while True:
+            found = (await self._client.book(book, levels=levels)).statement
+            if not found.line.is_uncrossing:
+                return found
             await trio.sleep(_POLL_S)
-        return found
 
     async def events(self) -> list[OrderEvent]:
         return [

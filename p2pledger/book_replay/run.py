@@ -124,7 +124,7 @@ def decimals_in(number: Decimal) -> int:
 async def _open(ledger: ReplayLedger, terms: Terms, decimals: int, money_decimals: int) -> None:
     """List the book, and give the sellers all units and the buyers all money that an asset can have."""
     depository, bank = account_named("CSDC"), account_named("ICBC")
-    lots = int(terms.lot.scaleb(decimals)), int(terms.buy_lot.scaleb(decimals))
+    lot, buy_lot = int(terms.lot.scaleb(decimals)), int(terms.buy_lot.scaleb(decimals))
     prices = terms.reference_price, terms.price_limit, terms.auction_rule
     operations = (
         Define(_SECURITY, int(AssetKind.SECURITY), decimals, depository, "Replayed security"),
@@ -135,7 +135,9 @@ async def _open(ledger: ReplayLedger, terms: Terms, decimals: int, money_decimal
     )
     (await ledger.send(operations[:2], ("CSDC", "ICBC"))).check()
     (await ledger.send(operations[2:], ("CSDC", "ICBC"))).check()
-    listed = await ledger.send([SetBook(_VENUE, _SYMBOL, _SECURITY, _MONEY, terms.tick, *lots, 1, *prices)], [VENUE])
+    listed = await ledger.send(
+        [SetBook(_VENUE, _SYMBOL, _SECURITY, _MONEY, terms.tick, lot, buy_lot, 1, *prices)], [VENUE]
+    )
     if not listed.ok:
         raise InvalidInput("the ledger refuses the terms of the book", why=listed.rule, code=Reason(listed.code).title)
 

@@ -269,7 +269,7 @@ class Plan:
         try:
             while not is_new:
                 page = (await self._client.traders(venue, after=after)).statement
-                admitted.update(page.members)
+                admitted.update(page.lines)
                 if not (after := page.next):
                     break
         except RequestFailed as error:
