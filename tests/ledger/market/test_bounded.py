@@ -53,7 +53,9 @@ from tests.ledger.market.netting import house
 from tests.ledger.market.test_servicing import announced, fund, market
 from tests.ledger.market.trading import TODAY, at, calendar
 from tests.ledger.market.walk.room import KINDS, SeededDice
+from tests.ledger.market.walk import sessions
 from tests.ledger.market.walk.tally import Tally
+from tests.ledger.market.walk.test_exchange import play
 from tests.ledger.market.walk.walker import Walker, walk_leg
 
 ALICE, BOB, CAROL, DAVE, CSDC, BROKER = map(account, ("alice", "bob", "carol", "dave", "csdc", "broker"))
@@ -363,6 +365,9 @@ def test_the_walk_mixes_unfinished_counts_and_flags_with_everything(monkeypatch:
     monkeypatch.setattr(shares, "SHARE_PAGE", 1)
     tally = Tally()
     walk_leg(28, 1, 400, tally)
+    monkeypatch.setattr(sessions, "DISTURBANCES", (sessions.holder_rules,))
+    for seed in range(3):
+        play(seed, tally, sessions.own_security)
     assert tally.worked["count_holders"]
 
 

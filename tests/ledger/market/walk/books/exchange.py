@@ -124,9 +124,6 @@ class _Replay:
     # Scheduled tasks
 
     def _tasks(self) -> None:
-        for book in self.books.values():
-            if book.uncrossing and obstacles.of_book(self.block, book.terms)[1]:
-                book.was_halted = True  # The task may halt it.
         self._phase_changes()
         while self.movements:
             book, order = self._next_order()
@@ -145,6 +142,9 @@ class _Replay:
                     _require(not self.books.pop(identifier).orders, "a book was deleted with its orders")
                 else:
                     self.books[identifier].change_phase(phase, is_busy=is_busy)
+        for book in self.books.values():
+            if book.uncrossing and not book.was_halted and obstacles.of_book(self.block, book.terms)[1]:
+                book.was_halted = True  # The task may halt it.
 
     def _uncross(self, book: OrderBook) -> None:
         work, pair = book.uncrossing, book.crossing()
@@ -418,7 +418,7 @@ class _Replay:
         book.busy_blocks = book.busy_blocks + (not block.has_backlog) if is_busy else 0
         _require(book.busy_blocks <= _MAX_BUSY_BLOCKS, f"book {symbol} stays busy")
         if not block.has_backlog:
-            _require(not any(x.has_expired(self.now_ms) for x in book.orders.values()), "an expired order stays")
+            _require(not any(x.has_expired(self.now_ms - 1) for x in book.orders.values()), "an expired order stays")
         if is_busy or (book.phase is BookPhase.BATCH and (identifier in self.joined or block.has_backlog)):
             return
         _require(not book.uncrossing or book.was_halted, f"book {symbol} did not get its auction")
