@@ -157,9 +157,11 @@ def recovery(rng):
     version, clock = rng.choice((FIX44, FIXT11)), FakeClock()
     logs_out = rng.random() < 0.5
     history = 1_000 if logs_out else 0  # A Logout confirms messages that a damaged connection may still lose.
+    # The protocol rejects, and so uses up, a message that travelled for longer than the clocks may differ.
+    common = {"history": history, "max_clock_difference_s": 10_000}
     with Store() as store:
-        venue = Session(Settings(version, "V", "C", history=history), store, Recorder(), clock)
-        settings = Settings(version, "C", "V", history=history, send_next_expected=rng.random() < 0.5)
+        venue = Session(Settings(version, "V", "C", **common), store, Recorder(), clock)
+        settings = Settings(version, "C", "V", **common, send_next_expected=rng.random() < 0.5)
         client = Session(settings, store, Recorder(), clock)
         sent, flying = {venue: [], client: []}, {venue: [], client: []}
 
