@@ -55,6 +55,8 @@ LOGOUT_TIMEOUT_S: Final = 2.0
 MAX_QUEUED_BYTES: Final = 2**20
 """Of messages that wait for a gap to be filled. Further ones are dropped; the resend brings them again."""
 _ENTRY_BYTES: Final = 64
+_MAX_NEW_NUMBER: Final = 10**17
+"""Leaves room to count on within the 18 digits of an integer field."""
 _MAX_HEARTBEAT_S: Final = 86_400
 _MAX_RESEND_REQUESTS: Final = 3
 _MIN_RESEND_WAIT_S: Final = 10.0
@@ -453,6 +455,8 @@ class Session:
     def _skip_to(self, number: int, lowest: int) -> None:
         if number < lowest:
             raise Reject(Reason.VALUE_IS_INCORRECT, None, f"NewSeqNo {number} would lower the sequence number")
+        if number > _MAX_NEW_NUMBER:
+            raise Reject(Reason.VALUE_IS_INCORRECT, Tag.NewSeqNo)
         self._skip_target = max(self._skip_target, number)
 
     def _enqueue(self, number: int, raw: bytes) -> None:

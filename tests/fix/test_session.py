@@ -165,6 +165,7 @@ def test_session_level_faults() -> None:
         assert script.send("D", 4, f"43=Y|{ORDER}") == ["3#4 373=1"]
         assert script.send("4", 5, "123=Y|36=5") == ["3#5 373=5"]
         assert script.send("4", 0, "36=2") == ["3#6 373=5"]
+        assert script.send("4", 0, "36=" + "9" * 18) == ["3#7 373=5"]
         assert (script.session.next_in, script.application.received) == (6, [])
 
 
