@@ -52,8 +52,8 @@ from tests.ledger.market.market_world import BOND, BOND_ACROSS, CASH, SHARE, Wor
 from tests.ledger.market.netting import house
 from tests.ledger.market.test_servicing import announced, fund, market
 from tests.ledger.market.trading import TODAY, at, calendar
-from tests.ledger.market.walk.room import KINDS, SeededDice
 from tests.ledger.market.walk import sessions
+from tests.ledger.market.walk.room import KINDS, SeededDice
 from tests.ledger.market.walk.tally import Tally
 from tests.ledger.market.walk.test_exchange import play
 from tests.ledger.market.walk.walker import Walker, walk_leg
