@@ -4,6 +4,7 @@ import pytest
 
 from p2pledger.ledger.market.features.exchange.rows import BookRow
 from p2pledger.ledger.market.features.exchange.uncrossing import MAX_ROUNDS, work_of
+from p2pledger.ledger.market.features.instruments import holder_rules
 from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.market.instruments import SetHolderRules
 from p2pledger.primitives.market.trading import BookPhase, PhaseChange, SetBookPhase
@@ -74,3 +75,12 @@ def test_a_delisted_book_outlasts_the_records_of_its_orders(outage_days):
     assert (outcome_of(world, order), book(world).row.symbol) == (("cancelled", 0, 0, "book_closed"), "BOND")
     world.pass_days(2.1)
     assert world.row(BookRow, BookRow.key(BOOK)) is None
+
+
+def test_a_count_of_holders_cancels_no_resting_order(monkeypatch):
+    monkeypatch.setattr(holder_rules, "HOLDING_PAGE", 1)
+    world = listed()
+    resting = enter(world, bid("carol", 10, 100))
+    rules = SetHolderRules(account("csdc"), BOND, most_holders=9)
+    world.refuse("holder_limit", [rules, ask("alice", 10, 100)], "csdc", "alice")
+    assert outcome_of(world, resting) == ("open", 0, 0)

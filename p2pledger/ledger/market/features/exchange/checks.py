@@ -14,7 +14,7 @@ from p2pledger.ledger.market.features.exchange.rows import BookRow, Trader, Trad
 from p2pledger.ledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot
 from p2pledger.ledger.market.holdings.movement import Cause, Movement
 from p2pledger.ledger.market.move import ask_guards
-from p2pledger.ledger.rule import BlockContext, Refused
+from p2pledger.ledger.rule import BlockContext, Refused, require_asset
 from p2pledger.ledger.tables import AssetFlag
 from p2pledger.primitives.market.trading import EnterTradingOrder, Side
 from p2pledger.primitives.names import asset_text
@@ -33,6 +33,12 @@ def require_tradable(books: Books, book: BookRow) -> None:
     require_usable(books, book.money)
     require_on(books, book.security, book.venue)
     require_unexpelled(books, [book.venue])
+
+
+def asset_being_counted(books: Books, book: BookRow) -> bytes | None:
+    """Return an asset of the book whose holders are being counted. No fill can be checked until that ends."""
+    assets = book.security, book.money
+    return next((asset for asset in assets if require_asset(books, asset).flags & AssetFlag.COUNTING), None)
 
 
 def off_limits(book: BookRow) -> Refused:

@@ -15,7 +15,13 @@ from typing import Final
 from p2pledger import core
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions import permissions
-from p2pledger.ledger.market.features.exchange.checks import off_limits, require_may_fill, require_tradable
+from p2pledger.ledger.market.conditions.holders import until_counted
+from p2pledger.ledger.market.features.exchange.checks import (
+    asset_being_counted,
+    off_limits,
+    require_may_fill,
+    require_tradable,
+)
 from p2pledger.ledger.market.features.exchange.matching import OrderBook, Resting
 from p2pledger.ledger.market.features.exchange.rows import (
     BookRow,
@@ -101,6 +107,8 @@ class EnterTradingOrderRule:
             raise Refused(Reason.BOOK_CLOSED, "halted" if row.is_halted else row.phase.name.lower())
         require_idle(book)
         require_tradable(books, row)
+        if asset := asset_being_counted(books, row):
+            raise until_counted(books, asset)
         if open_order(books, identifier) or finished_order(books, place.time_ms, identifier):
             raise Refused(Reason.IDENTIFIER_USED)
         ticker, price = book.ticker, _limit_of(operation, row)

@@ -28,7 +28,7 @@ from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions import holders
 from p2pledger.ledger.market.conditions.parties import holder_of
 from p2pledger.ledger.market.features.exchange.auction_price import offset, price_of
-from p2pledger.ledger.market.features.exchange.checks import require_may_fill, require_tradable
+from p2pledger.ledger.market.features.exchange.checks import asset_being_counted, require_may_fill, require_tradable
 from p2pledger.ledger.market.features.exchange.matching import OrderBook, Resting
 from p2pledger.ledger.market.features.exchange.rows import (
     BookRow,
@@ -42,8 +42,7 @@ from p2pledger.ledger.market.features.exchange.rows import (
 )
 from p2pledger.ledger.market.features.exchange.terms import with_reference_price
 from p2pledger.ledger.market.holdings.due import DueKind, schedule
-from p2pledger.ledger.rule import BlockContext, Refused, require_asset
-from p2pledger.ledger.tables import AssetFlag
+from p2pledger.ledger.rule import BlockContext, Refused
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.trading import BookPhase, Side, TimeInForce, TradingOrderStatus
 from p2pledger.primitives.reasons import Reason
@@ -89,7 +88,7 @@ def uncross_book(books: Books, place: BlockContext, reference: bytes) -> int:
     if books.row(BookRow, BookRow.key(reference)) is None:
         return 1
     book, steps = OrderBook(books, place, reference), 0
-    if any(require_asset(books, asset).flags & AssetFlag.COUNTING for asset in (book.row.security, book.row.money)):
+    if asset_being_counted(books, book.row):
         schedule(books, place.time_ms + RETRY_MS, DueKind.UNCROSS_BOOK, reference)
         return 1
     work = work_of(book) or _work_for(next_stage(book))
