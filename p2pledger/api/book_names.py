@@ -93,7 +93,7 @@ async def book_named(client: Questions, names: Names, name: str | bytes) -> Book
 
 async def _book_line(client: Questions, identifier: bytes) -> BookLine:
     try:
-        return (await client.book(identifier, levels=0)).statement.line
+        return (await client.view(BookLine, "book_terms", identifier)).statement
     except RequestFailed as refusal:
         if refusal.code != "unknown_book":
             raise

@@ -285,7 +285,11 @@ class Ledger:
     @checked
     async def book(self, book: str) -> trading.Book:
         """Return an order book by ``SYMBOL@VENUE``, or by a symbol that only one venue has."""
-        return (await self.depth(book, levels=0)).book
+
+        async def ask(names: Names) -> trading.Book:
+            return trading.book_of(await book_named(self.client, names, book), names)
+
+        return await self._answered(lambda: self._with_names(ask))
 
     @checked
     async def depth(self, book: str, *, levels: int = 10) -> trading.Depth:

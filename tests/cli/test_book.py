@@ -71,6 +71,7 @@ def test_a_venue_and_two_brokers_trade_with_their_own_keys(p2pledger, tmp_path):
             assert (outcome.order.id, outcome.order.remaining) == (outcome.made, Decimal("9.5"))
             assert ledger.buy("broker-1", "FUND", 1, market=True).order is None
             depth = ledger.depth("FUND")
+            assert ledger.book(depth.book.id) == depth.book
             assert (depth.indicative.price, depth.indicative.volume, depth.bids[0].count) == (Decimal("20.3"), 8, 1)
             assert (depth.book.name, depth.book.lowest, depth.book.trades) == ("FUND@VENUE-A", None, 1)
         assert "8.00 at 20.3, buy surplus 1.50" in run("broker-1", "book show FUND")

@@ -82,8 +82,13 @@ def test_refused_rows_are_named_and_the_others_keep_their_order(replay):
     found = json.loads(replay(text, "--reference", 10, "--price-limit", "10%", "--buy-lot", 100, "--json").stdout)
     assert found["trades"] == [{"row": 7, "buy_order": "6", "sell_order": "1", "price": "10.00", "quantity": "100"}]
     assert {each["row"]: each["reason"] for each in found["refused"]} == {
-        2: "off_limits", 3: "bad_trading_order", 4: "bad_trading_order", 5: "unknown_trading_order",
-        6: "not_filled", 8: "trading_order_ended", 9: "zero_amount",
+        2: "off_limits",
+        3: "bad_trading_order",
+        4: "bad_trading_order",
+        5: "unknown_trading_order",
+        6: "not_filled",
+        8: "trading_order_ended",
+        9: "zero_amount",
     }
 
 

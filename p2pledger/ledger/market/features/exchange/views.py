@@ -86,6 +86,11 @@ def book_list(read: Reading, fields: Fields) -> BookList:
     return BookList(lines, keys[BOOKS_PAGE - 1][1:end] if len(keys) > BOOKS_PAGE else b"")
 
 
+def book_terms(read: Reading, fields: Fields) -> BookLine:
+    """One order book's terms, phase and ticker, without the work of an indicative price."""
+    return book_line(read, _named_book(read, fields.binary("book", 32)))
+
+
 def book_depth(read: Reading, fields: Fields) -> BookDepth:
     """One order book: its terms, phase and ticker, its best levels, and the indicative price of its next auction."""
     book, levels = _named_book(read, fields.binary("book", 32)), fields.integer("levels", most=MAX_LEVELS)
