@@ -44,8 +44,6 @@ __all__ = ["Deliveries", "NotFinalInTime", "WentBack"]
 
 _VALID_HEIGHTS: Final = 1_000
 """Heights for which a new transaction is valid, where the network remembers as many."""
-_SUBMITTED_AT_ONCE: Final = 64
-"""Most transactions in one submission of those that are waited for."""
 _RETRY_MS: Final = 20
 """Shortest pause before a busy node is asked again."""
 _TOLD_WITHIN_S: Final = 10.0
@@ -90,6 +88,8 @@ class Deliveries(Submissions):
         super().__init__(session, genesis)
         self._outbox = Outbox()
         self._signing = trio.Lock()
+        self.submitted_at_once = 64
+        """The most transactions that ``submit_and_wait`` puts into one message, whose order a node keeps."""
 
     def keep_outbox(self, path: str | Path) -> None:
         """Store signed transactions and the outcomes of ``once`` calls in this file, and load its contents."""
@@ -297,7 +297,7 @@ class Deliveries(Submissions):
         moves_before = self._moves
         while waiting:
             moves = self._moves
-            part, waiting = waiting[:_SUBMITTED_AT_ONCE], waiting[_SUBMITTED_AT_ONCE:]
+            part, waiting = waiting[: self.submitted_at_once], waiting[self.submitted_at_once :]
             submission = await self.submit([transactions[identifier] for identifier in part])
             again = []
             is_lagging = not is_first

@@ -424,6 +424,9 @@ _BENCH: Final = _group(
 _FIX: Final = _group(
     "fix",
     "Connect trading systems through FIX 4.4 and 5.0 SP2.",
+    Entry("init", "Write a first configuration of the gateway.", "trading.fix:init"),
+    Entry("password", "Hash a session's password for the configuration.", "trading.fix:password"),
+    Entry("serve", "Run the gateway: orders, trade capture, allocation and drop copy.", "trading.fix:serve"),
     Entry("echo", "Test a FIX engine against the gateway's session layer.", "trading.fix:echo"),
 )
 

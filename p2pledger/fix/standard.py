@@ -27,7 +27,7 @@ _TYPES: Final = {
         TradeReportRejectReason TrdType TrdRptStatus""",
     "QTY": "CumQty LastQty OrderQty Quantity AllocQty MinQty MaxFloor LeavesQty CashOrderQty DisplayQty",
     "PRICE": "AvgPx LastPx Price StopPx AllocAvgPx AllocPrice",
-    "AMT": "Commission NetMoney AllocNetMoney GrossTradeAmt",
+    "AMT": "Commission NetMoney AllocNetMoney GrossTradeAmt AccruedInterestAmt",
     "CHAR": """CommType HandlInst LastCapacity OrdStatus OrdType Side TimeInForce AllocTransType ExecType MsgDirection
         CxlRejResponseTo PartyIDSource NestedPartyIDSource RootPartyIDSource OrderCapacity MatchStatus""",
     "BOOLEAN": """PossDupFlag PossResend GapFillFlag ResetSeqNumFlag TestMessageIndicator PreviouslyReported
@@ -63,11 +63,12 @@ _INSTRUMENT: Final = """Symbol SecurityID SecurityIDSource SecurityType Security
 _ALLOCATIONS: Final = f"NoAllocs( AllocAccount IndividualAllocID {_NESTED_PARTIES} AllocQty )"
 _REQUEST: Final = f"ClOrdID! SecondaryClOrdID Account {_PARTIES} {_INSTRUMENT} Side!"
 _TERMS: Final = """OrderQty CashOrderQty Price StopPx Currency TimeInForce ExpireDate ExpireTime ExecInst HandlInst
-    MinQty MaxFloor 5:DisplayQty OrderCapacity SettlType SettlDate TradeDate"""
+    MinQty MaxFloor 5:DisplayQty OrderCapacity SettlType SettlDate TradeDate SettlCurrency PriceType QtyType CashMargin
+    LocateReqd ForexReq SelfMatchPreventionInstruction"""
 _ORDER: Final = f"""{_REQUEST} TransactTime! OrdType! {_TERMS} ExDestination {_ALLOCATIONS}
     NoTradingSessions( TradingSessionID TradingSessionSubID ) {_TEXT}"""
 _SIDE: Final = f"""SecondaryOrderID ClOrdID {_PARTIES} Account OrderCapacity Commission CommType NetMoney
-    5:AggressorIndicator NoAllocs( AllocAccount IndividualAllocID AllocQty )"""
+    AccruedInterestAmt 5:AggressorIndicator NoAllocs( AllocAccount IndividualAllocID AllocQty )"""
 _TRADE: Final = f"""TradeReportID!4 5:TradeID TradeReportTransType TradeReportType TradeReportRefID TrdType TrdMatchID
     ExecID {_ROOT_PARTIES} {_INSTRUMENT}"""
 
@@ -92,14 +93,14 @@ _MESSAGES: Final = {
         5:AggressorIndicator GrossTradeAmt TransactTime CopyMsgIndicator {_TEXT}""",
     "9": f"OrderID! ClOrdID! OrigClOrdID!4 OrdStatus! CxlRejResponseTo! CxlRejReason Account TransactTime {_TEXT}",
     "AE": f"""{_TRADE} ExecType PreviouslyReported!4 LastQty!4 LastPx!4 LastMkt TradeDate!4 TransactTime!4 SettlType
-        SettlDate MatchStatus CopyMsgIndicator 5:Currency 5:SettlCurrency 5:GrossTradeAmt
+        SettlDate PriceType QtyType MatchStatus CopyMsgIndicator 5:Currency 5:SettlCurrency 5:GrossTradeAmt
         NoSides!4( Side! OrderID!4 {_SIDE} 4:Currency 4:SettlCurrency 4:GrossTradeAmt {_TEXT} )""",
     "AR": f"{_TRADE} ExecType!4 TrdRptStatus TradeReportRejectReason TransactTime 5:RejectText {_TEXT}",
     "J": f"""AllocID! AllocTransType! AllocType! RefAllocID AllocNoOrdersType!4
         NoOrders( ClOrdID OrderID SecondaryOrderID SecondaryClOrdID OrderQty )
         NoExecs( LastQty ExecID SecondaryExecID LastPx LastCapacity 5:TradeID )
         Side! {_INSTRUMENT} Quantity! AvgPx!4 Currency {_PARTIES} TradeDate! TransactTime SettlType SettlDate
-        GrossTradeAmt NetMoney TotNoAllocs LastFragment {_TEXT}
+        PriceType QtyType GrossTradeAmt NetMoney AccruedInterestAmt TotNoAllocs LastFragment {_TEXT}
         NoAllocs( AllocAccount AllocPrice AllocQty IndividualAllocID {_NESTED_PARTIES} AllocText Commission CommType
         AllocAvgPx AllocNetMoney )""",
     "P": f"""AllocID! {_PARTIES} TradeDate TransactTime!4 AllocStatus! AllocRejCode AllocType {_TEXT}

@@ -7,7 +7,103 @@ from typing import Annotated
 
 import typer
 
-from p2pledger.cli.output import command
+from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption
+from p2pledger.cli.output import command, say
+
+
+@command
+def init(
+    folder: Annotated[Path, typer.Argument(metavar="FOLDER", help="Where the files go.")],
+    party: Annotated[
+        str, typer.Option("--as", metavar="NAME", help="The venue or broker; its key must be in the directory.")
+    ],
+    client: Annotated[str, typer.Option("--client", metavar="COMP_ID", help="The client's SenderCompID.")] = "CLIENT",
+    version: Annotated[str, typer.Option("--fix", metavar="VERSION", help="4.4 or 5.0SP2.")] = "4.4",
+    accounts: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--account",
+            metavar="NAME",
+            help="An account of the session; may be repeated. By default all for a venue, and its own for a broker.",
+        ),
+    ] = None,
+    venue: Annotated[
+        str, typer.Option("--venue", metavar="NAME", help="For a broker: the venue whose symbols its orders name.")
+    ] = "",
+    port: Annotated[int, typer.Option("--port", min=0, max=65_535, help="The port; 0 picks a free one.")] = 9_880,
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+) -> None:
+    """Write a first configuration of the gateway.
+
+    It has one session, a random password, and a self-signed TLS certificate for this machine
+    (docs/integrating/fix.md).
+
+    \b
+    Example: p2pledger fix init gateway --as VENUE-A --client BROKER1 --account broker-1
+    """
+    from p2pledger.fix.gateway.starter import CERTIFICATE_FILE, PASSWORD_FILE, write_starter
+
+    path = write_starter(folder, directory, party, client, version, accounts or (), venue, port)
+    say(f"Wrote {path}. Start it with: p2pledger fix serve {path}")
+    say(f"The client {client} trusts {folder / CERTIFICATE_FILE}, and logs on to {party} with {folder / PASSWORD_FILE}")
+
+
+@command
+def password() -> None:
+    """Hash a session's password for the configuration.
+
+    It prompts for the password, or reads it from standard input, and prints the value of password_hash.
+
+    \b
+    Example: p2pledger fix password < client.password
+    """
+    import sys
+    from getpass import getpass
+
+    from p2pledger.fix.gateway.credentials import hash_password
+
+    try:
+        given = getpass("Password: ") if sys.stdin.isatty() else sys.stdin.readline(1_024).rstrip("\r\n")
+    except (EOFError, UnicodeDecodeError):
+        given = ""
+    print(hash_password(given))
+
+
+@command
+def serve(config: Annotated[Path, typer.Argument(metavar="CONFIG", help="The configuration file.")]) -> None:
+    """Run the gateway: orders, trade capture, allocation and drop copy.
+
+    It runs until Ctrl-C or SIGTERM, logs to standard error, and needs a node with an index (docs/integrating/fix.md).
+
+    \b
+    Example: p2pledger fix serve gateway/gateway.toml
+    """
+    import logging
+    import signal
+
+    import trio
+
+    from p2pledger.fix.gateway import server
+    from p2pledger.fix.gateway.config import load_config
+
+    settings = load_config(config)
+
+    async def listen(nursery: trio.Nursery) -> None:
+        port = await nursery.start(server.serve, settings)
+        print(
+            f"The FIX gateway is listening on {settings.host}:{port}{' with TLS' if settings.tls else ''}", flush=True
+        )
+
+    async def run() -> None:
+        with trio.open_signal_receiver(signal.SIGTERM, signal.SIGINT) as signals:
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(listen, nursery)
+                await anext(signals)
+                nursery.cancel_scope.cancel()
+
+    logging.basicConfig(format="%(asctime)s %(levelname)s %(message)s", level=logging.INFO)
+    signal.signal(signal.SIGHUP, signal.SIG_IGN)  # As a node does: a closed terminal, or log rotation.
+    trio.run(run)
 
 
 @command

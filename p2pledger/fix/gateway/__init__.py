@@ -1,0 +1,13 @@
+"""The FIX gateway: trading orders, trade capture, allocation and drop copy on the ledger (docs/integrating/fix.md).
+
+A *tenant* is one party with its key and its FIX sessions. Each request passes three steps, and each step commits its
+work to the store, so the process may die at any moment:
+
+    ``intake.py``      checks a message, and stores it as a request together with its sequence number
+    ``rounds.py``      signs a session's requests, stores the transactions, submits them and answers refusals
+    ``following.py``   turns the ledger's final executions into reports, together with the stream's cursor
+
+``orders.py`` and ``post_trade.py`` translate requests into operations, with the readers of ``fields.py`` and the
+look-ups of ``market.py``. ``reports.py`` writes the answers, and ``records.py`` holds the rows. ``server.py`` runs all
+tenants of a ``config.py``; ``credentials.py`` and ``starter.py`` make passwords, certificates and a first file.
+"""

@@ -1,0 +1,162 @@
+"""Takes requests from FIX sessions: each is refused at once, or stored for ``rounds.py``.
+
+A request with a known identifier is never executed. If it has PossDupFlag or PossResend and the same fields, the client
+gets its order's status, or the earlier answer. Otherwise it is refused as a duplicate (FIX 4.4, volume 4, appendix D,
+matrices F.1.a and F.1.b).
+"""
+
+from __future__ import annotations
+
+import re
+from hashlib import sha256
+from typing import Final
+
+from p2pledger.fix.gateway.config import Right, SessionConfig
+from p2pledger.fix.gateway.fields import Cause, Refusal, account_of, named, refusal_of, walk
+from p2pledger.fix.gateway.market import account_text
+from p2pledger.fix.gateway.orders import check_change, check_order
+from p2pledger.fix.gateway.post_trade import check_allocation, check_trade, is_cancellation
+from p2pledger.fix.gateway.records import Order, Request, State, packed, unpacked
+from p2pledger.fix.gateway.reports import NO_ORDER_ID, ORDER_STATUS, REJECTED, execution_report, terms_of
+from p2pledger.fix.gateway.tenant import Tenant
+from p2pledger.fix.message import BusinessReason, BusinessReject, Message, Reason, Reject
+from p2pledger.fix.session import Application, Session
+from p2pledger.fix.tags import Tag
+
+MAX_WAITING: Final = 4_096
+"""Requests of one session without an outcome. Beyond that the gateway stops reading its connection."""
+_MESSAGES: Final = {
+    **dict.fromkeys("DFGH", (Right.ORDERS, Tag.ClOrdID)),
+    "AE": (Right.TRADE_CAPTURE, Tag.TradeReportID),
+    "J": (Right.TRADE_CAPTURE, Tag.AllocID),
+}
+"""The right that each needs, and the field that identifies it."""
+_IDENTIFIER: Final = re.compile("[ -~]{1,64}")
+_LEDGER_ID: Final = re.compile("[0-9a-f]{64}")
+_MAY_CHANGE: Final = frozenset({Tag.TransactTime, Tag.Text})
+"""Between a request and its repetition."""
+
+
+class Intake(Application):
+    """The application of one tenant's sessions."""
+
+    def __init__(self, tenant: Tenant) -> None:
+        self._tenant, self._records = tenant, tenant.records
+
+    async def ready(self, session: Session) -> None:
+        while self._records.count_waiting(session.name) >= MAX_WAITING:
+            await self._tenant.changed(session.name)
+
+    def on_message(self, session: Session, message: Message) -> None:
+        tenant, config = self._tenant, self._tenant.configs[session.name]
+        if message.type not in _MESSAGES:
+            raise BusinessReject(BusinessReason.UNSUPPORTED_MESSAGE_TYPE)
+        right, kind = _MESSAGES[message.type]
+        reference = message.get(kind)
+        if right not in config.rights:
+            raise BusinessReject(BusinessReason.NOT_AUTHORIZED, f"This session lacks the right {right}", reference[:64])
+        if message.type == "H":
+            return self._report_status(session.name, message)
+        if not reference:
+            raise BusinessReject(BusinessReason.CONDITIONALLY_REQUIRED_FIELD_MISSING, f"{named(kind)} is missing")
+        if not _IDENTIFIER.fullmatch(reference):
+            raise Reject(Reason.VALUE_IS_INCORRECT, kind, f"{named(kind)} must be 1 to 64 printable ASCII characters")
+        content = sorted(each for each in walk(message) if each[0] not in _MAY_CHANGE)
+        digest = sha256(repr((message.type, content)).encode()).digest()[:16]
+        if (earlier := self._records.named(session.name, kind, reference)) is not None:
+            return self._repeat(earlier, message, is_same=earlier.digest == digest)
+        number, now_ms = self._records.next_number(), tenant.clock.utc_ms()
+        request = Request(number, tenant.config.comp_id, session.name, kind, reference, digest, now_ms, packed(message))
+        request.type = message.type
+        try:
+            self._check(request, message, config)
+        except (Refusal, Reject) as error:
+            return tenant.refuse(request, refusal_of(error), is_at_once=True)
+        self._records.save(request)
+        return tenant.notify(session.name)
+
+    def _check(self, request: Request, message: Message, config: SessionConfig) -> None:
+        """Check a new request, and link it to its order or trade."""
+        if message.type == "D":
+            terms = terms_of(message)
+            order = Order(request.number, request.tenant, request.session, NO_ORDER_ID, packed(terms))
+            request.chain = order.number
+            try:
+                check_order(message, config)
+                terms[Tag.Account] = account_text(config, account_of(message))
+                order.terms, order.remaining = packed(terms), message[Tag.OrderQty]
+            finally:
+                self._records.save(order)
+        elif message.type in ("F", "G"):
+            order = self._order_of(request.session, message, Tag.OrigClOrdID)
+            request.chain = order.number
+            check_change(message, unpacked(order.terms), config)
+            if order.has_ended:
+                raise Refusal(Cause.TOO_LATE, "the order has ended")
+            if any(x.type == "F" and x.state != State.REFUSED for x in self._records.unanswered(order.number)):
+                raise Refusal(Cause.PENDING_CANCEL, "a cancellation of the order is pending")
+        elif message.type == "AE":
+            check_trade(message, config)
+            if is_cancellation(message):
+                request.chain = self._trade_named(request.session, message[Tag.TradeReportRefID])
+        else:
+            text = check_allocation(message, config)
+            if _LEDGER_ID.fullmatch(text) and not self._records.named(request.session, Tag.TradeReportID, text):
+                request.target = bytes.fromhex(text)
+            else:
+                request.chain = self._trade_named(request.session, text)
+
+    def _trade_named(self, session: str, reference: str) -> int:
+        if (found := self._records.named(session, Tag.TradeReportID, reference)) is None or found.chain:
+            raise Refusal(Cause.UNKNOWN_RECORD, f"this session has reported no trade {reference[:64]}")
+        return found.number
+
+    def _order_of(self, session: str, message: Message, tag: Tag) -> Order:
+        """Find an order by any ClOrdID that it has had, or else by its OrderID."""
+        found, order_id = None, message.get(Tag.OrderID)
+        if tag in message:
+            found = self._records.named(session, Tag.ClOrdID, message[tag])
+        elif _LEDGER_ID.fullmatch(order_id):
+            found = self._records.maker_of(bytes.fromhex(order_id))
+        if found is None or not found.chain or (found.session, found.kind) != (session, Tag.ClOrdID):
+            raise Refusal(Cause.UNKNOWN_RECORD, f"this session has no order with this {named(tag)}")
+        order = self._records.order(found.chain)
+        if order_id not in ("", NO_ORDER_ID, order.order_id):
+            raise Refusal(Cause.UNKNOWN_RECORD, f"{named(Tag.OrderID)} is not that of this {named(tag)}")
+        return order
+
+    def _unknown_order(self, session: str, message: Message) -> Order:
+        return Order(0, self._tenant.config.comp_id, session, NO_ORDER_ID, packed(terms_of(message)), REJECTED)
+
+    def _report_status(self, session: str, message: Message) -> None:
+        tenant = self._tenant
+        try:
+            order = self._order_of(session, message, Tag.ClOrdID)
+            report = execution_report(order, ORDER_STATUS, tenant.clock.utc_ms(), {})
+        except Refusal as refusal:
+            report = tenant.rejection(session, message, self._unknown_order(session, message), refusal)
+        report[Tag.OrdStatusReqID] = message.get(Tag.OrdStatusReqID)[:128]
+        tenant.send(session, report)
+
+    def _repeat(self, earlier: Request, message: Message, *, is_same: bool) -> None:
+        tenant, session = self._tenant, earlier.session
+        order = self._records.order(earlier.chain) if earlier.kind == Tag.ClOrdID and earlier.chain else None
+        if not (is_same and (message.header.flag(Tag.PossDupFlag) or message.header.flag(Tag.PossResend))):
+            refusal = Refusal(Cause.DUPLICATE, f"{named(earlier.kind)} {earlier.reference} was used before")
+            if message.type == "D":
+                order = order or self._unknown_order(session, message)
+            elif message.type in ("F", "G"):
+                try:
+                    order = self._order_of(session, message, Tag.OrigClOrdID)
+                except Refusal:
+                    order = None
+            answer = tenant.rejection(session, message, order, refusal)
+            if message.type == "D":
+                answer[Tag.ClOrdID] = earlier.reference
+            tenant.send(session, answer)
+        elif earlier.answer:
+            answer = unpacked(earlier.answer)
+            answer.header[Tag.PossResend] = True
+            tenant.send(session, answer)
+        elif order is not None:
+            tenant.send(session, execution_report(order, ORDER_STATUS, tenant.clock.utc_ms(), {}))

@@ -1,0 +1,89 @@
+"""Writes a first configuration of the gateway, with a certificate and a password."""
+
+from __future__ import annotations
+
+import json
+import secrets
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Final
+
+from p2pledger.cluster.keyfiles import KeyFile, key_path
+from p2pledger.fix.gateway.config import ALL, load_config
+from p2pledger.fix.gateway.credentials import hash_password, self_signed
+from p2pledger.primitives.errors import InvalidInput
+from p2pledger.storage.files import write_durably
+
+__all__ = ["CERTIFICATE_FILE", "CONFIG_FILE", "PASSWORD_FILE", "write_starter"]
+
+CONFIG_FILE: Final = "gateway.toml"
+CERTIFICATE_FILE: Final = "gateway.pem"
+PASSWORD_FILE: Final = "client.password"
+_KEY_FILE: Final = "gateway.key"
+_CONFIG: Final = """\
+host = "127.0.0.1"
+port = {port}
+store = "store"
+
+[tls]
+certificate = "{certificate}"
+key = "{tls_key}"
+
+[ledger]
+directory = {directory}
+
+[[tenants]]
+party = {party}
+key = {key}
+{venue}
+[[tenants.sessions]]
+comp_id = {client}
+version = {version}
+password_hash = "{password_hash}"
+rights = ["orders", "trade_capture"]
+accounts = {accounts}
+"""
+
+
+def write_starter(
+    folder: Path, directory: Path, party: str, client: str, version: str, accounts: Sequence[str], venue: str, port: int
+) -> Path:
+    """Write a configuration with one session for a party whose key is in ``directory``, and return its path.
+
+    Without ``accounts`` the session may use every account, or with ``venue`` the party's own. Nothing is overwritten.
+    """
+    key = key_path(directory / "keys", party)
+    KeyFile.load(key)
+    password = secrets.token_urlsafe(18)
+    text = _CONFIG.format(
+        port=port,
+        certificate=CERTIFICATE_FILE,
+        tls_key=_KEY_FILE,
+        directory=_toml(str(directory.absolute())),
+        party=_toml(party),
+        key=_toml(str(key.absolute())),
+        venue=f"venue = {_toml(venue)}\n" if venue else "",
+        client=_toml(client),
+        version=_toml(version),
+        password_hash=hash_password(password),
+        accounts=_toml(list(accounts) or [party if venue else ALL]),
+    )
+    certificate, tls_key = self_signed("localhost", "127.0.0.1")
+    files = {CONFIG_FILE: text.encode(), CERTIFICATE_FILE: certificate, _KEY_FILE: tls_key}
+    files[PASSWORD_FILE] = f"{password}\n".encode()
+    if there := next((name for name in files if (folder / name).exists()), None):
+        raise InvalidInput(f"{folder / there} exists", hint="Choose another folder", code="exists")
+    folder.mkdir(parents=True, exist_ok=True)
+    try:
+        for name, data in files.items():
+            write_durably(folder / name, data, mode=0o644 if name == CERTIFICATE_FILE else 0o600, fresh=True)
+        load_config(folder / CONFIG_FILE)
+    except InvalidInput:
+        for name in files:
+            (folder / name).unlink()
+        raise
+    return folder / CONFIG_FILE
+
+
+def _toml(value: str | list[str]) -> str:
+    return json.dumps(value, ensure_ascii=False)

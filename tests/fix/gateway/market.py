@@ -1,0 +1,131 @@
+"""A market for the gateway's tests, and FIX clients that speak in field names."""
+
+import json
+import time
+from contextlib import asynccontextmanager
+from itertools import count
+
+import trio
+from nacl.pwhash import argon2id
+
+from p2pledger.fix.gateway.config import VERSIONS, load_config
+from p2pledger.fix.gateway.server import serve
+from p2pledger.fix.initiator import connect
+from p2pledger.fix.message import Message, format_timestamp
+from p2pledger.fix.settings import Settings
+from p2pledger.fix.tags import Tag
+
+VENUE, SHARE, BOND, CASH = "SSE", "CNE100000007@CSDC", "CND100000017@CSDC", "CNY@ICBC"
+PASSWORD = "open sesame"
+PASSWORD_HASH = argon2id.str(PASSWORD.encode(), opslimit=1, memlimit=8_192).decode()
+PATIENCE_S = 90
+_numbers = count(1)
+
+
+def opening(venue=VENUE):
+    """Return the operations that let the venue trade for the first three brokers."""
+    return [
+        *(("set_venue", {"by": "CSDC", "asset": asset, "venue": venue, "on": True}) for asset in (SHARE, BOND)),
+        *(("authorise_venue", {"account": f"broker-{number}", "venue": venue, "on": True}) for number in (1, 2, 3)),
+    ]
+
+
+def session(comp_id, accounts, rights=("orders",), version="4.4", **more):
+    settings = {"comp_id": comp_id, "version": version, "rights": list(rights), "accounts": accounts}
+    return {**settings, "password_hash": PASSWORD_HASH, **more}
+
+
+def _lines(values):
+    def toml(value):
+        if isinstance(value, dict):
+            return "{" + ", ".join(f"{json.dumps(name)} = {toml(each)}" for name, each in value.items()) + "}"
+        return f"[{', '.join(map(toml, value))}]" if isinstance(value, list) else json.dumps(value)
+
+    return "".join(f"{name} = {toml(value)}\n" for name, value in values.items() if value is not None)
+
+
+def write_config(folder, directory, *tenants, **more):
+    """A tenant without a key gets that of its party in the cluster's directory."""
+    tenants = [{"key": str(directory / "keys" / f"{each['party']}.json"), **each} for each in tenants]
+    path = folder / "gateway.toml"
+    path.write_text(_lines({"port": 0, "ledger": {"directory": str(directory)}, "tenants": tenants, **more}))
+    return path
+
+
+def tagged(values):
+    return {
+        Tag[name] if isinstance(name, str) else name: [*map(tagged, value)] if isinstance(value, list) else value
+        for name, value in values.items()
+    }
+
+
+class Trader:
+    def __init__(self, client, symbol):
+        self.client, self.symbol, self.received = client, symbol, []
+
+    def send(self, kind, header=None, **fields):
+        body = {"Symbol": self.symbol, "TransactTime": format_timestamp(time.time_ns() // 1_000_000), **fields}
+        self.client.send(Message(kind, tagged(body), tagged(header or {})))
+
+    def order(self, reference, side, quantity, price, kind="D", **more):
+        terms = {"Side": {"buy": 1, "sell": 2}[side], "OrderQty": quantity, "OrdType": 2, "Price": price}
+        self.send(kind, **{"ClOrdID": reference, **terms, **more})
+
+    def replace(self, reference, original, side, quantity, price, **more):
+        self.order(reference, side, quantity, price, "G", OrigClOrdID=original, **more)
+
+    def cancel(self, reference, original, side, **more):
+        self.send("F", ClOrdID=reference, OrigClOrdID=original, Side={"buy": 1, "sell": 2}[side], **more)
+
+    async def expect(self, kind, text="", **fields):
+        """The next message has this type and these fields, and its Text contains ``text``."""
+        with trio.fail_after(PATIENCE_S):
+            message = await self.client.receive()
+        self.received.append(message)
+        wanted = {name: "" if value is None else str(value) for name, value in fields.items()}
+        assert (message.type, {name: message.get(Tag[name]) for name in fields}) == (kind, wanted), message
+        assert text in message.get(Tag.Text), message
+        return message
+
+    async def report(self, reference, kind, status, filled, remaining, text="", **more):
+        totals = {"ExecType": kind, "OrdStatus": status, "CumQty": filled, "LeavesQty": remaining}
+        return await self.expect("8", text, ClOrdID=reference, **totals, **more)
+
+    async def expect_nothing_more(self):
+        self.send("H", ClOrdID="nothing", Side=1)
+        message = await self.client.receive()
+        assert message.get(Tag.ClOrdID, message.get(Tag.BusinessRejectRefID)) == "nothing", message
+
+
+class Site:
+    """One test's book and gateway. Its tenants' CompIDs are its own, so that its salts are too."""
+
+    def __init__(self, directory, folder, ledger):
+        self.directory, self.folder, self.ledger = directory, folder, ledger
+        self.symbol, self.port = f"S{next(_numbers)}", 0
+
+    async def list_book(self, **terms):
+        terms = {"symbol": self.symbol, "security": SHARE, "money": CASH, "tick": "0.01", "lot": 1, **terms}
+        outcome = await self.ledger.do("set_book", venue=VENUE, **terms)
+        self.book = outcome.check().made
+
+    def tenant(self, party, *sessions, **more):
+        return {"party": party, "comp_id": f"{party}.{self.symbol}", "sessions": list(sessions), **more}
+
+    async def enter(self, by, side, quantity, price, **more):
+        terms = {"book": self.book, "side": side, "quantity": quantity, "price": price, **more}
+        return (await self.ledger.do("enter_trading_order", by=by, **terms)).check().made
+
+    @asynccontextmanager
+    async def gateway(self, *tenants, **more):
+        config = load_config(write_config(self.folder, self.directory, *tenants, **more))
+        async with trio.open_nursery() as nursery:
+            self.port = await nursery.start(serve, config)
+            yield
+            nursery.cancel_scope.cancel()
+
+    @asynccontextmanager
+    async def trader(self, comp_id, party=VENUE, version="4.4", store=None, tls=None, **more):
+        settings = Settings(VERSIONS[version], comp_id, f"{party}.{self.symbol}", **{"password": PASSWORD, **more})
+        async with connect("127.0.0.1", self.port, settings, store=store, tls=tls) as client:
+            yield Trader(client, self.symbol)
