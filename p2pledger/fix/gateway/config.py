@@ -20,8 +20,6 @@ from p2pledger.primitives.names import suggestion
 from p2pledger.primitives.text.saved_text import text_of, toml_of
 from p2pledger.storage.files import read_bounded
 
-__all__ = ["ALL", "VERSIONS", "Config", "LedgerConfig", "Right", "SessionConfig", "TenantConfig", "Tls", "load_config"]
-
 VERSIONS: Final = {"4.4": FIX44, "5.0SP2": FIXT11}
 ALL: Final = "*"
 """In a venue's session: every account."""

@@ -18,8 +18,6 @@ from p2pledger.fix.acceptor import Credentials
 from p2pledger.fix.gateway.config import SessionConfig
 from p2pledger.primitives.errors import InvalidInput
 
-__all__ = ["admits", "hash_password", "self_signed"]
-
 
 def hash_password(password: str) -> str:
     """Return the value of ``password_hash``. Raises InvalidInput ``bad_password``."""

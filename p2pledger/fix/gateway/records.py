@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import json
-from collections.abc import Mapping
 from dataclasses import dataclass, fields
 from enum import IntEnum
 from operator import attrgetter
 from typing import Any, Final
+
+import msgpack
 
 from p2pledger.fix.message import Fields, Message
 from p2pledger.fix.store import Store
@@ -55,7 +55,7 @@ class Request:
     reference: str
     digest: bytes
     received_ms: int
-    message: str
+    message: bytes
     chain: int = 0
     state: int = State.QUEUED
     account: bytes = b""
@@ -67,7 +67,7 @@ class Request:
     cause: str = ""
     text: str = ""
     awaits_end: bool = False
-    answer: str = ""
+    answer: bytes = b""
     type: str = ""
 
 
@@ -83,7 +83,7 @@ class Order:
     tenant: str
     session: str
     order_id: str
-    terms: str
+    terms: bytes
     status: str = "A"
     current: bytes = b""
     account: bytes = b""
@@ -98,21 +98,17 @@ class Order:
         return self.status not in ("A", "0", "1")
 
 
-def packed(message: Message) -> str:
-    """Return a message as the text that the store keeps."""
+def packed(message: Message) -> bytes:
+    """Return a message as the store keeps it."""
 
     def plain(each: Fields) -> dict[int, Any]:
         return {tag: value if isinstance(value, str) else [*map(plain, value)] for tag, value in each.items()}
 
-    return json.dumps([message.type, plain(message), plain(message.header)], separators=(",", ":"))
+    return bytes(msgpack.packb([message.type, plain(message), plain(message.header)]))
 
 
-def unpacked(text: str) -> Message:
-    return Message(*json.loads(text, object_hook=_with_tags))
-
-
-def _with_tags(values: Mapping[str, Any]) -> dict[int, Any]:
-    return {int(tag): value for tag, value in values.items()}
+def unpacked(data: bytes) -> Message:
+    return Message(*msgpack.unpackb(data, strict_map_key=False))
 
 
 _NAMES: Final = {Request: "gateway_requests", Order: "gateway_orders"}

@@ -36,8 +36,6 @@ from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.keys import Keypair
 from p2pledger.storage.errors import StorageFailed
 
-__all__ = ["serve"]
-
 _MIN_PAUSE_S: Final = 0.1
 _MAX_PAUSE_S: Final = 5.0
 _STARTS_AT_ONCE: Final = 8

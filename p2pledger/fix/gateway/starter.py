@@ -14,8 +14,6 @@ from p2pledger.fix.gateway.credentials import hash_password, self_signed
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.storage.files import write_durably
 
-__all__ = ["CERTIFICATE_FILE", "CONFIG_FILE", "PASSWORD_FILE", "write_starter"]
-
 CONFIG_FILE: Final = "gateway.toml"
 CERTIFICATE_FILE: Final = "gateway.pem"
 PASSWORD_FILE: Final = "client.password"

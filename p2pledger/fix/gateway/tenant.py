@@ -46,7 +46,7 @@ class Tenant:
 
     def answer(self, request: Request, message: Message, *, is_kept: bool = True) -> None:
         """Send the last answer to a request."""
-        request.state, request.signed, request.answer = State.ANSWERED, b"", packed(message) if is_kept else ""
+        request.state, request.signed, request.answer = State.ANSWERED, b"", packed(message) if is_kept else b""
         self.records.save(request)
         self.send(request.session, message)
         self.notify(request.session)

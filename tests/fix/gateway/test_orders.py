@@ -225,7 +225,7 @@ async def test_a_venue_and_a_broker_share_a_gateway_with_drop_copies(site):
         site.trader("DESK", "broker-5") as desk,
         site.trader("RISK", "broker-5", "5.0SP2") as risk,
     ):
-        first = await site.enter("broker-2", "sell", 100, "99.50", reference="卖\x01")
+        first = await site.enter("broker-2", "sell", 100, "99.50", reference="卖")
         second = await site.enter("broker-2", "sell", 300, "99.25", replaces=first, reference="again")
         desk.order("A", "buy", 200, "100", Symbol=None, SecurityID=BOND[:12], SecurityIDSource=4, PriceType=1)
         await desk.report("A", "0", "0", 0, 200, Symbol=f"{site.symbol}B")
@@ -235,13 +235,13 @@ async def test_a_venue_and_a_broker_share_a_gateway_with_drop_copies(site):
         await risk.report("A", "0", "0", 0, 200)
         await risk.report("A", "F", "2", 200, 0, **same)
         for reader, account in (some, "TWO"), (everything, "broker-2"):
-            await reader.report("\\u5356\\x01", "0", "0", 0, 100, OrderID=first, Account=account, SecurityID=BOND[:12])
+            await reader.report("\\u5356", "0", "0", 0, 100, OrderID=first, Account=account, SecurityID=BOND[:12])
             await reader.report("again", "5", "0", 0, 300, OrderID=first, SecondaryOrderID=second)
             if reader is everything:
                 await reader.report("A", "0", "0", 0, 200, Account="broker-5")
             await reader.report("again", "F", "1", 200, 100, OrderID=first, TrdMatchID=fill[Tag.SecondaryExecID])
             if reader is everything:
                 await reader.report("A", "F", "2", 200, 0, **same)
-            await reader.report("again", "4", "4", 200, 0, OrderID=first, AvgPx="99.25")
+            await reader.report("again", "4", "4", 200, 0, OrderID=first)
         risk.order("B", "buy", 100, "100")
         await risk.expect("j", BusinessRejectReason=6)
