@@ -62,7 +62,7 @@ def candidates(field: Field, planted: Planted) -> list[str]:
         **dict.fromkeys(("block", "height"), heights),
         **dict.fromkeys(("record", "id"), every),
         **dict.fromkeys(("market", "calendar"), ("NET",)),
-        **dict.fromkeys(("cycle", "number", "operation", "first", "levels"), ("1",)),
+        **dict.fromkeys(("cycle", "number", "operation", "first", "levels", "interval_s"), ("1",)),
         **dict.fromkeys(("asset", "security"), (asset_text(BOND), asset_text(CASH))),
         "symbol": ["BOND"],
         "reference": [VARIANTS[0].reference],
@@ -96,7 +96,9 @@ def questions(planted: Planted, look: Look, reader: str) -> Iterator[tuple[str, 
         return list(trail(look.past, look.read, find_subject(look.read, text, past=look.past)))
 
     for resource in RESOURCES:
-        if any(isinstance(each, ListOf) for each in resource.form):
+        if resource.path == "/views/venue_standing":
+            yield resource.path, partial(resource.respond, look, venue=account("sse"), accounts=tuple(ACCOUNTS))
+        elif any(isinstance(each, ListOf) for each in resource.form):
             for number, probe in enumerate(planted.probes):
                 yield f"{resource.path} {number}", partial(resource.respond, look, operations=(encode(probe.values()),))
         elif not resource.is_errand and resource.path not in OF_THE_MACHINE:

@@ -65,6 +65,7 @@ SINGLE = {
     "the network's or a market's settings": "capacity fail_rules money_supply netting readers retirement rulebook",
     "at most ten matches": "contracts_named identifiers",
     "the operations in the question": "explain shortages signers",
+    "the accounts in the question": "venue_standing",
 }
 """The views that need no cursor, by their subject."""
 
@@ -137,7 +138,7 @@ def market():
         "venue": SSE, "asset": BOND, "market": NET, "calendar": NET, "cycle": 1, "height": height, "all": True,
         "instruction": trades[0], "limit": 100, "reference": "", "operation": Transfer.code, "number": 1,
         "operations": (encode(Issue(BOND, BOB, 1).values()),), "kind": "repo", "digits": "abcd",
-        "book": terms.id, "symbol": "", "levels": 1, "order": bytes(32),
+        "book": terms.id, "symbol": "", "levels": 1, "accounts": (ALICE,), "order": bytes(32),
         **dict.fromkeys(("contract", "repo", "draft"), bytes(32)), **dict.fromkeys(("skip", "amount", "removed"), 0),
     }  # fmt: skip
     return world, values
