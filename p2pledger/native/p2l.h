@@ -153,6 +153,18 @@ unsigned p2l_state_width(const struct p2l_state *state, unsigned table);
 uint64_t p2l_state_count(const struct p2l_state *state, unsigned table);
 int p2l_state_get(const struct p2l_state *state, unsigned table, const uint8_t *key, struct p2l_span *value);
 int p2l_state_put(struct p2l_state *state, unsigned table, const uint8_t *key, const uint8_t *value, size_t size);
+/* To read a row and then write it with one search. A path serves one write, and the state must not change before that. */
+struct p2l_path {
+    unsigned table;
+    int is_there;
+    const uint8_t *key;
+    const struct p2l_node *leaf; /* where it ends; NULL in an empty table */
+    uint8_t sides[P2L_DEPTH_MAX];
+};
+int p2l_state_locate(const struct p2l_state *state, unsigned table, const uint8_t *key, struct p2l_path *path,
+                     struct p2l_span *value);
+int p2l_state_put_at(struct p2l_state *state, const struct p2l_path *path, const uint8_t *value, size_t size);
+int p2l_state_delete_at(struct p2l_state *state, const struct p2l_path *path);
 /* Gives rows that are there (fewer than 2^32, no key twice) other values, all of them in one walk. */
 struct p2l_change {
     const uint8_t *key, *value;
@@ -168,6 +180,8 @@ struct p2l_search {
     const struct p2l_node *node;
 };
 void p2l_state_search(const struct p2l_state *state, unsigned table, struct p2l_search *searches, size_t count);
+/* The same before these rows are written: it also loads the neighbours of each path, whose references a copy counts. */
+void p2l_state_prefetch(const struct p2l_state *state, unsigned table, struct p2l_search *searches, size_t count);
 int p2l_state_delete(struct p2l_state *state, unsigned table, const uint8_t *key, int *found);
 int p2l_state_delete_prefix(struct p2l_state *state, unsigned table, const uint8_t *prefix, size_t size,
                             uint64_t *deleted);

@@ -42,6 +42,8 @@ struct p2l_order_operation {
 /* Reads the fields behind the operation's code. */
 int p2l_order_operation_read(struct p2l_reader *reader, uint64_t code, struct p2l_order_operation *operation);
 void p2l_order_identify(struct p2l_order_operation *operation);
+/* Loads the rows of these operations into the processor's caches (prefetch.c). */
+void p2l_orders_prefetch(struct p2l_exchange *exchange, const struct p2l_order_operation *const *operations, size_t count);
 
 /* Both return P2L_REASON_OK, the reason of a refusal, or P2L_UNDECIDED. */
 int p2l_order_enter(struct p2l_exchange *exchange, const struct p2l_order_operation *operation);

@@ -238,7 +238,8 @@ static int window_open(struct execution *execution, size_t start)
     struct window *window = &execution->window;
     struct p2l_books *books = &execution->books;
     struct p2l_search replays[STEPS_MAX];
-    size_t operations = 0, known = books->count;
+    const struct p2l_order_operation *orders[OPERATIONS_MAX];
+    size_t operations = 0, order_count = 0, known = books->count;
 
     window->count = window->operation_count = window->account_count = 0;
     for (size_t i = start; i < columns->count && window->count < STEPS_MAX; i++) {
@@ -279,6 +280,8 @@ static int window_open(struct execution *execution, size_t start)
             operation->other_at = window_account(window, first, operation->other);
             if (operation->number == ENTER_TRADING_ORDER)
                 p2l_order_identify(&terms->order);
+            if (is_trading(operation) && order_count < OPERATIONS_MAX)
+                orders[order_count++] = &terms->order;
             if (is_dealing(operation))
                 continue;
             operation->source = p2l_books_row(books, HOLDINGS, operation->asset, operation->account, NULL);
@@ -295,6 +298,8 @@ static int window_open(struct execution *execution, size_t start)
     p2l_state_search(execution->state, REPLAY, replays, window->count);
     for (size_t i = 0; i < window->count; i++)
         window->steps[i].remembered = replays[i].value.data != NULL;
+    if (order_count > 0)
+        p2l_orders_prefetch(&execution->exchange, orders, order_count);
     return P2L_OK;
 }
 

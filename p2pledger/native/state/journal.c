@@ -15,12 +15,12 @@ struct note {
     uint8_t key[P2L_KEY_WIDTH_MAX];
 };
 
-static int note_row(struct p2l_journal *journal, unsigned table, const uint8_t *key)
+static int note_row(struct p2l_journal *journal, unsigned table, const uint8_t *key, struct p2l_path *path)
 {
     struct note note = {.table = table};
     struct p2l_span value;
     size_t size;
-    note.was_there = p2l_state_get(journal->state, table, key, &value);
+    note.was_there = p2l_state_locate(journal->state, table, key, path, &value);
     note.size = note.was_there ? value.size : 0;
     memcpy(note.key, key, p2l_state_width(journal->state, table));
     size = journal->size + note.size + sizeof note;
@@ -62,19 +62,20 @@ static int tell(struct p2l_journal *journal, unsigned table, const uint8_t *key)
 
 int p2l_journal_put(struct p2l_journal *journal, unsigned table, const uint8_t *key, const uint8_t *value, size_t size)
 {
+    struct p2l_path path;
     if (journal->status == P2L_OK)
-        journal->status = tell(journal, table, key) && note_row(journal, table, key)
-                              ? p2l_state_put(journal->state, table, key, value, size)
+        journal->status = tell(journal, table, key) && note_row(journal, table, key, &path)
+                              ? p2l_state_put_at(journal->state, &path, value, size)
                               : P2L_NO_MEMORY;
     return journal->status == P2L_OK;
 }
 
 int p2l_journal_delete(struct p2l_journal *journal, unsigned table, const uint8_t *key)
 {
-    int found;
+    struct p2l_path path;
     if (journal->status == P2L_OK)
-        journal->status = tell(journal, table, key) && note_row(journal, table, key)
-                              ? p2l_state_delete(journal->state, table, key, &found)
+        journal->status = tell(journal, table, key) && note_row(journal, table, key, &path)
+                              ? p2l_state_delete_at(journal->state, &path)
                               : P2L_NO_MEMORY;
     return journal->status == P2L_OK;
 }

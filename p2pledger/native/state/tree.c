@@ -285,7 +285,10 @@ static inline int key_bit(const uint8_t *key, unsigned bit)
 /* The number of the first bit in which two keys differ, or -1. */
 static int first_difference(const uint8_t *one, const uint8_t *other, size_t width)
 {
-    for (size_t i = 0; i < width; i++) {
+    size_t i = 0;
+    while (i + 8 <= width && memcmp(one + i, other + i, 8) == 0)
+        i += 8;
+    for (; i < width; i++) {
         unsigned difference = one[i] ^ other[i];
         if (difference) {
             int bit = (int)(8 * i);
@@ -380,11 +383,31 @@ int p2l_state_get(const struct p2l_state *state, unsigned table, const uint8_t *
     return 1;
 }
 
-/* The key is not there; `nearest` is the leaf at which its path ends. */
-static int insert(struct p2l_state *state, unsigned table, const uint8_t *key, const uint8_t *value, size_t size,
-                  const struct p2l_node *nearest)
+/* Each step of a search waits for a node, then for a byte of the key. A write that follows the noted sides waits less. */
+int p2l_state_locate(const struct p2l_state *state, unsigned table, const uint8_t *key, struct p2l_path *path,
+                     struct p2l_span *value)
 {
-    int difference = first_difference(leaf_key(nearest), key, state->widths[table]), side;
+    const struct p2l_node *node = state->tops[table];
+    for (uint8_t *sides = path->sides; node != NULL && !is_leaf(node); sides++) {
+        const int side = key_bit(key, node->mark);
+        node = as_fork(node)->child[side];
+        *sides = (uint8_t)side;
+    }
+    path->table = table;
+    path->key = key;
+    path->leaf = node;
+    path->is_there = node != NULL && memcmp(leaf_key(node), key, state->widths[table]) == 0;
+    if (path->is_there)
+        *value = leaf_value(node);
+    return path->is_there;
+}
+
+/* The key is not there, and the table is not empty. */
+static int insert(struct p2l_state *state, const struct p2l_path *path, const uint8_t *value, size_t size)
+{
+    const unsigned table = path->table;
+    const uint8_t *key = path->key, *sides = path->sides;
+    int difference = first_difference(leaf_key(path->leaf), key, state->widths[table]), side;
     struct p2l_node **slot = &state->tops[table], *fresh = leaf_new(state, table, key, value, size);
     struct fork *fork = fresh == NULL ? NULL : p2l_store_take(&state->store, sizeof *fork);
 
@@ -401,7 +424,7 @@ static int insert(struct p2l_state *state, unsigned table, const uint8_t *key, c
             p2l_store_put(&state->store, fork, sizeof *fork);
             return P2L_NO_MEMORY;
         }
-        slot = &own->child[key_bit(key, own->node.mark)];
+        slot = &own->child[*sides++];
     }
     side = key_bit(key, (unsigned)difference);
     atomic_init(&fork->node.references, 1);
@@ -435,38 +458,44 @@ static int leaf_change(struct p2l_state *state, unsigned table, struct p2l_node 
     return P2L_OK;
 }
 
-int p2l_state_put(struct p2l_state *state, unsigned table, const uint8_t *key, const uint8_t *value, size_t size)
+int p2l_state_put_at(struct p2l_state *state, const struct p2l_path *path, const uint8_t *value, size_t size)
 {
-    size_t width = state->widths[table];
-    struct p2l_node **slot = &state->tops[table];
-    const struct p2l_node *nearest;
+    struct p2l_node **slot = &state->tops[path->table];
 
-    if (*slot == NULL) {
-        *slot = leaf_new(state, table, key, value, size);
+    if (path->leaf == NULL) {
+        *slot = leaf_new(state, path->table, path->key, value, size);
         if (*slot == NULL)
             return P2L_NO_MEMORY;
-        state->counts[table] = 1;
+        state->counts[path->table] = 1;
         return P2L_OK;
     }
-    nearest = nearest_leaf(*slot, key);
-    if (memcmp(leaf_key(nearest), key, width) != 0)
-        return insert(state, table, key, value, size, nearest);
-    if (leaf_has_value(nearest, value, size))
+    if (!path->is_there)
+        return insert(state, path, value, size);
+    if (leaf_has_value(path->leaf, value, size))
         return P2L_OK;
-    while (!is_leaf(*slot)) {
+    for (const uint8_t *side = path->sides; !is_leaf(*slot); side++) {
         struct fork *own = fork_own(state, slot);
         if (own == NULL)
             return P2L_NO_MEMORY;
-        slot = &own->child[key_bit(key, own->node.mark)];
+        slot = &own->child[*side];
     }
-    return leaf_change(state, table, slot, value, size);
+    return leaf_change(state, path->table, slot, value, size);
+}
+
+int p2l_state_put(struct p2l_state *state, unsigned table, const uint8_t *key, const uint8_t *value, size_t size)
+{
+    struct p2l_path path;
+    struct p2l_span old;
+    p2l_state_locate(state, table, key, &path, &old);
+    return p2l_state_put_at(state, &path, value, size);
 }
 
 /* Many rows at once --------------------------------------------------------------------------------------------- */
 
 /* In a large table nearly every step of a path waits for memory. Many paths are walked a step at a time in turns, and
  * each node is asked for one turn before it is looked at. */
-void p2l_state_search(const struct p2l_state *state, unsigned table, struct p2l_search *searches, size_t count)
+static inline void search(const struct p2l_state *state, unsigned table, struct p2l_search *searches, size_t count,
+                          int with_neighbours)
 {
     size_t width = state->widths[table], walking = count;
     for (size_t i = 0; i < count; i++) {
@@ -482,6 +511,8 @@ void p2l_state_search(const struct p2l_state *state, unsigned table, struct p2l_
             const struct p2l_node *node = searches[i].node;
             if (is_leaf(node))
                 continue;
+            if (with_neighbours)
+                __builtin_prefetch(as_fork(node)->child[!key_bit(searches[i].key, node->mark)], 0, 2);
             node = as_fork(node)->child[key_bit(searches[i].key, node->mark)];
             __builtin_prefetch(node);
             searches[i].node = node;
@@ -495,6 +526,16 @@ void p2l_state_search(const struct p2l_state *state, unsigned table, struct p2l_
         if (memcmp(leaf_key(leaf), searches[i].key, width) == 0)
             searches[i].value = leaf_value(leaf);
     }
+}
+
+void p2l_state_search(const struct p2l_state *state, unsigned table, struct p2l_search *searches, size_t count)
+{
+    search(state, table, searches, count, 0);
+}
+
+void p2l_state_prefetch(const struct p2l_state *state, unsigned table, struct p2l_search *searches, size_t count)
+{
+    search(state, table, searches, count, 1);
 }
 
 /* One change on its way down. `window` holds 64 bits of its key, from a byte on that its group knows. */
@@ -792,10 +833,7 @@ int p2l_state_insert_all(struct p2l_state *state, unsigned table, const struct p
     }
     for (size_t i = 0; i < count && status == P2L_OK; i++) {
         const struct p2l_change *row = &rows[order != NULL ? order[i] : i];
-        if (state->tops[table] == NULL)
-            status = p2l_state_put(state, table, row->key, row->value, row->size);
-        else
-            status = insert(state, table, row->key, row->value, row->size, nearest_leaf(state->tops[table], row->key));
+        status = p2l_state_put(state, table, row->key, row->value, row->size);
     }
     free(order);
     return status;
@@ -832,17 +870,35 @@ static int subtree_remove(struct p2l_state *state, unsigned table, const uint8_t
     return P2L_OK;
 }
 
+int p2l_state_delete_at(struct p2l_state *state, const struct p2l_path *path)
+{
+    struct p2l_node **slot = &state->tops[path->table], **above = NULL;
+    const uint8_t *side = path->sides;
+    if (!path->is_there)
+        return P2L_OK;
+    for (; !is_leaf(*slot); side++) {
+        struct fork *own = fork_own(state, slot);
+        if (own == NULL)
+            return P2L_NO_MEMORY;
+        above = slot;
+        slot = &own->child[*side];
+    }
+    if (above == NULL) {
+        node_release(&state->store, *slot);
+        *slot = NULL;
+    } else {
+        fork_remove(state, above, side[-1]);
+    }
+    state->counts[path->table]--;
+    return P2L_OK;
+}
+
 int p2l_state_delete(struct p2l_state *state, unsigned table, const uint8_t *key, int *found)
 {
+    struct p2l_path path;
     struct p2l_span value;
-    int status = P2L_OK;
-    *found = p2l_state_get(state, table, key, &value);
-    if (*found) {
-        status = subtree_remove(state, table, key, P2L_DEPTH_MAX);
-        if (status == P2L_OK)
-            state->counts[table]--;
-    }
-    return status;
+    *found = p2l_state_locate(state, table, key, &path, &value);
+    return p2l_state_delete_at(state, &path);
 }
 
 /* The subtree that holds exactly the keys with this prefix, or NULL. */
