@@ -23,11 +23,15 @@ from p2pledger import _core, _reference
 from p2pledger._reference import MalformedBytes, Proof
 from p2pledger.ledger.tables import Table
 from p2pledger.primitives.chain.transactions import OPERATIONS
+from p2pledger.primitives.market.instruments import SetHolderRules
 from p2pledger.primitives.market.offers import TakeOffer
+from p2pledger.primitives.market.trading import AdmitTrader, BookPhase, SetBookPhase, TimeInForce
 from tests.core import builders as b
 from tests.core import form_values
 from tests.core.curve import columns, flags, pool, signed
-from tests.ledger.market.market_world import DAY_MS, LIMITS, founded
+from tests.ledger.market.exchange import venue
+from tests.ledger.market.exchange.venue import BOOK, SSE, ask, bid, cancel
+from tests.ledger.market.market_world import BOND, DAY_MS, LIMITS, account, founded
 from tests.ledger.market.trading import TODAY, affirm, calendar, dvp, instruct, offer
 from tests.ledger.market.trading import settle as settle_now
 
@@ -285,6 +289,48 @@ def enter(core: ModuleType, rng: random.Random) -> Any:
     return end == columns.count or branch.root() == before.root()
 
 
+@functools.cache
+def trading() -> list[tuple[Any, list[bytes], list[tuple[int, bytes, bytes]]]]:
+    """Books in continuous trading and amid an auction: of each its world, further transactions, and its rows."""
+    found = []
+    for phase in (BookPhase.CONTINUOUS, BookPhase.BATCH):
+        world = venue.listed(members_only=True)
+        world.do([AdmitTrader(SSE, account(name), True) for name in ("alice", "bob")], "sse")
+        world.do(SetBookPhase(SSE, BOOK, phase), "sse")
+        world.do(SetHolderRules(account("csdc"), BOND, most_holders=9), "csdc")
+        asks = [ask("alice", 2, 100 + at // 2, expires_ms=world.now_ms + 9_000, reference="r") for at in range(5)]
+        world.do([*asks, bid("bob", 1, 90), bid("bob", 3, 101, time_in_force=TimeInForce.IOC)], "alice", "bob")
+        replacing = ask("alice", 3, 90, replaces=asks[3].id)
+        answers = [bid("bob", 9, 102)], [cancel(asks[4]), cancel(asks[0])], [replacing, bid("alice", 1, 102)]
+        tables = (Table.ORDER_BOOKS, Table.ENCUMBRANCES, Table.HOLDER_SUMS, Table.VENUES)
+        rows = [(table, key, value) for table in tables for key, value in world.version.scan(table)]
+        found.append((world, [world.signed(each, "alice", "bob") for each in answers], rows))
+    return found
+
+
+def trade(core: ModuleType, rng: random.Random) -> Any:
+    """Trading orders and the tasks of a book, over rows that are bent or missing: as `enter`."""
+    if core is _reference:
+        return True
+    world, answers, rows = rng.choice(trading())
+    branch = world.version.branch()
+    for table, key, value in rng.choices(rows, k=rng.randrange(3)):
+        if rng.random() < 0.2:
+            branch.delete(table, key)
+        else:
+            branch.put(table, key, bent(value, rng))
+    before, answer = branch.commit(), rng.choice(answers)
+    sent = [bent(answer, rng) if rng.random() < 0.3 else answer]
+    columns, _ = core.scan_transactions(sent, world.spec.network_id, LIMITS)
+    branch, place = before.branch(), (world.height, 10**6, 0, bytearray(4), world.now_ms, world.rules_version)
+    matches = rng.randrange(3)
+    if branch.execute_plain(columns, 0, *place, 0, matches) < columns.count:
+        return (branch.root(), branch.matches_left) == (before.root(), matches)
+    root = branch.root()
+    cost, _ = branch.settle_due(world.height, world.now_ms + rng.choice((1, DAY_MS)), 200, world.rules_version)
+    return cost > 0 or branch.root() == root
+
+
 def pow_search(core: ModuleType, rng: random.Random) -> Any:
     """A header of a peer, and targets around a hash that is there."""
     prefix = rng.randbytes(rng.choice((0, 1, 47, 48, 55, 56, 63, 64, 65, 119, 120, rng.randrange(400))))
@@ -371,6 +417,7 @@ TARGETS: dict[str, Callable[[ModuleType, random.Random], Any]] = {
     "execute_many": execute_many,
     "enter": enter,
     "settle": settle,
+    "trade": trade,
     "pow_search": pow_search,
     "merkle_verify": merkle_verify,
     "state_verify": state_verify,

@@ -18,6 +18,7 @@ from p2pledger.primitives.market.instruments import SetHolderRules
 from p2pledger.primitives.market.offers import TakeOffer
 from p2pledger.primitives.market.parties import Effect, RoleNumber, SetPermission
 from tests.core import builders as b
+from tests.core.fuzz import trading
 from tests.core.test_execute import GOLD, A, B, C, simple, world
 from tests.ledger.market.market_world import BOND, DAY_MS, LIMITS, account, founded, key
 from tests.ledger.market.trading import dvp, instruct, offer
@@ -283,3 +284,25 @@ def test_instructions_entered_in_bulk(compiled: ModuleType) -> None:
         assert branch.root() == swept.root()
 
     fail_each_allocation(compiled, retire, until_it_succeeds(compiled, retire))
+
+
+@pytest.mark.parametrize("phase", [0, 1], ids=["continuous", "batch"])
+def test_trading_in_bulk(compiled: ModuleType, phase: int) -> None:
+    """Fills, a replacement and a transaction that is refused by name; then the auction and the expiries."""
+    market, answers, _ = trading()[phase]
+    columns, _ = compiled.scan_transactions([*answers[1:], answers[0]], market.spec.network_id, LIMITS)
+    place, results = (market.height, 10**6, 0, bytearray(12), market.now_ms, market.rules_version, 0, 9), []
+
+    def work() -> None:
+        branch = market.version.branch()
+        assert branch.execute_plain(columns, 0, *place) == 3
+        costs = [branch.settle_due(market.height, market.now_ms + ms, 10**6, 5)[0] for ms in (1, DAY_MS)]
+        compiled._fail_allocations_after(-1)
+        results.append((branch.rules_named, tuple(costs), branch.root()))
+        assert results[-1] == results[0]
+
+    work()
+    assert results[0][0] == ((0, "filled"),) if phase == 0 else all(results[0][1])
+    count = until_it_succeeds(compiled, work)
+    assert count > 50
+    fail_each_allocation(compiled, work, count)

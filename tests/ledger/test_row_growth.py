@@ -16,7 +16,7 @@ from p2pledger.primitives.market.credit import CommitUnits, LimitKind
 from p2pledger.primitives.market.instruments import SetHolderRules
 from p2pledger.primitives.market.parties import Effect, RoleNumber, SetPermission
 from p2pledger.primitives.schema.forms import reader_of, since
-from tests.core.fuzz import instructed
+from tests.core.fuzz import instructed, trading
 from tests.ledger.market import credit_world
 from tests.ledger.market.market_world import BOND, CASH, DAY_MS, LIMITS, account, founded
 from tests.ledger.market.netting import house
@@ -118,6 +118,15 @@ def netting():
     return world, [world.signed(house.traded(dvp()), "sse")]
 
 
+def exchange():
+    world, answers, _ = trading()[0]
+    return copy(world), answers
+
+
+def auction():
+    return copy(trading()[1][0]), []
+
+
 def steps(world, transactions):
     """(state, step) pairs: each transaction, and each scheduled task that the core does."""
     for sent in transactions:
@@ -147,6 +156,8 @@ def result_with(version, step, table, row_key, value):
     [
         pytest.param(matching, {Table.INSTRUCTIONS, Table.LEGS, Table.MATCHING, Table.OFFERS}, marks=pytest.mark.slow),
         (on_credit, {Table.CREDIT, Table.ENCUMBRANCES, Table.VENUES, Table.HOLDER_RULES, Table.PERMISSIONS}),
+        (exchange, {Table.ORDER_BOOKS, Table.ENCUMBRANCES, Table.VENUES}),
+        (auction, {Table.ORDER_BOOKS, Table.ENCUMBRANCES}),
         (netting, {Table.NETTING, Table.CALENDARS, Table.PARAMETERS}),
     ],
 )
