@@ -1,10 +1,12 @@
 """Compares execution time with the work that is charged (docs/operating/capacity.md).
 
-    python benchmarks/bench_work.py [--only-blocks] [--block-work 500000] [--steps 3000] [--expiring 1000000]
+    python benchmarks/bench_work.py [--only-blocks | --only-exchange] [--block-work 500000] [--steps 3000]
 
 First a block forgets many expired transactions.
 
 Then come full blocks of ordinary, refused and guarded transactions, each executed once, against half a default view.
+
+Then come the worst blocks of the exchange, all in Python, against their work and that of the matches of a block.
 
 Then each operation runs in the rules in Python. Operations come from the walk of the tests, which meets all of them,
 and from cases at the limits of the rules. The fastest of three tries counts. For each kind the case that comes nearest
@@ -36,11 +38,11 @@ from p2pledger.ledger.capacity import DueBudget, block_limits
 from p2pledger.ledger.market.catalogue import RULES
 from p2pledger.ledger.market.conditions.holders import MOST_COUNTED
 from p2pledger.ledger.market.conditions.permissions import MOST_PERMISSIONS
-from p2pledger.ledger.rule import BlockContext, Refused
+from p2pledger.ledger.rule import MATCHES_PER_BLOCK, BlockContext, Refused
 from p2pledger.ledger.tables import Holding, ReplayRow, Table, holding_key, replay_key
 from p2pledger.ledger.transition import execute_block, execute_block_in_python
 from p2pledger.primitives.chain.parameters import Parameters
-from p2pledger.primitives.chain.transactions import OPERATIONS, Transfer, read_operation
+from p2pledger.primitives.chain.transactions import OPERATIONS, Issue, Transfer, read_operation
 from p2pledger.primitives.chain.work import COSTS, DUE_WORK, LEGS_INCLUDED
 from p2pledger.primitives.codec import decode, encode
 from p2pledger.primitives.market.instructions import MOST_LEGS, AddLegs, Instruct, Leg, LockInstruction, Origin, Settle
@@ -48,9 +50,11 @@ from p2pledger.primitives.market.instruments import SetHolderRules
 from p2pledger.primitives.market.offers import PlaceOffer, TakeOffer
 from p2pledger.primitives.market.orders import Order, Power
 from p2pledger.primitives.market.parties import Effect, RoleNumber, SetPermission
+from p2pledger.primitives.market.trading import BookPhase, SetBookPhase, TimeInForce
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import Operation, operation_name
 from tests.ledger.guarded_world import ALICE, BOB, CAROL, FROZEN, PERMISSIONED, RULED, batch, guarded_world, next_header
+from tests.ledger.market.exchange.venue import BOOK, SSE, ask, bid, cancel, listed, name_of
 from tests.ledger.market.market_world import BOND, CASH, DAY_MS, LIMITS, OTHER_CASH, World, account
 from tests.ledger.market.trading import calendar
 from tests.ledger.market.walk.room import SeededDice
@@ -237,6 +241,49 @@ def due_settlements() -> Case:
     return Case("a block of due settlements in Python", fastest_us(due), due().due.cost * DUE_WORK)
 
 
+def exchange_blocks() -> Iterator[Case]:
+    """Every fill is between two holders that are counted. A match of the block's budget may take as long as a task."""
+    world = listed()
+    world.checked = world.witnessed = False
+    world.do([Issue(BOND, ALICE, 10**6), SetHolderRules(account("csdc"), BOND, most_holders=9)], "issuer", "csdc")
+    asks = [ask("alice", 1, 1 + at // 256, expires_ms=world.now_ms + DAY_MS) for at in range(256 * 11)]
+    world.block(*(world.signed(asks[at : at + 256], "alice") for at in range(0, len(asks), 256)))
+    world.do(Issue(CASH, CAROL, 10**6), "icbc")
+    takers = [[bid("carol", size, 20) for _ in range(256)] for size in (2, 2 + MATCHES_PER_BLOCK // 256)]
+
+    def timed_block(what: str, transactions: Sequence[Sequence[Operation]], matches: int = 0) -> Case:
+        signed = [world.signed(each, name_of(each[0].by)) for each in transactions]
+        batches = [core.scan_transactions(signed, world.spec.network_id, LIMITS)[0]]
+        run = partial(execute_block_in_python, world.version, batches, header=next_header(world), spec=world.spec)
+        outcome = run()
+        assert not any(outcome.codes), what
+        charged = sum(batches[0].work(COSTS)) + (outcome.due.cost + matches) * DUE_WORK
+        return Case(what, fastest_us(run), charged, sum(map(len, signed)))
+
+    yield timed_block("256 orders with two fills each", [[each] for each in takers[0]])
+    yield timed_block("the same in one transaction", takers[:1])
+    yield timed_block("256 orders that use all matches", [[each] for each in takers[1]], MATCHES_PER_BLOCK)
+    yield timed_block("the same in one transaction", takers[1:], MATCHES_PER_BLOCK)
+    yield timed_block("256 cancellations in one transaction", [[cancel(each) for each in asks[:256]]])
+    world.do(SetBookPhase(SSE, BOOK, BookPhase.BATCH), "sse")
+    replacing = [ask("alice", 1, 30, replaces=each.id, time_in_force=TimeInForce.GTC) for each in asks[:256]]
+    yield timed_block("256 replacements in the phase batch", [replacing])
+    world.do(bid("carol", len(asks), 20), "carol")
+    yield timed_block("a block that prices an auction", [])
+    for _ in range(3):
+        world.block()
+    yield timed_block("a block that fills an auction", [])
+
+
+def report(cases: Sequence[Case]) -> bool:
+    """Print the cases. Return whether all stay within their charges."""
+    print(f"{'':<42}{'bytes':>10}{'took, us':>10}{'charged':>10}")
+    for case in cases:
+        mark = "  above its charge" if case.took_us > case.charged else ""
+        print(f"{case.what:<42}{case.size_bytes:>10,}{case.took_us:>10,}{case.charged:>10,}{mark}")
+    return all(case.took_us <= case.charged for case in cases)
+
+
 def forgetting(count: int) -> str:
     """Time the block at whose height all of so many remembered transactions expire, and the release of its parent."""
     world, row = guarded_world(block_work=500_000), ReplayRow(1, 0, 0).encode()
@@ -259,21 +306,21 @@ def main() -> int:
     parser.add_argument("--steps", type=int, default=3_000, help="transactions of the walk")
     parser.add_argument("--block-work", type=int, default=500_000, help="the voted limit of the full blocks")
     parser.add_argument("--only-blocks", action="store_true", help="leave out the single operations")
+    parser.add_argument("--only-exchange", action="store_true", help="time only the blocks of the exchange")
     parser.add_argument("--expiring", type=int, default=1_000_000, help="transactions that expire at one height")
     options = parser.parse_args()
+    if options.only_exchange:
+        return int(not report(list(exchange_blocks())))
     print(forgetting(options.expiring))
     are_fast = full_blocks(options.block_work)
     if options.only_blocks:
         return int(not are_fast)
-    blocks, cases = [due_settlements()], at_the_limits() + walked(options.steps)
+    blocks, cases = [*exchange_blocks(), due_settlements()], at_the_limits() + walked(options.steps)
     nearest = {case.what: case for case in sorted(cases, key=lambda case: case.took_us / case.charged)}
-    print(f"{'':<42}{'bytes':>10}{'took, us':>10}{'charged':>10}")
-    for case in [*(nearest[name] for name in sorted(nearest)), *blocks]:
-        mark = "  above its charge" if case.took_us > case.charged else ""
-        print(f"{case.what:<42}{case.size_bytes:>10,}{case.took_us:>10,}{case.charged:>10,}{mark}")
+    are_covered = report([*(nearest[name] for name in sorted(nearest)), *blocks])
     if unmet := sorted(set(map(operation_name, OPERATIONS.values())) - set(nearest)):
         print(f"not met in so few steps: {', '.join(unmet)}")
-    return int(not are_fast or any(case.took_us > case.charged for case in cases + blocks))
+    return int(not (are_fast and are_covered))
 
 
 if __name__ == "__main__":
