@@ -299,6 +299,7 @@ def trading() -> list[tuple[Any, list[bytes], list[tuple[int, bytes, bytes]]]]:
         world.do(SetBookPhase(SSE, BOOK, phase), "sse")
         world.do(SetHolderRules(account("csdc"), BOND, most_holders=9), "csdc")
         asks = [ask("alice", 2, 100 + at // 2, expires_ms=world.now_ms + 9_000, reference="r") for at in range(5)]
+        asks.append(ask("alice", 1, 200, expires_ms=world.now_ms + 9_000))
         world.do([*asks, bid("bob", 1, 90), bid("bob", 3, 101, time_in_force=TimeInForce.IOC)], "alice", "bob")
         replacing = ask("alice", 3, 90, replaces=asks[3].id)
         answers = [bid("bob", 9, 102)], [cancel(asks[4]), cancel(asks[0])], [replacing, bid("alice", 1, 102)]
