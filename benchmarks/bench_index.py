@@ -6,6 +6,8 @@ python benchmarks/bench_index.py turns [--rate 6000] [--rounds 5]
 python benchmarks/bench_index.py pages [--movements 1000000]
     all movements of one account, written on a real node, then read by pages: the time for each tenth, and the
     memory of who reads and of the index
+python benchmarks/bench_index.py orders [--orders 20000]
+    the processor time and the disk space with which an index records a trading order, and a plain trade
 """
 
 from __future__ import annotations
@@ -14,12 +16,26 @@ import argparse
 import os
 import resource
 import time
+from contextlib import closing
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+from random import Random
 from statistics import median
+from tempfile import TemporaryDirectory
 
 import trio
 
 from p2pledger import Cluster, Transfer, asset_id
 from p2pledger.bench.settlement_run import Plan, run_plan
+from p2pledger.primitives.chain.transactions import Operation
+from p2pledger.primitives.market.trading import EnterTradingOrder, Side, book_id
+from p2pledger.primitives.names import asset_text
+from p2pledger.server.config import ServerConfig, load_genesis, load_keypair
+from p2pledger.server.index.execution import Execution
+from p2pledger.server.index.follower import Follower
+from p2pledger.storage.final_blocks import Finals
+from p2pledger.storage.index import Index
 
 OPERATIONS = 250
 """Movements in a transaction of ``pages``."""
@@ -105,16 +121,71 @@ async def pages(movements: int) -> None:
         assert done == movements, f"{done} events of {movements} movements"
 
 
+def indexed(node: Path) -> tuple[float, float, int]:
+    """Index a stopped node. Return the processor seconds of executing its blocks, of the rest, and the index's size."""
+    genesis = load_genesis(node)
+    with (
+        closing(Finals(node, genesis.network_id, load_keypair(node).public_key)) as finals,
+        closing(Index(node / "measured", genesis.network_id)) as index,
+    ):
+        begun_s, execution = time.process_time(), Execution(node, genesis, finals)
+        while execution.block.height < finals.newest():
+            execution.execute_next()
+        executed_s = time.process_time()
+        follower = Follower(ServerConfig(node, "bench"), genesis, finals, index)
+        while follower.behind:
+            follower.advance()
+        rest_s = time.process_time() - executed_s - (executed_s - begun_s)
+        index.shrink()
+        return executed_s - begun_s, rest_s, index.size_bytes
+
+
+async def orders(count: int, *, are_trades: bool) -> None:
+    """Eight brokers send orders around one price, 500 at a time."""
+    bond, cash, draw = asset_id("CND100000017@CSDC"), asset_id("CNY@ICBC"), Random(1)
+    with TemporaryDirectory() as folder:
+        async with Cluster(["SSE"], seed=7, directory=Path(folder)) as cluster:
+            ledger, people = await cluster.ledger(), cluster.consortium
+            (await ledger.do("set_venue", by="CSDC", asset=asset_text(bond), venue="SSE", on=True)).check()
+            terms = {"security": asset_text(bond), "money": asset_text(cash), "tick": "0.01", "lot": 1}
+            (await ledger.do("set_book", venue="SSE", symbol="BOND", **terms)).check()
+            book, brokers = book_id(people.account("SSE"), "BOND"), [f"broker-{n}" for n in range(1, 9)]
+            for start in range(0, count, 500):
+                signed = []
+                for number in range(start, min(count, start + 500)):
+                    side, quantity = Side(number % 2), draw.randint(1, 9)
+                    name, other = draw.choice(brokers[side::2]), draw.choice(brokers[1 - side :: 2])
+                    by, fen = people.account(name), 10_000 + draw.randint(-5, 5)
+                    order = EnterTradingOrder(by, draw.randbytes(16), book, side, quantity, fen * 10**6)
+                    operations: list[Operation] = [replace(order, reference=f"ORDER-{number}")]
+                    if are_trades:
+                        to = people.account(other)
+                        operations = [Transfer(by, to, bond, quantity), Transfer(to, by, cash, quantity * fen)]
+                    keys = [people.keypair(each) for each in (name, other)[: 1 + are_trades]]
+                    signed.append((await ledger.client.draft(operations, by)).sign(keys))
+                assert all(outcome.ok for outcome in await ledger.client.submit_and_wait(signed, timeout_s=600))
+            trades = (await ledger.client.book(book)).statement.line.ticker.trades
+        executing_s, rest_s, size = indexed(Path(folder, "nodes", "SSE"))
+    print(
+        f"{count:,} {'plain trades' if are_trades else f'orders with {trades:,} trades'}: each "
+        f"{1e6 * executing_s / count:.0f} us to execute, {1e6 * rest_s / count:.0f} us to record, {size // count} bytes"
+    )
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("what", choices=("turns", "pages"))
+    parser.add_argument("what", choices=("turns", "pages", "orders"))
     parser.add_argument("--rate", type=float, default=6_000)
     parser.add_argument("--seconds", type=float, default=12)
     parser.add_argument("--rounds", type=int, default=5)
     parser.add_argument("--movements", type=int, default=1_000_000)
+    parser.add_argument("--orders", type=int, default=20_000)
     options = parser.parse_args()
     if options.what == "turns":
         turns(options.rate, options.seconds, options.rounds)
+    elif options.what == "orders":
+        for are_trades in False, True:
+            trio.run(partial(orders, options.orders, are_trades=are_trades))
     else:
         trio.run(pages, options.movements)
 

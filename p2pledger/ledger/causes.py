@@ -21,12 +21,13 @@ from p2pledger import core
 from p2pledger.ledger.containment import is_rule_fault
 from p2pledger.ledger.market.catalogue import FEATURES
 from p2pledger.ledger.market.feature import MovementCauses, NotApplicable
-from p2pledger.ledger.market.holdings.buckets import FREE_SPOT
+from p2pledger.ledger.market.holdings.buckets import FREE_SPOT, Bucket
 from p2pledger.ledger.market.holdings.movement import Movement, Note
 from p2pledger.ledger.market.reading.causes import Delivery, ExecutedBlock, Original
 from p2pledger.ledger.report import movement_of
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.codec import Value
+from p2pledger.primitives.market.trading import EnterTradingOrder
 from p2pledger.primitives.responses.executions import ExecutionEntry
 from p2pledger.primitives.responses.history import MAX_CAUSE_CHARACTERS
 
@@ -74,7 +75,10 @@ class _Explainer:
     def __init__(self, block: ExecutedBlock) -> None:
         self._block = block
         self._transfers: dict[tuple[tuple[bytes, bytes, bytes], ...], list[tuple[bytes, str]]] = {}
-        self._encumbrancers: dict[tuple[int, bytes], MovementCauses | None] = {}
+        self._encumbrancers: dict[tuple[int, bytes], MovementCauses | None] = {
+            (Bucket.ESCROWED, each.order): _BY_OPERATION[EnterTradingOrder.code] for each in block.executions
+        }
+        """Trading orders are many, so they are known without a search of each feature's rows."""
         self.causes: defaultdict[bytes, list[Value]] = defaultdict(list)
 
     def add_transfers(self, legs: tuple[tuple[bytes, bytes, bytes], ...]) -> None:

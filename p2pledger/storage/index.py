@@ -242,7 +242,7 @@ class Index(IndexReader):
             for at in range(0, len(found), CHUNK_ENTRIES)
             for chunk in [found[at : at + CHUNK_ENTRIES]]
         ]
-        self._writer.executemany("INSERT INTO executions VALUES (?, ?, ?, ?)", sorted(chunks))
+        self._writer.executemany("INSERT INTO executions VALUES (?, ?, ?, ?)", chunks)
 
     def _write_rows(self, histories: Sequence[History]) -> None:
         """Insert the versions in key order over all blocks, so that each page is written once."""

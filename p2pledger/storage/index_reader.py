@@ -48,7 +48,7 @@ ADDED_TABLES: Final = (
     "gathered (height INTEGER PRIMARY KEY, data BLOB NOT NULL)",
     (
         "executions (stream BLOB NOT NULL, height INTEGER NOT NULL, last INTEGER NOT NULL, data BLOB NOT NULL, "
-        "PRIMARY KEY (stream, height, last)) WITHOUT ROWID"
+        "PRIMARY KEY (stream, height, last))"
     ),
 )
 """The tables that format 2 lacks."""

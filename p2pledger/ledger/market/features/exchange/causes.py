@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import cache, partial
 from typing import Final
 
 from p2pledger.ledger.market.feature import MovementCauses
@@ -18,6 +19,7 @@ class _Explainer:
 
     def __init__(self, block: ExecutedBlock) -> None:
         self._block, executions = block, block.executions
+        self._book = cache(partial(require_book, block.after))
         self._references = {each.replaces: (each.book, each.replaced_reference) for each in executions if each.replaces}
         self._references |= {each.order: (each.book, each.reference) for each in executions}
         self._fills = (each for each in executions if each.trade)
@@ -30,14 +32,14 @@ class _Explainer:
         is_release, order = movement.cause is Cause.RETURN, movement.spot.reference
         cause = BusinessCause.TRADING_RELEASE if is_release else BusinessCause.TRADING_RESERVATION
         book, reference = self._references[order]
-        return Explanation(cause, reference, f"book {require_book(self._block.after, book).symbol}", order)
+        return Explanation(cause, reference, f"book {self._book(book).symbol}", order)
 
     def of_fill(self, movement: Movement, account: bytes) -> Explanation:
         is_money = self._block.is_money(movement.asset)
         if not is_money and movement is not self._units:
             one, other = next(self._fills), next(self._fills)
             self._units, self._sides = movement, {one.account: one, other.account: other}
-            book, trade = require_book(self._block.after, one.book), trade_id(self._block.height, one.trade)
+            book, trade = self._book(one.book), trade_id(self._block.height, one.trade)
             self._detail = f"trade {trade} in book {book.symbol} at {price_text(one.fill_price, book.tick)}"
         own, is_buyer = self._sides[account], is_money == (account == movement.source)
         cause = BusinessCause.TRADE_PURCHASE if is_buyer else BusinessCause.TRADE_SALE
