@@ -173,6 +173,7 @@ def objects(explorer: Web) -> dict[str, str]:
         "contract": explorer.get("parties/broker-1/contracts")["lines"][0]["contract"],
         "repo": explorer.get("repos")["lines"][0]["repo"],
         "proposal": "1",
+        "trading_order": explorer.get("parties/broker-8/trading-orders")["lines"][0]["order"],
         "order": explorer.get("orders")["lines"][0]["line"]["id"],
         "transaction": trade["transaction"],
         "draft": explorer.get("drafts?who=broker-1")["lines"][0]["id"],

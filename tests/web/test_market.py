@@ -113,7 +113,8 @@ def test_refused_messages_come_without_the_folder_of_their_file(explorer: Web) -
 def test_reports(explorer: Web) -> None:
     [fail] = explorer.get("reports/fails")["lines"]
     assert (fail["reference"], fail["parties"], fail["value"]) == ("SHORT-1", ["broker-3"], "1518750.00")
-    assert [(line["venue"], line["settled"]) for line in explorer.get("reports/venues")["lines"]] == [("VENUE-A", 1)]
+    venues = [(line["venue"], line["settled"], line["book_trades"]) for line in explorer.get("reports/venues")["lines"]]
+    assert venues == [("VENUE-A", 1, 0), ("VENUE-B", 0, 1)]
     owed = paged(explorer, "reports/exposure?party=broker-3&limit=1")
     assert {(line["debtor"], line["gross"]) for line in owed} == {("broker-3", "1500000"), ("broker-1", "1518750.00")}
 

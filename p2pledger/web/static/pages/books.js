@@ -80,8 +80,8 @@ function summary({ line, indicative }) {
       [t("book.last"), price(ticker.last_price), change && t("book.change", { change: `${change > 0 ? "+" : ""}${change}`, price: number(line.reference_price) })],
       indicative
         ? [t("book.indicative"), price(indicative.price), indicative.price ? auctionNote(indicative) : t("book.no_cross")]
-        : [t("book.bid_ask"), `${price(ticker.best_bid)} / ${price(ticker.best_ask)}`],
-      [t("book.range"), ticker.low_price ? `${price(ticker.low_price)} – ${price(ticker.high_price)}` : "–"],
+        : [t("book.bid"), price(ticker.best_bid), `${t("book.ask")} ${price(ticker.best_ask)}`],
+      [t("book.high"), price(ticker.high_price), `${t("book.low")} ${price(ticker.low_price)}`],
       [t("book.volume"), number(ticker.volume), t("book.trades", { count: number(ticker.trades) })],
       [t("book.turnover"), number(ticker.turnover), line.money],
     ]),
