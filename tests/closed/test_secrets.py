@@ -67,7 +67,6 @@ def candidates(field: Field, planted: Planted) -> list[str]:
         "symbol": ["BOND"],
         "reference": [VARIANTS[0].reference],
         "kind": list(KINDS),
-        "interval_s": ["0"],
         "digits": [*every, HIDDEN.hex()[:4], HIDDEN.hex()[:15]],
         "settlement": ["settled"],
         "text": [*every, *accounts, VARIANTS[0].reference, "MARKED", "alice"],

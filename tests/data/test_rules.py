@@ -36,7 +36,8 @@ def test_each_rule_finds_its_case_and_acknowledgements_outlive_the_index(
     own.write_text(OWN, "utf-16", newline="\r\n")
     done = p2pledger("audit", "check", "--rules", own, "--as", "auditor", "--json", *place)
     found = {line["rule"]: line["error"] or line["open"] for line in done.values["rules"]}
-    assert (done.code, found) == (2, {**dict.fromkeys(found, 1), "unmatched-overdue": 2, "broken": "sql_writes"})
+    others = {"unmatched-overdue": 2, "broken": "sql_writes", "fills-differ": 0}  # See reports/test_exchange.py.
+    assert (done.code, found) == (2, {**dict.fromkeys(found, 1), **others})
     assert FUND in p2pledger("audit", "exceptions", "--rule", "大额", *place).data
     listed = p2pledger("audit", "exceptions", "--json", *place).values["exceptions"]
     said = "--by", "auditor", "--note", "已核对", *place

@@ -4,11 +4,14 @@ import csv
 import io
 import json
 import re
+import tomllib
 from contextlib import closing
 from datetime import timedelta
 from functools import partial
+from importlib.resources import files
 from types import SimpleNamespace
 
+import duckdb
 import pytest
 import trio
 
@@ -94,9 +97,15 @@ def test_the_tables_keep_the_other_side_of_a_fill_secret(exchange, tmp_path):
     ]
     checked = market.run("audit", "check", "fills-differ", "--list", tmp_path / "list.db")
     assert checked.code == 0, checked.talk
-    tables = "ledger", "executions", "finished_trades", "postings"
+    tables = "ledger", "executions", "finished_trades", "postings", "movements"
     assert market.run("report", "export", *tables, "--out", tmp_path / "out").code == 0
     assert market.run("verify", "--export", tmp_path / "out").code == 0
+    with duckdb.connect() as engine:  # The rule finds both legs of a lost fill.
+        engine.sql(f"create view movements as from '{tmp_path}/out/movements/*.parquet'")
+        lost = "own_reference = 'B-3' and execution_kind = 'fill'"
+        engine.sql(f"create view executions as from '{tmp_path}/out/executions/*.parquet' where not ({lost})")
+        rule = tomllib.loads(files("p2pledger.data").joinpath("rules.toml").read_text())["fills-differ"]
+        assert engine.sql(rule["sql"]).select("asset").order("asset").fetchall() == [(BOND,), (CASH,)]
 
 
 def test_statements_name_the_own_order_and_the_trade(exchange, tmp_path):
