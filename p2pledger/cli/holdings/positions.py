@@ -66,6 +66,8 @@ def positions(
         for bucket in line.buckets:
             reason = f"{bucket.what} {who_text(names, bucket.reference)}".strip()
             held = [each for each in line.held if (each.bucket, each.reference) == (bucket.bucket, bucket.reference)]
+            if bucket.what and not bucket.reference:
+                reason, held = "other trading orders", []
             for each in held:
                 reason += f"; {amount_text(each.amount, line.decimals)} under order {short_id(each.order, 8)}"
             rows.append(

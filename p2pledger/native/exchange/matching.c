@@ -46,6 +46,7 @@ const struct p2l_listing *p2l_listing_find(struct p2l_exchange *exchange, const 
     listing->is_tradable = listing->is_judged && p2l_holder_of(state, terms->venue, &party) &&
                            memcmp(party, terms->venue, 32) == 0 &&
                            p2l_venue_is_on(dealings->conditions, terms->venue, terms->security) == 1 &&
+                           p2l_has_role(dealings->conditions, terms->venue, ROLE_VENUE) == 1 &&
                            lacks_flags(state, terms->venue, ACCOUNT_EXPELLED);
     return listing;
 }

@@ -3,6 +3,7 @@
 #include "exchange/matching.h"
 
 #include "generated/reasons.h"
+#include "market/credit.h"
 
 static int read_optional(struct p2l_reader *reader, const uint8_t **bytes)
 {
@@ -102,11 +103,15 @@ static int require_unused(const struct p2l_dealings *dealings, const uint8_t id[
     return found == 0 ? P2L_REASON_OK : found > 0 ? P2L_REASON_IDENTIFIER_USED : P2L_UNDECIDED;
 }
 
-static int may_sign_for(const struct p2l_book *book, const uint8_t *by, const uint8_t *account)
+static int may_sign_for(const struct p2l_book *book, const struct p2l_order_operation *operation)
 {
+    const struct p2l_state *state = book->dealings->journal.state;
+    const uint8_t *by = operation->by, *account = operation->account;
     struct p2l_affirmation said;
-    return memcmp(by, book->terms->venue, 32) == 0 &&
-           p2l_affirmation_read(book->dealings->journal.state, by, account, &said) == 1 && said.affirmed;
+    struct p2l_credit position;
+    return memcmp(by, book->terms->venue, 32) == 0 && p2l_affirmation_read(state, by, account, &said) == 1 && said.affirmed &&
+           p2l_credit_read(state, COMMITMENT, account, p2l_reserved_asset(book->terms, operation->side), by, &position) >= 0 &&
+           !(position.binds && book->dealings->time_ms < position.ends_ms);
 }
 
 /* The limit of an order, or 0 if its terms do not fit the book. */
@@ -246,7 +251,7 @@ int p2l_order_enter(struct p2l_exchange *exchange, const struct p2l_order_operat
     if (!p2l_book_open(exchange, operation->book, &book))
         return P2L_UNDECIDED;
     order_begin(&order, &book, operation);
-    if (order.is_by_venue && !may_sign_for(&book, operation->by, operation->account))
+    if (order.is_by_venue && !may_sign_for(&book, operation))
         return P2L_UNDECIDED;
     if (book.terms->is_halted)
         return refuse(exchange, P2L_REASON_BOOK_CLOSED, "halted");

@@ -8,6 +8,8 @@ entitlement that was used. An investor's holdings are filtered by that entitleme
 from __future__ import annotations
 
 from collections.abc import Iterator
+from itertools import chain, count
+from typing import Final
 
 from p2pledger.ledger import queries
 from p2pledger.ledger.market.conditions.custody import (
@@ -22,12 +24,12 @@ from p2pledger.ledger.market.conditions.instruments import is_mirror
 from p2pledger.ledger.market.conditions.orders import orders_over
 from p2pledger.ledger.market.conditions.parties import holder_of
 from p2pledger.ledger.market.features.parties.indexes import SHARES
-from p2pledger.ledger.market.holdings.buckets import encumbrances_of, locked_by
+from p2pledger.ledger.market.holdings.buckets import Bucket, Spot, encumbrances_of, locked_by
 from p2pledger.ledger.market.lookup import encumbrancer_of
 from p2pledger.ledger.market.reading.access import PAGE, NoView, Reading
 from p2pledger.ledger.market.reading.budget import cursor_of, page_of
 from p2pledger.ledger.rule import Refused
-from p2pledger.ledger.tables import register_of
+from p2pledger.ledger.tables import NOBODY, register_of
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.responses.pages import BeneficiariesPage, InvestorPage, PositionsPage
 from p2pledger.primitives.responses.views import (
@@ -42,6 +44,9 @@ from p2pledger.primitives.responses.views import (
 )
 
 __all__ = ["investor", "look_through_account", "positions"]
+
+MAX_LISTED_ORDERS: Final = 1_000
+"""The trading orders that a holding lists one by one. A holding is one line of a page, so it must fit a response."""
 
 
 def positions(read: Reading, fields: Fields) -> Positions:
@@ -75,12 +80,8 @@ def _position_lines(read: Reading, subject: bytes, after: bytes) -> Iterator[Pos
         for line in queries.holdings_of(read.version, account):
             if not read.scope.may_read(account, line.asset):
                 continue
-            buckets = [] if not line.holding.free else [BucketLine("free", b"", "", line.holding.free)]
-            for spot, amount in (*locked_by(read.books, line.asset, account),
-                                 *encumbrances_of(read.books, line.asset, account)):  # fmt: skip
-                keeper = encumbrancer_of(read.books, spot)
-                what = "" if keeper is None else keeper.name
-                buckets.append(BucketLine(spot.bucket.name.lower(), spot.reference, what, amount))
+            free = [] if not line.holding.free else [BucketLine("free", b"", "", line.holding.free)]
+            encumbered, summed = _encumbered(read, line.asset, account)
             held = holds_on(read.books, read.place, line.asset, account)
             has_lines = True
             yield PositionLine(
@@ -88,12 +89,39 @@ def _position_lines(read: Reading, subject: bytes, after: bytes) -> Iterator[Pos
                 line.asset,
                 read.decimals(line.asset),
                 line.holding.total,
-                tuple(buckets),
+                (*free, *encumbered),
                 orders_over(read.books, line.asset, account),
-                tuple(map(_held_line, held)),
+                tuple(map(_held_line, _merged(held, summed))),
             )
     if not has_lines:
         read.scope.require("the positions of", accounts[:1])
+
+
+def _encumbered(read: Reading, asset: bytes, account: bytes) -> tuple[list[BucketLine], set[Spot]]:
+    """Return the lines of a holding's locks and encumbrances, and the trading orders that the last line sums."""
+    lines, summed, orders = [], dict[Spot, int](), count(1)
+    for spot, amount in chain(locked_by(read.books, asset, account), encumbrances_of(read.books, asset, account)):
+        keeper = encumbrancer_of(read.books, spot)
+        what = "" if keeper is None else keeper.name
+        if what == "trading_order" and next(orders) > MAX_LISTED_ORDERS:
+            summed[spot] = amount
+        else:
+            lines.append(BucketLine(spot.bucket.name.lower(), spot.reference, what, amount))
+    if summed:
+        lines.append(BucketLine("escrowed", b"", "trading_order", sum(summed.values())))
+    return lines, set(summed)
+
+
+def _merged(holds: list[Held], summed: set[Spot]) -> Iterator[Held]:
+    """Yield the holds, with one for each regulatory order in place of those on the summed trading orders."""
+    sums: dict[bytes, Held] = {}
+    for held in holds:
+        if held.spot in summed:
+            before = sums[held.order].amount if held.order in sums else 0
+            sums[held.order] = Held(held.order, Spot(Bucket.ESCROWED, NOBODY), before + held.amount, held.outcome)
+        else:
+            yield held
+    yield from sums.values()
 
 
 def _held_line(held: Held) -> HeldLine:

@@ -218,5 +218,5 @@ def test_a_record_date_pays_the_seller_and_a_redemption_delists_the_book():
     world.pass_days(3)
     assert (world.holding("alice", BOND), world.free("alice", CASH)) == (Holding(), 54_000)
     assert world.holding("carol", CASH) == Holding(50_000)
-    world.pass_days(4)
+    world.pass_days(32)
     assert world.version.count(Table.ORDER_BOOKS) == 0

@@ -73,7 +73,7 @@ def test_a_delisted_book_outlasts_the_records_of_its_orders(outage_days):
     world.wait_until(world.now_ms + 1 + int(outage_days * DAY_MS))
     world.pass_days(1)
     assert (outcome_of(world, order), book(world).row.symbol) == (("cancelled", 0, 0, "book_closed"), "BOND")
-    world.pass_days(2.1)
+    world.pass_days(30.1)
     assert world.row(BookRow, BookRow.key(BOOK)) is None
 
 

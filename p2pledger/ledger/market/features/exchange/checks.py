@@ -8,7 +8,7 @@ from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions import instruments, permissions
 from p2pledger.ledger.market.conditions.membership import require_unexpelled
 from p2pledger.ledger.market.conditions.money import require_usable
-from p2pledger.ledger.market.conditions.parties import holder_of
+from p2pledger.ledger.market.conditions.parties import has_role, holder_of
 from p2pledger.ledger.market.conditions.venues import require_on
 from p2pledger.ledger.market.features.exchange.rows import BookRow, Trader, TradingOrder
 from p2pledger.ledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot
@@ -16,6 +16,7 @@ from p2pledger.ledger.market.holdings.movement import Cause, Movement
 from p2pledger.ledger.market.move import ask_guards
 from p2pledger.ledger.rule import BlockContext, Refused, require_asset
 from p2pledger.ledger.tables import AssetFlag
+from p2pledger.primitives.market.parties import Role
 from p2pledger.primitives.market.trading import EnterTradingOrder, Side
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.reasons import Reason
@@ -33,6 +34,8 @@ def require_tradable(books: Books, book: BookRow) -> None:
     require_usable(books, book.money)
     require_on(books, book.security, book.venue)
     require_unexpelled(books, [book.venue])
+    if not has_role(books, book.venue, Role.VENUE):
+        raise Refused(Reason.VENUE_OFF, "the party has lost the role venue")
 
 
 def asset_being_counted(books: Books, book: BookRow) -> bytes | None:

@@ -88,5 +88,5 @@ EXCHANGE: Final = Feature(
     statement=(CAUSES,),
     exposure=NotApplicable("both legs of a fill move at once, so nobody is ever owed anything"),
     cash_ladder=NotApplicable("an open order promises no payment on any date, and a bid's reserve is not free money"),
-    retention=NotApplicable("a finished order is deleted after the next UTC day, and a delisted book after three"),
+    retention=NotApplicable("a finished order is deleted after the next UTC day, and a delisted book after 31 days"),
 )

@@ -36,6 +36,7 @@ from p2pledger.ledger.market.features.exchange.rows import (
 from p2pledger.ledger.market.features.exchange.uncrossing import begin, require_idle
 from p2pledger.ledger.market.features.exchange.venue_rules import is_venue_of
 from p2pledger.ledger.market.features.settlement.agreement import has_authorised
+from p2pledger.ledger.market.features.settlement.credit.commitments import Position
 from p2pledger.ledger.market.holdings.due import DueKind, schedule
 from p2pledger.ledger.rule import BlockContext, Refused, require_amount, require_asset
 from p2pledger.primitives.frozen_records import replace
@@ -47,6 +48,7 @@ from p2pledger.primitives.market.trading import (
     TimeInForce,
     TradingOrderStatus,
 )
+from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.text.amounts import amount_text
 from p2pledger.primitives.text.dates import DAY_MS
@@ -82,8 +84,8 @@ def _require_unlocked(book: OrderBook, order: TradingOrder) -> None:
 class EnterTradingOrderRule:
     """Enters a bid or an ask, reserves its money or units, and matches it.
 
-    who may     any account owner, or the book's venue for an account that has authorised it; in a book for members,
-                only these
+    who may     any account owner, or the book's venue for an account that has authorised it, unless that has committed
+                units of the asset to deliver; in a book for members, only these
     signed by   by
     needs       an open book; an unused salt; whole lots and ticks within the price limits; enough free money or units;
                 that the account may receive all that it asks for; in a call, a price and no fill-or-kill
@@ -92,7 +94,7 @@ class EnterTradingOrderRule:
     refuses     unknown_book, not_permitted, block_full, book_closed, inactive, quarantined, unapproved_money,
                 venue_off, expelled, identifier_used, zero_amount, bad_trading_order, off_limits, late,
                 unknown_trading_order, trading_order_ended, overflow, insufficient_free, not_filled, self_trade,
-                the guards
+                over_limit, the guards
     """
 
     def must_sign(self, books: Books, operation: EnterTradingOrder) -> Iterator[bytes]:
@@ -101,8 +103,8 @@ class EnterTradingOrderRule:
     def execute(self, books: Books, operation: EnterTradingOrder, place: BlockContext) -> None:
         book, identifier = OrderBook(books, place, operation.book), operation.id
         row, account = book.row, operation.account or operation.by
-        if account != operation.by and not (operation.by == row.venue and has_authorised(books, row.venue, account)):
-            raise Refused(Reason.NOT_PERMITTED, "only the book's venue signs for an account, with its authority")
+        if account != operation.by:
+            _require_may_sign_for(books, place, operation, row)
         if row.is_halted or row.phase in (BookPhase.CLOSED, BookPhase.DELISTED):
             raise Refused(Reason.BOOK_CLOSED, "halted" if row.is_halted else row.phase.name.lower())
         require_idle(book)
@@ -130,6 +132,16 @@ class EnterTradingOrderRule:
             books.put(Immediate, Immediate.key(book.id, identifier), Immediate())
         if row.phase is BookPhase.BATCH and (order.time_in_force is TimeInForce.IOC or book.is_crossed()):
             schedule(books, place.time_ms, DueKind.UNCROSS_BOOK, book.id)
+
+
+def _require_may_sign_for(books: Books, place: BlockContext, operation: EnterTradingOrder, row: BookRow) -> None:
+    """An order reserves free units, and a holder that has committed units allows the venue no others."""
+    if operation.by != row.venue or not has_authorised(books, row.venue, operation.account):
+        raise Refused(Reason.NOT_PERMITTED, "only the book's venue signs for an account, with its authority")
+    asset = row.money if operation.side is Side.BUY else row.security
+    commitment = Position(operation.account, asset, row.venue).read(books)
+    if commitment is not None and commitment.is_capped and place.time_ms < commitment.ends_ms:
+        raise Refused(Reason.OVER_LIMIT, f"committed position in {asset_text(asset)}")
 
 
 def _limit_of(operation: EnterTradingOrder, row: BookRow) -> int:

@@ -32,8 +32,9 @@ from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.trading import BookPhase
 from p2pledger.primitives.text.dates import DAY_MS
 
-DELISTED_MS: Final = 3 * DAY_MS
-"""A delisted book outlasts the rows of its finished orders."""
+DELISTED_MS: Final = 31 * DAY_MS
+"""A delisted book outlasts the rows of its finished orders, and every posted draft. An order names only the book, whose
+identifier could otherwise stand for another security by the time that the draft executes."""
 _PAGE: Final = 16
 _CLOSED_PHASES: Final = (BookPhase.CLOSED, BookPhase.DELISTED)
 _TRADING_PHASES: Final = (BookPhase.CONTINUOUS, BookPhase.BATCH)

@@ -95,7 +95,7 @@ class SetBookRule:
 class SetBookPhaseRule:
     """Moves a book into another trading phase.
 
-    who may     the book's venue
+    who may     the book's venue, or its successor
     signed by   by
     needs       a book that is not delisted
     changes     the phase; scheduled tasks run the auction at the end of a call, and end the orders at a close
@@ -115,7 +115,7 @@ class SetBookPhaseRule:
 class HaltBookRule:
     """Halts or resumes trading in a book.
 
-    who may     the book's venue
+    who may     the book's venue, or its successor
     signed by   by
     needs       a book that is not delisted; to resume, no obstacle for the whole book, and no reason
     changes     the halt; a running auction stops, and a book that is crossed resumes with an auction
