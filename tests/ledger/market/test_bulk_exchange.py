@@ -6,11 +6,15 @@ import pytest
 
 from p2pledger import core
 from p2pledger.ledger import transition
+from p2pledger.ledger.market.features.exchange.rows import Stage, Uncrossing
+from p2pledger.ledger.market.features.exchange.uncrossing import MAX_ROUNDS
+from p2pledger.ledger.market.holdings.movement import MovedInBulk
 from p2pledger.ledger.rule import BlockContext, MatchBudget
 from p2pledger.primitives.market.trading import TimeInForce
 from tests.ledger.market.exchange.flow import Flow, HugeFlow, TroubledFlow
-from tests.ledger.market.exchange.venue import ask, bid, cancel, enter, listed
+from tests.ledger.market.exchange.venue import BOOK, FEN, ask, bid, cancel, enter, listed, outcome_of, phase
 from tests.ledger.market.market_world import in_bulk
+from tests.ledger.small_market import altered
 from tests.sizes import sized
 
 pytestmark = pytest.mark.skipif(not core.compiled, reason="the reference core leaves trading to Python")
@@ -33,7 +37,6 @@ def run_flows(kind, monkeypatch):
     return seen
 
 
-@pytest.mark.slow
 def test_ordinary_flow_stays_in_the_core(monkeypatch):
     seen = run_flows(Flow, monkeypatch)
     refusals = "trading_order_ended unknown_trading_order book_closed block_full not_filled insufficient_free"
@@ -41,7 +44,6 @@ def test_ordinary_flow_stays_in_the_core(monkeypatch):
     assert seen["ok"] > seen["transactions"] / 4
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("kind", "refusal"), [(TroubledFlow, "off_limits"), (HugeFlow, "overflow")])
 def test_unusual_flow_has_the_results_of_python(kind, refusal, monkeypatch):
     seen = run_flows(kind, monkeypatch)
@@ -72,3 +74,13 @@ def test_a_failed_transaction_keeps_its_matches_and_an_undecided_one_returns_the
         "block_full",
     ]
     assert list(outcome.told) == [1]
+
+
+def test_the_last_round_of_an_auction_ends_in_continuous_matching():
+    world, bought = listed(), bid("carol", 10, 102)
+    phase(world, "batch")
+    enter(world, ask("alice", 10, 100), bought)
+    stuck = Uncrossing(Stage.FILLING, MAX_ROUNDS, low=90 * FEN, high=90 * FEN)
+    world.version = altered(world.version, Uncrossing.table, Uncrossing.key(BOOK), stuck.encode())
+    assert [type(each) for each in world.outcome([]).due.told] == [MovedInBulk]
+    assert outcome_of(world, bought) == ("filled", 10, 1_000)

@@ -35,7 +35,7 @@ from p2pledger.primitives.market.trading import (
 )
 from p2pledger.primitives.text.rates import read_rate
 from tests.ledger.market.authority import by_authority, release
-from tests.ledger.market.exchange.venue import BOOK, FEN, SSE, book, listed
+from tests.ledger.market.exchange.venue import BOOK, FEN, SSE, TERMS, book, listed
 from tests.ledger.market.market_world import BOND, CASH, DAY_MS, account
 
 CSDC = account("csdc")
@@ -53,7 +53,9 @@ class Flow:
         self.rng = rng = random.Random(seed)
         self.seen, self.orders, self.resting = Counter(), [], []
         limits = {"reference_price": 100 * FEN, "price_limit": read_rate("50%"), "members_only": rng.random() < 0.5}
-        self.world = world = listed(**{**limits, "auction_rule": rng.choice(list(AuctionRule)), **terms})
+        terms = {**limits, "auction_rule": rng.choice(list(AuctionRule)), **terms}
+        self.terms = replace(TERMS, **terms)
+        self.world = world = listed(**terms)
         world.checked = False
         self.signers = {account(name): name for name in NAMES}
         second, omnibus = world.open("alice", "alice"), world.open("broker", "broker")
@@ -211,6 +213,9 @@ class TroubledFlow(Flow):
             case 6:
                 return signed([SetVenue(CSDC, BOND, SSE, rng.random() < 0.7)], "csdc")
             case 7:
+                terms = replace(self.terms, reference_price=rng.choice((66, 100, 100, 198)) * FEN)
+                return signed(terms, "sse")
+            case 8:
                 return signed(Transfer(account("bob"), account("dave"), CASH, 2_000), "bob")
         return super().event()
 
