@@ -1,5 +1,5 @@
 /* The exchange in the bulk path, by the rules of ledger/market/features/exchange/. orders.c enters and cancels trading orders,
- * uncrossing.c runs the scheduled tasks, and both use matching.c and rows.c.
+ * uncrossing.c runs the scheduled tasks, and both use matching.c and rows.c. prefetch.c only saves time.
  *
  * The core decides ordinary business, and the refusals that belong to it: a cancellation that comes too late, a closed or busy
  * book, too little money, a fill-or-kill order that does not fill. It leaves the rest to Python, above all an order that a holder
