@@ -184,6 +184,7 @@ _MARKET: Final = _group(
         "venue",
         "Bring in trading venues, test them, and report their instructions.",
         Entry("apply", "Bring the venues of a file onto the ledger.", "trading.venue_file:apply"),
+        Entry("conformance", "Test a venue's connection, step by step.", "trading.venue_file:conformance"),
         _send("authorise", "authorise_venue", "Let a venue instruct for an account, or revoke that."),
         _send("enable", "set_venue", "Enable or disable a venue for an asset."),
         target="oversight.venue:venue_app",

@@ -29,7 +29,8 @@ from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.keys import DraftLine
 from p2pledger.primitives.text.dates import DAY_MS
 from p2pledger.venues.file import Problem, read_venue_file
-from p2pledger.venues.plan import Plan
+from p2pledger.venues.gateway import gateway_problems
+from p2pledger.venues.plan import Plan, require_exchange
 from p2pledger.venues.steps import Kind, Report, Status, Step
 
 _PAGE: Final = 500
@@ -60,8 +61,11 @@ async def apply_venues(
             async with remote.connect(node=node) as client:
                 market = Market(remote, client)
                 await market.load()
+                require_exchange(market)
                 plan = await Plan(file, market, prune=prune).make(entries.values())
-                if problems := plan.problems or await _forbidden(plan.steps, market):
+                if problems := [*plan.problems, *gateway_problems(file, entries.values())] or await _forbidden(
+                    plan.steps, market
+                ):
                     return Report(dry_run, tuple(problems), ())
                 for key in () if dry_run else plan.new_keys:  # A key is durable before its account is opened.
                     await trio.to_thread.run_sync(key.save, free_key_path(remote.directory / "keys", key.name))

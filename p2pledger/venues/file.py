@@ -18,7 +18,7 @@ from p2pledger.primitives.text.display import visible
 from p2pledger.primitives.text.saved_text import text_of, toml_of
 from p2pledger.storage.files import read_bounded
 
-_FILE_KEYS: Final = {"calendars": dict, "defaults": dict, "venues": dict}
+_FILE_KEYS: Final = {"calendars": dict, "defaults": dict, "gateway": dict, "venues": dict}
 _VENUE_KEYS: Final = {
     **dict.fromkeys(("public_key", "lei", "country", "sponsor", "mic"), str),
     **dict.fromkeys(("securities", "members", "accounts"), list),
@@ -64,6 +64,7 @@ class VenueFile:
     path: Path
     calendars: Mapping[str, Mapping[str, Any]]
     venues: Mapping[str, VenueEntry]
+    gateway: Mapping[str, Any]
     problems: tuple[Problem, ...]
 
     def venue(self, name: str) -> VenueEntry:
@@ -92,7 +93,7 @@ def read_venue_file(path: Path) -> VenueFile:
     }
     if not venues:
         reader.problems.append(Problem("", "venues", "the file describes no venue"))
-    return VenueFile(path, calendars, venues, tuple(reader.problems))
+    return VenueFile(path, calendars, venues, top.get("gateway", {}), tuple(reader.problems))
 
 
 def _merged(defaults: Mapping[str, Any], own: Mapping[str, Any]) -> dict[str, Any]:

@@ -49,6 +49,13 @@ _Made: TypeAlias = bytes | str | tuple[bytes, bytes]
 """What a step makes: a party, a calendar, or a venue's right to a security."""
 
 
+def require_exchange(market: Market) -> None:
+    """Raise InvalidInput ``old_rules`` unless the network has the operations of the exchange."""
+    if market.rules_version < SetBook.rules_version:
+        what = f"the network runs rules version {market.rules_version}, and books need {SetBook.rules_version}"
+        raise InvalidInput(what, hint="'p2pledger node doctor' says how to upgrade", code="old_rules")
+
+
 class Plan:
     """Call ``make`` first. A step that differs from the ledger is READY, whoever has to sign it."""
 
@@ -218,7 +225,7 @@ class Plan:
 
     async def _books(self, entry: VenueEntry, venue: bytes, is_new: bool) -> None:
         """Plan the securities and the books of a venue."""
-        present = {} if is_new else {line.symbol: line for line in await self._listed(venue)}
+        present = {} if is_new else {line.symbol: line for line in await self.listed(venue)}
         securities: list[bytes] = []
         for code in entry.securities:
             with self._entry(entry.name, "securities"):
@@ -256,7 +263,8 @@ class Plan:
                 delisting = SetBookPhase(venue, line.book, BookPhase.DELISTED)
                 self._add_extra(entry.name, Kind.BOOK, symbol, "delist", delisting, venue)
 
-    async def _listed(self, venue: bytes) -> list[BookLine]:
+    async def listed(self, venue: bytes) -> list[BookLine]:
+        """Return all books of a venue on the ledger."""
         lines, after = list[BookLine](), b""
         while True:
             page = (await self._client.books(venue=venue, after=after)).statement

@@ -70,7 +70,9 @@ def password() -> None:
 
 
 @command
-def serve(config: Annotated[Path, typer.Argument(metavar="CONFIG", help="The configuration file.")]) -> None:
+def serve(
+    config: Annotated[Path, typer.Argument(metavar="CONFIG", help="The configuration, or a venue file.")],
+) -> None:
     """Run the gateway: orders, trade capture, allocation and drop copy.
 
     It runs until Ctrl-C or SIGTERM, logs to standard error, and needs a node with an index (docs/integrating/fix.md).
@@ -84,9 +86,12 @@ def serve(config: Annotated[Path, typer.Argument(metavar="CONFIG", help="The con
     import trio
 
     from p2pledger.fix.gateway import server
-    from p2pledger.fix.gateway.config import load_config
+    from p2pledger.primitives.text.display import visible
+    from p2pledger.venues.gateway import served_config
 
-    settings = load_config(config)
+    settings, absent = served_config(config)
+    if absent:
+        say(visible(f"not served, because their keys are not here: {', '.join(absent)}"))
 
     async def listen(nursery: trio.Nursery) -> None:
         port = await nursery.start(server.serve, settings)

@@ -95,3 +95,65 @@ def _print_steps(report: Report) -> None:
     if names := report.waits_for:
         more = f" and {len(names) - _MAX_NAMED:,} more" * (len(names) > _MAX_NAMED)
         say(visible(f"NOT COMPLETE: the same command must be run by {', '.join(names[:_MAX_NAMED])}{more}"))
+
+
+@command
+def conformance(
+    file: FileArgument,
+    venue: Annotated[str, typer.Argument(metavar="VENUE", help="The venue's name or MIC in the file.")],
+    password_file: Annotated[
+        Path | None, typer.Option("--password-file", metavar="FILE", help="The password of the test's FIX sessions.")
+    ] = None,
+    book: Annotated[
+        str,
+        typer.Option("--book", metavar="SYMBOL", help="Also send a real order, to a book that never leaves its call."),
+    ] = "",
+    gateway: Annotated[
+        Path | None, typer.Option("--gateway", metavar="FILE", help="The gateway's file, if it has one of its own.")
+    ] = None,
+    host: Annotated[str, typer.Option("--host", help="The gateway's host; by default the configured one.")] = "",
+    port: Annotated[
+        int, typer.Option("--port", min=0, max=65_535, help="The gateway's port; by default the configured one.")
+    ] = 0,
+    authority: Annotated[
+        Path | None,
+        typer.Option("--authority", metavar="FILE", help="A certificate to trust; by default the configured one."),
+    ] = None,
+    certificate: Annotated[
+        Path | None, typer.Option("--certificate", metavar="FILE", help="A client certificate with its key (PEM).")
+    ] = None,
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    timeout: Annotated[float, typer.Option("--timeout", min=5, max=3_600, help="Seconds for each step.")] = 20.0,
+    as_json: JsonOption = False,
+) -> None:
+    """Test a venue's connection to the ledger and its FIX gateway, and name each step that fails (exit code 1).
+
+    It changes nothing on the ledger unless --book is given. It uses only the FIX sessions whose CompID begins with
+    CONFORMANCE, and resets their sequence numbers.
+
+    \b
+    Examples: p2pledger market venue conformance venues.toml XHBR
+              p2pledger market venue conformance venues.toml XHBR --password-file test.password --book TEST
+    """
+    import trio
+
+    from p2pledger.primitives.text.display import visible
+    from p2pledger.storage.files import read_bounded
+    from p2pledger.venues.checklist import Result
+    from p2pledger.venues.conformance import check_venue
+    from p2pledger.venues.fix_steps import FixOptions
+
+    password = read_bounded(password_file).decode("latin-1").rstrip("\r\n") if password_file else ""
+    fix = FixOptions(gateway, password, host, port, authority, certificate, book)
+    checks = trio.run(partial(check_venue, fix=fix, node=node, timeout_s=timeout), file, venue, directory)
+    failed = [check.name for check in checks if check.result is Result.FAILED]
+    if as_json:
+        emit("p2pledger.venue.conformance/1", {"ok": not failed, "failed": failed, "checks": [*map(asdict, checks)]})
+    else:
+        rows = [(one.name, "FAILED" if one.name in failed else one.result, one.found) for one in checks]
+        print(table(("step", "", "found"), rows), flush=True)
+        for check in filter(lambda check: check.advice, checks):
+            say(visible(f"  {check.name}: {check.advice}"))
+    if failed:
+        raise SystemExit(ExitCode.FAILED)

@@ -164,7 +164,11 @@ def load_config(path: Path) -> Config:
     except OSError as error:
         why, hint = error.strerror or str(error), "Make one with: p2pledger fix init"
         raise BadConfiguration("the configuration cannot be read", where=str(path), why=why, hint=hint) from None
-    values = toml_of(text, str(path), "the configuration", error=BadConfiguration)
+    return config_of(toml_of(text, str(path), "the configuration", error=BadConfiguration), path)
+
+
+def config_of(values: Mapping[str, Any], path: Path) -> Config:
+    """Check the tables of the file at ``path``. Raises BadConfiguration."""
     top = _Table(values, path, "", "host port store max_order_age_s tls ledger tenants")
     host, tls = top.get("host", str, "127.0.0.1"), None
     if "tls" in top:
