@@ -247,3 +247,18 @@ def test_a_gateway_serves_the_venues_whose_keys_are_here(cluster, tmp_path):
     assert [(each.venue, each.key) for each in report.problems] == [("Harbour", "fix"), ("North", "fix")]
     with pytest.raises(BadConfiguration, match="version must be"):
         served_config(path)
+
+
+def test_in_a_closed_network_each_party_sees_its_own_steps(tmp_path):
+    with sync.Cluster(1, seed=7, directory=tmp_path / "cluster", brokers=2, processes=False, index=True) as closed:
+        assert run(tmp_path, FILE, closed.directory).is_complete
+        assert CliRunner().invoke(app, ["network", "readers", "close", "-d", str(closed.directory)]).exit_code == 0
+        hidden = {}
+        for who in ("Harbour", "broker-1", "broker-2"):
+            home = directory_of(closed, tmp_path / who, who)
+            (home / "nodes").unlink()  # A node's key reads everything.
+            steps = run(tmp_path, FILE, home).steps
+            assert {step.status for step in steps} <= {"present", "hidden"}
+            hidden[who] = {step.kind for step in steps if step.status == "hidden"}
+        assert hidden == {"Harbour": set(), "broker-1": {"member"}, "broker-2": {"member", "authority"}}
+        assert failures(tmp_path, FILE, tmp_path / "Harbour") == []
