@@ -209,6 +209,8 @@ class Stream(Generic[_EventT]):
         asset = field_value(AssetName("asset"), self._asset, names) if self._asset else b""
         while True:
             try:
+                if self._from_now or self._until == "now":
+                    await self._client.reconnect()  # Only the height needs the client's own session.
                 if self._from_now:
                     height = await self._client.final_height()
                     self._position, self._from_now = Position(height, b"", _WHOLE_BLOCK), False

@@ -12,7 +12,7 @@ pytestmark = pytest.mark.slow
 BOND, CASH = "CND100000017@CSDC", "CNY@ICBC"
 
 
-async def test_executions_resume_from_any_cursor(tmp_path):
+async def test_executions_resume_from_any_cursor_after_a_crash(tmp_path):
     async with Cluster(["SSE"], seed=7, directory=tmp_path, index=True) as cluster:
         ledger = await cluster.ledger()
         await ledger.do("set_venue", by="CSDC", asset=BOND, venue="SSE", on=True)
@@ -28,6 +28,8 @@ async def test_executions_resume_from_any_cursor(tmp_path):
             ("fill", "broker-1", 6),
             ("fill", "broker-2", 0),
         ]
+        await cluster.kill("SSE")
+        await cluster.restart("SSE")  # A stream that ends "now" must renew the client's lost session for the height.
         for at, each in enumerate(everything, 1):
             assert [rest async for rest in ledger.executions("SSE", after=each.cursor, until="now")] == everything[at:]
         _, fill = [each async for each in ledger.executions("broker-1", until="now")]
