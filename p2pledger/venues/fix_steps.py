@@ -28,6 +28,7 @@ from p2pledger.fix.message import Message, Value, format_timestamp
 from p2pledger.fix.tags import Tag
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.responses.trading import BookLine
+from p2pledger.storage.files import read_bounded
 from p2pledger.venues.checklist import Checklist, Failed, Skipped
 from p2pledger.venues.file import VenueEntry, VenueFile
 from p2pledger.venues.fix_probe import Probe
@@ -166,7 +167,7 @@ class FixSteps:
         password, certificate = self._options.password, None
         if path := self._options.certificate:
             try:
-                text = path.read_text(encoding="latin-1")
+                text = read_bounded(path).decode("latin-1")
                 start, end = text.index(ssl.PEM_HEADER), text.index(ssl.PEM_FOOTER)
                 certificate = ssl.PEM_cert_to_DER_cert(text[start:end] + ssl.PEM_FOOTER)
             except (OSError, ValueError) as error:

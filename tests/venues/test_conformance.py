@@ -166,6 +166,11 @@ async def test_a_sound_gateway_passes_and_a_wrong_setting_is_named(cluster, tmp_
             closed.bind(("127.0.0.1", 0))
             assert await first_failure(port=closed.getsockname()[1]) == ["fix_tcp"]
         assert await first_failure(authority=tmp_path / "b.pem") == ["fix_tls"]
+        (tmp_path / "client.pem").write_bytes(b"".join(self_signed("client")))
+        pinned = text.replace('.key" }', '.key", client_authority = "client.pem" }')
+        assert await first_failure(pinned) == ["fix_tls"]
+        pinned = pinned.replace("password_hash", f'certificate_sha256 = "{"0" * 64}"\npassword_hash')
+        assert await first_failure(pinned, certificate=tmp_path / "client.pem") == ["fix_credentials"]
         assert await first_failure(text.replace('"CONFORMANCE"', '"CONFORMANCE-2"')) == ["fix_logon"]
 
 
