@@ -47,11 +47,11 @@ class MatchBudget:
 
     left: int = MATCHES_PER_BLOCK
 
-    def take(self) -> bool:
-        """Use one match, and return whether there was one."""
-        if not self.left:
+    def take(self, count: int) -> bool:
+        """Use so many matches, and return whether they were there."""
+        if self.left < count:
             return False
-        self.left -= 1
+        self.left -= count
         return True
 
 

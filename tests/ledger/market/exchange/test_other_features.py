@@ -4,9 +4,12 @@ from dataclasses import replace
 
 import pytest
 
+from p2pledger.ledger import transition
 from p2pledger.ledger.market import agenda
+from p2pledger.ledger.market.features.exchange import views
 from p2pledger.ledger.market.holdings.due import DueKind
 from p2pledger.ledger.market.overview import holdings
+from p2pledger.ledger.rule import BlockContext, MatchBudget
 from p2pledger.ledger.tables import Holding
 from p2pledger.primitives.market import changes as to
 from p2pledger.primitives.market.credit import CommitUnits
@@ -15,16 +18,17 @@ from p2pledger.primitives.market.instructions import AuthoriseVenue
 from p2pledger.primitives.market.instruments import SetVenue
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import RoleNumber
-from p2pledger.primitives.market.trading import BookPhase, HaltBook, SetBookPhase
+from p2pledger.primitives.market.trading import BookPhase, HaltBook, SetBookPhase, Side
 from p2pledger.primitives.responses.views import Positions, Tasks
 from tests.ledger.market.exchange.test_matching import by_regulator
-from tests.ledger.market.exchange.test_views import read
+from tests.ledger.market.exchange.test_views import indicative, read
 from tests.ledger.market.exchange.venue import (
     BOOK,
     SSE,
     TERMS,
     ask,
     bid,
+    book,
     cancel,
     enter,
     listed,
@@ -93,6 +97,23 @@ def test_positions_sum_the_trading_orders_beyond_a_limit(monkeypatch, scope):
     found = [(each.what, bool(each.reference), each.amount) for each in line.buckets]
     assert found == [("", False, 200), *[("trading_order", True, 100)] * 3, ("trading_order", False, 500)]
     assert [each.amount for each in line.held] == ([] if scope is None else [200, 100, 100, 100, 200 if scope else 500])
+
+
+def test_matches_under_a_regulatory_order_cost_more_of_a_block_and_of_a_view(monkeypatch):
+    """Each check reads up to 256 encumbrances, so 2,048 such matches would take seconds."""
+    monkeypatch.setattr(transition, "BlockContext", lambda *given: BlockContext(*given, matches=MatchBudget(20)))
+    monkeypatch.setattr(views, "MAX_SCREENED_ROWS", 1_000)
+    world = listed()
+    enter(world, *(ask("alice", 10, 1) for _ in range(100)))
+    by_regulator(world, Power.PARTIAL_FREEZE, "alice", asset=BOND, quantity=1)
+    taker = enter(world, bid("carol", 200, 1))
+    assert sum(1 for _ in book(world).queue(Side.SELL)) == 100 - (2 + 20 // 8)
+    run(world)
+    assert outcome_of(world, taker) == ("filled", 200, 200)
+    by_regulator(world, Power.PARTIAL_FREEZE, "alice", asset=BOND, quantity=50)
+    phase(world, "call")
+    enter(world, bid("carol", 200, 1))
+    assert indicative(world)[-1] == "levels"
 
 
 def test_owners_get_their_reserves_back_while_an_auction_is_parked(monkeypatch):

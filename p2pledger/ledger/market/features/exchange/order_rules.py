@@ -38,7 +38,8 @@ from p2pledger.ledger.market.features.exchange.venue_rules import is_venue_of
 from p2pledger.ledger.market.features.settlement.agreement import has_authorised
 from p2pledger.ledger.market.features.settlement.credit.commitments import Position
 from p2pledger.ledger.market.holdings.due import DueKind, schedule
-from p2pledger.ledger.rule import BlockContext, Refused, require_amount, require_asset
+from p2pledger.ledger.rule import BlockContext, Refused, require_account, require_amount, require_asset
+from p2pledger.ledger.tables import AccountFlag
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.trading import (
     BookPhase,
@@ -58,6 +59,9 @@ from p2pledger.primitives.text.rates import NO_RATE
 INCLUDED_MATCHES: Final = 2
 MAX_MATCHES: Final = 256
 """Of one order in its own transaction, and so of a fill-or-kill order."""
+ORDERED_MATCH_COST: Final = 8
+"""For an account under a regulatory order, each check may read ``held.MAX_SPOTS`` rows. ``MAX_MATCHES`` still fit a
+block. The core leaves such accounts to Python."""
 MAX_LOCK_MS: Final = DAY_MS
 """A locked call binds only orders that are younger than this, so that no venue can hold a reserve for ever."""
 _IMMEDIATE: Final = (TimeInForce.IOC, TimeInForce.FOK)
@@ -196,7 +200,7 @@ def _match(book: OrderBook, identifier: bytes, order: TradingOrder) -> None:
         price = resting.order.price
         if rest is None or (price > order.price if order.side is Side.BUY else price < order.price):
             break
-        if count == MAX_MATCHES or (count >= INCLUDED_MATCHES and not budget.take()):
+        if count == MAX_MATCHES or (count >= INCLUDED_MATCHES and not budget.take(_match_cost(books, order, resting))):
             if order.time_in_force is TimeInForce.FOK and count == MAX_MATCHES:
                 raise Refused(Reason.NOT_FILLED, f"fill-or-kill meets at most {MAX_MATCHES} orders")
             is_cut_short = True
@@ -211,6 +215,11 @@ def _match(book: OrderBook, identifier: bytes, order: TradingOrder) -> None:
         begin(book, Stage.MATCHING)
     elif rest is not None and order.time_in_force is TimeInForce.IOC:
         book.finish(Resting(identifier, rest), TradingOrderStatus.CANCELLED, Reason.NOT_FILLED)
+
+
+def _match_cost(books: Books, order: TradingOrder, resting: Resting) -> int:
+    flags = require_account(books, order.account).flags | require_account(books, resting.order.account).flags
+    return ORDERED_MATCH_COST if flags & AccountFlag.ORDERED else 1
 
 
 def _require_filled(book: OrderBook, identifier: bytes, *, is_cut_short: bool) -> None:

@@ -33,7 +33,7 @@ from p2pledger.ledger.market.features.exchange.rows import (
 from p2pledger.ledger.market.features.settlement.agreement import has_authorised
 from p2pledger.ledger.market.holdings.buckets import Encumbrance
 from p2pledger.ledger.market.reading.access import PAGE, NoView, Reading, optional
-from p2pledger.ledger.market.reading.budget import cursor_of
+from p2pledger.ledger.market.reading.budget import MAX_ROWS, Budgeted, cursor_of
 from p2pledger.ledger.rule import Refused
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.frozen_records import replace
@@ -65,6 +65,8 @@ ACCOUNTS: Final = ListOf("accounts", Account("account"), 0, MAX_ACCOUNTS)
 BOOKS_PAGE: Final = 250
 MAX_SCREENED: Final = 2_000
 """The pricing steps of one indicative price. Anybody may ask for it, and a step costs far more than a row."""
+MAX_SCREENED_ROWS: Final = 100_000
+"""A step reads hundreds of rows if the order's account is under a partial freeze."""
 
 
 def book_list(read: Reading, fields: Fields) -> BookList:
@@ -273,12 +275,13 @@ def indicative_of(read: Reading, book: OrderBook) -> IndicativeLine | None:
 
 def _screened(read: Reading, identifier: bytes) -> auction_price.Indicative | None:
     """Run the auction's own pricing steps on books that are then dropped. Return None if they reach no price."""
-    book = OrderBook(Books(read.version), read.place, identifier)
+    state = Budgeted(read.version, "book", MAX_ROWS)
+    book = OrderBook(Books(state), read.place, identifier)
     book.store(replace(book.row, is_halted=False))
     work: Uncrossing | None = Uncrossing(Stage.PRICING)
     try:
         for _ in range(MAX_SCREENED):
-            if work is None or work.stage is not Stage.PRICING:
+            if work is None or work.stage is not Stage.PRICING or state.rows > MAX_SCREENED_ROWS:
                 break
             work = uncrossing.step(book, work)
     except Refused:  # A count of holders defers all movements of the asset.

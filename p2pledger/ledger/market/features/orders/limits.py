@@ -41,7 +41,9 @@ class OrderLimits:
     def _spend(self, rows: int) -> None:
         self._reads -= rows
         if self._reads < 0:
-            raise Refused(Reason.ORDER_TOO_WIDE, rule=f"over {MAX_READS} rows: name a quantity or the encumbrances")
+            raise Refused(
+                Reason.ORDER_TOO_WIDE, rule=f"over {MAX_READS} rows: name a quantity and buckets, or encumbrances"
+            )
 
     def spots(self, asset: bytes, account: bytes, bucket: Bucket) -> Iterator[tuple[Spot, int]]:
         """Yield the spots of a bucket by reference, with their amounts. The caller may change them meanwhile."""
