@@ -11,14 +11,16 @@ from p2pledger.ledger.market.holdings.due import DueKind
 from p2pledger.ledger.market.overview import holdings
 from p2pledger.ledger.rule import BlockContext, MatchBudget
 from p2pledger.ledger.tables import Holding
+from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market import changes as to
+from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, FundAction
 from p2pledger.primitives.market.credit import CommitUnits
 from p2pledger.primitives.market.drafts import ExecuteDraft, PostDraft, SignDraft, encoded
 from p2pledger.primitives.market.instructions import AuthoriseVenue
 from p2pledger.primitives.market.instruments import SetVenue
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import RoleNumber
-from p2pledger.primitives.market.trading import BookPhase, HaltBook, SetBookPhase, Side
+from p2pledger.primitives.market.trading import BookPhase, HaltBook, SetBookPhase, Side, TimeInForce
 from p2pledger.primitives.responses.views import Positions, Tasks
 from tests.ledger.market.exchange.test_matching import by_regulator
 from tests.ledger.market.exchange.test_views import indicative, read
@@ -38,7 +40,7 @@ from tests.ledger.market.exchange.venue import (
 )
 from tests.ledger.market.governance.council import council, enact
 from tests.ledger.market.market_world import BOND, CASH, DAY_MS, SHARE, account
-from tests.ledger.market.trading import salt
+from tests.ledger.market.trading import TODAY, salt
 
 ALICE, CAROL, CSDC = map(account, ("alice", "carol", "csdc"))
 
@@ -114,6 +116,16 @@ def test_matches_under_a_regulatory_order_cost_more_of_a_block_and_of_a_view(mon
     phase(world, "call")
     enter(world, bid("carol", 200, 1))
     assert indicative(world)[-1] == "levels"
+
+
+def test_reserved_units_are_repaid_on_time_if_the_payment_follows_the_record_date_at_once():
+    world, issuer = listed(), account("issuer")
+    enter(world, ask("alice", 400, 100, time_in_force=TimeInForce.GTC))
+    action = AnnounceAction(issuer, salt(), ActionKind.REDEMPTION, BOND, 1, CASH, 2, TODAY, TODAY + 1)
+    world.do([Issue(CASH, issuer, 4_000), action], "issuer", "icbc", "csdc")
+    world.do(FundAction(action.id, CASH, 4_000), "issuer")
+    world.pass_days(1.001)
+    assert (world.holding("alice", BOND), world.free("alice", CASH)) == (Holding(), 52_000)
 
 
 def test_owners_get_their_reserves_back_while_an_auction_is_parked(monkeypatch):

@@ -12,6 +12,7 @@ rules. The ledger retries every business day and pays the holders of freed units
 from __future__ import annotations
 
 from itertools import islice
+from typing import Final
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.calendars import require_calendar
@@ -23,9 +24,14 @@ from p2pledger.ledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.ledger.market.holdings.movement import Cause, Movement, Purpose
 from p2pledger.ledger.market.move import move
 from p2pledger.ledger.rule import BlockContext, Refused
+from p2pledger.ledger.tables import Table
 from p2pledger.primitives.frozen_records import replace
 
 __all__ = ["next_round_ms", "redeem_next"]
+
+_DELISTING_MS: Final = 600_000
+"""So long after the record date, delisted books may still be releasing the units of their trading orders."""
+_RETRY_MS: Final = 60_000
 
 
 def redeem_next(
@@ -54,6 +60,8 @@ def next_round_ms(books: Books, place: BlockContext, row: ActionRow) -> int:
     """When the ledger goes on with units that are left."""
     if row.paid_to:
         return place.time_ms
+    if place.time_ms < row.record_ms + _DELISTING_MS and not books.is_empty(Table.ORDER_BOOKS):
+        return place.time_ms + _RETRY_MS
     return require_calendar(books, row.terms.calendar).next_settlement_ms(0, place.time_ms + 1)
 
 
