@@ -11,6 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from decimal import Decimal
+from fractions import Fraction
 
 from p2pledger.api.events import Event, Stream, read_entry
 from p2pledger.api.index import Index
@@ -25,7 +26,7 @@ from p2pledger.primitives.responses.executions import (
     trade_id,
 )
 from p2pledger.primitives.responses.history import BlockEntries, EventsAnswer
-from p2pledger.primitives.text.prices import price_text
+from p2pledger.primitives.text.prices import PRICE_SCALE, price_text
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,7 +39,7 @@ class Execution(Event):
 
     ``filled``, ``value`` (the money paid or received) and ``remaining`` are the order's totals after this event. They
     include the orders that it replaced. A replacement is one execution, of the new order; ``replaces`` and
-    ``replaced_reference`` name the old one.
+    ``replaced_reference`` name the old one. ``average_price`` is that of all these fills, rounded to 8 decimals.
 
     A fill has the ``trade_id`` of its other side, and a ``liquidity``: ``resting``, ``incoming`` or ``auction``. Its
     ``transaction`` is that of the incoming order, or None in a scheduled task.
@@ -77,6 +78,7 @@ class Execution(Event):
     cancelled_by: str
     reason: str
     rule: str
+    average_price: Decimal
 
 
 class Executions(Stream[Execution]):
@@ -113,6 +115,8 @@ def execution_of(
     )
     value, fill_value = (Decimal(each).scaleb(-money_decimals) for each in (entry.value, entry.fill_value))
     price, fill_price = (Decimal(price_text(each, book.tick)) for each in (entry.price, entry.fill_price))
+    paid = entry.value * book.quoted_per * PRICE_SCALE * 10**unit_decimals
+    average = round(Fraction(paid, entry.filled * 10**money_decimals)) if entry.filled else 0
     return Execution(
         *common,
         entry.kind.name.lower(), execution_id(height, entry.number),
@@ -123,4 +127,5 @@ def execution_of(
         entry.liquidity.name.lower() if entry.trade else "", called(entry.counterparty) if entry.trade else "",
         entry.replaces, entry.replaced_reference, entry.cancelled_by,
         Reason(entry.reason).title if entry.reason else "", entry.rule if entry.reason else "",
+        Decimal(price_text(average)),
     )  # fmt: skip

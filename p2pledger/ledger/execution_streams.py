@@ -74,12 +74,12 @@ def entry_of(stored: Sequence[Any]) -> ExecutionEntry:
     return ExecutionEntry(*values)
 
 
-def label_of(state: Readable, book: bytes) -> tuple[bytes, str, bytes, bytes, int]:
+def label_of(state: Readable, book: bytes) -> tuple[bytes, str, bytes, bytes, int, int]:
     """Return the fields of a ``BookLabel``, from the state after a block in which the book had executions."""
     return _label(state.get(BookRow.table, BookRow.key(book)) or b"")
 
 
 @lru_cache(maxsize=1_024)
-def _label(stored: bytes) -> tuple[bytes, str, bytes, bytes, int]:
+def _label(stored: bytes) -> tuple[bytes, str, bytes, bytes, int, int]:
     row = BookRow.decode(stored)
-    return row.venue, row.symbol, row.security, row.money, row.tick
+    return row.venue, row.symbol, row.security, row.money, row.tick, row.quoted_per

@@ -59,6 +59,8 @@ class TenantConfig:
     sessions: tuple[SessionConfig, ...]
     venue: str = ""
     assets: tuple[str, ...] = ()
+    mic: str = ""
+    """The code by which orders may name that venue, or the tenant if it is one."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -178,7 +180,7 @@ def config_of(values: Mapping[str, Any], path: Path) -> Config:
         top.refuse(f"without TLS the gateway listens on loopback only, not on {host!r}", "Add a [tls] table")
     tenants: dict[str, TenantConfig] = {}
     dictionaries = cache(read_dictionary)
-    for table in top.tables("tenants", "party key comp_id venue assets sessions"):
+    for table in top.tables("tenants", "party key comp_id venue mic assets sessions"):
         tenant = _tenant(table, tls, dictionaries)
         if tenants.setdefault(tenant.comp_id, tenant) is not tenant:
             table.refuse(f"two tenants have the comp_id {tenant.comp_id!r}")
@@ -212,7 +214,8 @@ def _tenant(table: _Table, tls: Tls | None, dictionaries: Callable[[Path, Path |
         if sessions.setdefault(session.settings.name, session) is not session:
             each.refuse(f"the session {session.settings.name} is defined twice")
     venue, assets = table.get("venue", str, ""), tuple(table.items("assets", str))
-    return TenantConfig(party, table.path("key"), comp_id, tuple(sessions.values()), venue, assets)
+    key, mic = table.path("key"), table.get("mic", str, "")
+    return TenantConfig(party, key, comp_id, tuple(sessions.values()), venue, assets, mic)
 
 
 def _session(

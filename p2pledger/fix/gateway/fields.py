@@ -85,18 +85,25 @@ def walk(fields: Fields) -> Iterator[tuple[int, str]]:
             yield from walk(entry)
 
 
-def require_supported(
-    message: Message, known: Collection[int], choices: Mapping[int, Collection[str]], ignored: Collection[int]
-) -> None:
-    """Refuse a tag that is not ``known`` or ``ignored``, and a value that is not among its tag's ``choices``."""
-    if Tag.DeliverToCompID in message.header and Tag.DeliverToCompID not in ignored:
+def drop(fields: Fields, ignored: Collection[int]) -> None:
+    """Remove these tags, also inside groups."""
+    for tag in list(fields.values):
+        if tag in ignored:
+            fields[tag] = None
+        for entry in fields.group(tag):
+            drop(entry, ignored)
+
+
+def require_supported(message: Message, known: Collection[int], choices: Mapping[int, Collection[str]]) -> None:
+    """Refuse a tag that is not ``known``, and a value that is not among its tag's ``choices``."""
+    if Tag.DeliverToCompID in message.header:
         raise Refusal(Cause.UNSUPPORTED, f"{named(Tag.DeliverToCompID)} is not supported")
     for tag, text in walk(message):
         if tag in choices:
             if text not in choices[tag]:
                 supported = ", ".join(choices[tag])
                 raise Refusal(Cause.UNSUPPORTED, f"{named(tag)} = {text[:32]} is not supported, only {supported}")
-        elif tag not in known and tag not in ignored and not (text == "0" and named(tag).startswith("No")):
+        elif tag not in known and not (text == "0" and named(tag).startswith("No")):
             raise Refusal(Cause.UNSUPPORTED, f"{named(tag)} is not supported")
 
 

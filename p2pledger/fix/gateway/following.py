@@ -7,7 +7,6 @@ store, so each execution is reported once, however often the gateway dies.
 from __future__ import annotations
 
 from datetime import UTC, datetime
-from decimal import Decimal
 from typing import Final
 
 import trio
@@ -198,14 +197,8 @@ def _advance(order: Order, execution: Execution) -> None:
     else:
         order.status = FILLED if not execution.remaining else PARTIALLY_FILLED if execution.filled else NEW
     order.current = execution.order if execution.remaining else b""
-    order.filled, order.remaining = _number(execution.filled), _number(execution.remaining)
-    if execution.kind == "fill":
-        quoted_per = execution.fill_price * execution.fill_quantity / execution.fill_value
-        order.average_price = _number(round(execution.value * quoted_per / execution.filled, 8).normalize())
-
-
-def _number(value: Decimal) -> str:
-    return f"{value:f}"
+    order.filled, order.remaining = f"{execution.filled:f}", f"{execution.remaining:f}"
+    order.average_price = f"{execution.average_price:f}"
 
 
 def _why_cancelled(execution: Execution) -> str:

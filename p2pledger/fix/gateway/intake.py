@@ -12,7 +12,7 @@ from hashlib import sha256
 from typing import Final
 
 from p2pledger.fix.gateway.config import Right, SessionConfig
-from p2pledger.fix.gateway.fields import Cause, Refusal, account_of, named, refusal_of, walk
+from p2pledger.fix.gateway.fields import Cause, Refusal, account_of, drop, named, refusal_of, walk
 from p2pledger.fix.gateway.market import account_text
 from p2pledger.fix.gateway.orders import check_change, check_order
 from p2pledger.fix.gateway.post_trade import check_allocation, check_trade, is_cancellation
@@ -51,6 +51,9 @@ class Intake(Application):
         tenant, config = self._tenant, self._tenant.configs[session.name]
         if message.type not in _MESSAGES:
             raise BusinessReject(BusinessReason.UNSUPPORTED_MESSAGE_TYPE)
+        if config.ignored_tags:
+            drop(message, config.ignored_tags)
+            drop(message.header, config.ignored_tags)
         right, kind = _MESSAGES[message.type]
         reference = message.get(kind)
         if right not in config.rights:
@@ -96,11 +99,11 @@ class Intake(Application):
             if any(x.type == "F" and x.state != State.REFUSED for x in self._records.unanswered(order.number)):
                 raise Refusal(Cause.PENDING_CANCEL, "a cancellation of the order is pending")
         elif message.type == "AE":
-            check_trade(message, config)
+            check_trade(message)
             if is_cancellation(message):
                 request.chain = self._trade_named(request.session, message[Tag.TradeReportRefID])
         else:
-            text = check_allocation(message, config)
+            text = check_allocation(message)
             if _LEDGER_ID.fullmatch(text) and not self._records.named(request.session, Tag.TradeReportID, text):
                 request.target = bytes.fromhex(text)
             else:

@@ -140,8 +140,8 @@ class Market:
         for tag in (Tag.ExDestination, Tag.SecurityExchange):
             if text := message.get(tag):
                 try:
-                    is_own = self.is_venue and text == self._config.comp_id
-                    venues.add(self.party if is_own else await self.any_account(text))
+                    is_default = text == self._config.mic or (self.is_venue and text == self._config.comp_id)
+                    venues.add(self._venue if is_default and self._venue else await self.any_account(text))
                 except Refusal:
                     raise Refusal(Cause.UNSUPPORTED, f"{named(tag)} = {text[:64]} is no venue on the ledger") from None
                 if len(venues) > 1 or (self.is_venue and self.party not in venues):

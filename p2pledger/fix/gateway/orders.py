@@ -60,7 +60,7 @@ _CHOICES: Final[dict[int, tuple[str, ...]]] = {
 
 def check_order(message: Message, session: SessionConfig) -> None:
     """Refuse a D or a G for any fault that shows without the ledger."""
-    require_supported(message, _OF_ORDERS, _CHOICES, session.ignored_tags)
+    require_supported(message, _OF_ORDERS, _CHOICES)
     positive(message, Tag.OrderQty, Cause.QUANTITY)
     _price(message)
     _time_in_force(message)
@@ -72,7 +72,7 @@ def check_order(message: Message, session: SessionConfig) -> None:
 def check_change(message: Message, terms: Fields, session: SessionConfig) -> None:
     """Refuse an F or a G that does not describe the order with these terms."""
     if message.type == "F":
-        require_supported(message, _OF_CANCELS, _CHOICES, session.ignored_tags)
+        require_supported(message, _OF_CANCELS, _CHOICES)
     else:
         check_order(message, session)
     given = {

@@ -11,7 +11,7 @@ from fractions import Fraction
 from typing import Final
 
 from p2pledger.api.client import RequestFailed
-from p2pledger.fix.gateway.config import ALL, SessionConfig
+from p2pledger.fix.gateway.config import SessionConfig
 from p2pledger.fix.gateway.fields import (
     COMMON,
     SIDES,
@@ -77,9 +77,9 @@ def is_cancellation(report: Message) -> bool:
     return report.get(Tag.TradeReportTransType) == "1" or report.get(Tag.TradeReportType) == "6"
 
 
-def check_trade(report: Message, session: SessionConfig) -> None:
+def check_trade(report: Message) -> None:
     """Refuse an AE for any fault that shows without the ledger."""
-    require_supported(report, _OF_TRADES, _CHOICES, session.ignored_tags)
+    require_supported(report, _OF_TRADES, _CHOICES)
     if is_cancellation(report):
         required(report, Tag.TradeReportRefID)
         return
@@ -152,7 +152,11 @@ async def _sides(market: Market, session: SessionConfig, report: Message) -> tup
             raise Refusal(Cause.ACCOUNT, f"a venue's trade needs both sides in {named(Tag.NoSides)}")
         buyer, seller = [await market.own_account(session, account_of(sides[side])) for side in Side]
         return market.party, buyer, seller
-    side = min(sides, key=lambda each: account_of(sides[each]) not in session.accounts.keys() - {ALL})
+    ours = [side for side, each in sides.items() if account_of(each) in session.accounts]
+    unnamed = [side for side, each in sides.items() if not account_of(each)]
+    if not ours and len(unnamed) > 1:
+        raise Refusal(Cause.ACCOUNT, f"{named(Tag.Account)} is missing: it says which side is this session's")
+    side = [*ours, *unnamed, *sides][0]
     own = await market.own_account(session, account_of(sides[side]))
     contra = party_in_role(sides[side], _CONTRA_FIRM)
     if not (text := account_of(sides.get(side.opposite, Fields())) or contra):
@@ -186,9 +190,9 @@ async def instruction(market: Market, session: SessionConfig, report: Message, s
     return Instruct(by, salt, origin, counterparty, reference, trade_day, settle_day, calendar.name, 0, len(legs), legs)
 
 
-def check_allocation(message: Message, session: SessionConfig) -> str:
+def check_allocation(message: Message) -> str:
     """Refuse a J for any fault that shows without the ledger, and return the text that names its trade."""
-    require_supported(message, _OF_ALLOCATIONS, _CHOICES, session.ignored_tags)
+    require_supported(message, _OF_ALLOCATIONS, _CHOICES)
     shares = message.group(Tag.NoAllocs)
     if not 0 < len(shares) <= _MAX_ALLOCATIONS:
         raise Refusal(Cause.OTHER, f"{named(Tag.NoAllocs)} must be from 1 to {_MAX_ALLOCATIONS}")

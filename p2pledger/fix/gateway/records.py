@@ -142,6 +142,9 @@ class Records:
             what = f"the store knows {self._tenant} in another network, or as another party"
             raise WrongStore(what, hint="Give it a new comp_id, or use a new store")
 
+    def is_claimed(self) -> bool:
+        return bool(self._db.execute("SELECT 1 FROM gateway_tenants WHERE tenant = ?", (self._tenant,)).fetchone())
+
     def save(self, row: Request | Order) -> None:
         self._db.execute(_SAVE[type(row)], _VALUES[type(row)](row))
 

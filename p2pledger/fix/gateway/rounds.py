@@ -4,12 +4,15 @@ A round is the oldest queued requests. Their transactions are stored, synced, an
 node keeps their order. The next round begins when all have an outcome, which the client gets through ``block_full``
 and failover by resubmitting the same bytes. After a restart the stored transactions are the first round.
 
-A cancellation or replacement need not wait for its order: a trading order's identifier derives from its salt, and the
-salt from the session and the ClOrdID. Inside a round a transaction can still overtake another, if that is deferred or
-the node changes. A refused transaction has no effect, so its request is signed again, for the next round, if
+A cancellation or replacement need not wait for its new order: a trading order's identifier derives from its salt, and
+the salt from the session and the ClOrdID. It does wait for a replacement, whose outcome decides what it must name; so
+the round ends before it. The same holds for a trade and its cancellation or allocation.
+
+Inside a round a transaction can still overtake another, if that is deferred or the node changes. A refused transaction
+has no effect, so its request is signed again, for the next round, if
 
     it has expired unexecuted
-    it names a trading order that was not there yet, or whose replacement was refused
+    it names a trading order that was not there yet, or that somebody else has replaced
     an earlier request of its round was executed in a later block, and may have released what this one lacked
 
 Successes of orders are reported by ``following.py``, in the ledger's order.
@@ -86,20 +89,22 @@ class Rounds:
         last: dict[int, Request] = {}
         """By chain, the last request of this round that makes a record."""
         for request in queued:
-            if request.type in ("AE", "J") and request.chain and self._trade(request).state != State.ANSWERED:
+            before = last.get(request.chain)
+            if before is not None and before.type != "D":
                 break
             try:
-                made.append((request, await self._operation(request, last.get(request.chain))))
+                made.append((request, await self._operation(request, before)))
                 if request.record:
-                    last[request.chain] = request
+                    last[request.chain or request.number] = request
             except (Refusal, Reject) as error:
                 refused.append((request, refusal_of(error)))
             except Exception as error:  # One request must not stop its session for ever.
+                is_ours = isinstance(error, P2PLedgerError)
                 if isinstance(error, P2PLedgerError) and (
                     not isinstance(error, InvalidInput) or error.code in _TRANSIENT
                 ):
                     raise
-                _log.warning("%s: request %s failed", self._session, request.reference, exc_info=True)
+                _log.warning("%s: request %s failed: %s", self._session, request.reference, error, exc_info=not is_ours)
                 refused.append((request, Refusal(Cause.OTHER, f"the gateway failed: {error}")))
         if made:
             draft = await market.client.draft([made[0][1]], market.party)
@@ -120,9 +125,6 @@ class Rounds:
                 request.record = b""
                 self._tenant.refuse(request, refusal)
 
-    def _trade(self, request: Request) -> Request:
-        return self._records.request(request.chain)
-
     def _head(self, order: Order) -> bytes:
         """Return the order's newest trading order, even if the stream has not brought it yet; empty if it has ended."""
         executed = [x.record for x in self._records.unanswered(order.number) if x.state == State.EXECUTED and x.record]
@@ -138,8 +140,8 @@ class Rounds:
                 request.account, request.record = made.by, made.id
                 return made
             if request.chain:
-                trade = self._trade(request)
-                if trade.cause:
+                trade = self._records.request(request.chain)
+                if trade.cause or not trade.record:
                     raise Refusal(Cause.UNKNOWN_RECORD, f"trade {trade.reference} was refused")
                 request.account, request.target = trade.account, trade.record
             if request.type == "AE":
@@ -179,7 +181,7 @@ class Rounds:
             if request.type == "AE" and outcome.ok
         }
         with self._tenant.store.transaction():
-            executed_height, again = 0, set[int]()
+            executed_height = 0
             for number, outcome in zip([each.number for each in signed], outcomes, strict=True):
                 request = self._records.request(number)
                 if outcome.ok:
@@ -188,10 +190,7 @@ class Rounds:
                     continue
                 if outcome.ok:
                     self._executed(request, outcome, instructions.get(number))
-                elif self._was_premature(request, outcome, executed_height) or (
-                    outcome.code in _GONE and request.chain in again
-                ):
-                    again.add(request.chain)
+                elif self._was_premature(request, outcome, executed_height):
                     request.state, request.signed, request.record = State.QUEUED, b"", b""
                     self._records.save(request)
                 else:

@@ -32,7 +32,7 @@ from p2pledger.fix.gateway.rounds import MAX_ROUND, Rounds
 from p2pledger.fix.gateway.tenant import Tenant
 from p2pledger.fix.session import Session
 from p2pledger.fix.store import Store
-from p2pledger.primitives.errors import P2PLedgerError
+from p2pledger.primitives.errors import BadConfiguration, P2PLedgerError
 from p2pledger.primitives.keys import Keypair
 from p2pledger.storage.errors import StorageFailed
 
@@ -47,7 +47,7 @@ _log: Final = logging.getLogger("p2pledger.fix")
 async def serve(config: Config, *, task_status: trio.TaskStatus[int] = trio.TASK_STATUS_IGNORED) -> None:
     """Serve until cancelled, then log every session out. ``nursery.start`` returns the port.
 
-    Raises BadConfiguration, the first tenant's error if no tenant can start, or StorageFailed; perhaps in a group.
+    Raises BadConfiguration, the first tenant's error if none can ever start, or StorageFailed; perhaps in a group.
     """
     tls = server_tls(config.tls.certificate, config.tls.key, config.tls.client_authority) if config.tls else None
     keypairs = [KeyFile.load(each.key).keypair for each in config.tenants]
@@ -75,7 +75,7 @@ async def serve(config: Config, *, task_status: trio.TaskStatus[int] = trio.TASK
             for runner in runners:
                 await runner.has_tried.wait()
             failures = [runner.failure for runner in runners if runner.failure is not None]
-            if len(failures) == len(runners):
+            if all(runner.is_hopeless for runner in runners):
                 raise failures[0]
             for failure in failures:
                 _log.error("%s", failure)
@@ -91,6 +91,12 @@ class _Runner:
         self._where = f"tenant {tenant.config.comp_id}"
         self.has_tried = trio.Event()
         self.failure: P2PLedgerError | None = None
+
+    @property
+    def is_hopeless(self) -> bool:
+        """Whether it has failed, unless it has worked before and only lacks the ledger now."""
+        is_new = not self._tenant.records.is_claimed()
+        return self.failure is not None and (is_new or isinstance(self.failure, BadConfiguration))
 
     async def run(self, starting: trio.Semaphore) -> None:
         while True:

@@ -92,9 +92,10 @@ class BookLabel:
     security: AssetName
     money: AssetName
     tick: int
+    quoted_per: int
 
 
-LABEL_FIELDS: Final = 5
+LABEL_FIELDS: Final = 6
 MAX_INTERVAL_S: Final = 366 * 86_400
 
 

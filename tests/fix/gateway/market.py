@@ -1,19 +1,23 @@
 """A market for the gateway's tests, and FIX clients that speak in field names."""
 
 import json
-import time
+import os
 from contextlib import asynccontextmanager
+from datetime import UTC, datetime
 from itertools import count
 
 import trio
 from nacl.pwhash import argon2id
 
+from p2pledger.cluster.keyfiles import KeyFile
 from p2pledger.fix.gateway.config import VERSIONS, load_config
 from p2pledger.fix.gateway.server import serve
 from p2pledger.fix.initiator import connect
-from p2pledger.fix.message import Message, format_timestamp
+from p2pledger.fix.message import Message
 from p2pledger.fix.settings import Settings
 from p2pledger.fix.tags import Tag
+from p2pledger.primitives.chain.transactions import Open
+from p2pledger.primitives.policies import Policy
 
 VENUE, SHARE, BOND, CASH = "SSE", "CNE100000007@CSDC", "CND100000017@CSDC", "CNY@ICBC"
 PASSWORD = "open sesame"
@@ -60,11 +64,14 @@ def tagged(values):
 
 
 class Trader:
-    def __init__(self, client, symbol):
-        self.client, self.symbol, self.received = client, symbol, []
+    """``client`` has ``send`` and ``receive``."""
+
+    def __init__(self, client, symbol, version):
+        self.client, self.symbol, self.version, self.received = client, symbol, version, []
+        self.today = datetime.now(UTC).date()
 
     def send(self, kind, header=None, **fields):
-        body = {"Symbol": self.symbol, "TransactTime": format_timestamp(time.time_ns() // 1_000_000), **fields}
+        body = {"Symbol": self.symbol, "TransactTime": None if kind == "H" else datetime.now(UTC), **fields}
         self.client.send(Message(kind, tagged(body), tagged(header or {})))
 
     def order(self, reference, side, quantity, price, kind="D", **more):
@@ -76,6 +83,24 @@ class Trader:
 
     def cancel(self, reference, original, side, **more):
         self.send("F", ClOrdID=reference, OrigClOrdID=original, Side={"buy": 1, "sell": 2}[side], **more)
+
+    def trade(self, reference, *sides, **more):
+        """Report 100 units at 10.25, for settlement in two days. A side is a dictionary of its fields."""
+        is_44 = self.version == "4.4"
+        currency = {"Currency": more.pop("Currency", "CNY")}
+        sides = [{"Side": each["Side"], "OrderID": "O", **each, **(currency if is_44 else {})} for each in sides]
+        if not is_44:
+            sides = [{name: value for name, value in each.items() if name != "OrderID"} for each in sides]
+        terms = {"LastQty": 100, "LastPx": "10.25", "TradeDate": self.today, "SettlType": 3, "PreviouslyReported": "N"}
+        self.send(
+            "AE", **{"TradeReportID": reference, **terms, **({} if is_44 else currency), **more, "NoSides": sides}
+        )
+
+    def allocate(self, reference, trade, shares, **more):
+        terms = {"AllocTransType": 0, "AllocType": 1, "AllocNoOrdersType": 0, "Side": 1, "TradeDate": self.today}
+        terms |= {"Quantity": 100, "AvgPx": "10.25", "NoExecs": [{"LastQty": 100, "ExecID": trade}]}
+        terms["NoAllocs"] = [{"AllocAccount": account, "AllocQty": quantity} for account, quantity in shares.items()]
+        self.send("J", **{"AllocID": reference, **terms, **more})
 
     async def expect(self, kind, text="", **fields):
         """The next message has this type and these fields, and its Text contains ``text``."""
@@ -116,6 +141,18 @@ class Site:
         terms = {"book": self.book, "side": side, "quantity": quantity, "price": price, **more}
         return (await self.ledger.do("enter_trading_order", by=by, **terms)).check().made
 
+    async def sub_accounts(self, owner, number):
+        """Open accounts of a broker that its key controls."""
+        account = (await self.ledger.names()).accounts[owner]
+        key = KeyFile.load(self.directory / "keys" / f"{owner}.json").keypair
+        opened = []
+        for _ in range(number):
+            opening = Open(account, os.urandom(16), Policy.of(key.public_key))
+            opened.append((await self.ledger.client.transact([opening], account, [key])).check().made)
+            terms = {"account": opened[-1], "owner": owner, "custodian": "CSDC", "tier": "broker", "kind": "own"}
+            (await self.ledger.do("register_account", **terms)).check()
+        return opened
+
     @asynccontextmanager
     async def gateway(self, *tenants, **more):
         config = load_config(write_config(self.folder, self.directory, *tenants, **more))
@@ -128,4 +165,4 @@ class Site:
     async def trader(self, comp_id, party=VENUE, version="4.4", store=None, tls=None, **more):
         settings = Settings(VERSIONS[version], comp_id, f"{party}.{self.symbol}", **{"password": PASSWORD, **more})
         async with connect("127.0.0.1", self.port, settings, store=store, tls=tls) as client:
-            yield Trader(client, self.symbol)
+            yield Trader(client, self.symbol, version)

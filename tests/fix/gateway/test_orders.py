@@ -242,6 +242,6 @@ async def test_a_venue_and_a_broker_share_a_gateway_with_drop_copies(site):
             await reader.report("again", "F", "1", 200, 100, OrderID=first, TrdMatchID=fill[Tag.SecondaryExecID])
             if reader is everything:
                 await reader.report("A", "F", "2", 200, 0, **same)
-            await reader.report("again", "4", "4", 200, 0, OrderID=first)
+            await reader.report("again", "4", "4", 200, 0, OrderID=first, AvgPx="99.25")
         risk.order("B", "buy", 100, "100")
         await risk.expect("j", BusinessRejectReason=6)

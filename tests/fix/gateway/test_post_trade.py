@@ -1,0 +1,128 @@
+"""Trade capture and allocation through a gateway with a real ledger."""
+
+from datetime import timedelta
+
+import pytest
+
+from p2pledger.fix.tags import Tag
+from p2pledger.primitives.market.fails import part_id
+from tests.fix.gateway.market import BOND, SHARE, VENUE, session
+
+pytestmark = pytest.mark.slow
+versions = pytest.mark.parametrize("version", ["4.4", "5.0SP2"])
+BUYER, SELLER = {"Side": 1, "Account": "broker-1"}, {"Side": 2, "Account": "broker-2"}
+
+
+async def instruction(site, identifier):
+    return (await site.ledger.client.instruction(identifier)).statement
+
+
+@versions
+async def test_a_venue_reports_a_trade(site, version):
+    both = session("BACK", ["broker-1", "broker-2"], ["trade_capture"], version)
+    tenant = site.tenant(VENUE, both, assets=[BOND])
+    async with site.gateway(tenant), site.trader("BACK", version=version) as back:
+        holdings = await site.ledger.holdings("broker-1")
+        back.trade("NOW", BUYER, SELLER, SettlType=1)
+        answer = await back.expect("AR", "accepted, matched", TradeReportID="NOW", TrdRptStatus=0, ExecType="F")
+        identifier = bytes.fromhex(answer[Tag.ExecID])
+        await site.ledger.do("settle", instruction=identifier, by=VENUE)
+        assert (await site.ledger.holdings("broker-1"))[SHARE] == holdings[SHARE] + 100
+        assert [leg.amount for leg in (await instruction(site, identifier)).legs] == [100, 102_500]
+        back.trade("NOW", BUYER, SELLER, SettlType=1, header={"PossResend": "Y"})
+        await back.expect("AR", TrdRptStatus=0, ExecID=answer[Tag.ExecID])
+        back.trade("NOW", BUYER, SELLER)
+        await back.expect("AR", "used before", TrdRptStatus=1)
+        back.trade("LATE", BUYER, TradeReportTransType=1, TradeReportRefID="NOW")
+        await back.expect("AR", "instruction_closed", TrdRptStatus=1, ExecType=8)
+
+        bond = {"Symbol": None, "SecurityID": BOND[:12], "SecurityIDSource": 4, "PriceType": 1, "LastPx": "99.125"}
+        amounts = {"AccruedInterestAmt": "1.07", "NetMoney": "100.20"}
+        back.trade("BOND", BUYER | amounts, SELLER, SettlDate=back.today + timedelta(days=5), **bond)
+        back.trade("UNDO", BUYER, TradeReportTransType=1, TradeReportRefID="BOND")
+        answer = await back.expect("AR", TradeReportID="BOND", TrdRptStatus=0)
+        found = await instruction(site, bytes.fromhex(answer[Tag.ExecID]))
+        assert (found.legs[1].amount, found.line.settle_day - found.trade_day, found.origin) == (10_020, 5, "venue")
+        await back.expect("AR", "also cancel", TradeReportID="UNDO", TrdRptStatus=0, ExecType=6)
+
+        cases = [
+            ((BUYER, {"Side": 2, "Account": "broker-3"}), {}, 1, "may not use the account broker-3"),
+            ((BUYER,), {}, 1, "both sides"),
+            ((BUYER, BUYER), {}, 99, "a buyer and a seller"),
+            ((BUYER, SELLER | {"Side": 5}), {}, 4, "Side (54) = 5"),
+            ((BUYER | {"Commission": 1}, SELLER), {}, 4, "Commission (12)"),
+            ((BUYER, SELLER), {"TrdType": 47}, 4, "TrdType (828)"),
+            ((BUYER, SELLER), {"TradeReportTransType": 2}, 4, "TradeReportTransType (487)"),
+            ((BUYER, SELLER), {"SettlType": None}, 99, "SettlDate (64) is missing"),
+            ((BUYER, SELLER), {"Currency": "USD"}, 2, "USD is not on the ledger"),
+            ((BUYER, SELLER), {"Symbol": "NOPE"}, 2, "NOPE"),
+            ((BUYER, SELLER), {"LastPx": "10.00001"}, 99, "GrossTradeAmt (381)"),
+            ((BUYER | {"NetMoney": 1030}, SELLER), {}, 99, "is not quantity times price"),
+            ((BUYER | {"NetMoney": 1025}, SELLER | {"NetMoney": 1}), {}, 99, "two values"),
+            ((BUYER, SELLER), {"SettlDate": "20200101"}, 99, "bad_value_date"),
+            ((BUYER,), {"TradeReportTransType": 1, "TradeReportRefID": "never"}, 99, "no trade never"),
+        ]
+        if version != "4.4":  # Its dictionary leaves these optional.
+            for name in ("LastQty", "LastPx", "TradeDate"):
+                cases.append(((BUYER, SELLER), {name: None}, 99, f"{name} ({Tag[name]:d}) is missing"))
+            cases.append(((), {}, 99, "NoSides (552)"))
+            back.trade(None, BUYER, SELLER)
+            await back.expect("j", "TradeReportID (571)", BusinessRejectReason=5)
+        for number, (sides, fields, reason, text) in enumerate(cases):
+            back.trade(f"R{number}", *sides, **fields)
+            await back.expect("AR", text, TradeReportID=f"R{number}", TrdRptStatus=1, TradeReportRejectReason=reason)
+        back.allocate("J", "BOND", {"broker-1": 100})
+        await back.expect("P", "a venue cannot allocate", AllocStatus=1)
+
+
+@versions
+async def test_two_brokers_match_a_trade_and_one_allocates_it(site, version):
+    first, second = await site.sub_accounts("broker-6", 2)
+    rights, accounts = ["trade_capture"], {"BLOCK": "broker-6", "FUND1": first, "FUND2": second}
+    buying = site.tenant("broker-6", session("B", accounts, rights, version), venue=VENUE)
+    selling = site.tenant("broker-7", session("S", ["broker-7"], rights, version))
+    async with (
+        site.gateway(buying, selling),
+        site.trader("B", "broker-6", version) as buyer,
+        site.trader("S", "broker-7", version) as seller,
+    ):
+        sides = {"Side": 2, "Account": "broker-7"}, {"Side": 1, "Account": "BLOCK"}
+        buyer.trade("WRONG", *sides, LastQty=7)
+        buyer.trade("UNDO", *sides, TradeReportType=6, TradeReportRefID="WRONG")
+        await buyer.expect("AR", "unmatched", TradeReportID="WRONG", TrdRptStatus=0)
+        await buyer.expect("AR", "cancelled", TradeReportID="UNDO", ExecType="H")
+        shares = {"FUND1": 60, "FUND2": 40}
+        buyer.trade("T", *sides, TrdMatchID=site.symbol)
+        buyer.allocate("EARLY", "T", shares)
+        await buyer.expect("AR", "unmatched", TrdRptStatus=0)
+        await buyer.expect("P", "not_matched", AllocID="EARLY", AllocStatus=1)
+        contra = {"Side": 2, "NoPartyIDs": [{"PartyID": "broker-6", "PartyRole": 17}]}
+        seller.trade("U", contra, Symbol=SHARE, TrdMatchID=site.symbol)
+        block = (await seller.expect("AR", "accepted, matched", TrdRptStatus=0))[Tag.ExecID]
+        await site.ledger.do("allow_partial", account="broker-7", on=True)
+
+        cases = [
+            ("T", {"FUND1": 60, "FUND2": 30}, {}, 1, "sum of AllocQty"),
+            ("T", {"FUND1": 60}, {"Quantity": 60}, 1, "Quantity (53) is not 100"),
+            ("T", {"FUND1": 60, "broker-1": 40}, {}, 0, "may not use the account broker-1"),
+            ("T", shares, {"AvgPx": "10.26"}, 2, "1,025.00"),
+            ("T", shares, {"Side": 2}, 11, "Side (54)"),
+            ("T", shares, {"TradeDate": "20200101"}, 11, "TradeDate (75)"),
+            ("T", shares, {"AllocTransType": 2}, 7, "AllocTransType (71)"),
+            ("T", shares, {"TotNoAllocs": 3}, 7, "fragments"),
+            ("T", shares, {"NoAllocs": [{"AllocAccount": "FUND1", "AllocPrice": 9, "AllocQty": 100}]}, 2, "AllocPrice"),
+            ("T", shares, {"NoExecs": [{"LastQty": 1, "ExecID": "T"}] * 2}, 7, "NoExecs (124) must be 1"),
+            ("12E3", shares, {}, 10, "the fills of orders have settled"),
+            ("never", shares, {}, 10, "no trade never"),
+            ("0" * 64, shares, {}, 10, "no instruction"),
+        ]
+        for number, (trade, given, fields, code, text) in enumerate(cases):
+            buyer.allocate(f"R{number}", trade, given, **fields)
+            await buyer.expect("P", text, AllocID=f"R{number}", AllocStatus=1, AllocRejCode=code)
+        buyer.allocate("J", "T" if version == "4.4" else block, shares)
+        await buyer.expect("P", AllocID="J", AllocStatus=0)
+        parts = [await instruction(site, part_id(bytes.fromhex(block), number)) for number in (1, 2)]
+        assert [(each.legs[0].taker.hex(), each.legs[0].amount, each.legs[1].amount) for each in parts] == [
+            (first, 60, 61_500),
+            (second, 40, 41_000),
+        ]
