@@ -98,7 +98,8 @@ def refusal_by_ledger(outcome: Outcome) -> Refusal:
     cause = _CAUSES.get(outcome.code, Cause.OTHER)
     if outcome.code == Reason.BAD_TRADING_ORDER:
         cause = {"tick": Cause.TICK, "lot": Cause.QUANTITY}.get(outcome.rule.partition(" ")[0], cause)
-    return Refusal(cause, explained(outcome.code, outcome.rule))
+    warning = f"; its transaction stays valid until height {outcome.open_until}" if outcome.open_until else ""
+    return Refusal(cause, explained(outcome.code, outcome.rule) + warning)
 
 
 def _echo(message: Fields, wanted: tuple[Tag, ...]) -> dict[int, Value]:

@@ -20,3 +20,5 @@ async def site(exchange, tmp_path):
         site = Site(exchange, tmp_path, ledger)
         await site.list_book(reference_price="10", price_limit="50%")
         yield site
+        for book in site.books:  # A venue has only so many books of one security.
+            await ledger.do("set_book_phase", by=VENUE, book=book, phase="delisted")

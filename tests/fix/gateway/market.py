@@ -127,12 +127,13 @@ class Site:
 
     def __init__(self, directory, folder, ledger):
         self.directory, self.folder, self.ledger = directory, folder, ledger
-        self.symbol, self.port = f"S{next(_numbers)}", 0
+        self.symbol, self.port, self.books = f"S{next(_numbers)}", 0, []
 
     async def list_book(self, **terms):
         terms = {"symbol": self.symbol, "security": SHARE, "money": CASH, "tick": "0.01", "lot": 1, **terms}
         outcome = await self.ledger.do("set_book", venue=VENUE, **terms)
         self.book = outcome.check().made
+        self.books.append(self.book)
 
     def tenant(self, party, *sessions, **more):
         return {"party": party, "comp_id": f"{party}.{self.symbol}", "sessions": list(sessions), **more}
