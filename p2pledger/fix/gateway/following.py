@@ -17,7 +17,7 @@ from p2pledger.fix.gateway.config import ALL, Right
 from p2pledger.fix.gateway.fields import ISIN, NO_SYMBOL, wire_text
 from p2pledger.fix.gateway.market import Market
 from p2pledger.fix.gateway.orders import GOOD_TILL_DATE, LIMIT, TIMES_IN_FORCE
-from p2pledger.fix.gateway.records import Order, Request, State, packed, unpacked
+from p2pledger.fix.gateway.records import Order, Request, packed, unpacked
 from p2pledger.fix.gateway.reports import (
     CANCELED,
     EXPIRED,
@@ -140,12 +140,10 @@ class Follower:
             return order, request
         if (found := records.open_order(execution.replaces or execution.order)) is None:
             return None, None
-        if execution.cancelled_by != "owner":
+        if execution.kind != "cancelled":
             return found, None
-        sent = (
-            x for x in records.unanswered(found.number) if x.type == "F" and x.state in (State.SIGNED, State.EXECUTED)
-        )
-        return found, next((each for each in sent if execution.transaction in (None, each.transaction_id)), None)
+        cancels = (each for each in records.unanswered(found.number) if each.type == "F")
+        return found, next((each for each in cancels if each.transaction_id == execution.transaction), None)
 
     def _foreign(self, execution: Execution) -> Order:
         """Return an order that did not come by FIX. Its OrderID also stays the same over replacements."""

@@ -51,8 +51,6 @@ from p2pledger.primitives.responses.views import InstructionStatement
 MAX_ROUND: Final = 512
 _PATIENCE_S: Final = 3_600.0
 _GONE: Final = (Reason.UNKNOWN_TRADING_ORDER, Reason.TRADING_ORDER_ENDED)
-_TRANSIENT: Final = ("not_ready", "busy")
-"""Errors of a query that say nothing about the request."""
 
 _log: Final = logging.getLogger("p2pledger.fix")
 
@@ -60,6 +58,11 @@ _log: Final = logging.getLogger("p2pledger.fix")
 def salt_of(session: str, kind: int, reference: str) -> bytes:
     """Return the salt of a request, from its session's name, and the tag and the text of its identifier."""
     return sha256(encode(("FIX", session, int(kind), reference))).digest()[:16]
+
+
+def _is_transient(error: Exception) -> bool:
+    """Return whether an error concerns the node or the signer, and not the request."""
+    return error.code in ("not_ready", "busy") if isinstance(error, InvalidInput) else isinstance(error, P2PLedgerError)
 
 
 class Rounds:
@@ -99,11 +102,9 @@ class Rounds:
             except (Refusal, Reject) as error:
                 refused.append((request, refusal_of(error)))
             except Exception as error:  # One request must not stop its session for ever.
-                is_ours = isinstance(error, P2PLedgerError)
-                if isinstance(error, P2PLedgerError) and (
-                    not isinstance(error, InvalidInput) or error.code in _TRANSIENT
-                ):
+                if _is_transient(error):
                     raise
+                is_ours = isinstance(error, P2PLedgerError)
                 _log.warning("%s: request %s failed: %s", self._session, request.reference, error, exc_info=not is_ours)
                 refused.append((request, Refusal(Cause.OTHER, f"the gateway failed: {error}")))
         if made:

@@ -69,6 +69,10 @@ async def test_times_in_force_and_market_orders(site):
         assert (line.time_in_force, format_timestamp(line.expires_ms)) == ("gtc", "20991231-23:59:59.999")
         again = await site.enter("broker-1", "buy", 3, "8", replaces=lasting[Tag.OrderID], time_in_force="gtc")
         await one.report("GTC", "D", "0", 0, 3, OrderID=lasting[Tag.OrderID], SecondaryOrderID=again, Price="8.00")
+        await site.enter("broker-1", "buy", 2, "8", replaces=dated[Tag.OrderID])
+        await one.report("GTD", "D", "0", 0, 2)
+        one.cancel("X", "GTD", "buy")  # The venue no longer cancels as the order's signer.
+        await one.report("X", "4", "4", 0, 0, OrigClOrdID="GTD")
         await site.ledger.do("set_book_phase", by=VENUE, book=site.book, phase="closed")
         await one.report("DAY", "C", "C", 0, 0)
         one.order("LATE", "buy", 1, "9")
