@@ -12,14 +12,14 @@ from hashlib import sha256
 from typing import Final
 
 from p2pledger.fix.gateway.config import Right, SessionConfig
-from p2pledger.fix.gateway.fields import Cause, Refusal, account_of, drop, named, refusal_of, walk
+from p2pledger.fix.gateway.fields import Cause, Refusal, account_of, drop, named, refusal_of
 from p2pledger.fix.gateway.market import account_text
 from p2pledger.fix.gateway.orders import check_change, check_order
 from p2pledger.fix.gateway.post_trade import check_allocation, check_trade, is_cancellation
 from p2pledger.fix.gateway.records import Order, Request, State, packed, unpacked
 from p2pledger.fix.gateway.reports import NO_ORDER_ID, ORDER_STATUS, REJECTED, execution_report, terms_of
 from p2pledger.fix.gateway.tenant import Tenant
-from p2pledger.fix.message import BusinessReason, BusinessReject, Message, Reason, Reject
+from p2pledger.fix.message import BusinessReason, BusinessReject, Fields, Message, Reason, Reject, parse_timestamp
 from p2pledger.fix.session import Application, Session
 from p2pledger.fix.tags import Tag
 
@@ -35,6 +35,23 @@ _IDENTIFIER: Final = re.compile("[ -~]{1,64}")
 _LEDGER_ID: Final = re.compile("[0-9a-f]{64}")
 _MAY_CHANGE: Final = frozenset({Tag.TransactTime, Tag.Text})
 """Between a request and its repetition."""
+
+
+def _content(fields: Fields) -> list[tuple[int, object]]:
+    """Return what a repetition must share with its request: each field, in its own entry of a group."""
+    return [
+        (tag, value if isinstance(value, str) else [*map(_content, value)])
+        for tag, value in sorted(fields.items())
+        if tag not in _MAY_CHANGE
+    ]
+
+
+def _first_sent_ms(message: Message, now_ms: int) -> int:
+    """A resent request may have waited for the gateway, or have traded before the store was restored."""
+    times = [message.header.get(Tag.OrigSendingTime)] if message.header.flag(Tag.PossDupFlag) else []
+    if message.header.flag(Tag.PossResend):
+        times.append(message.get(Tag.TransactTime))
+    return min([now_ms, *(each for each in map(parse_timestamp, times) if each is not None)])
 
 
 class Intake(Application):
@@ -64,12 +81,11 @@ class Intake(Application):
             raise BusinessReject(BusinessReason.CONDITIONALLY_REQUIRED_FIELD_MISSING, f"{named(kind)} is missing")
         if not _IDENTIFIER.fullmatch(reference):
             raise Reject(Reason.VALUE_IS_INCORRECT, kind, f"{named(kind)} must be 1 to 64 printable ASCII characters")
-        content = sorted(each for each in walk(message) if each[0] not in _MAY_CHANGE)
-        digest = sha256(repr((message.type, content)).encode()).digest()[:16]
+        digest = sha256(repr((message.type, _content(message))).encode()).digest()[:16]
         if (earlier := self._records.named(session.name, kind, reference)) is not None:
             return self._repeat(earlier, message, is_same=earlier.digest == digest)
-        number, now_ms = self._records.next_number(), tenant.clock.utc_ms()
-        request = Request(number, tenant.config.comp_id, session.name, kind, reference, digest, now_ms, packed(message))
+        number, at_ms = self._records.next_number(), _first_sent_ms(message, tenant.clock.utc_ms())
+        request = Request(number, tenant.config.comp_id, session.name, kind, reference, digest, at_ms, packed(message))
         request.type = message.type
         try:
             self._check(request, message, config)

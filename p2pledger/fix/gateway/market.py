@@ -203,6 +203,10 @@ class Market:
             raise Refusal(Cause.INSTRUMENT, f"{named(Tag.Symbol)} is {code_of(security)}, not {isin[:64]}")
         return security, book
 
+    async def books_of(self, security: bytes) -> list[BookLine]:
+        """Return a security's books at the tenant's venue."""
+        return await self._listed(self._venue, "", asset_text(security)) if self._venue else []
+
     async def calendar(self, security: bytes, name: str = "") -> CalendarRow:
         """Return the calendar of this name, or else that of the security's register."""
         if (reader := self._calendars) is None:

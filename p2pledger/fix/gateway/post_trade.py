@@ -35,6 +35,7 @@ from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.market.fails import AllocateBlock, Allocation
 from p2pledger.primitives.market.instructions import Instruct, Leg, Origin
 from p2pledger.primitives.market.trading import Side
+from p2pledger.primitives.responses.trading import BookLine
 from p2pledger.primitives.responses.views import InstructionStatement
 from p2pledger.primitives.text.amounts import amount_text
 from p2pledger.primitives.text.dates import day_text
@@ -140,8 +141,14 @@ def _cash(message: Message, exact: Fraction, decimals: int) -> int:
     return cash
 
 
-def _quoted_per(message: Message, default: int) -> int:
-    return {"1": 100, "2": 1}.get(message.get(Tag.PriceType), default)
+async def _quoted_per(market: Market, message: Message, security: bytes, book: BookLine | None) -> int:
+    """Without PriceType a price is quoted as in the venue's books, whichever field names the security."""
+    if Tag.PriceType in message:
+        return 100 if message[Tag.PriceType] == "1" else 1
+    found = {each.quoted_per for each in ([book] if book else await market.books_of(security))}
+    if len(found) > 1:
+        raise Refusal(Cause.PRICE, f"{named(Tag.PriceType)} is missing, and the books are quoted differently")
+    return found.pop() if found else 1
 
 
 async def _sides(market: Market, session: SessionConfig, report: Message) -> tuple[bytes, bytes, bytes]:
@@ -174,7 +181,7 @@ async def instruction(market: Market, session: SessionConfig, report: Message, s
         raise Refusal(Cause.INSTRUMENT, f"{named(Tag.Currency)} is missing")
     money = await market.asset(currency, [book.money] if book else [])
     quantity = units(report, Tag.LastQty, market.decimals(security), Cause.QUANTITY)
-    price = positive(report, Tag.LastPx, Cause.PRICE) / _quoted_per(report, book.quoted_per if book else 1)
+    price = positive(report, Tag.LastPx, Cause.PRICE) / await _quoted_per(market, report, security, book)
     cash = _cash(report, price * quantity / 10 ** market.decimals(security), market.decimals(money))
     calendar, trade_day = await market.calendar(security), day(report, Tag.TradeDate)
     if Tag.SettlDate in report:
@@ -248,7 +255,7 @@ async def allocation(market: Market, session: SessionConfig, message: Message, b
     if payment is not None and _currency(message) not in ("", code_of(payment.asset)):
         raise Refusal(Cause.MISMATCH, f"{named(Tag.Currency)} of the trade is {code_of(payment.asset)}")
     if payment is not None and Tag.AvgPx in message:
-        price = positive(message, Tag.AvgPx, Cause.PRICE) / _quoted_per(message, book.quoted_per if book else 1)
+        price = positive(message, Tag.AvgPx, Cause.PRICE) / await _quoted_per(market, message, security, book)
         if _cash(message, price * delivery.amount / 10**delivery.decimals, payment.decimals) != payment.amount:
             paid = amount_text(payment.amount, payment.decimals)
             raise Refusal(Cause.PRICE, f"{named(Tag.AvgPx)} and the amounts do not give the trade's payment, {paid}")

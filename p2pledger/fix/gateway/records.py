@@ -46,6 +46,7 @@ class Request:
     instruction that it makes, and ``target`` the one that it cancels, replaces or allocates. ``is_pipelined``: an
     earlier request of the same round makes that target. ``cause`` and ``text`` explain a refusal, which with
     ``awaits_end`` is sent after the order's last report. ``answer`` is kept for a resent request.
+    ``received_ms`` of a message that arrives as a resend is when the client first sent it.
     """
 
     number: int

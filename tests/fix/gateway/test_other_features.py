@@ -1,0 +1,79 @@
+"""The gateway with lost stores, old resends, books in percent and values at the ledger's limits."""
+
+from datetime import UTC, datetime, timedelta
+
+import pytest
+
+from p2pledger.fix.settings import Clock
+from p2pledger.fix.store import Store
+from p2pledger.fix.tags import Tag
+from tests.fix.gateway.market import BOND, VENUE, session
+
+pytestmark = pytest.mark.slow
+BUYER, SELLER = {"Side": 1, "Account": "broker-1"}, {"Side": 2, "Account": "broker-2"}
+RESENT = {"PossResend": "Y"}
+
+
+def back_office(site):
+    both = session("BACK", ["broker-1", "broker-2"], ["orders", "trade_capture"])
+    return site.gateway(site.tenant(VENUE, both, assets=[BOND]))
+
+
+async def test_an_old_order_does_not_trade_when_it_is_resent(site, monkeypatch):
+    """It may have waited for the gateway, or have traded so long ago that a restored store and the ledger lack it."""
+    with Store() as store:
+        async with site.gateway(site.tenant(VENUE, session("ONE", ["broker-1"]))):
+            async with site.trader("ONE", store=store) as one:
+                pass
+            now_ms = Clock().utc_ms()
+            with monkeypatch.context() as patch:
+                patch.setattr(Clock, "utc_ms", lambda _: now_ms - 3_600_000)
+                one.order("STORED", "buy", 1, "10")
+            async with site.trader("ONE", store=store) as one:
+                await one.report("STORED", "8", "8", 0, 0, OrdRejReason=8)
+                one.order("RESENT", "buy", 1, "10", header=RESENT, TransactTime=datetime.now(UTC) - timedelta(days=3))
+                await one.report("RESENT", "8", "8", 0, 0, OrdRejReason=8)
+
+
+async def test_a_trade_is_priced_like_its_book_however_it_names_the_security(site):
+    await site.list_book(symbol=f"{site.symbol}B", security=BOND, quoted_per=100, lot=100)
+    names = [{"Symbol": f"{site.symbol}B"}, {"Symbol": BOND}, {"SecurityID": BOND[:12], "SecurityIDSource": 4}]
+    async with back_office(site), site.trader("BACK") as back:
+        for number, name in enumerate(names):
+            back.trade(f"T{number}", BUYER, SELLER, LastPx="99.50", **{"Symbol": None, **name})
+            identifier = bytes.fromhex((await back.expect("AR", TrdRptStatus=0))[Tag.ExecID])
+            assert (await site.ledger.client.instruction(identifier)).statement.legs[1].amount == 9_950, name
+
+
+async def test_a_resent_trade_with_swapped_sides_is_not_confirmed(site):
+    async with back_office(site), site.trader("BACK") as back:
+        back.trade("T", BUYER, SELLER)
+        await back.expect("AR", TrdRptStatus=0)
+        back.trade("T", BUYER | {"Account": "broker-2"}, SELLER | {"Account": "broker-1"}, header=RESENT)
+        await back.expect("AR", "used before", TrdRptStatus=1)
+
+
+async def test_no_value_blocks_the_requests_after_it(site):
+    far = "99991231"
+    trades = [
+        {"TrdMatchID": "\x02\x7f\xa0"},
+        {"TradeDate": far},
+        {"SettlDate": far},
+        {"TradeDate": far, "SettlDate": far},
+        {"LastQty": 2**64 - 1, "LastPx": "0.01"},
+    ]
+    orders = [
+        {"TimeInForce": 6, "ExpireTime": f"{far}-23:59:60"},
+        {"TimeInForce": 6, "ExpireDate": far},
+        {"OrderQty": 2**64 - 1},
+        {"Price": "184467440737.09"},
+        {"Symbol": "\x02 \xff"},
+        {"Symbol": None, "SecurityID": "\xff" * 12, "SecurityIDSource": 4},
+    ]
+    async with back_office(site), site.trader("BACK") as back:
+        for number, fields in enumerate(trades):
+            back.trade(f"T{number}", BUYER, SELLER, **fields)
+            assert "gateway failed" not in (await back.expect("AR", TradeReportID=f"T{number}")).get(Tag.Text)
+        for number, fields in enumerate(orders):
+            back.order(f"{number:~>64}", "buy", 1, "10", Account="broker-1", **fields)
+            assert "gateway failed" not in (await back.expect("8", ClOrdID=f"{number:~>64}")).get(Tag.Text)
