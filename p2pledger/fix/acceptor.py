@@ -15,6 +15,7 @@ from contextlib import suppress
 from dataclasses import field
 from pathlib import Path
 from typing import Final
+from weakref import WeakKeyDictionary
 
 import trio
 
@@ -29,7 +30,7 @@ from p2pledger.storage.errors import StorageFailed
 _MAX_LOGON_BYTES: Final = 8_192
 _HANDOVER_S: Final = 0.5
 """How long a Logon waits for the session's previous connection to finish closing."""
-_AUTHENTICATION_THREADS: Final = 2
+_AUTHENTICATION_THREADS: Final = 4
 
 _log: Final = logging.getLogger("p2pledger.fix")
 
@@ -89,6 +90,8 @@ class Acceptor:
         self._authenticate, self._tls, self._max_connections = authenticate, tls, max_connections
         self._logon_timeout_s, self._write_timeout_s = logon_timeout_s, write_timeout_s
         self._threads = trio.CapacityLimiter(_AUTHENTICATION_THREADS)
+        self._turns: WeakKeyDictionary[Session, trio.Semaphore] = WeakKeyDictionary()
+        """A session gets half of the threads, so a flood of wrong passwords for it locks no other session out."""
         self._strangers: dict[trio.CancelScope, None] = {}
         """Connections without a session, the oldest first."""
         self._connected: dict[Session, trio.CancelScope] = {}
@@ -101,6 +104,7 @@ class Acceptor:
         key = (settings.begin_string, settings.sender_comp_id, settings.target_comp_id)
         if self._sessions.setdefault(key, session) is not session:
             raise BadConfiguration(f"the FIX session {session.name} is defined twice")
+        self._turns.setdefault(session, trio.Semaphore(_AUTHENTICATION_THREADS // 2))
 
     def remove(self, session: Session) -> None:
         """Log a session out, and refuse its further logons."""
@@ -183,9 +187,11 @@ class Acceptor:
         if self._authenticate is not None:
             certificate = stream.getpeercert(binary_form=True) if isinstance(stream, trio.SSLStream) else None
             credentials = Credentials(fields.get(Tag.Username, ""), fields.get(Tag.Password, ""), certificate)
-            if not await trio.to_thread.run_sync(
-                self._authenticate, session, credentials, limiter=self._threads, abandon_on_cancel=True
-            ):
+            async with self._turns[session]:
+                is_admitted = await trio.to_thread.run_sync(
+                    self._authenticate, session, credentials, limiter=self._threads, abandon_on_cancel=True
+                )
+            if not is_admitted:
                 raise PeerFault(f"its credentials for {session.name} are wrong")
         for _ in range(10):
             if session in self._connected:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 from p2pledger.fix.dictionary import FIX44, FIXT11
 from p2pledger.fix.message import BusinessReason, BusinessReject, Message
@@ -51,12 +51,8 @@ def echo_sessions(store: Store, dictionaries: Path | None, clock: Clock | None =
         files[FIX44] = read_dictionary(dictionaries / "FIX44.xml")
         files[FIXT11] = read_dictionary(dictionaries / "FIX50SP2.xml", dictionaries / "FIXT11.xml")
     echo = Echo(store)
+    options: dict[str, Any] = {"reset_on_logon": True, "confirm_delivery": False, "is_test": True}
     return [
-        Session(
-            Settings(version, COMP_ID, client, files.get(version), reset_on_logon=True, confirm_delivery=False),
-            store,
-            echo,
-            clock,
-        )
+        Session(Settings(version, COMP_ID, client, files.get(version), **options), store, echo, clock)
         for version, client in CLIENTS.items()
     ]

@@ -56,10 +56,6 @@ class Outbound:
         self.last: int | None = 0
         """The last number that this connection may carry; None while it carries whatever is stored."""
 
-    @property
-    def is_resending(self) -> bool:
-        return bool(self._resends)
-
     def _encode(self, message: Message, number: int, time_ms: int) -> bytes:
         stamp = f"34={number}\x01{self._comp_ids}52={format_timestamp(time_ms)}\x01"
         if isinstance(message, _Reopened):

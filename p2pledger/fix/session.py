@@ -16,8 +16,9 @@ An inbound message is checked in this order:
 
 The application then gets each business message once and in order, in the transaction that counts its number.
 
-FIX has no acknowledgements. A message counts as *confirmed* when the counterparty answers a later TestRequest, begins
-an orderly logout, or names a later NextExpectedMsgSeqNum. Only confirmed messages are pruned, or dropped by a reset.
+FIX has no acknowledgements. A message counts as *confirmed* when the counterparty answers a later TestRequest, or
+names a later NextExpectedMsgSeqNum. Only confirmed messages are pruned, or dropped by a reset. A Logout confirms
+nothing, since it may cross a message; so an acceptor sends a TestRequest before its own, and reads on for the answer.
 """
 
 from __future__ import annotations
@@ -58,6 +59,10 @@ _ENTRY_BYTES: Final = 64
 _MAX_NEW_NUMBER: Final = 10**17
 """Leaves room to count on within the 18 digits of an integer field."""
 _MAX_HEARTBEAT_S: Final = 86_400
+_MIN_MESSAGE_BYTES: Final = 2_048
+"""The least MaxMessageSize. Only an answer that repeats a counterparty's own long values is larger."""
+_MIN_RESET_PAUSE_S: Final = 10.0
+"""Between resets within a connection. Each copies all unconfirmed messages, while other sessions wait."""
 _MAX_RESEND_REQUESTS: Final = 3
 _MIN_RESEND_WAIT_S: Final = 10.0
 _TEST_AFTER: Final = 1.2
@@ -132,7 +137,8 @@ class Session:
 
     def _forget_connection(self) -> None:
         self._out.stop()
-        self._was_logged_on = self._is_paused = self._is_testing = False
+        self._was_logged_on = self._is_paused = self._is_testing = self._has_peer_left = False
+        self._reset_s = -inf
         self._heartbeat_s = self._logon_number = 0
         self._sent_s = self._received_s = self._probed_s = self._clock.monotonic_s()
         self._state_deadline_s = inf
@@ -330,6 +336,16 @@ class Session:
             return self._fail(f"HeartBtInt must be from 0 to {_MAX_HEARTBEAT_S}")
         if self.settings.begin_string == FIXT11 and logon[Tag.DefaultApplVerID] != _FIX50SP2:
             return self._fail("DefaultApplVerID must be 9 (FIX 5.0 SP2)")
+        if Tag.MaxMessageSize in logon and 0 < logon.integer(Tag.MaxMessageSize) < _MIN_MESSAGE_BYTES:
+            return self._fail(f"MaxMessageSize must be at least {_MIN_MESSAGE_BYTES}")
+        if Tag.NewPassword in logon:
+            return self._fail("NewPassword is not supported")
+        if logon.flag(Tag.TestMessageIndicator) and not (self.settings.is_test or self.is_initiator):
+            return self._fail("TestMessageIndicator is set, but messages of this session take effect")
+        if self.state is State.ACTIVE:
+            if self._clock.monotonic_s() < self._reset_s + _MIN_RESET_PAUSE_S:
+                return self._fail("The sequence numbers were reset a moment ago")
+            self._reset_s = self._clock.monotonic_s()
         if asks_reset and number != 1:
             return self._fail("MsgSeqNum must be 1 with ResetSeqNumFlag")
         if number < next_in:
@@ -511,8 +527,12 @@ class Session:
                 case "0":
                     if self._probe and message.get(Tag.TestReqID) == f"RECEIVED-{self._probe}":
                         self._out.confirm(self._probe)
+                        if self._has_peer_left:
+                            self.close(self.close_reason)
                 case "1":
                     self._send_admin("0", {Tag.TestReqID: message[Tag.TestReqID]})
+                    if self.state is State.LOGOUT_SENT and self._out.last == self.next_out - 2:
+                        self._out.last = self.next_out - 1  # The answer follows our Logout.
                 case "2":
                     self._receive_resend_request(message)
                 case "4":
@@ -560,12 +580,13 @@ class Session:
         self._out.resend(first, last)
 
     def _receive_logout(self, logout: Message) -> None:
-        # The side that begins a logout must read on until our answer. A text may report a failure, though.
-        if self.state is State.ACTIVE and not self._out.is_resending and Tag.Text not in logout:
-            self._out.confirm(self._log.numbers.written)
         reason = "the counterparty logged out" + (f": {logout[Tag.Text]}" if Tag.Text in logout else "")
         if self.state is State.ACTIVE:
-            self._out.last = self._out.store(Message("5"))
+            self._probe = 0
+            self._log_out("", confirm=True)
+            self.close_reason, self._has_peer_left = reason, True
+            if self._probe:
+                return
         self.close(reason)
 
     # Session messages

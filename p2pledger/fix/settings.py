@@ -41,6 +41,8 @@ class Settings:
     """How many confirmed messages stay available for resends. Unconfirmed messages are never deleted."""
     confirm_delivery: bool = True
     """Send a TestRequest when business messages have been unconfirmed for a heartbeat interval."""
+    is_test: bool = False
+    """Messages have no effect, so a Logon may have TestMessageIndicator."""
 
     # Only an initiator uses the rest.
     heartbeat_s: int = 30

@@ -5,7 +5,8 @@ import ssl
 import subprocess
 import sys
 import threading
-from contextlib import asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 
 import pytest
@@ -21,10 +22,11 @@ from p2pledger.fix.dictionary import FIX44, FIXT11
 from p2pledger.fix.echo import echo_sessions
 from p2pledger.fix.initiator import Disconnected, connect
 from p2pledger.fix.message import Message
+from p2pledger.fix.session import Application, Session
 from p2pledger.fix.settings import Settings
 from p2pledger.fix.store import Store
 from p2pledger.storage.errors import DirectoryInUse, StorageFailed
-from tests.fix.harness import Script, order, report
+from tests.fix.harness import Script, framed, order, report
 
 HOST = "127.0.0.1"
 CLIENT = Settings(FIX44, "TW44", "ISLD", password="right")
@@ -69,6 +71,35 @@ async def test_nothing_is_sent_before_it_is_flushed_and_flushes_are_shared(tmp_p
             assert client.session.next_in == 2
             allowed.set()
             assert await client.receive() == report("a")
+
+
+async def test_wrong_passwords_for_one_session_do_not_delay_another() -> None:
+    checked, released = [], threading.Event()
+
+    def authenticate(session, given):
+        checked.append(given)
+        return given.password == "right" or not released.wait(60)
+
+    async with serving(authenticate=authenticate) as (port, _), AsyncExitStack() as streams:
+        streams.callback(released.set)
+        for _ in range(8):
+            stream = await streams.enter_async_context(await trio.open_tcp_stream(HOST, port))
+            await stream.send_all(framed("35=A|34=1|49=TW44|56=ISLD|554=wrong"))
+        await until(lambda: checked)
+        await assert_echoes(port, OTHER)
+
+
+async def test_a_client_confirms_its_messages_when_it_logs_out() -> None:
+    with Store() as store, trio.fail_after(60):
+        session, listeners = Session(Settings(FIX44, "ISLD", "TW44"), store, Application()), await listen(HOST, 0)
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(Acceptor([session], authenticate=None).serve, listeners)
+            for name in "ab":
+                port = listeners[0].socket.getsockname()[1]
+                async with connect(HOST, port, replace(CLIENT, reset_on_logon=True)) as client:
+                    session.send(report(name))
+                    assert await client.receive() == report(name)
+            nursery.cancel_scope.cancel()
 
 
 async def test_a_failed_flush_stops_the_store(tmp_path, monkeypatch) -> None:

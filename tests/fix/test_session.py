@@ -53,7 +53,7 @@ def test_messages_for_an_absent_client_are_sent_on_request_or_by_next_expected(s
 
 
 @pytest.mark.parametrize(
-    ("ending", "again"), [("lost", "ab"), ("logout", "b"), ("failure", "ab"), ("test request", "b")]
+    ("ending", "again"), [("lost", "ab"), ("logout", "b"), ("crossing logout", "ab"), ("test request", "b")]
 )
 def test_a_reset_carries_over_exactly_the_unconfirmed_messages(script, ending, again) -> None:
     script.session.send(report("a"))
@@ -62,7 +62,9 @@ def test_a_reset_carries_over_exactly_the_unconfirmed_messages(script, ending, a
         assert script.wait(30) == ["1#3 112=RECEIVED-3"]
         script.send("0", 2, "112=RECEIVED-3")
     elif ending != "lost":
-        script.send("5", 2, "58=disk full" * (ending == "failure"))
+        assert script.send("5", 2) == ["1#3 112=RECEIVED-3", "5#4"]
+        script.send("0", 3, "112=RECEIVED-3") if ending == "logout" else script.wait(2)
+        assert (script.session.state, script.session.close_reason) == (State.CLOSING, "the counterparty logged out")
     script.session.disconnected()
     script.session.send(report("b"))
     for _ in range(2):
@@ -88,6 +90,23 @@ def test_our_own_logout_confirms_only_through_a_test_request(script) -> None:
     script.send("5", 2)
     script.session.disconnected()
     assert script.logon(1, "141=Y") == ["A#1", "8#2+ 17=a"]
+
+
+@pytest.mark.parametrize(("field", "name"), [("383=200", "Size"), ("464=Y", "Test"), ("925=x", "NewPassword")])
+def test_a_logon_that_asks_for_something_else_is_refused(field, name) -> None:
+    script = Script(version=FIXT11)
+    with script.store:
+        assert script.logon(1, field) == ["5#1"]
+        assert name in script.last[0][58]
+        script.session.disconnected()
+        assert script.logon(1, "383=4096|464=N") == ["A#2"]
+
+
+def test_a_flood_of_resets_copies_the_unconfirmed_messages_once(script) -> None:
+    script.session.send(report("a"))
+    for _ in range(64):
+        script.session.receive(script.raw("A", 1, "98=0|108=30|141=Y"))
+    assert script.answers() == ["A#1", "8#2+ 17=a", "5#3"]
 
 
 def test_numbers_changed_in_a_nested_transaction_are_stored(tmp_path) -> None:
