@@ -64,8 +64,8 @@ _ALLOCATIONS: Final = f"NoAllocs( AllocAccount IndividualAllocID {_NESTED_PARTIE
 _REQUEST: Final = f"ClOrdID! SecondaryClOrdID Account {_PARTIES} {_INSTRUMENT} Side!"
 _TERMS: Final = """OrderQty CashOrderQty Price StopPx Currency TimeInForce ExpireDate ExpireTime ExecInst HandlInst
     MinQty MaxFloor 5:DisplayQty OrderCapacity SettlType SettlDate TradeDate SettlCurrency PriceType QtyType CashMargin
-    LocateReqd ForexReq SelfMatchPreventionInstruction"""
-_ORDER: Final = f"""{_REQUEST} TransactTime! OrdType! {_TERMS} ExDestination {_ALLOCATIONS}
+    5:SelfMatchPreventionInstruction"""
+_ORDER: Final = f"""{_REQUEST} TransactTime! OrdType! {_TERMS} LocateReqd ForexReq ExDestination {_ALLOCATIONS}
     NoTradingSessions( TradingSessionID TradingSessionSubID ) {_TEXT}"""
 _SIDE: Final = f"""SecondaryOrderID ClOrdID {_PARTIES} Account OrderCapacity Commission CommType NetMoney
     AccruedInterestAmt 5:AggressorIndicator NoAllocs( AllocAccount IndividualAllocID AllocQty )"""
