@@ -2,6 +2,9 @@
 
 The stream has final blocks only. A page of it, the reports that it causes and its cursor are one transaction of the
 store, so each execution is reported once, however often the gateway dies.
+
+A store that was restored or lost lacks some requests. An order's identifier derives from its session and its ClOrdID,
+which is its reference on the ledger, so its next execution is enough to write its rows again.
 """
 
 from __future__ import annotations
@@ -17,7 +20,7 @@ from p2pledger.fix.gateway.config import ALL, Right
 from p2pledger.fix.gateway.fields import ISIN, NO_SYMBOL, wire_text
 from p2pledger.fix.gateway.market import Market
 from p2pledger.fix.gateway.orders import GOOD_TILL_DATE, LIMIT, TIMES_IN_FORCE
-from p2pledger.fix.gateway.records import Order, Request, packed, unpacked
+from p2pledger.fix.gateway.records import Order, Request, State, packed, unpacked
 from p2pledger.fix.gateway.reports import (
     CANCELED,
     EXPIRED,
@@ -31,11 +34,12 @@ from p2pledger.fix.gateway.reports import (
     explained,
     terms_of,
 )
+from p2pledger.fix.gateway.rounds import salt_of
 from p2pledger.fix.gateway.tenant import Tenant
 from p2pledger.fix.message import Message, Value, format_timestamp
 from p2pledger.fix.tags import Tag
-from p2pledger.primitives.market.trading import Side
-from p2pledger.primitives.names import isin_is_valid
+from p2pledger.primitives.market.trading import EnterTradingOrder, Side
+from p2pledger.primitives.names import isin_is_valid, object_id
 from p2pledger.primitives.reasons import Reason
 
 _EXEC_TYPES: Final = {"accepted": NEW, "replaced": REPLACED, "fill": TRADE, "cancelled": CANCELED, "expired": EXPIRED}
@@ -69,6 +73,7 @@ class Follower:
             if Right.DROP_COPY in config.rights
         }
         """For each drop-copy session, the value of Account by account. Under the empty account stands ``ALL``."""
+        self._trading = [name for name, config in tenant.configs.items() if Right.ORDERS in config.rights]
 
     async def run(self) -> None:
         market, cursor = self._market, self._records.cursor(self._account)
@@ -89,6 +94,8 @@ class Follower:
         if account != self._account and not self._market.is_venue:
             return
         order, request = self._owner_of(execution)
+        if request is None and (order is None or execution.replaces) and self._recover(execution, order):
+            order, request = self._owner_of(execution)
         if order is None and not self._copies:
             return
         is_own, kind = order is not None, _EXEC_TYPES[execution.kind]
@@ -144,6 +151,44 @@ class Follower:
             return found, None
         cancels = (each for each in records.unanswered(found.number) if each.type == "F")
         return found, next((each for each in cancels if each.transaction_id == execution.transaction), None)
+
+    def _session_of(self, execution: Execution) -> str | None:
+        """Return the session whose ClOrdID gives the identifier of an execution's trading order."""
+        is_signer = execution.is_by_venue or execution.account == self._account.hex()
+        for name in self._trading if is_signer and execution.reference else ():
+            salt = salt_of(name, Tag.ClOrdID, execution.reference)
+            if object_id(EnterTradingOrder.code, self._account, salt) == execution.order:
+                return name
+        return None
+
+    def _recover(self, execution: Execution, replaced: Order | None) -> bool:
+        """Store the request of a session's trading order that the store lacks. Return whether it did."""
+        if (session := self._session_of(execution)) is None or (replaced and replaced.session != session):
+            return False
+        records, market, tenant = self._records, self._market, self._tenant.config.comp_id
+        account, terms = bytes.fromhex(execution.account), _terms_on_ledger(execution)
+        texts = (
+            x for x, name in self._tenant.configs[session].accounts.items() if market.accounts.get(name) == account
+        )
+        terms[Tag.Account] = next(texts, None) or wire_text(market.name_of(account))
+        kind, request = "G" if replaced else "D", records.named(session, Tag.ClOrdID, execution.reference)
+        if request is None:
+            request = Request(records.next_number(), tenant, session, Tag.ClOrdID, execution.reference, b"", 0, b"")
+            request.type, request.chain = kind, replaced.number if replaced else request.number
+        elif request.type != kind or (replaced and request.chain != replaced.number):
+            return False  # Since the loss, the client has used this ClOrdID for another request.
+        is_answer = execution.kind in ("accepted", "replaced")
+        if not (is_answer and request.message and request.state == State.QUEUED):
+            request.message = packed(Message(kind, {**terms.values, Tag.ExDestination: execution.venue}))
+        request.state = State.EXECUTED if is_answer else State.ANSWERED
+        request.account, request.record, request.answer = account, execution.order, b""
+        records.save(request)
+        if replaced is None:
+            if execution.replaces:
+                terms[Tag.ClOrdID] = wire_text(execution.replaced_reference) or execution.reference
+            order_id = (execution.replaces or execution.order).hex()
+            records.save(Order(request.number, tenant, session, order_id, packed(terms), current=execution.order))
+        return True
 
     def _foreign(self, execution: Execution) -> Order:
         """Return an order that did not come by FIX. Its OrderID also stays the same over replacements."""

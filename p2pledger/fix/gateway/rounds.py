@@ -23,6 +23,7 @@ from __future__ import annotations
 import logging
 import os
 from collections.abc import Sequence
+from contextlib import closing, suppress
 from dataclasses import replace
 from hashlib import sha256
 from typing import Final
@@ -30,6 +31,7 @@ from typing import Final
 import trio
 
 from p2pledger.api.client import Outcome
+from p2pledger.api.executions import Executions
 from p2pledger.fix.gateway.fields import Cause, Refusal, isin_of, refusal_of, symbol_of
 from p2pledger.fix.gateway.market import Market
 from p2pledger.fix.gateway.orders import trading_order
@@ -50,6 +52,7 @@ from p2pledger.primitives.responses.views import InstructionStatement
 
 MAX_ROUND: Final = 512
 _PATIENCE_S: Final = 3_600.0
+_CATCH_UP_S: Final = 20.0
 _GONE: Final = (Reason.UNKNOWN_TRADING_ORDER, Reason.TRADING_ORDER_ENDED)
 
 _log: Final = logging.getLogger("p2pledger.fix")
@@ -107,6 +110,8 @@ class Rounds:
                 is_ours = isinstance(error, P2PLedgerError)
                 _log.warning("%s: request %s failed: %s", self._session, request.reference, error, exc_info=not is_ours)
                 refused.append((request, Refusal(Cause.OTHER, f"the gateway failed: {error}")))
+        if any(refusal.cause is Cause.STALE for _, refusal in refused):
+            await self._wait_for_streams()
         if made:
             draft = await market.client.draft([made[0][1]], market.party)
             drafts = [replace(draft, salt=os.urandom(16), operations=(operation,)) for _, operation in made]
@@ -114,7 +119,12 @@ class Rounds:
                 lambda: [each.sign([self._keypair]) for each in drafts], abandon_on_cancel=True
             )
         with self._tenant.store.transaction():
+            # Meanwhile the stream may have answered some, if the store was restored.
+            still_queued = {each.number for each in self._records.waiting(self._session, State.QUEUED, MAX_ROUND)}
+            refused = [each for each in refused if each[0].number in still_queued]
             for number, (request, _) in enumerate(made):
+                if request.number not in still_queued:
+                    continue
                 try:
                     request.transaction_id = SignedTransaction.decode(signed[number]).id
                 except PeerFault as fault:
@@ -125,6 +135,19 @@ class Rounds:
             for request, refusal in refused:
                 request.record = b""
                 self._tenant.refuse(request, refusal)
+
+    async def _wait_for_streams(self) -> None:
+        """Let the streams catch up before a refusal: they may bring the order, if a restored store has missed it."""
+        market, names = self._market, self._config.accounts.values()
+        with trio.move_on_after(_CATCH_UP_S), suppress(P2PLedgerError):
+            height = await market.client.final_height()
+            for account in [market.party] if market.is_venue else [market.accounts[name] for name in names]:
+                while cursor := self._records.cursor(account):
+                    rest = Executions(market.client, market.names_of_assets, account.hex(), "", cursor, height)
+                    with closing(rest):
+                        if not await rest.page():
+                            break
+                    await trio.sleep(_CATCH_UP_S / 100)
 
     def _head(self, order: Order) -> bytes:
         """Return the order's newest trading order, even if the stream has not brought it yet; empty if it has ended."""
@@ -176,6 +199,8 @@ class Rounds:
     async def _submit(self, signed: Sequence[Request]) -> None:
         market = self._market
         outcomes = await market.client.submit_and_wait([each.signed for each in signed], timeout_s=_PATIENCE_S)
+        if any(outcome.code == Reason.IDENTIFIER_USED for outcome in outcomes):
+            await self._wait_for_streams()
         instructions = {
             request.number: await find_instruction(market, request.record or request.target)
             for request, outcome in zip(signed, outcomes, strict=True)

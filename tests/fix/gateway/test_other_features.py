@@ -1,9 +1,12 @@
 """The gateway with lost stores, old resends, books in percent and values at the ledger's limits."""
 
+import shutil
 from datetime import UTC, datetime, timedelta
 
 import pytest
+import trio
 
+from p2pledger.fix.gateway.rounds import Rounds
 from p2pledger.fix.settings import Clock
 from p2pledger.fix.store import Store
 from p2pledger.fix.tags import Tag
@@ -77,3 +80,52 @@ async def test_no_value_blocks_the_requests_after_it(site):
         for number, fields in enumerate(orders):
             back.order(f"{number:~>64}", "buy", 1, "10", Account="broker-1", **fields)
             assert "gateway failed" not in (await back.expect("8", ClOrdID=f"{number:~>64}")).get(Tag.Text)
+
+
+@pytest.mark.parametrize("party", [VENUE, "broker-1"])
+async def test_a_restored_store_recovers_the_orders_that_it_lacks(site, party):
+    tenant = site.tenant(party, session("ONE", {"MINE": "broker-1"}), venue=VENUE)
+    async with site.gateway(tenant), site.trader("ONE", party) as one:
+        one.order("A", "buy", 10, "9")
+        await one.report("A", "0", "0", 0, 10)
+    shutil.copytree(site.folder / "store", site.folder / "backup")
+    async with site.gateway(tenant), site.trader("ONE", party, reset_on_logon=True) as one:
+        one.replace("B", "A", "buy", 20, "9")
+        one.order("C", "buy", 10, "10")
+        await one.report("B", "5", "0", 0, 20)
+        new = await one.report("C", "0", "0", 0, 10)
+    await site.enter("broker-2", "sell", 4, "10")
+    async with site.gateway(tenant, store="backup"), site.trader("ONE", party, reset_on_logon=True) as one:
+        await one.report("B", "5", "0", 0, 20, OrigClOrdID="A")
+        await one.report("C", "0", "0", 0, 10, ExecID=new[Tag.ExecID], Account="MINE")
+        await one.report("C", "F", "1", 4, 6, OrderID=new[Tag.OrderID])
+        one.order("C", "buy", 10, "10", header=RESENT)
+        await one.report("C", "8", "1", 4, 6, OrdRejReason=6)
+        one.cancel("D", "B", "buy")
+        await one.report("D", "4", "4", 0, 0, OrigClOrdID="B")
+    async with site.gateway(tenant, store="lost"), site.trader("ONE", party) as one:
+        await site.enter("broker-2", "sell", 1, "10")
+        await one.report("C", "F", "1", 5, 5, OrderID=new[Tag.OrderID])
+        one.replace("E", "C", "buy", 6, "9")
+        one.cancel("F", "E", "buy")
+        await one.report("E", "5", "1", 5, 1)
+        await one.report("F", "4", "4", 5, 0)
+
+
+async def test_a_request_that_a_restored_store_has_queued_is_not_refused_as_a_duplicate(site, monkeypatch):
+    tenant = site.tenant("broker-1", session("ONE", ["broker-1"]), venue=VENUE)
+
+    async def idle(_):
+        await trio.sleep_forever()
+
+    with monkeypatch.context() as patch:
+        patch.setattr(Rounds, "run", idle)
+        async with site.gateway(tenant), site.trader("ONE", "broker-1") as one:
+            one.order("A", "buy", 10, "10")
+            await one.expect_nothing_more()
+    shutil.copytree(site.folder / "store", site.folder / "backup")
+    for store in ("store", "backup"):
+        async with site.gateway(tenant, store=store), site.trader("ONE", "broker-1", reset_on_logon=True) as one:
+            await one.report("A", "0", "0", 0, 10)
+            one.order("B" + store, "buy", 1, "9", TimeInForce=4)
+            await one.report("B" + store, "4", "4", 0, 0)
