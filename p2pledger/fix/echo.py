@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, Final
 
@@ -25,8 +24,9 @@ class Echo(Application):
         with store.transaction() as db:
             db.execute("CREATE TABLE IF NOT EXISTS echoed (session, id, PRIMARY KEY (session, id)) WITHOUT ROWID")
 
-    def on_reset(self, session: Session, undelivered: Iterator[Message]) -> None:
+    def on_reset(self, session: Session) -> bool:
         session.store.db.execute("DELETE FROM echoed WHERE session = ?", (session.name,))
+        return False
 
     def on_message(self, session: Session, message: Message) -> None:
         if message.type not in ("D", "d"):

@@ -15,7 +15,7 @@ from p2pledger.fix.codec import encode, frame
 from p2pledger.fix.dictionary import Dictionary
 from p2pledger.fix.message import ADMIN_TYPES, Message, format_timestamp
 from p2pledger.fix.settings import Clock, Settings
-from p2pledger.fix.store import SessionLog, StoredMessage
+from p2pledger.fix.store import Numbers, SessionLog, StoredMessage
 from p2pledger.fix.tags import Tag
 
 _CHUNK_BYTES: Final = 65_536
@@ -27,17 +27,8 @@ _GAP_FILLED: Final = ADMIN_TYPES - {"3"}
 """A Reject is the only session message that is sent again."""
 _STAMPED: Final = frozenset({8, 9, 34, 35, 43, 49, 52, 56, 122})
 """The header fields that only the session sets."""
-
-
-class _Reopened(Message):
-    """A stored message that is sent again from its bytes, since a dictionary may not know all of its groups."""
-
-    __slots__ = ("encoded",)
-
-    def __init__(self, message: Message, raw: bytes) -> None:
-        super().__init__(message.type, message, message.header)
-        encoded = raw[:-7].partition(b"\x0152=")[2].partition(b"\x01")[2].decode("latin-1")
-        self.encoded = "97=Y\x01" + encoded.removeprefix("97=Y\x01").removeprefix("97=N\x01")
+_CARRIED: Final = "+"
+"""Precedes the type of a message from before a reset. Its stored frame still has the old number."""
 
 
 class Outbound:
@@ -56,16 +47,15 @@ class Outbound:
         self.last: int | None = 0
         """The last number that this connection may carry; None while it carries whatever is stored."""
 
+    def _stamp(self, number: int, time_ms: int) -> str:
+        return f"34={number}\x01{self._comp_ids}52={format_timestamp(time_ms)}\x01"
+
     def _encode(self, message: Message, number: int, time_ms: int) -> bytes:
-        stamp = f"34={number}\x01{self._comp_ids}52={format_timestamp(time_ms)}\x01"
-        if isinstance(message, _Reopened):
-            stamp += message.encoded
-            message = Message(message.type)
-        elif message.header.values:
-            # PossResend comes first, where a reopened message finds it.
+        if message.header.values:
+            # PossResend comes first, where ``_frame`` finds it.
             header = {Tag.PossResend.value: message.header.values.get(Tag.PossResend), **message.header.values}
             message = Message(message.type, message, {tag: header[tag] for tag in header if tag not in _STAMPED})
-        return encode(self._settings.begin_string, message, stamp, self._dictionary.data_fields)
+        return encode(self._settings.begin_string, message, self._stamp(number, time_ms), self._dictionary.data_fields)
 
     def store(self, message: Message) -> int:
         """Number and store a message, and return its number."""
@@ -108,7 +98,8 @@ class Outbound:
         chunk, first, now_ms = bytearray(), self._next, self._clock.utc_ms()
         for stored in self._log.messages(first, last):
             # After a long wait the first SendingTime would be refused as inaccurate.
-            chunk += self._again(stored.frame) if now_ms - stored.time_ms > _STALE_MS else stored.frame
+            raw = self._frame(stored)
+            chunk += self._again(raw) if now_ms - stored.time_ms > _STALE_MS else raw
             if len(chunk) >= _CHUNK_BYTES:
                 last = stored.number
                 break
@@ -125,7 +116,7 @@ class Outbound:
                 last = stored.number - 1
                 break
             if stored.type not in _GAP_FILLED:
-                chunk += self._gap_fill(position, stored.number) + self._again(stored.frame)
+                chunk += self._gap_fill(position, stored.number) + self._again(self._frame(stored))
                 position = stored.number + 1
         self._note_written(first, last)
         return bytes(chunk + self._gap_fill(position, last + 1))
@@ -149,8 +140,8 @@ class Outbound:
         if last > written and (first <= written + 1 or not any(self._business(written + 1, first - 1))):
             self._log.update(written=last)
 
-    def _business(self, first: int, last: int, resets: int | None = None) -> Iterator[StoredMessage]:
-        return (each for each in self._log.messages(first, last, resets) if each.type not in ADMIN_TYPES)
+    def _business(self, first: int, last: int) -> Iterator[StoredMessage]:
+        return (each for each in self._log.messages(first, last) if each.type not in ADMIN_TYPES)
 
     def has_unconfirmed(self) -> bool:
         """Return whether a business message is not known to have arrived."""
@@ -169,16 +160,23 @@ class Outbound:
         numbers = self._log.numbers
         self._log.update(confirmed=min(numbers.confirmed, first - 1), written=min(numbers.written, first - 1))
 
-    def reset(self) -> Iterator[Message]:
-        """Restart both sequence numbers. Return the unconfirmed business messages, marked as PossResend.
-
-        They can be read until the log is pruned.
-        """
+    def reset(self) -> Numbers:
+        """Restart both sequence numbers, and return the old ones for ``carry_over``."""
         old = self._log.numbers
         self._log.update(resets=old.resets + 1, next_in=1, next_out=1, written=0, confirmed=0)
-        return (self._reopen(each.frame) for each in self._business(old.confirmed + 1, old.next_out - 1, old.resets))
+        return old
 
-    def _reopen(self, raw: bytes) -> Message:
-        message, _ = self._dictionary.read(raw)
-        message.header[Tag.PossResend] = True
-        return _Reopened(message, raw)
+    def carry_over(self, old: Numbers) -> None:
+        """Send the business messages that were unconfirmed at a reset again, with PossResend.
+
+        They may be millions, and other sessions wait. So the store copies them, and ``_frame`` renumbers each later.
+        """
+        self._log.copy_unconfirmed(old, ADMIN_TYPES, _CARRIED, self._clock.utc_ms())
+
+    def _frame(self, stored: StoredMessage) -> bytes:
+        if not stored.type.startswith(_CARRIED):
+            return stored.frame
+        rest = stored.frame[:-7].partition(b"\x0152=")[2].partition(b"\x01")[2]
+        rest = rest.removeprefix(b"97=Y\x01").removeprefix(b"97=N\x01")
+        head = f"35={stored.type.removeprefix(_CARRIED)}\x01{self._stamp(stored.number, stored.time_ms)}97=Y\x01"
+        return frame(self._settings.begin_string, head.encode("latin-1") + rest)

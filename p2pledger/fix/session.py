@@ -46,7 +46,7 @@ from p2pledger.fix.message import (
 from p2pledger.fix.outbound import Outbound
 from p2pledger.fix.settings import Clock, Settings
 from p2pledger.fix.standard import standard_dictionary
-from p2pledger.fix.store import Store
+from p2pledger.fix.store import Numbers, Store
 from p2pledger.fix.tags import Tag
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.storage.errors import StorageFailed
@@ -103,15 +103,12 @@ class Application:
     def on_logout(self, session: Session) -> None:
         """The connection of a logged-on session has ended, for ``session.close_reason``."""
 
-    def on_reset(self, session: Session, undelivered: Iterator[Message]) -> None:
-        """The sequence numbers have restarted. ``undelivered`` yields the business messages that may not have arrived.
+    def on_reset(self, session: Session) -> bool:
+        """The sequence numbers have restarted. Return whether to send the unconfirmed business messages again.
 
-        Each has PossResend set, and is deleted unless it is sent again now; to change one, send a copy. By default an
-        acceptor sends them all, so that no report is lost, and an initiator none, since its orders may be stale.
+        By default an acceptor does, so that no report is lost, and an initiator does not: its orders may be stale.
         """
-        if not session.is_initiator:
-            for message in undelivered:
-                session.send(message)
+        return not session.is_initiator
 
     async def ready(self, session: Session) -> None:
         """Wait until more messages are welcome. A connection awaits this before each batch of at most 64."""
@@ -203,10 +200,10 @@ class Session:
         settings = self.settings
         self._heartbeat_s = settings.heartbeat_s
         with self.store.transaction():
-            undelivered = self._out.reset() if settings.reset_on_logon else None
+            old = self._out.reset() if settings.reset_on_logon else None
             credentials: dict[int, Value] = {Tag.Username: settings.username, Tag.Password: settings.password}
             self._send_logon(settings.reset_on_logon, settings.send_next_expected, credentials)
-            self._carry_over(undelivered)
+            self._carry_over(old)
 
     def accept(self, raw: bytes) -> None:
         """Begin a connection as the acceptor, with its first frame. The caller has authenticated the sender."""
@@ -354,9 +351,9 @@ class Session:
         if expected is not None and not 1 <= expected <= next_out + resets:
             return self._fail(f"NextExpectedMsgSeqNum is {expected}, but the next message is {next_out}")
 
-        undelivered = None
+        old = None
         if resets:
-            undelivered, expected = self._out.reset(), expected and 1
+            old, expected = self._out.reset(), expected and 1
             self._forget_numbers()
         if number == next_in:
             self._count(number)
@@ -376,7 +373,7 @@ class Session:
             self._request_resend(
                 is_implied=expected is not None and (not is_answer or self.settings.send_next_expected)
             )
-        self._carry_over(undelivered)
+        self._carry_over(old)
         if not self._was_logged_on:
             self._was_logged_on = True
             _log.info("%s: logged on", self.name)
@@ -394,9 +391,10 @@ class Session:
         }
         self._logon_number = self._out.send_first(Message("A", body))
 
-    def _carry_over(self, undelivered: Iterator[Message] | None) -> None:
-        if undelivered is not None:
-            self.application.on_reset(self, undelivered)
+    def _carry_over(self, old: Numbers | None) -> None:
+        if old is not None:
+            if self.application.on_reset(self):
+                self._out.carry_over(old)
             self._log.prune(0)
 
     # Sequencing

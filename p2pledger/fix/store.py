@@ -18,7 +18,7 @@ from __future__ import annotations
 
 import os
 import sqlite3
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Final, NamedTuple, Self
@@ -211,17 +211,28 @@ class SessionLog:
         )
         self._store.set_numbers(self, Numbers(resets, next_in, number + 1, written, confirmed))
 
-    def messages(self, first: int, last: int, resets: int | None = None) -> Iterator[StoredMessage]:
+    def messages(self, first: int, last: int) -> Iterator[StoredMessage]:
         """Yield the stored messages of a range of numbers, reading a few at a time."""
-        resets = self.numbers.resets if resets is None else resets
         while rows := self._store.db.execute(
             "SELECT number, type, time_ms, frame FROM fix_messages "
             "WHERE session = ? AND resets = ? AND number BETWEEN ? AND ? ORDER BY number LIMIT 64",
-            (self.id, resets, first, last),
+            (self.id, self.numbers.resets, first, last),
         ).fetchall():
             yield from map(StoredMessage._make, rows)
             if (first := rows[-1][0] + 1) > last:
                 return
+
+    def copy_unconfirmed(self, old: Numbers, omitted: Collection[str], mark: str, time_ms: int) -> None:
+        """Append the unconfirmed messages from before a reset, but for the ``omitted`` types. ``mark`` leads a type."""
+        numbers = self.numbers
+        copied = self._store.db.execute(
+            "INSERT INTO fix_messages "
+            "SELECT session, ?1, ?2 + row_number() OVER (ORDER BY number), ?3 || ltrim(type, ?3), ?4, frame "
+            "FROM fix_messages WHERE session = ?5 AND resets = ?6 AND number > ?7 "
+            f"AND type NOT IN ({', '.join('?' * len(omitted))})",
+            (numbers.resets, numbers.next_out - 1, mark, time_ms, self.id, old.resets, old.confirmed, *omitted),
+        )
+        self.update(next_out=numbers.next_out + copied.rowcount)
 
     def prune(self, last: int) -> None:
         """Delete the messages up to number ``last``, and all from before the latest reset."""

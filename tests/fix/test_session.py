@@ -73,6 +73,14 @@ def test_a_reset_carries_over_exactly_the_unconfirmed_messages(script, ending, a
         script.session.disconnected()
 
 
+def test_a_message_that_a_reset_carried_over_can_be_resent(script) -> None:
+    script.session.send(report("a", header={97: "N", 57: "DESK"}))
+    script.session.disconnected()
+    assert script.logon(1, "141=Y") == ["A#1", "8#2+ 17=a"]
+    assert script.send("2", 2, "7=2|16=0") == ["8#2*+ 17=a"]
+    assert (script.last, script.last[0].header[57]) == ([report("a")], "DESK")
+
+
 def test_a_logout_does_not_confirm_what_was_never_sent(script) -> None:
     script.session.disconnected()
     script.session.send(report("a"))
