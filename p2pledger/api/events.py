@@ -50,7 +50,7 @@ from p2pledger.primitives.responses.history import (
     Position,
 )
 from p2pledger.primitives.schema.fields import Account, AssetName
-from p2pledger.primitives.schema.forms import operation_name, reader_of
+from p2pledger.primitives.schema.forms import form_of, operation_name, reader_of
 
 __all__ = ["Changed", "Event", "Events", "Moved", "events_of", "position_of"]
 
@@ -390,5 +390,5 @@ def _operation_named(code: int) -> str:
 
 
 def read_entry(schema: type[Any], fields: Sequence[Value]) -> Any:
-    """Validate the fields of an entry that an index has sent."""
-    return reader_of(schema)(Fields(tuple(fields), what="entry", count=len(fields)))
+    """Validate the fields of an entry that an index has sent. A later release may have added some."""
+    return reader_of(schema)(Fields(tuple(fields), what="entry", count=max(len(fields), len(form_of(schema)))))
