@@ -51,6 +51,7 @@ _CAUSES: Final[Mapping[int, Cause]] = {
     Reason.IDENTIFIER_USED: Cause.DUPLICATE,
     Reason.UNKNOWN_ACCOUNT: Cause.ACCOUNT,
     Reason.LATE: Cause.TOO_LATE,
+    Reason.WRONG_TIME: Cause.TOO_LATE,
     Reason.TRADING_ORDER_ENDED: Cause.TOO_LATE,
     Reason.UNKNOWN_TRADING_ORDER: Cause.TOO_LATE,
     Reason.UNKNOWN_INSTRUCTION: Cause.UNKNOWN_RECORD,

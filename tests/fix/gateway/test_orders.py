@@ -60,7 +60,7 @@ async def test_times_in_force_and_market_orders(site):
         await one.report("MKT", "4", "4", 10, 0, AvgPx=10)
         now_ms = time.time_ns() // 1_000_000
         one.order("PAST", "buy", 1, "9", TimeInForce=6, ExpireTime=format_timestamp(now_ms - 60_000))
-        await one.report("PAST", "8", "8", 0, 0, "late", OrdRejReason=4)
+        await one.report("PAST", "8", "8", 0, 0, "wrong_time", OrdRejReason=4)
         one.order("GTD", "buy", 1, "9", TimeInForce=6, ExpireDate="20991231")
         one.order("GTC", "buy", 1, "9", TimeInForce=1)
         one.order("DAY", "buy", 1, "9")

@@ -98,7 +98,7 @@ def test_immediate_orders():
         (bid("carol", 100, 111), "off_limits", "price limits 0.90 to 1.10"),
         (bid("carol", 100, 89), "off_limits", "price limits 0.90 to 1.10"),
         (bid("carol", 100, 0), "bad_trading_order", "without a price: ioc or fok, in continuous trading"),
-        (bid("carol", 100, 100, expires_ms=1), "late", "expiry of the trading order"),
+        (bid("carol", 100, 100, expires_ms=1), "wrong_time", "the expiry has passed"),
         (replace(bid("carol", 100, 100), book=bytes(32)), "unknown_book", ""),
     ],
 )

@@ -96,7 +96,7 @@ class EnterTradingOrderRule:
     changes     the reserve moves from free to escrowed; each fill delivers both legs; the rest waits in the book or is
                 released; a replaced order ends; orders that it meets and that may not fill are cancelled
     refuses     unknown_book, not_permitted, block_full, book_closed, inactive, quarantined, unapproved_money,
-                venue_off, expelled, identifier_used, zero_amount, bad_trading_order, off_limits, late,
+                venue_off, expelled, identifier_used, zero_amount, bad_trading_order, off_limits, wrong_time,
                 unknown_trading_order, trading_order_ended, overflow, insufficient_free, not_filled, self_trade,
                 over_limit, the guards
     """
@@ -173,7 +173,7 @@ def _require_sound(books: Books, place: BlockContext, operation: EnterTradingOrd
     if operation.expires_ms and operation.time_in_force in _IMMEDIATE:
         raise Refused(Reason.BAD_TRADING_ORDER, "an immediate order has no expiry")
     if 0 < operation.expires_ms < place.time_ms:
-        raise Refused(Reason.LATE, "expiry of the trading order")
+        raise Refused(Reason.WRONG_TIME, "the expiry has passed")
 
 
 def _replace(book: OrderBook, old: Resting, order: TradingOrder) -> TradingOrder:
