@@ -92,6 +92,14 @@ def test_refused_rows_are_named_and_the_others_keep_their_order(replay):
     }
 
 
+@pytest.mark.parametrize(
+    ("row", "code"), [("new,B,buy,10,200,fok", 0), ("new,B,buy,10.001,1,", 1), ("cancel,S,,,50,", 1)]
+)
+def test_the_exit_code_says_whether_the_ledger_agrees_with_the_file(replay, row, code):
+    done = replay(HEADER.replace("\n", ",time_in_force\n") + f"new,S,sell,10,100,\n{row}\n")
+    assert done.exit_code == code, done.stderr
+
+
 def test_an_order_that_needs_several_blocks_keeps_its_row_and_its_place(replay):
     asks = "".join(f"new,S{number},sell,10,1\n" for number in range(300))
     done = replay(

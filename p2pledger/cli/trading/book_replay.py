@@ -61,7 +61,8 @@ def replay(
     """Run a file of orders through the ledger's rules on a new, empty book, and print the trades.
 
     The file has the columns action (new, cancel, call or uncross), order, side, price and quantity, and may have row
-    and time_in_force. Rows that the ledger refuses are reported with the reason, and the replay goes on.
+    and time_in_force. Rows that the ledger refuses are reported with the reason, and the replay goes on;
+    the exit code is then 1.
 
     \b
     Example: p2pledger book replay orders.csv --auction shanghai --tick 0.01 --reference 1795.00 --csv
@@ -231,5 +232,6 @@ def _report(result: Replayed, rows: Sequence[Row], validators: int) -> None:
     where = f" on {counted(validators, 'validator')}" if validators else ""
     counts = f"{counted(len(rows), 'row')}, {len(result.refused):,} refused, {counted(len(result.trades), 'trade')}"
     say(f"{counts}{where}; the accounts {'do not ' * bool(result.findings)}balance")
-    if result.findings:
+    # A killed fill-or-kill order is a result like any other, and no disagreement with the file.
+    if result.findings or result.differences or any(each.reason != "not_filled" for each in result.refused):
         raise SystemExit(ExitCode.FAILED)
