@@ -6,7 +6,9 @@ prefix of its identifier, or the own reference of an open order of the acting ac
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Mapping
+import re
+from collections.abc import Awaitable, Callable, Iterable, Mapping
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, TypeVar
@@ -15,18 +17,20 @@ from p2pledger.api.connection import RequestFailed
 from p2pledger.api.prefixes import ambiguous, is_prefix, is_whole
 from p2pledger.api.retired import past_identifiers
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.market.trading import MAX_SYMBOL_BYTES
+from p2pledger.primitives.market.trading import MAX_SYMBOL_BYTES, EnterTradingOrder, HaltBook, SetBookPhase
 from p2pledger.primitives.names import asset_id, asset_text
-from p2pledger.primitives.notation.values import Names, field_value
+from p2pledger.primitives.notation.values import NamedBook, Names, field_value
 from p2pledger.primitives.responses.trading import BookLine, BookList, Traders, TradingOrderLine, TradingOrders
 from p2pledger.primitives.schema.fields import Account, Reference, Text
 from p2pledger.primitives.text.amounts import units_of
 
 if TYPE_CHECKING:
     from p2pledger.api.queries import Questions, Viewed
+    from p2pledger.primitives.schema.forms import Operation
 
 _Page = TypeVar("_Page", BookList, TradingOrders, Traders)
 _INHERITED: Final = ("side", "quantity", "price", "time_in_force", "expires_ms", "self_trade", "reference")
+_KEPT_TERMS: Final = ("buy_lot", "quoted_per", "price_limit", "auction_rule", "members_only", "calendar")
 
 
 async def all_pages(ask: Callable[..., Awaitable[Viewed[_Page]]]) -> Viewed[_Page]:
@@ -100,6 +104,17 @@ async def _book_line(client: Questions, identifier: bytes) -> BookLine:
         raise InvalidInput(refusal.what, code=refusal.code) from None
 
 
+async def with_books(client: Questions, names: Names, operations: Iterable[Operation]) -> Names:
+    """Return ``names``, able to describe the books of these operations. An unknown book stays an identifier."""
+    books = dict(names.order_books)
+    named = {one.book for one in operations if isinstance(one, EnterTradingOrder | SetBookPhase | HaltBook)}
+    for identifier in named - books.keys():
+        with suppress(InvalidInput):
+            line = await _book_line(client, identifier)
+            books[identifier] = NamedBook(book_name(names, line), line.security, line.money, line.quoted_per)
+    return replace(names, order_books=books) if named else names
+
+
 async def trading_order_named(client: Questions, names: Names, name: str | bytes, account: bytes = b"") -> bytes:
     """Return the identifier of a trading order. A reference is looked for among the open orders of ``account``.
 
@@ -133,10 +148,12 @@ async def with_trading_fields(
     """Return the fields of an operation with whole identifiers, and the quantity in smallest units.
 
     ``by`` defaults to the book's venue, or to the account of the order that is cancelled or replaced. A replacement
-    keeps the terms that it does not give. Other operations keep their fields.
+    keeps the terms that it does not give, and so does a change of a book. Other operations keep their fields.
     """
     given = dict(fields)
     match operation.replace("-", "_"):
+        case "set_book":
+            return await _with_present_terms(client, names, given)
         case "set_book_phase" | "halt_book" if "book" in given:
             book = await book_named(client, names, given["book"])
             return {"by": book.venue, **given, "book": book.book}
@@ -152,6 +169,21 @@ async def with_trading_fields(
                 given["book"] = book.book
                 if "quantity" in given:
                     given["quantity"] = f"{_units(given['quantity'], book)} units"
+    return given
+
+
+async def _with_present_terms(client: Questions, names: Names, given: dict[str, Any]) -> dict[str, Any]:
+    """The operation states all terms, so a change of the tick alone would drop the price limit and the membership."""
+    timetable = given.get("timetable")
+    if isinstance(timetable, str) and re.match(r" *[0-9:]+ +[A-Za-z]", timetable):  # As 'book show' prints it.
+        given["timetable"] = [entry.split() for entry in re.split("[,;]", timetable)]
+    if not (given.get("venue") and given.get("symbol")):
+        return given
+    symbol = field_value(Text("symbol", 1, MAX_SYMBOL_BYTES), given["symbol"], names)
+    for line in (await client.books(venue=account_of(names, given["venue"]), symbol=symbol)).statement.lines:
+        if line.symbol == symbol and line.phase != "delisted":
+            kept = {name: getattr(line, name) for name in _KEPT_TERMS if getattr(line, name)}
+            return {**kept, "timetable": [[each.time, each.phase] for each in line.timetable], **given}
     return given
 
 

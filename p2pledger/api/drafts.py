@@ -26,9 +26,11 @@ from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.hashing import DRAFT_TAG, tagged_hash
 from p2pledger.primitives.keys import Keypair, verify
 from p2pledger.primitives.market.drafts import PostDraft, SignDraft, encoded
-from p2pledger.primitives.notation.operations import Names, operation_plain
+from p2pledger.primitives.market.trading import EnterTradingOrder
+from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.notation.operations import Names, operation_plain, text_of
 from p2pledger.primitives.policies import Policy
-from p2pledger.primitives.schema.forms import operation_name
+from p2pledger.primitives.schema.forms import Amount, operation_name
 from p2pledger.primitives.text.dates import time_text
 from p2pledger.primitives.text.display import html_table, visible
 from p2pledger.storage.files import write_durably
@@ -71,6 +73,11 @@ class Draft:
     def id(self) -> bytes:
         """The id of the transaction, which is all that a signature covers."""
         return self.transaction.id
+
+    @property
+    def shown_operations(self) -> list[Operation]:
+        """Its operations, and those of the posted drafts that it signs."""
+        return [*self.transaction.operations, *(one for _, _, each in agreed_drafts(self) for one in each)]
 
     @property
     def signatures(self) -> Mapping[bytes, bytes]:
@@ -249,8 +256,22 @@ def operation_rows(operations: Iterable[Operation], names: Names) -> list[tuple[
     rows = []
     for number, operation in enumerate(operations, start=1):
         rows.append((f"{number}. {operation_name(type(operation))}", ""))
-        rows += [(f"   {field}", said) for field, said in _said(operation_plain(operation, names))]
+        rows += [(f"   {field}", said) for field, said in _said(_readable(operation, names))]
     return rows
+
+
+def _readable(operation: Operation, names: Names) -> dict[str, Any]:
+    """Return the fields of an operation, with the name and the units of its order book if that is known."""
+    plain = operation_plain(operation, names)
+    if book := names.order_books.get(getattr(operation, "book", b"")):
+        plain["book"] = f"{book.name}: {asset_text(book.security)} for {asset_text(book.money)}"
+        if isinstance(operation, EnterTradingOrder):
+            plain["quantity"] = text_of(Amount("quantity"), operation.quantity, names, asset=book.security)
+            if not operation.price:
+                plain["price"] = "any, within the book's price limit"
+            elif book.quoted_per > 1:
+                plain["price"] = f"{plain['price']} per {book.quoted_per:,}"
+    return plain
 
 
 def aligned(rows: list[tuple[str, str]]) -> str:

@@ -30,7 +30,7 @@ import trio
 from p2pledger.api import trading
 from p2pledger.api.arguments import checked
 from p2pledger.api.board import Posting, board_of, negotiations_of, postings_of
-from p2pledger.api.book_names import book_named, books_of, trading_order_named, trading_orders_of
+from p2pledger.api.book_names import book_named, books_of, trading_order_named, trading_orders_of, with_books
 from p2pledger.api.client import Client, ConnectionLost, Outcome, TimedOut
 from p2pledger.api.drafts import Draft
 from p2pledger.api.events import Events
@@ -540,7 +540,7 @@ async def drafted(
     window = client.genesis.parameters.replay_window
     transaction = await client.draft(operations, accounts[0], max_fee=max_fee, valid_heights=window)
     asked = {one: Policy.decode((await client.party(one)).policy) for one in dict.fromkeys(accounts)}
-    return Draft(transaction, asked, names=names)
+    return Draft(transaction, asked, names=await with_books(client, names, operations))
 
 
 def _warn_of_amounts(note: str) -> None:

@@ -10,6 +10,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import field
 from datetime import timedelta
 
+from p2pledger.api.book_names import with_books
 from p2pledger.api.client import Client, Outcome
 from p2pledger.api.drafts import Draft, aligned, operation_rows
 from p2pledger.api.expiry import duration_ms
@@ -100,7 +101,8 @@ class PostedDrafts:
         self._keypairs, self._timeout_s = tuple(keypairs), timeout_s
 
     async def get(self, identifier: bytes) -> PostedDraft:
-        return self._checked((await self.client.posted_draft(identifier)).statement, identifier)
+        draft = self._checked((await self.client.posted_draft(identifier)).statement, identifier)
+        return replace(draft, names=await with_books(self.client, draft.names, draft.operations))
 
     async def of(self, party: bytes, *, ended: bool = False) -> list[PostedDraft]:
         """Return the drafts that concern a party, earliest deadline first."""
@@ -165,7 +167,7 @@ class PostedDrafts:
         transaction = await self.client.draft(operations, by, valid_heights=window)
         asked = {by: Policy.decode((await self.client.party(by)).policy)}
         posted = [_as_posted(draft.line)] if isinstance(operations[0], SignDraft) else []
-        return Draft(transaction, asked, names=self.names, posted=posted)
+        return Draft(transaction, asked, names=draft.names, posted=posted)
 
     async def decline(self, identifier: bytes, by: bytes, reason: str) -> PostedDraft:
         if (await self.get(identifier)).status != "declined":

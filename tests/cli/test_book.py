@@ -3,6 +3,7 @@
 import asyncio
 import csv
 import json
+import re
 import shutil
 from decimal import Decimal
 
@@ -40,6 +41,9 @@ def test_a_venue_and_two_brokers_trade_with_their_own_keys(p2pledger, tmp_path):
             return list(csv.DictReader(run(member, f"{line} --csv --as {member}").lstrip("\ufeff").splitlines()))
 
         run("VENUE-A", f"book set --venue VENUE-A --symbol FUND --security {FUND} --money {CASH} --tick 0.1 --lot 0.5")
+        draft = tmp_path / "ask.draft"
+        for line in (f"book sell broker-2 FUND 10.5 --price 20.1 --draft {draft}", f"draft show {draft}"):
+            assert re.search(rf"book +FUND@VENUE-A: {FUND} for {CASH}\n.*\n +quantity +10.50\n", run("broker-2", line))
         assert "open: 0.00 of 10.50" in run("broker-2", "book sell broker-2 FUND 10.5 --price 20.1 --reference S-1")
         bought = json.loads(run("broker-1", "book buy broker-1 FUND@VENUE-A 4 --market --price 21 --json"))
         assert (bought["order"]["order"], bought["order"]["value"]) == (bought["object"], "80.40")
@@ -87,3 +91,20 @@ def test_a_venue_and_two_brokers_trade_with_their_own_keys(p2pledger, tmp_path):
 
         asyncio.run(reprice_and_cancel())
         assert "cancelled: 4.00 of 12.00" in run("broker-2", "book cancel S-1 --by broker-2")
+
+        as_only("VENUE-A")
+        with sync.connect(folder, member="VENUE-A") as ledger:
+            book = {"venue": "VENUE-A", "symbol": "KEPT", "security": FUND, "money": CASH, "lot": 100}
+            terms = {"buy_lot": 200, "quoted_per": 100, "reference_price": 99, "price_limit": "10%"}
+            more = {"auction_rule": "xetra", "members_only": True, "timetable": "00:00 call, 23:59 call"}
+            ledger.market.set_book(**book, **terms, **more, tick="0.25").check()
+            before = ledger.book("KEPT")
+            ledger.market.set_book(**book, tick="0.05").check()
+            after = ledger.book("KEPT")
+            assert (after.tick, after.lowest, after.highest) == (Decimal("0.05"), Decimal("89.1"), Decimal("108.9"))
+            assert (after.buy_lot, after.quoted_per, after.auction_rule) == (200, 100, "xetra")
+            assert after.members_only
+            assert 0 not in (before.next_phase_ms, after.next_phase_ms)
+            ledger.market.set_book(**book, tick="0.05", price_limit="0%", members_only=False, timetable="").check()
+            after = ledger.book("KEPT")
+            assert (after.lowest, after.members_only, after.next_phase_ms, after.buy_lot) == (None, False, 0, 200)

@@ -154,6 +154,7 @@ def _known(file: Path, directory: Path, node: str) -> Draft:
     """A draft with what its network says of it, where a node answers. InvalidInput if that is another network."""
     import trio
 
+    from p2pledger.api.book_names import with_books
     from p2pledger.api.drafts import Draft
     from p2pledger.cli.shared.names import known_names
     from p2pledger.cluster.remote import Remote
@@ -163,7 +164,8 @@ def _known(file: Path, directory: Path, node: str) -> Draft:
 
     async def ask(remote: Remote) -> tuple[Names, int]:
         async with remote.connect(node=node) as client:
-            return await known_names(client, remote), await client.final_height()
+            names = await with_books(client, await known_names(client, remote), draft.shown_operations)
+            return names, await client.final_height()
 
     try:
         remote = Remote(directory)

@@ -172,6 +172,8 @@ def operation_command(operation: str, *, whole_units: bool = False) -> Any:
     single = typer.Typer(add_completion=False, rich_markup_mode=None)
     used = {placeholder(item).removesuffix(",...") for item in kind.form}
     epilog = " ".join([*(f"{word} is {form}." for word, form in _FORMATS.items() if word in used), _REFERENCE])
+    if operation == "set_book":
+        epilog = f"The defaults are those of a new book. A listed book keeps the terms that are not given. {epilog}"
     single.command(name, help=_for_terminal(inspect.cleandoc(kind.__doc__ or ""), kind), epilog=epilog)(run)
     return typer.main.get_command(single)
 
@@ -189,6 +191,8 @@ def _option_help(kind: type[Operation], field: Field, *, whole_units: bool) -> s
         form = f"the {record.replace('_', ' ')}'s {_OTHER_NAMES.get(record, '')}identifier or a unique prefix of it"
     elif field.name == "expires_ms":
         form = "a time, or a duration such as 30m"
+    elif field.name == "timetable":
+        form = "such as '09:15 call, 09:30 continuous, 15:00 closed'"
     elif field.name == "only":
         form = "controllers' names or identifiers, as 'account positions' prints them"
     elif isinstance(field, Amount) and field.counted and field.of and not whole_units:

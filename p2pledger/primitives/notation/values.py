@@ -89,6 +89,16 @@ _POLICY: Final = re.compile(r"(\d{1,20}) of (.+?)(?: version (\d{1,20}))?", re.A
 
 
 @dataclass(frozen=True, slots=True)
+class NamedBook:
+    """The terms of an order book that are needed to read a trading order."""
+
+    name: str
+    security: bytes
+    money: bytes
+    quoted_per: int
+
+
+@dataclass(frozen=True, slots=True)
 class Names:
     """Resolves the names of parties, nodes and keys in both directions, and knows the decimals of assets.
 
@@ -110,6 +120,8 @@ class Names:
     """The accounts whose hexadecimal digits are also the name of a party."""
     whole_units: bool = dataclasses.field(default=False, kw_only=True)
     """Whether a plain integer means whole units in ``counted`` fields too. Released spellings count smallest units."""
+    order_books: Mapping[bytes, NamedBook] = dataclasses.field(default_factory=dict, kw_only=True)
+    """Order books by identifier, as far as these were looked up (``api/book_names.py``)."""
 
     def name_of(self, account: bytes) -> str | None:
         """Return the name of a party or of a node's account, as ``find_account`` reads it back."""
