@@ -7,6 +7,7 @@ from dataclasses import replace
 import pytest
 
 from p2pledger.ledger.market.features.exchange.auction_price import indicative
+from p2pledger.ledger.market.features.exchange.phases import next_phase_ms
 from p2pledger.ledger.tables import Holding, Table
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, FundAction
@@ -199,6 +200,7 @@ def test_a_timetable_follows_its_calendar():
 
     assert [phase_at(0, hour) for hour in (8, 9, 10, 15)] == ["closed", "call", "continuous", "closed"]
     world.do(CloseDay(SSE, "X", TODAY + 1, "typhoon"), "sse")
+    assert next_phase_ms(book(world)) == at(TODAY + 2, 9)
     found = [phase_at(*each) for each in ((1, 11), (2, 11), (2, 12), (5, 11), (7, 11))]
     assert found == ["closed", "continuous", "closed", "closed", "continuous"]
     world.do(TERMS, "sse")

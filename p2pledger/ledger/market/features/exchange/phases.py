@@ -98,6 +98,17 @@ def delist_books(books: Books, place: BlockContext, reference: bytes) -> int:
     return max(1, len(keys))
 
 
+def next_phase_ms(book: OrderBook) -> int:
+    """Return the time of the timetable's next entry, or 0. A closed book skips up to a year without business."""
+    row = book.row
+    if row.phase is BookPhase.CLOSED and row.timetable:
+        calendar = require_calendar(book.books, row.calendar)
+        day = next(filter(calendar.is_business_day, range(row.next_day, row.next_day + 366)), row.next_day)
+        if day > row.next_day:
+            return min(_time_ms(book, day, 0), U64_MAX)
+    return 0 if row.phase is BookPhase.DELISTED else row.next_ms
+
+
 def _time_ms(book: OrderBook, day: int, entry: int) -> int:
     calendar, minute = require_calendar(book.books, book.row.calendar), book.row.timetable[entry].minute
     cut_off = calendar.minutes_of(day)[1]

@@ -14,6 +14,7 @@ from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.membership import acting_for, is_expelled
 from p2pledger.ledger.market.features.exchange import auction_price, uncrossing
 from p2pledger.ledger.market.features.exchange.matching import OrderBook
+from p2pledger.ledger.market.features.exchange.phases import next_phase_ms
 from p2pledger.ledger.market.features.exchange.rows import (
     BookOfSecurity,
     BookOfSymbol,
@@ -233,7 +234,7 @@ def book_line(read: Reading, book: OrderBook) -> BookLine:
             TimetableLine(f"{each.minute // 60:02}:{each.minute % 60:02}", each.phase.name.lower())
             for each in row.timetable
         ),
-        next_phase_ms=0 if row.phase is BookPhase.DELISTED else row.next_ms,
+        next_phase_ms=next_phase_ms(book),
         ticker=TickerLine(
             _price(row, best_bid),
             _price(row, best_ask),
