@@ -50,6 +50,7 @@ _TOLD_WITHIN_S: Final = 10.0
 """What is not told by then is handed in again."""
 _ON_ITS_WAY: Final = (Reason.OK, Reason.ALREADY_PENDING, Reason.DUPLICATE)
 """Answers after which the node will tell what became of a transaction."""
+_UNRECORDED: Final = (Reason.FEE_TOO_LOW, Reason.UNAUTHORISED, Reason.CANNOT_PAY_FEE)
 _LATER: Final = (Reason.BUSY, Reason.NOT_READY)
 _PARAMETERS: Final = 0
 _BEFORE_FEE: Final = list(Parameters.__dataclass_fields__).index("least_fee").to_bytes(2, "big")
@@ -295,6 +296,10 @@ class Deliveries(Submissions):
         """Hand these in and wait until the node has told them all, or for some seconds. Fills ``found``."""
         waiting, told_later = list(transactions), set[bytes]()
         moves_before = self._moves
+        if is_first:  # A refusal that the ledger does not record is not the outcome of another attempt.
+            for identifier in waiting:
+                if identifier in self._outcomes and self._outcomes[identifier].code in _UNRECORDED:
+                    del self._outcomes[identifier]
         while waiting:
             moves = self._moves
             part, waiting = waiting[: self.submitted_at_once], waiting[self.submitted_at_once :]

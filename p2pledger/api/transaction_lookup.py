@@ -34,7 +34,7 @@ _Receipt: TypeAlias = tuple[bytes, int, int, int]
 async def judged(client: Questions, outcome: Outcome, signed: bytes) -> Outcome:
     """Add ``open_until`` to a refusal that the ledger does not record.
 
-    If this copy has expired, look up whether an earlier one was executed.
+    If this copy has expired, look up whether an earlier one was executed. A later copy's outcome replaces it too.
     """
     if outcome.ok or not outcome.height:
         return outcome
@@ -43,6 +43,8 @@ async def judged(client: Questions, outcome: Outcome, signed: bytes) -> Outcome:
         return earlier if earlier.height else outcome
     valid_until = SignedTransaction.decode(signed, limit_bytes=len(signed)).transaction.valid_until
     answer = await client.lookup([(valid_until, outcome.id)])
+    if any(line is not None and line.height > outcome.height for line in answer.lines):
+        return await from_blocks(client, outcome.id, signed)
     is_open = answer.lines == (None,) and answer.height < valid_until
     return replace(outcome, open_until=valid_until) if is_open else outcome
 
