@@ -15,6 +15,9 @@ has no effect, so its request is signed again, for the next round, if
     it names a trading order that was not there yet, or that somebody else has replaced
     an earlier request of its round was executed in a later block, and may have released what this one lacked
 
+A transaction whose fee the tenant cannot pay is submitted again until it expires. It is in a block, so anybody could
+submit it once the money is there: a rejection would not be final.
+
 Successes of orders are reported by ``following.py``, in the ledger's order.
 """
 
@@ -207,7 +210,7 @@ class Rounds:
             if request.type == "AE" and outcome.ok
         }
         with self._tenant.store.transaction():
-            executed_height = 0
+            executed_height, unpaid = 0, None
             for number, outcome in zip([each.number for each in signed], outcomes, strict=True):
                 request = self._records.request(number)
                 if outcome.ok:
@@ -216,12 +219,16 @@ class Rounds:
                     continue
                 if outcome.ok:
                     self._executed(request, outcome, instructions.get(number))
+                elif outcome.code == Reason.CANNOT_PAY_FEE and outcome.open_until:
+                    unpaid = outcome
                 elif self._was_premature(request, outcome, executed_height):
                     request.state, request.signed, request.record = State.QUEUED, b"", b""
                     self._records.save(request)
                 else:
                     request.awaits_end = outcome.code in _GONE
                     self._tenant.refuse(request, refusal_by_ledger(outcome))
+        if unpaid is not None:
+            unpaid.check()
 
     def _executed(self, request: Request, outcome: Outcome, found: InstructionStatement | None) -> None:
         if request.type not in ("AE", "J"):

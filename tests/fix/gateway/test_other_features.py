@@ -1,16 +1,23 @@
 """The gateway with lost stores, old resends, books in percent and values at the ledger's limits."""
 
 import shutil
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 
 import pytest
 import trio
 
+from p2pledger import Cluster
+from p2pledger.api.transaction_lookup import judged
+from p2pledger.cluster.remote import TableReader, table_rows
 from p2pledger.fix.gateway.rounds import Rounds
 from p2pledger.fix.settings import Clock
 from p2pledger.fix.store import Store
 from p2pledger.fix.tags import Tag
-from tests.fix.gateway.market import BOND, VENUE, session
+from p2pledger.ledger.books import Books
+from p2pledger.ledger.tables import Table
+from p2pledger.primitives.chain.transactions import Pay
+from tests.fix.gateway.market import BOND, PATIENCE_S, VENUE, Site, opening, session
 
 pytestmark = pytest.mark.slow
 BUYER, SELLER = {"Side": 1, "Account": "broker-1"}, {"Side": 2, "Account": "broker-2"}
@@ -129,3 +136,36 @@ async def test_a_request_that_a_restored_store_has_queued_is_not_refused_as_a_du
             await one.report("A", "0", "0", 0, 10)
             one.order("B" + store, "buy", 1, "9", TimeInForce=4)
             await one.report("B" + store, "4", "4", 0, 0)
+
+
+async def test_an_order_without_its_fee_waits_because_anybody_could_submit_it_later(tmp_path, caplog):
+    async with Cluster(
+        [VENUE], seed=7, directory=tmp_path / "c", profile="public", engine="simplex", index=True, processes=False
+    ) as cluster:
+        site = Site(cluster.directory, tmp_path, await cluster.ledger())
+        (await site.ledger.all_of(opening())).check()
+        await site.list_book()
+        client, names = site.ledger.client, cluster.consortium
+
+        async def pay(source, target, amount):
+            payment = Pay(names.account(source), names.account(target), amount)
+            (await client.transact([payment], payment.source, [names.keypair(source)])).check()
+
+        books = Books(TableReader((await table_rows(client, [Table.NATIVE]))[1]))
+        await pay("broker-1", "broker-2", books.native(names.account("broker-1")) - 1)
+        tenant = site.tenant("broker-1", session("ONE", ["broker-1"]), venue=VENUE)
+        async with site.gateway(tenant), site.trader("ONE", "broker-1") as one:
+            one.order("A", "buy", 1, "10")
+            with trio.fail_after(PATIENCE_S):
+                while "too little native money for the fee" not in caplog.text:  # noqa: ASYNC110
+                    await trio.sleep(0.01)
+            payment = Pay(names.account("broker-1"), names.account("broker-2"), 1)
+            signed = (await client.draft([payment], payment.source)).sign([names.keypair("broker-1")])
+            [unpaid] = await client.submit_and_wait([signed])
+            assert unpaid.open_until
+            await pay("broker-2", "broker-1", 10)
+            [paid] = await client.submit_and_wait([signed])
+            assert paid.ok, "a client must not repeat the first copy's refusal"
+            assert (await judged(client, replace(unpaid, open_until=0), signed)).ok
+            await one.report("A", "0", "0", 0, 1)
+            await one.expect_nothing_more()
