@@ -277,6 +277,11 @@ def load_node_key(directory: Path, seat: Validator) -> Keypair:
     return keypair
 
 
+def has_genesis(directory: Path) -> bool:
+    """Return whether a directory is that of a cluster or an institution."""
+    return (directory / GENESIS_FILE).exists()
+
+
 def load_genesis(directory: Path) -> Genesis:
     """The genesis of a cluster directory, or of a file itself. BadConfiguration unless there is a good one."""
     path = directory if directory.is_file() else directory / GENESIS_FILE

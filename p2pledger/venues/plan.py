@@ -51,7 +51,7 @@ _Made: TypeAlias = bytes | str | tuple[bytes, bytes]
 
 def require_exchange(market: Market) -> None:
     """Raise InvalidInput ``old_rules`` unless the network has the operations of the exchange."""
-    if market.rules_version < SetBook.rules_version:
+    if not SetBook.exists_in(market.rules_version):
         what = f"the network runs rules version {market.rules_version}, and books need {SetBook.rules_version}"
         raise InvalidInput(what, hint="'p2pledger node doctor' says how to upgrade", code="old_rules")
 

@@ -4,6 +4,7 @@ The walk finds the options that take a party by their names and help texts, so a
 """
 
 import re
+import shutil
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -27,8 +28,9 @@ PARTY_PARAMETERS |= {"venue", "other", "guardians", "guardian", "publishers", "k
 NOT_PARTIES = {
     *("amount", "kind", "name", "node", "scenario", "validator"),
     *("cluster fault delay: other", "audit acknowledge: by", "tune: by", "node init: roles", "node init: registers"),
+    *("book orders: book", "market venue apply: venue", "market venue conformance: venue"),
 }
-"""Parameters that only sound like a party: nodes, new names and free text."""
+"""Parameters that only sound like a party: nodes, books, entries of a file, new names and free text."""
 NOT_REACHED = {
     *("network validators submit: payer", "network rules submit: payer", "account recovery cancel: by"),
     *("contract flows: reader", "contract lint: reader", "contract diff: reader"),
@@ -95,6 +97,14 @@ def test_every_option_that_takes_a_party_resolves_its_name(
     more |= {"account recovery set": ["--guardian", "CSDC"], "account recovery order": ["--by", "ICBC"]}
     more |= {f"network proposal {verb}": ["--set", "least_fee=0", "--simulate"] for verb in ("make", "decree")}
     special = {"draft sign": {"file": "one.draft"}, "draft post": {"file": "two.draft"}}
+    with sync.connect(market) as ledger:
+        entry = {"name": "broker-8", "lei": "300300HARVESTFUND039", "country": "DE", "roles": "venue"}
+        ledger.do("register_party", sponsor="CCDC", party="broker-8", **entry).check()
+        ledger.market.set_venue(by="CSDC", asset=BOND, venue="broker-8", on=True).check()
+        ledger.market.set_book(venue="broker-8", symbol="1", security=BOND, money=CASH, tick="1", lot=1).check()
+        samples["order"] = ledger.buy("broker-2", "1", 1, price="1").check().made
+    more |= {f"book {verb}": ["--price", "2"] for verb in ("buy", "sell", "replace")}
+    special |= {"book phase": {"phase": "call"}}
     special |= {"contract diff": {"first": "terms.json"}, "audit trail": {"what": BOND}}
 
     def words_of(path: tuple[str, ...], command: Any, tested: Any, name: str) -> list[str]:
@@ -115,6 +125,7 @@ def test_every_option_that_takes_a_party_resolves_its_name(
             count += 1
             # Only the refusal of an unknown name shows that the command has got as far as resolving it.
             for name in (NOBODY, NAME):
+                shutil.rmtree("1", ignore_errors=True)  # A folder that an earlier command has made.
                 said = run(*words_of(path, command, parameter, name))
                 is_reached = f"{' '.join(path)}: {parameter.name}" not in NOT_REACHED
                 if bool(UNKNOWN.search(said)) != (name == NOBODY and is_reached):

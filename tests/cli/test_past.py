@@ -60,6 +60,14 @@ ASKED = {
     "party parked": ("broker-1",),
     "repo list": ("broker-1",),
     "repo show": (object_id(OpenRepo.code, account_named("broker-3"), bytes(16)).hex(),),
+    "book list": (),
+    "book show": ("BOND",),
+    "book members": ("broker-8",),
+    "book orders": ("broker-1",),
+    "book order": (),  # with the identifier of the one that is made
+    "book trades": ("BOND",),
+    "market board list": (BOND,),
+    "market board negotiations": ("broker-1",),
 }
 
 
@@ -127,7 +135,13 @@ def test_every_command_says_at_a_height_what_it_said_then(p2pledger: Command, cl
     for line in CLEARING:
         done = p2pledger("market", *line.split(), *place)
         assert done.code == 0, done.talk
-    asked = {**ASKED, "contract status": (deal(ledger),)}
+    entry = {"name": "broker-8", "lei": "300300HARVESTFUND039", "country": "DE", "roles": "venue"}
+    ledger.do("register_party", sponsor="CCDC", party="broker-8", **entry).check()
+    ledger.market.set_venue(by="CSDC", asset=BOND, venue="broker-8", on=True).check()
+    ledger.market.set_book(venue="broker-8", symbol="BOND", security=BOND, money=CASH, tick="1", lot=1).check()
+    order = ledger.sell("broker-1", "BOND", 5, price="100").check().made
+    ledger.buy("broker-2", "BOND", 2, price="100").check()
+    asked = {**ASKED, "contract status": (deal(ledger),), "book order": (order,)}
 
     def ask(name: str, *more: object) -> Done:
         done = p2pledger(*name.split(), *asked[name], *more, "--json", *place)
@@ -140,6 +154,7 @@ def test_every_command_says_at_a_height_what_it_said_then(p2pledger: Command, cl
         if "--csv" in p2pledger(*name.split(), "--help").data:
             rows_of(p2pledger, *name.split(), *asked[name], *place)
     ledger.transfer("broker-1", "broker-2", BOND, 999_000).check()
+    ledger.buy("broker-2", "BOND", 3, price="100").check()
     ledger.market.cancel(by="broker-1", instruction="T-1").check()
     for name, values in then.items():
         found = ask(name, "--at", height)

@@ -204,6 +204,7 @@ def test_a_released_index_follows_new_blocks_while_it_gets_its_causes_and_resume
         assert file.execute("SELECT count(*) FROM segments WHERE after >= 0").fetchone() == (0,)
         file.executescript(
             "DROP TABLE segments; DROP TABLE headers; DROP TABLE gathered; DROP INDEX entries_by_height;"
+            "DROP TABLE executions;"
             "ALTER TABLE entries DROP COLUMN causes; DELETE FROM rows WHERE tbl >= 64; PRAGMA user_version = 2"
         )
     assert read(days, "trades", last=old, directory=node) == read(days, "trades", last=old)

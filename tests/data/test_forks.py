@@ -125,4 +125,4 @@ def test_all_rules_run_and_find_that_the_books_add_up(walked: Walked, past: Past
         for name in TABLES:
             assert session.query(*about, f"from {name}").count == len(read(past, name))
             assert read(past, name) or name == "obligations", "only a debt may not have arisen"
-    assert [count for name, count in found.items() if "differ" in name] == [0, 0, 0]
+    assert [count for name, count in found.items() if "differ" in name] == [0, 0, 0, 0]

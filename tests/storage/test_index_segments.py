@@ -133,6 +133,7 @@ def test_format_2_is_read_as_it_is_and_migrated_in_place(tmp_path: Path) -> None
     with closing(sqlite3.connect(tmp_path / INDEX_FILE)) as file:
         file.executescript(
             "DROP TABLE segments; DROP TABLE headers; DROP TABLE gathered; DROP INDEX entries_by_height;"
+            "DROP TABLE executions;"
             "ALTER TABLE entries DROP COLUMN causes; DELETE FROM rows WHERE tbl >= 64; PRAGMA user_version = 2"
         )
     with closing(IndexReader(tmp_path, NETWORK)) as reader:

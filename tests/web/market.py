@@ -105,11 +105,12 @@ def play(cluster: sync.Cluster) -> None:
     market.send_quote(
         by="broker-2", answers=asked.made, side="sell", price="100.9", **{**terms, "quantity": 50}
     ).check()
-    market.set_venue(by="CSDC", asset=BOND, venue="VENUE-B", on=True).check()
-    market.set_book(venue="VENUE-B", symbol="GOV/17", security=BOND, money=CASH, tick="0.01", lot=1).check()
+    venue = "VENUE-B" if "VENUE-B" in ledger.names().accounts else "VENUE-A"  # A small cluster has one.
+    market.set_venue(by="CSDC", asset=BOND, venue=venue, on=True).check()
+    market.set_book(venue=venue, symbol="GOV/17", security=BOND, money=CASH, tick="0.01", lot=1).check()
     ledger.sell("broker-8", "GOV/17", 30, price="100.25", time_in_force="gtc", reference="ASK-1").check()
     ledger.buy("broker-7", "GOV/17", 10, price="100.30").check()
-    market.halt_book(by="VENUE-B", book="GOV/17", on=True, reason="news pending").check()
+    market.halt_book(by=venue, book="GOV/17", on=True, reason="news pending").check()
     option = {"name": "yes", "changes": [SetParameter("due_per_block", 2_048).encode()]}
     ledger.do("propose", by="CCDC", title=f"Settle more in a block {MARKUP}", options=[option]).check()
     [proposal] = ledger.portal.call(ledger.inner.client.proposals).statement.lines

@@ -8,7 +8,9 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
+from p2pledger.cluster.consortium import has_genesis
 from p2pledger.cluster.keyfiles import KeyFile, key_path
+from p2pledger.cluster.remote import load_consortium
 from p2pledger.fix.gateway.config import ALL, load_config
 from p2pledger.fix.gateway.credentials import hash_password, self_signed
 from p2pledger.primitives.errors import InvalidInput
@@ -50,8 +52,7 @@ def write_starter(
 
     Without ``accounts`` the session may use every account, or with ``venue`` the party's own. Nothing is overwritten.
     """
-    key = key_path(directory / "keys", party)
-    KeyFile.load(key)
+    key = _key_file(directory, party, [*accounts, *filter(None, [venue])])
     password = secrets.token_urlsafe(18)
     text = _CONFIG.format(
         port=port,
@@ -81,6 +82,21 @@ def write_starter(
             (folder / name).unlink()
         raise
     return folder / CONFIG_FILE
+
+
+def _key_file(directory: Path, party: str, others: Sequence[str]) -> Path:
+    """Return the file of a party's key. If the directory has a ledger, that must know the other names too."""
+    named = key_path(directory / "keys", party)
+    if has_genesis(directory):
+        consortium = load_consortium(directory)
+        for name in others:
+            if name != ALL:
+                consortium.account(name)
+        keys = {keypair.public_key for keypair in consortium.keypairs(party)}
+        files = sorted((directory / "keys").glob("*.json"))
+        return next((path for path in files if KeyFile.load(path).keypair.public_key in keys), named)
+    KeyFile.load(named)
+    return named
 
 
 def _toml(value: str | list[str]) -> str:
