@@ -76,7 +76,9 @@ class Market:
 
     def set(self, who: str, **settings: object) -> dict[str, Any]:
         path = self.folder(who) / "config.json"
-        path.write_text(json.dumps(values := json.loads(path.read_text()) | settings))
+        values = json.loads(path.read_text()) | settings
+        if settings:  # A command in another thread could read the file while it is empty.
+            path.write_text(json.dumps(values))
         return values
 
     def start(self, *names: str) -> None:
