@@ -9,7 +9,8 @@ from typing import Any, Final
 
 from p2pledger.ledger.execution_streams import ACCOUNT_STREAMS, entry_of, label_of
 from p2pledger.ledger.market.conditions.membership import acting_for
-from p2pledger.ledger.market.features.exchange.rows import FinishedOrder, day_key
+from p2pledger.ledger.market.conditions.retired import day_key
+from p2pledger.ledger.market.features.exchange.rows import FinishedOrder
 from p2pledger.ledger.market.reading.access import PAGE, Reading
 from p2pledger.ledger.market.reading.readers import Reader
 from p2pledger.ledger.marks import ENDED_ORDER

@@ -46,6 +46,11 @@ class Horizon(PartRow):
 _HORIZON: Final = Horizon.key()
 
 
+def day_key(time_ms: int, days_before: int = 0) -> bytes:
+    """Return 4 bytes for the UTC day of a time, or an earlier one. Rows keyed by it expire as a range of keys."""
+    return max(0, min(time_ms // DAY_MS, LAST_DAY) - days_before).to_bytes(4, "big")
+
+
 def horizon_day(books: Books) -> int:
     """Return the first day of the duplicate window; 0 if retention was never on."""
     row = books.row(Horizon, _HORIZON)

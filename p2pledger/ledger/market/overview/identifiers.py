@@ -15,10 +15,11 @@ from p2pledger.ledger import queries
 from p2pledger.ledger.market.conditions.corporate_actions import ActionRow
 from p2pledger.ledger.market.conditions.orders import OrderRow
 from p2pledger.ledger.market.conditions.postings import PostingRow
+from p2pledger.ledger.market.conditions.retired import day_key
 from p2pledger.ledger.market.features.contracts.rows import ContractRow
 from p2pledger.ledger.market.features.drafts.rules import DraftRow
 from p2pledger.ledger.market.features.escrow.rules import EscrowRow
-from p2pledger.ledger.market.features.exchange.rows import BookRow, FinishedOrder, OpenOrder, day_key
+from p2pledger.ledger.market.features.exchange.rows import BookRow, FinishedOrder, OpenOrder
 from p2pledger.ledger.market.features.exchange.views import may_read_trading_order
 from p2pledger.ledger.market.features.governance.rows import NumberRow
 from p2pledger.ledger.market.features.links.rules import Crossing

@@ -15,13 +15,13 @@ from collections.abc import Iterable
 from typing import Any, Final
 
 from p2pledger.ledger.books import Books, Readable
+from p2pledger.ledger.market.conditions.retired import day_key
 from p2pledger.ledger.market.features.exchange.rows import (
     BookRow,
     FinishedOrder,
     Stage,
     TradingOrder,
     Uncrossing,
-    day_key,
     open_order,
     require_book,
 )

@@ -22,6 +22,7 @@ from typing import NamedTuple
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.parties import same_party
+from p2pledger.ledger.market.conditions.retired import day_key
 from p2pledger.ledger.market.features.exchange.checks import delivery, require_may_fill
 from p2pledger.ledger.market.features.exchange.rows import (
     BookRow,
@@ -31,7 +32,6 @@ from p2pledger.ledger.market.features.exchange.rows import (
     Queued,
     Ticker,
     TradingOrder,
-    day_key,
     open_order,
     position_of,
     price_in,

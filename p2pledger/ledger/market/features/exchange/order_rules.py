@@ -16,6 +16,7 @@ from p2pledger import core
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions import permissions
 from p2pledger.ledger.market.conditions.holders import until_counted
+from p2pledger.ledger.market.conditions.retired import day_key
 from p2pledger.ledger.market.features.exchange.checks import (
     asset_being_counted,
     off_limits,
@@ -29,7 +30,6 @@ from p2pledger.ledger.market.features.exchange.rows import (
     Immediate,
     Stage,
     TradingOrder,
-    day_key,
     finished_order,
     open_order,
 )

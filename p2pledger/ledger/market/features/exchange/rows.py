@@ -7,9 +7,10 @@ An account's open orders are found by its encumbrances.
 from __future__ import annotations
 
 from enum import IntEnum
-from typing import ClassVar, Final
+from typing import ClassVar
 
 from p2pledger.ledger.books import Books
+from p2pledger.ledger.market.conditions.retired import day_key
 from p2pledger.ledger.rule import Refused
 from p2pledger.ledger.tables import PartRow, Table
 from p2pledger.primitives.codec import U64_MAX
@@ -26,9 +27,6 @@ from p2pledger.primitives.market.trading import (
 )
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import Formed
-from p2pledger.primitives.text.dates import DAY_MS
-
-_LAST_DAY: Final = 2**32 - 1
 
 
 @dataclass(frozen=True, slots=True)
@@ -302,10 +300,6 @@ def price_in(key: bytes) -> int:
 def position_of(order: TradingOrder) -> bytes:
     """Return the 16 bytes that order the queue of a side."""
     return rank_of(order.side, order.price) + order.sequence.to_bytes(8, "big")
-
-
-def day_key(time_ms: int, days_before: int = 0) -> bytes:
-    return max(0, min(time_ms // DAY_MS, _LAST_DAY) - days_before).to_bytes(4, "big")
 
 
 def require_book(books: Books, identifier: bytes) -> BookRow:

@@ -11,12 +11,11 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, ClassVar
 
-from p2pledger.ledger.market.conditions.retired import LAST_DAY
+from p2pledger.ledger.market.conditions.retired import day_key
 from p2pledger.ledger.rule import BlockContext, Refused
 from p2pledger.ledger.tables import PartRow, Table
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.text.dates import DAY_MS
 
 if TYPE_CHECKING:
     from p2pledger import core
@@ -36,27 +35,26 @@ class EndedOffer(PartRow):
     takes_amount: int
 
 
-def _day_key(place: BlockContext, days_before: int) -> bytes:
-    return max(0, min(place.time_ms // DAY_MS, LAST_DAY) - days_before).to_bytes(4, "big")
-
-
 def remember_terms(books: Books, place: BlockContext, identifier: bytes, terms: EndedOffer) -> None:
     """Bind an identifier to the terms of its ended offer, for today and tomorrow."""
     if place.has(Gate.OFFERS_KEEP_THEIR_TERMS):
-        books.put(EndedOffer, EndedOffer.key(_day_key(place, 0), identifier), terms)
+        books.put(EndedOffer, EndedOffer.key(day_key(place.time_ms), identifier), terms)
 
 
 def require_same_terms(books: Books, place: BlockContext, identifier: bytes, terms: EndedOffer) -> None:
     """Refuse a new offer with ``identifier_used`` if its identifier is bound to other terms."""
     if place.has(Gate.OFFERS_KEEP_THEIR_TERMS):
         for days_before in (0, 1):
-            if books.row(EndedOffer, EndedOffer.key(_day_key(place, days_before), identifier)) not in (None, terms):
+            if books.row(EndedOffer, EndedOffer.key(day_key(place.time_ms, days_before), identifier)) not in (
+                None,
+                terms,
+            ):
                 raise Refused(Reason.IDENTIFIER_USED, "by a recent offer with other terms")
 
 
 def forget_ended_offers(branch: core.Branch, place: BlockContext, limit: int) -> None:
     """Delete the rows from before yesterday, in 256 ranges for each day, until ``limit`` rows are gone."""
-    yesterday, deleted = EndedOffer.prefix(_day_key(place, 1)), 0
+    yesterday, deleted = EndedOffer.prefix(day_key(place.time_ms, 1)), 0
     while deleted < limit:
         oldest = branch.scan(EndedOffer.table, EndedOffer.prefix(), limit=1)
         if not oldest or oldest[0][0] >= yesterday:
