@@ -232,6 +232,18 @@ cdef extern from "p2l.h" nogil:
                          uint8_t *available)
     int p2l_settle_due(p2l_state *state, uint64_t height, uint64_t time_ms, uint64_t rules_version, uint64_t budget,
                        p2l_moved *moved)
+    struct p2l_ratio:
+        uint64_t numerator, denominator, rounding
+    struct p2l_holder_run:
+        uint64_t limit, count
+        int has_position
+        uint8_t position[64]
+        uint8_t *moved
+        size_t moved_size
+    int p2l_record_holders(p2l_state *state, const uint8_t *action, const uint8_t *asset, const p2l_ratio *ratio,
+                           p2l_holder_run *run, uint64_t *recorded, uint64_t *due)
+    int p2l_pay_holders(p2l_state *state, const uint8_t *action, const uint8_t *money, const uint8_t *payer,
+                        const p2l_ratio *ratio, uint64_t funds, p2l_holder_run *run, uint64_t *paid)
     struct p2l_sweep:
         uint64_t time_ms, before_ms, budget, cost, earliest_ms
         uint8_t after[128]
@@ -1244,6 +1256,30 @@ def state_verify(root, table, key, value, proof):
 cdef object generations = 0
 
 
+cdef p2l_ratio as_ratio(object ratio) except *:
+    cdef p2l_ratio result
+    numerator, denominator, rounding = ratio
+    result.numerator = as_uint64(numerator, "ratio")
+    result.denominator = as_uint64(denominator, "ratio")
+    result.rounding = as_uint64(rounding, "ratio")
+    return result
+
+
+cdef bytearray begin_run(p2l_holder_run *run, object after, object limit, size_t amounts):
+    """Returns the buffer for the run's movements, which the caller must keep."""
+    cdef bytes position = as_bytes(after, "after")
+    cdef bytearray moved
+    if len(position) not in (0, 32, 48, 64):
+        raise ValueError(f"after must have 0, 32, 48 or 64 bytes, not {len(position)}")
+    memset(run, 0, sizeof(run[0]))
+    run.limit = min(as_uint64(limit, "limit"), 65536)
+    run.has_position = len(position) > 0
+    memcpy(run.position, pointer(position), len(position))
+    moved = bytearray(run.limit * (32 + 8 * amounts) if amounts else 0)
+    run.moved = <uint8_t *> <char *> moved
+    return moved
+
+
 cdef Version version_over(p2l_state *state):
     """Takes the state over, unless it raises. Frozen from here on."""
     global generations
@@ -1746,6 +1782,69 @@ cdef class Branch(_State):
         finally:
             free(moved.movements)
             self.leave()
+
+    def record_holders(self, action, asset, ratio, after, limit):
+        """Records the next plain holders: (count, last account, new rows, sum of their entitlements)."""
+        cdef bytes action_id = as_width(action, 32, "action"), asset_id = as_width(asset, 16, "asset")
+        cdef const uint8_t *identifier = pointer(action_id)
+        cdef const uint8_t *name = pointer(asset_id)
+        cdef p2l_ratio rate = as_ratio(ratio)
+        cdef p2l_holder_run run
+        cdef uint64_t recorded = 0, due = 0
+        cdef int status
+        begin_run(&run, after, limit, 0)
+        cdef p2l_state *state = self.enter()
+        try:
+            with nogil:
+                status = p2l_record_holders(state, identifier, name, &rate, &run, &recorded, &due)
+            self.finish(status)
+        finally:
+            self.leave()
+        return run.count, copied(run.position, 32 if run.count else 0), recorded, due
+
+    def pay_holders(self, action, money, payer, ratio, funds, after, limit):
+        """Credits the next plain holders of record: (count, last account, sum paid, accounts and amounts)."""
+        cdef bytes action_id = as_width(action, 32, "action"), money_id = as_width(money, 16, "money")
+        cdef bytes payer_id = as_width(payer, 32, "payer")
+        cdef const uint8_t *identifier = pointer(action_id)
+        cdef const uint8_t *name = pointer(money_id)
+        cdef const uint8_t *source = pointer(payer_id)
+        cdef p2l_ratio rate = as_ratio(ratio)
+        cdef p2l_holder_run run
+        cdef uint64_t most = as_uint64(funds, "funds"), paid = 0
+        cdef int status
+        cdef bytearray moved = begin_run(&run, after, limit, 1)
+        cdef p2l_state *state = self.enter()
+        try:
+            with nogil:
+                status = p2l_pay_holders(state, identifier, name, source, &rate, most, &run, &paid)
+            self.finish(status)
+        finally:
+            self.leave()
+        return run.count, copied(run.position, 32 if run.count else 0), paid, bytes(moved[: run.moved_size])
+
+    def savepoint(self):
+        """A version with the branch's present rows. The branch stays open."""
+        cdef p2l_state *state = self.enter()
+        cdef p2l_state *copy = NULL
+        try:
+            self.complete()  # A node that lacks its hash must not be shared.
+            copy = p2l_state_branch(state)
+            if copy == NULL:
+                raise MemoryError
+            version = version_over(copy)
+            copy = NULL
+            return version
+        finally:
+            p2l_state_free(copy)
+            self.leave()
+
+    def restore(self, savepoint):
+        """Replaces all rows by those of a version."""
+        cdef Branch other = as_version(savepoint).branch()
+        self.enter()
+        self.state, other.state = other.state, self.state
+        self.leave()
 
     def sweep(self, table, after, time_ms, before_ms, budget):
         """Retires rows up to the first that it cannot decide: (cost, after, earliest_ms, leaves)."""

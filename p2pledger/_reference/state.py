@@ -412,6 +412,46 @@ class Branch:
             as_uint64(rules_version, "rules_version")
         return 0, b""
 
+    def record_holders(
+        self, action: bytes, asset: bytes, ratio: tuple[int, int, int], after: bytes, limit: int
+    ) -> tuple[int, bytes, int, int]:
+        """Records up to `limit` holders of an asset after an account (and customer), up to one with omnibus shares.
+
+        `ratio` is numerator, denominator and rounding of an entitlement. Returns the number of holders, the last
+        account, the number of new rows, and the sum of their entitlements. This one leaves all holders to the rules.
+        """
+        with self._owned():
+            return 0, b"", 0, 0
+
+    def pay_holders(
+        self,
+        action: bytes,
+        money: bytes,
+        payer: bytes,
+        ratio: tuple[int, int, int],
+        funds: int,
+        after: bytes,
+        limit: int,
+    ) -> tuple[int, bytes, int, bytes]:
+        """Credits up to `limit` holders of record with at most `funds` together, up to one with flags or customers.
+
+        Returns the number of holders, the last account, the sum, which the caller takes from the payer, and each
+        credited account with its amount. This one leaves all holders to the rules.
+        """
+        with self._owned():
+            return 0, b"", 0, b""
+
+    def savepoint(self) -> Version:
+        """A version with the branch's present rows. The branch stays open."""
+        with self._owned() as tables:
+            return Version(Tables(tables.widths, list(tables.tops), list(tables.counts)))
+
+    def restore(self, savepoint: Version) -> None:
+        """Replaces all rows by those of a version."""
+        other = _as_version(savepoint).branch()
+        with self._owned():
+            self._tables_or_none = other._tables_or_none
+
     def sweep(
         self, table: int, after: bytes, time_ms: int, before_ms: int, budget: int
     ) -> tuple[int, bytes, int, list[bytes]]:

@@ -17,6 +17,7 @@ from typing import Final
 from p2pledger import core
 from p2pledger.ledger.books import Written
 from p2pledger.ledger.market.holdings.buckets import FREE_SPOT, Spot
+from p2pledger.ledger.market.holdings.bulk_tasks import MovedForHolders
 from p2pledger.ledger.market.holdings.movement import Cause, MovedInBulk, Movement, moved_in_bulk
 from p2pledger.ledger.tables import Table
 from p2pledger.ledger.transition import Outcome
@@ -64,7 +65,7 @@ def told(outcome: Outcome, batches: Sequence[core.Columns]) -> Iterator[tuple[in
     What the core moved in bulk comes as ``core.PlainMovement``: for whoever has to go through great blocks quickly.
     """
     for item in outcome.due.told:
-        for each in item if isinstance(item, MovedInBulk) else (item,):
+        for each in item if isinstance(item, MovedInBulk | MovedForHolders) else (item,):
             yield None, each
     first = 0
     apart = deque(outcome.told)  # in the order of execution, which is that of the indexes

@@ -314,6 +314,25 @@ int p2l_check_trades(const struct p2l_state *state, uint64_t time_ms, const uint
 int p2l_settle_due(struct p2l_state *state, uint64_t height, uint64_t time_ms, uint64_t rules_version, uint64_t budget,
                    struct p2l_moved *moved);
 
+/* Runs of plain holders in a corporate action (servicing.c). Each continues after `position` for at most `limit` holders, and
+ * stops before one that is for the rule in Python. P2L_OK or P2L_NO_MEMORY. */
+struct p2l_ratio {
+    uint64_t numerator, denominator, rounding;
+};
+struct p2l_holder_run {
+    uint64_t limit, count;
+    int has_position;
+    uint8_t position[64]; /* the last holder that is done: an account, then a customer or zeros */
+    uint8_t *moved;       /* for each holder whose units moved: its account, and big-endian amounts. The caller makes room. */
+    size_t moved_size;
+};
+/* Records holdings. *recorded counts the new rows, and *due is the sum of their entitlements. */
+int p2l_record_holders(struct p2l_state *state, const uint8_t action[32], const uint8_t asset[16],
+                       const struct p2l_ratio *ratio, struct p2l_holder_run *run, uint64_t *recorded, uint64_t *due);
+/* Credits recorded holders with at most `funds` together, and reports one amount for each. The caller debits *paid. */
+int p2l_pay_holders(struct p2l_state *state, const uint8_t action[32], const uint8_t money[16], const uint8_t payer[32],
+                    const struct p2l_ratio *ratio, uint64_t funds, struct p2l_holder_run *run, uint64_t *paid);
+
 /* Continues the sweep's pass over INSTRUCTIONS, or over the retired identifiers in SHARED (retirement.c), until a row is for the
  * rules in Python or the cost reaches the budget. */
 struct p2l_sweep {

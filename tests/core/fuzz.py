@@ -29,9 +29,10 @@ from p2pledger.primitives.market.trading import AdmitTrader, BookPhase, SetBookP
 from tests.core import builders as b
 from tests.core import form_values
 from tests.core.curve import columns, flags, pool, signed
+from tests.ledger.market.crowd import crowded
 from tests.ledger.market.exchange import venue
 from tests.ledger.market.exchange.venue import BOOK, SSE, ask, bid, cancel
-from tests.ledger.market.market_world import BOND, DAY_MS, LIMITS, account, founded
+from tests.ledger.market.market_world import BOND, CASH, DAY_MS, LIMITS, account, founded
 from tests.ledger.market.trading import TODAY, affirm, calendar, dvp, instruct, offer
 from tests.ledger.market.trading import settle as settle_now
 
@@ -332,6 +333,41 @@ def trade(core: ModuleType, rng: random.Random) -> Any:
     return cost > 0 or branch.root() == root
 
 
+@functools.cache
+def holders() -> tuple[Any, list[tuple[int, bytes, bytes]]]:
+    """A state whose crowd is recorded for the action of 32 zeros, and the rows that runs of holders read."""
+    branch = crowded(40)[0].version.branch()
+    last = b""
+    for account_key, _ in branch.scan(Table.HOLDINGS, BOND):
+        branch.record_holders(bytes(32), BOND, (1, 1, 0), last, 1)
+        last = account_key[16:] + b"\xff" * 32
+    tables = (Table.ACCOUNTS, Table.HOLDINGS, Table.BENEFICIARIES, Table.CORPORATE_ACTIONS)
+    version = branch.commit()
+    return version, [(table, key, value) for table in tables for key, value in version.scan(table)]
+
+
+def serve_holders(core: ModuleType, rng: random.Random) -> Any:
+    """Runs of holders over bent rows, with any ratio: a run of none leaves no trace, and a savepoint undoes any."""
+    if core is _reference:
+        return True
+    version, rows = holders()
+    branch = version.branch()
+    for table, key, value in rng.choices(rows, k=rng.randrange(30)):
+        branch.put(table, key, bent(value, rng))
+    before, limit = branch.savepoint(), rng.choice((0, 1, 7, 2**64 - 1))
+    number = lambda: rng.choice((0, 1, 3, 2**64 - 1, rng.getrandbits(64), rng.getrandbits(55)))  # noqa: E731
+    ratio, after = (number(), number(), rng.randrange(4)), rng.randbytes(rng.choice((0, 32, 48, 64)))
+    count, *_ = rng.choice(
+        (
+            lambda: branch.record_holders(bytes([rng.randrange(2)]) * 32, BOND, ratio, after, limit),
+            lambda: branch.pay_holders(bytes(32), CASH, account("issuer"), ratio, number(), after, limit),
+        )
+    )()
+    is_sound = count <= limit and (count > 0 or branch.root() == before.root())
+    branch.restore(before)
+    return is_sound and branch.root() == before.root()
+
+
 def pow_search(core: ModuleType, rng: random.Random) -> Any:
     """A header of a peer, and targets around a hash that is there."""
     prefix = rng.randbytes(rng.choice((0, 1, 47, 48, 55, 56, 63, 64, 65, 119, 120, rng.randrange(400))))
@@ -419,6 +455,7 @@ TARGETS: dict[str, Callable[[ModuleType, random.Random], Any]] = {
     "enter": enter,
     "settle": settle,
     "trade": trade,
+    "serve_holders": serve_holders,
     "pow_search": pow_search,
     "merkle_verify": merkle_verify,
     "state_verify": state_verify,

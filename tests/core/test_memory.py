@@ -18,9 +18,9 @@ from p2pledger.primitives.market.instruments import SetHolderRules
 from p2pledger.primitives.market.offers import TakeOffer
 from p2pledger.primitives.market.parties import Effect, RoleNumber, SetPermission
 from tests.core import builders as b
-from tests.core.fuzz import trading
+from tests.core.fuzz import holders, trading
 from tests.core.test_execute import GOLD, A, B, C, simple, world
-from tests.ledger.market.market_world import BOND, DAY_MS, LIMITS, account, founded, key
+from tests.ledger.market.market_world import BOND, CASH, DAY_MS, LIMITS, account, founded, key
 from tests.ledger.market.trading import dvp, instruct, offer
 
 
@@ -284,6 +284,27 @@ def test_instructions_entered_in_bulk(compiled: ModuleType) -> None:
         assert branch.root() == swept.root()
 
     fail_each_allocation(compiled, retire, until_it_succeeds(compiled, retire))
+
+
+def test_runs_of_holders(compiled: ModuleType) -> None:
+    version, results = holders()[0], []
+
+    def work() -> None:
+        branch = version.branch()
+        savepoint = branch.savepoint()
+        counts = [
+            branch.record_holders(b"\1" * 32, BOND, (3, 2, 0), b"", 99)[0],
+            branch.pay_holders(bytes(32), CASH, bytes(32), (3, 2, 0), 10**9, b"", 99)[0],
+        ]
+        root = branch.savepoint().root()
+        branch.restore(savepoint)
+        compiled._fail_allocations_after(-1)
+        results.append((counts, root))
+        assert (results[-1], branch.root()) == (results[0], version.root())
+
+    work()
+    assert min(results[0][0]) > 2
+    fail_each_allocation(compiled, work, until_it_succeeds(compiled, work))
 
 
 @pytest.mark.parametrize("phase", [0, 1], ids=["continuous", "batch"])

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import p2pledger
 from p2pledger.ledger.containment import BULK_OPERATIONS
-from p2pledger.ledger.market.conditions.corporate_actions import ClaimDays, MarketClaim
+from p2pledger.ledger.market.conditions.corporate_actions import ClaimDays, Entitled, MarketClaim
 from p2pledger.ledger.market.conditions.markets import MarketRow, Member
 from p2pledger.ledger.market.conditions.permissions import Flagging
 from p2pledger.ledger.market.conditions.retired import Horizon, RetiredIds
@@ -41,6 +41,7 @@ from p2pledger.ledger.tables import AccountFlag, AssetFlag, Table
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.market import trading
+from p2pledger.primitives.market.actions import Rounding
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.calendars import Lateness
 from p2pledger.primitives.market.credit import LimitKind
@@ -133,6 +134,7 @@ def rendered() -> str:
         "STAGE": rows.Stage,
     }
     exchange |= {f"{prefix}_{each.name}": int(each) for prefix, kind in choices.items() for each in kind}
+    actions = {"ACTIONS_ENTITLED": Entitled.kind, **{f"ROUNDING_{each.name}": int(each) for each in Rounding}}
     groups = (
         ("The first rules version of each gate", {f"GATE_{gate.name}": gate.since for gate in Gate}),
         ("Operations", {name: kind.code for name, kind in operations.items()}),
@@ -156,6 +158,7 @@ def rendered() -> str:
         ("Retention, and the kinds of rows that keep an instruction in the state", retention),
         ("The layout of indexes, and the numbers of those of instructions", indexed),
         ("The exchange: kinds of rows, limits, and the values of its enumerations", exchange),
+        ("Corporate actions: the kind of the rows of holders, and ways of rounding", actions),
         ("Who instructs", {f"ORIGIN_{origin.name}": int(origin) for origin in Origin}),
         ("Where an instruction stands", {status.name: int(status) for status in _STATUSES}),
         ("Limits of instructions, the version of their rules, and the kind of rows with days of market claims", limits),

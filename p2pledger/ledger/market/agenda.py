@@ -37,6 +37,7 @@ from p2pledger.ledger.market.features.governance import progress
 from p2pledger.ledger.market.features.orders.sums import begin_summing
 from p2pledger.ledger.market.features.settlement.agreement import schedule_reindexing
 from p2pledger.ledger.market.holdings.backlog import backlog_of, note_block
+from p2pledger.ledger.market.holdings.bulk_tasks import TaskBooks
 from p2pledger.ledger.market.holdings.due import DueItem, Parked, next_due_ms, park
 from p2pledger.ledger.market.holdings.movement import MovedInBulk
 from p2pledger.ledger.market.sweep import NOT_SWEPT, Swept, run_sweep
@@ -173,19 +174,27 @@ class _Run:
             progress.fail_proposal(books, self._place, timer)
         self._post(books)
 
-    def task(self, item: DueItem) -> int:
+    def task(self, item: DueItem, *, in_bulk: bool = True) -> int:
         """Run a task that has left the queue, and return its cost."""
-        books, place = Books(self._branch), self._place
+        books, place = TaskBooks(self._branch, uses_core=in_bulk and self._core_declines), self._place
         try:
             cost = max(1, HANDLERS[item.kind](books, place, item.reference))
             books.encode_rows()
         except Exception as error:
+            if books.uses_core and books.has_runs:
+                if not isinstance(error, Refused) and not is_rule_fault(error):
+                    raise
+                books.undo_runs()
+                return self.task(item, in_bulk=False)  # Only the rule decides that a task fails.
             if isinstance(error, Refused) and not place.has(Gate.FAULTS_ARE_CONTAINED):
                 self.dropped.append(item)
                 return 1
-            is_final = self._core_declines or item.kind not in BULK_TASKS
+            is_final = self._core_declines or not (item.kind in BULK_TASKS or books.has_runs)
             self.faults.append(contain(error, place, item.kind.name.lower(), item.reference, is_final=is_final))
-            books, cost = Books(self._branch), -(-place.spec.parameters.due_per_block // _MAX_FAULTS)
+            books, cost = (
+                TaskBooks(self._branch, uses_core=False),
+                -(-place.spec.parameters.due_per_block // _MAX_FAULTS),
+            )
             park(books, item, Parked(place.height, place.time_ms, _parties_or_none(books, item)))
         self._post(books)
         return cost

@@ -408,6 +408,14 @@ enum {
     STAGE_CLOSING = 4,
 };
 
+/* Corporate actions: the kind of the rows of holders, and ways of rounding. */
+enum {
+    ACTIONS_ENTITLED = 5,
+    ROUNDING_DOWN = 0,
+    ROUNDING_HALF_UP = 1,
+    ROUNDING_HALF_EVEN = 2,
+};
+
 /* Who instructs. */
 enum {
     ORIGIN_PARTY = 0,

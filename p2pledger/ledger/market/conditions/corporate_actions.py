@@ -297,15 +297,19 @@ def payment_for(terms: AnnounceAction, units: int) -> int:
     return min(payable(terms, units), U64_MAX)
 
 
+def income_per_unit(terms: AnnounceAction) -> tuple[int, int]:
+    """Return the numerator and the denominator of one unit's entitlement. It is never negative."""
+    if not terms.year_days:
+        return terms.amount, terms.per
+    return max(0, terms.amount * (terms.rate - NO_RATE) * terms.days), terms.per * BILLION * terms.year_days
+
+
 def payable(terms: AnnounceAction, units: int) -> int:
     """Return the entitlement of so many units, in the money's smallest unit. It is never negative."""
-    above, below = units * terms.amount, terms.per
-    if terms.year_days:
-        above *= (terms.rate - NO_RATE) * terms.days
-        below *= BILLION * terms.year_days
-    if above <= 0:
+    above, below = income_per_unit(terms)
+    if units * above <= 0:
         return 0
-    whole, rest = divmod(above, below)
+    whole, rest = divmod(units * above, below)
     if terms.rounding is not Rounding.DOWN and 2 * rest >= below:
         whole += 2 * rest > below or terms.rounding is Rounding.HALF_UP or whole % 2
     return whole

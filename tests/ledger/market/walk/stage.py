@@ -44,6 +44,7 @@ from p2pledger.ledger.market.features.settlement.rows import (
     principal_of,
 )
 from p2pledger.ledger.market.features.settlement.settling import simulate_settlement
+from p2pledger.ledger.market.holdings.bulk_tasks import MovedForHolders
 from p2pledger.ledger.market.holdings.due import DueItem, DueKind
 from p2pledger.ledger.market.holdings.movement import MovedInBulk
 from p2pledger.ledger.market.overview.tasks import tasks
@@ -254,6 +255,8 @@ class Stage:
             outcome = execute_block(before, columns, header=at, spec=self.spec)
         assert not outcome.due.dropped, "due work refused"
         assert not outcome.faults, f"a rule failed: {outcome.faults[0].traceback}"
+        if auditor and auditor.has_runs:
+            assert execute_block(before, columns, header=at, spec=self.spec).roots == outcome.roots, "the runs differ"
         if self.checked and not self.is_fast:
             is_sampled = self.blocks % _SAMPLE == 0
             if is_sampled or _used_bulk_path(outcome):
@@ -404,7 +407,9 @@ def _used_bulk_path(outcome: Outcome) -> bool:
     """Return whether C rules executed a transaction or a task. Both cores run the same Python for all others."""
     if outcome.due.swept.retired:
         return True
-    return len(outcome.told) < len(outcome) or any(isinstance(each, MovedInBulk) for each in outcome.due.told)
+    return len(outcome.told) < len(outcome) or any(
+        isinstance(each, MovedInBulk | MovedForHolders) for each in outcome.due.told
+    )
 
 
 def _is_ordered(books: Books, identifier: bytes) -> bool:

@@ -37,16 +37,12 @@ from p2pledger.ledger.market.conditions.corporate_actions import (
     OpenAction,
     RecordDay,
     Resumed,
-    holders_behind,
     note_closed,
     open_actions_of,
-    part_for,
     payable,
-    payment_for,
     put_action,
     require_action,
     set_claim_days,
-    write_down,
 )
 from p2pledger.ledger.market.conditions.debts import reserved_for_debts
 from p2pledger.ledger.market.conditions.held import disposable
@@ -54,7 +50,13 @@ from p2pledger.ledger.market.conditions.instruments import circulating
 from p2pledger.ledger.market.conditions.parties import same_party
 from p2pledger.ledger.market.conditions.retired import require_not_retired
 from p2pledger.ledger.market.features.contracts.terms import RETRY_MS
-from p2pledger.ledger.market.features.corporate_actions.payout import pay_out
+from p2pledger.ledger.market.features.corporate_actions.entitlements import (
+    entitlement,
+    forget_next,
+    next_entitled,
+    pay_next,
+    record_next,
+)
 from p2pledger.ledger.market.features.corporate_actions.redemption import next_round_ms, redeem_next
 from p2pledger.ledger.market.features.settlement.market_claims import claims_end_ms
 from p2pledger.ledger.market.holdings.buckets import FREE_SPOT, Spot
@@ -335,11 +337,9 @@ def record_holders(books: Books, place: BlockContext, reference: bytes) -> int:
     if row.status is not ActionStatus.RECORDING:
         return 1
     asset, piece = row.terms.asset, _piece(place)
-    holdings = list(islice(holders_behind(books, asset, row.recorded_to), piece))
-    for account, customer, units in holdings:
-        row = write_down(books, reference, row, account, units, customer)
-    if len(holdings) == piece:
-        put_action(books, reference, replace(row, recorded_to=holdings[-1][0] + holdings[-1][1]))
+    row, count = record_next(books, reference, row, piece)
+    if count == piece:
+        put_action(books, reference, row)
         schedule(books, place.time_ms, DueKind.RECORD_HOLDERS, reference)
         return piece
     put_action(books, reference, replace(row, status=ActionStatus.RECORDED, recorded_to=_EVERYBODY))
@@ -347,7 +347,7 @@ def record_holders(books: Books, place: BlockContext, reference: bytes) -> int:
     if all(other.status is not ActionStatus.RECORDING for other in others):
         set_asset_flag(books, asset, AssetFlag.RECORDED, False)
     schedule(books, max(row.pay_ms, place.time_ms), DueKind.PAY_HOLDERS, reference)
-    return len(holdings)
+    return count
 
 
 def pay_holders(books: Books, place: BlockContext, reference: bytes) -> int:
@@ -370,45 +370,21 @@ def pay_holders(books: Books, place: BlockContext, reference: bytes) -> int:
         return 1
     if row.terms.kind is ActionKind.REDEMPTION:
         return _redeem(books, place, reference, row)
-    next_ones = _next_entitled(books, place, reference, row)
-    for key, entitled in next_ones:
-        amount = _entitlement(row.terms, entitled, is_exact=bool(row.total))
-        books.put(Entitled, key, replace(entitled, got=min(amount + entitled.for_customers, U64_MAX)))
-        row = pay_out(books, place, reference, row, key[33:65], entitled.customer, amount)
-    row = replace(row, holders=row.holders - len(next_ones))
+    paid_to = row.paid_to
+    row, count = pay_next(books, place, reference, row, _piece(place))
     if row.holders:
-        row = replace(row, paid_to=next_ones[-1][0][33:])
         put_action(books, reference, row)
         schedule(books, place.time_ms, DueKind.PAY_HOLDERS, reference)
     else:
-        _end(books, place, reference, row, ActionStatus.PAID, 0)
-    return len(next_ones)
-
-
-def _next_entitled(
-    books: Books, place: BlockContext, identifier: bytes, row: ActionRow
-) -> list[tuple[bytes, Entitled]]:
-    after = Entitled.key(identifier, row.paid_to) if row.paid_to else None
-    return list(islice(books.rows(Entitled, Entitled.prefix(identifier), after), _piece(place)))
-
-
-def _entitlement(terms: AnnounceAction, entitled: Entitled, *, is_exact: bool) -> int:
-    """Return the amount due to a customer, or to an account for itself. Only an exact one may exceed 64 bits."""
-    if not is_exact:
-        if entitled.customer:
-            return part_for(terms, entitled.units)
-        return payment_for(terms, entitled.units) - entitled.for_customers
-    rounded_down = replace(terms, rounding=Rounding.DOWN)
-    if entitled.customer:
-        return payable(rounded_down, entitled.units)
-    return payable(terms, entitled.units) - (int.from_bytes(entitled.wide_for_customers) or entitled.for_customers)
+        _end(books, place, reference, replace(row, paid_to=paid_to), ActionStatus.PAID, 0)
+    return count
 
 
 def _count_in(books: Books, identifier: bytes, terms: AnnounceAction, key: bytes, entitled: Entitled) -> int:
     """Return a row's part of the exact total. Add up the customers of an account whose sum has stopped at 64 bits."""
     account_key = Entitled.key(identifier, key[33:65])
     account = books.row(Entitled, account_key)
-    amount = _entitlement(terms, entitled, is_exact=True)
+    amount = entitlement(terms, entitled, is_exact=True)
     if account is None or account.for_customers < U64_MAX:
         return amount
     if not entitled.customer:
@@ -427,7 +403,7 @@ def _add_up(books: Books, place: BlockContext, identifier: bytes, row: ActionRow
     if row.terms.kind is ActionKind.REDEMPTION:
         total = payable(row.terms, circulating(books, row.terms.asset))
     elif total == U64_MAX:
-        batch = _next_entitled(books, place, identifier, row)
+        batch = next_entitled(books, identifier, row, _piece(place))
         total = int.from_bytes(row.served, "big") + sum(
             _count_in(books, identifier, row.terms, key, each) for key, each in batch
         )
@@ -469,16 +445,14 @@ def _forget_holders(books: Books, place: BlockContext, identifier: bytes, row: A
     if place.time_ms < end_ms:
         schedule(books, end_ms, DueKind.PAY_HOLDERS, identifier)
         return 1
-    next_ones = list(islice(books.rows(Entitled, Entitled.prefix(identifier)), piece))
-    for key, _ in next_ones:
-        books.put(Entitled, key, None)
-    if len(next_ones) == piece:
+    count = forget_next(books, identifier, piece)
+    if count == piece:
         schedule(books, place.time_ms, DueKind.PAY_HOLDERS, identifier)
     else:
         if place.has(Gate.CLAIMS_NEVER_LAPSE):
             note_closed(books, row.terms)
         _close(books, identifier, row.terms.asset)
-    return len(next_ones)
+    return count
 
 
 def _close(books: Books, identifier: bytes, asset: bytes) -> None:

@@ -22,6 +22,7 @@ from p2pledger.ledger.market import agenda
 from p2pledger.ledger.market.catalogue import RULES
 from p2pledger.ledger.market.feature import Handler
 from p2pledger.ledger.market.features.obligations.rows import Obligation
+from p2pledger.ledger.market.holdings.bulk_tasks import TaskBooks
 from p2pledger.ledger.market.holdings.due import DueKind, next_due_ms
 from p2pledger.ledger.market.holdings.movement import Movement
 from p2pledger.ledger.rule import BlockContext
@@ -47,6 +48,8 @@ class Auditor:
     def __init__(self, version: core.Version) -> None:
         self.counts: Counter[str] = Counter()
         self.ran: list[DueKind] = []
+        self.has_runs = False
+        """Whether the last block had holders for the core. The rule took them, because the books follow its journal."""
         self._debts, self._income = Debts(dict(Books(version).rows(Obligation))), Income(self.counts)
         self._contracts, self._penalties = Contracts(self.counts), Penalties(self.counts)
         self._customers, self._cycles, self._repos = Customers(self.counts), Cycles(self.counts), Repos(self.counts)
@@ -60,6 +63,7 @@ class Auditor:
     def watching(self, version: core.Version, time_ms: int, spots: Mapping[Spot, int]) -> Iterator[None]:
         """Follow the tasks and close-outs of one execution of a block. ``spots`` are the holdings in ``version``."""
         self.ran.clear()
+        self.has_runs = False
         self._income.take_registers(time_ms, Books(version), spots, self._debts.open.values())
         self._customers.take_registers(time_ms, Books(version))
         saved = agenda.HANDLERS, transition.RULES
@@ -69,10 +73,12 @@ class Auditor:
         finally:
             agenda.HANDLERS, transition.RULES = saved
 
-    def _run(self, kind: DueKind, handler: Handler, books: Books, place: BlockContext, reference: bytes) -> int:
+    def _run(self, kind: DueKind, handler: Handler, books: TaskBooks, place: BlockContext, reference: bytes) -> int:
         self.ran.append(kind)
         before = _snapshot(books)
+        books.uses_core = False
         cost = handler(books, place, reference)
+        self.has_runs |= books.has_runs
         was, changes, written = self._debts.open, [], books.mark()
         if written.get(Obligation.table):
             self._debts.open = dict(books.rows(Obligation))
