@@ -709,7 +709,7 @@ SCHEMAS: dict[int, tuple[tuple[int, int, tuple[Shape, ...]], ...]] = {
         (5, 0, (
             ("bytes", 32, 32),
             ("bytes", 16, 16),
-            ("number", 0, 3),
+            ("number", 0, 5),
             ("bytes", 16, 16),
             ("number", 0, 18446744073709551615),
             ("bytes", 16, 16),
@@ -1157,6 +1157,31 @@ SCHEMAS: dict[int, tuple[tuple[int, int, tuple[Shape, ...]], ...]] = {
         (5, 0, (
             ("bytes", 32, 32),
             ("bytes", 32, 32),
+        )),
+    ),
+    167: (  # announce_reorganisation
+        (5, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 16, 16),
+            ("number", 0, 7),
+            ("bytes", 16, 16),
+            ("number", 0, 4294967295),
+            ("list", 1, 8, False, ("record", ("bytes", 16, 16), ("number", 0, 18446744073709551615), ("number", 1, 1000000000000), ("number", 0, 18446744073709551615), ("number", 1, 3))),
+            ("number", 0, 18446744073709551615),
+            ("number", 0, 18446744073709551615),
+            ("bytes or nothing", 16),
+            ("number", 0, 18446744073709551615),
+            ("number", 0, 3),
+            ("text", 0, 16),
+        )),
+    ),
+    168: (  # elect
+        (5, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+            ("bytes", 16, 16),
+            ("number", 0, 18446744073709551615),
+            ("number", 1, 3),
         )),
     ),
     170: (  # post_indication

@@ -316,6 +316,8 @@ _ASSET: Final = _group(
         "Announce and fund corporate actions.",
         _moved("list", "List the corporate actions of an asset.", "holdings.income:actions", "actions"),
         _send("announce", "announce_action", "Announce or correct a corporate action."),
+        Entry("reorganise", "Announce a split, merger, tender or the like.", operation="announce_reorganisation"),
+        Entry("elect", "Choose an option of a reorganisation.", operation="elect"),
         _send("fund", "fund_action", "Pay in the proceeds for the holders."),
         _send("withdraw", "withdraw_action", "Withdraw an action before its record date ends."),
     ),
@@ -328,6 +330,16 @@ _ASSET: Final = _group(
         _send("reconcile", "reconcile", "State an external register's end-of-day total."),
         _moved("breaks", "List mirrors that disagree with their registers.", "trading.tasks:breaks"),
     ),
+)
+
+_COMPANY: Final = _group(
+    "company",
+    "Raise money, restrict sales of shares, and hold ballots.",
+)
+
+_CAPTABLE: Final = _group(
+    "captable",
+    "Show, import and export a cap table; grant options.",
 )
 
 _MONEY: Final = _group(
@@ -456,6 +468,8 @@ SECTIONS: Final = {
         _ACCOUNT,
         _ASSET,
         _MONEY,
+        _COMPANY,
+        _CAPTABLE,
     ),
     "Report, verify and operate": (
         _REPORT,

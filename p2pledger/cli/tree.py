@@ -94,7 +94,8 @@ class Root(Commands, Group):
         formatter.write_text(self.help)
         widest = max(map(len, self.visible()))
         for heading, entries in SECTIONS.items():
-            with formatter.section(heading):
+            formatter.write_heading(heading)
+            with formatter.indentation():
                 formatter.write_dl([(entry.name.ljust(widest), entry.summary) for entry in entries])
         formatter.write_paragraph()
         formatter.write_text("Options: --version, --install-completion, --allow-stale (accept old state).")

@@ -175,7 +175,7 @@ _NO_HOLDING: Final = Holding()
 class Books:
     """Typed rows over a ``Readable``. Missing holdings and locks are rows of zeros, and rows of zeros are not kept."""
 
-    __slots__ = ("_journal", "_seen", "_state", "is_deferred", "told")
+    __slots__ = ("_journal", "_seen", "_state", "is_deferred", "is_reorganising", "told")
 
     def __init__(self, state: Readable) -> None:
         self._state = state
@@ -185,6 +185,8 @@ class Books:
         """What rules have to say beside the rows that they write, for ``report.py``. No part of the state."""
         self.is_deferred = False
         """Whether the transaction has to wait for a later block, even if its rule has caught that refusal."""
+        self.is_reorganising = False
+        """Whether these are the books of the running reorganisation, to which its asset's register is open."""
 
     def read(self, table: Table, key: bytes) -> bytes | None:
         """The row as this transaction left it, else as it found it."""
@@ -263,6 +265,18 @@ class Books:
     def written(self) -> Iterator[tuple[Table, bytes]]:
         """Yield the table and key of each row that these books have written or deleted."""
         return ((table, key) for table, journal in self._journal.items() for key in journal)
+
+    def rows_written(self) -> int:
+        return sum(map(len, self._journal.values()))
+
+    def stored(self, table: Table, prefix: bytes, after: bytes | None, limit: int) -> list[tuple[bytes, bytes]]:
+        """Return a page of encoded rows as these books found them, without their own writes."""
+        return self._state.scan(table, prefix, after, limit)
+
+    def assets_read(self, flag: int) -> list[bytes]:
+        """Return the assets that had this flag when these books read their rows."""
+        flag = int(flag)
+        return [asset for asset, row in self._seen.get(Asset, {}).items() if row is not None and row.flags & flag]
 
     def mark(self) -> Mark:
         """Return a savepoint for ``back_to``, with which a scheduled task undoes a failed attempt."""

@@ -189,9 +189,15 @@ class AssetFlag(IntFlag):
     CLAIMS = 128
     """some trades of it may bring market claims. No guard asks for it: it leaves bulk settlement the others"""
     MATURED = 256
-    """the record date of its redemption has ended: no units enter or leave its register"""
+    """its redemption's record date or its merger has passed: no units enter or leave its register"""
     COUNTING = 512
     """it has just got holder rules, and not all of its holders are counted yet"""
+    CLOSED = 1024
+    """its register is closed for a reorganisation"""
+    RESTRICTED = 2048
+    """its transfers are restricted by the company's terms"""
+    CERTIFICATED = 4096
+    """its units are represented by certificates"""
 
 
 _NAMED_HEAD: Final = b"\x95\x02"

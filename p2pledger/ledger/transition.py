@@ -56,6 +56,7 @@ from p2pledger.ledger.containment import (
 from p2pledger.ledger.market.agenda import NOTHING_DUE, DueDone, run_due
 from p2pledger.ledger.market.catalogue import RULES
 from p2pledger.ledger.market.conditions.membership import require_may_sign
+from p2pledger.ledger.market.conditions.reorganisations import require_none_closed
 from p2pledger.ledger.market.features.drafts.rules import signed_before
 from p2pledger.ledger.market.features.exchange.order_rules import forget_finished_orders
 from p2pledger.ledger.market.features.governance.seats import voters_of
@@ -472,7 +473,13 @@ def _execute_operations(
         try:
             if budget is not None:
                 taken = budget.take(books, operation, taken, place.rules_version)
-            RULES[type(operation)].execute(books, operation, place)
+            try:
+                RULES[type(operation)].execute(books, operation, place)
+            except Exception as error:
+                if isinstance(error, Refused) or is_rule_fault(error):
+                    require_none_closed(books)  # A mix of old and new units may be the cause.
+                raise
+            require_none_closed(books)
         except Refused as refusal:
             return _refusal_at(index, refusal, place)
     books.encode_rows()

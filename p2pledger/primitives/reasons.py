@@ -179,6 +179,8 @@ class Reason(IntEnum):
     NOT_FILLED = 335, "The book does not have enough quantity within the limit to fill the order at once."
     UNKNOWN_TRADING_ORDER = 336, "There is no such trading order, or it ended before yesterday."
     TRADING_ORDER_ENDED = 337, "The trading order is filled, cancelled, expired or replaced."
+    REGISTER_CLOSED = 338, "The asset's register is closed for a reorganisation. Check the new units, then send again."
+    BAD_ELECTION = 339, "The election does not fit the reorganisation."
     UNKNOWN_POSTING = 345, "The indication, request or quote does not exist, or has ended."
     BAD_POSTING = 346, "The assets, side, price or quantity are not valid, or do not fit the answered posting."
     NOT_ADDRESSED = 347, "The request or quote is not addressed to this account."

@@ -13,6 +13,8 @@ A task has no receipt, so its handler records success or failure in the task's o
 or another error is a fault (``ledger/containment.py``): the task's writes are discarded, the task is parked, and the
 queue continues. Before rules version 5 a task that refuses is dropped, and other errors stop the node.
 
+A task that has read an asset in the middle of its reorganisation is undone too, and postponed until that has ended.
+
 Proposals and record dates run together. If they fault, they are repeated one proposal and one record date at a time,
 so that only the faulty one is undone: a proposal fails, and a record date is parked.
 """
@@ -26,6 +28,7 @@ from p2pledger import core
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.containment import BULK_TASKS, Fault, contain, is_compiled, is_rule_fault
 from p2pledger.ledger.market.catalogue import HANDLERS
+from p2pledger.ledger.market.conditions.reorganisations import must_wait
 from p2pledger.ledger.market.feature import Handler
 from p2pledger.ledger.market.features.corporate_actions.record_dates import (
     detach_record_dates,
@@ -38,7 +41,7 @@ from p2pledger.ledger.market.features.orders.sums import begin_summing
 from p2pledger.ledger.market.features.settlement.agreement import schedule_reindexing
 from p2pledger.ledger.market.holdings.backlog import backlog_of, note_block
 from p2pledger.ledger.market.holdings.bulk_tasks import TaskBooks
-from p2pledger.ledger.market.holdings.due import DueItem, Parked, next_due_ms, park
+from p2pledger.ledger.market.holdings.due import DueItem, DueKind, Parked, next_due_ms, park, postpone
 from p2pledger.ledger.market.holdings.movement import MovedInBulk
 from p2pledger.ledger.market.sweep import NOT_SWEPT, Swept, run_sweep
 from p2pledger.ledger.rule import BlockContext, Refused
@@ -100,7 +103,7 @@ def _run_tasks(branch: core.Branch, place: BlockContext, in_bulk: bool) -> DueDo
         return NOTHING_DUE
     if _is_paused(branch, place):
         spent = budget
-    while spent < budget:
+    while spent < budget and not run.is_paused:
         if in_bulk:
             cost, settled = branch.settle_due(place.height, place.time_ms, budget - spent, place.rules_version)
             if cost:
@@ -116,6 +119,7 @@ def _run_tasks(branch: core.Branch, place: BlockContext, in_bulk: bool) -> DueDo
             break
         branch.delete(Table.DUE, key)
         spent += run.task(item)
+        run.is_paused = item.kind is DueKind.REORGANISE and _is_paused(branch, place)  # It may release record dates.
     if place.has(Gate.NO_FAULT_NO_PENALTY):
         books = Books(branch)
         note_block(books, place, waited_since_ms, next_due_ms(branch))
@@ -134,6 +138,7 @@ class _Run:
 
     def __init__(self, branch: core.Branch, place: BlockContext, core_declines: bool) -> None:
         self._branch, self._place, self._core_declines = branch, place, core_declines
+        self.is_paused = False
         self.told: list[object] = []
         self.dropped: list[DueItem] = []
         self.faults: list[Fault] = []
@@ -186,6 +191,8 @@ class _Run:
                     raise
                 books.undo_runs()
                 return self.task(item, in_bulk=False)  # Only the rule decides that a task fails.
+            if (isinstance(error, Refused) or is_rule_fault(error)) and must_wait(books):
+                return self._postpone(item, 1)
             if isinstance(error, Refused) and not place.has(Gate.FAULTS_ARE_CONTAINED):
                 self.dropped.append(item)
                 return 1
@@ -196,6 +203,17 @@ class _Run:
                 -(-place.spec.parameters.due_per_block // _MAX_FAULTS),
             )
             park(books, item, Parked(place.height, place.time_ms, _parties_or_none(books, item)))
+        else:
+            if must_wait(books):
+                if books.uses_core:
+                    books.undo_runs()
+                return self._postpone(item, cost)
+        self._post(books)
+        return cost
+
+    def _postpone(self, item: DueItem, cost: int) -> int:
+        books = Books(self._branch)
+        postpone(books, item)
         self._post(books)
         return cost
 

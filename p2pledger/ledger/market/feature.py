@@ -7,9 +7,11 @@ feature has to decide what it adds to each report. docs/internals/adding-a-featu
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
-from typing import Any, Final, Literal, Protocol, TypeAlias
+from enum import Enum, auto
+from typing import Any, Final, Generic, Literal, Protocol, TypeAlias
 
-from p2pledger.ledger.books import Books, Readable, Row
+from p2pledger.ledger.books import Books, Readable, Row, RowT
+from p2pledger.ledger.market.conditions.reorganisations import Change
 from p2pledger.ledger.market.holdings.due import DueKind
 from p2pledger.ledger.market.holdings.movement import Movement
 from p2pledger.ledger.market.reading.access import Reading
@@ -163,6 +165,45 @@ class Retention:
     is_in_core: bool = False
 
 
+class Stage(Enum):
+    """When a reorganisation visits a feature's rows (``features/corporate_actions/reorganising.py``)."""
+
+    CHECK = auto()
+    """first, also for a voluntary one: a refusal makes it lapse. Only for objects that no holder can create at will"""
+    CANCEL = auto()
+    """before the positions are counted: ends resting business. The reorganisation may still lapse"""
+    PREPARE = auto()
+    """it will take effect, and the positions are still old. They must stay as they are"""
+    RESTATE = auto()
+    """the positions are new: rewrites the rows that guards read"""
+    FOLLOW = auto()
+    """last: rewrites all other rows, and may move units"""
+
+
+@dataclass(frozen=True, slots=True)
+class Follower(Generic[RowT]):
+    """A kind of row that holds quantities or prices of an asset, and so must follow its reorganisation.
+
+    ``visit``   (books, place, change, key, row): called once for each row whose key or value contains the asset's 16
+                bytes, in key order. It checks that the row is open and concerns ``change.asset``. It may do a bounded
+                part and return True to be called again. Except in CHECK it must not refuse (see ``move.force``). If it
+                writes rows in new units that would be visited later, it calls ``change.skip``
+    ``prefix``  the prefix of an asset's rows, if their keys allow it; otherwise all rows of the kind are scanned
+    """
+
+    row: type[RowT]
+    stage: Stage
+    visit: Callable[[Books, BlockContext, Change, bytes, RowT], bool | None]
+    prefix: Callable[[bytes], bytes] | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Busy:
+    """Delays a mandatory reorganisation of an asset while scheduled tasks finish their work on it. It must be cheap."""
+
+    is_busy: Callable[[Books, bytes], bool]
+
+
 @dataclass(frozen=True, slots=True)
 class NotApplicable:
     """States why a feature has nothing to declare in a field."""
@@ -195,6 +236,7 @@ class Feature:
     exposure: Callable[[Reading], Iterable[Receivable]] | NotApplicable
     cash_ladder: Callable[[Reading, set[bytes]], Iterable[CashFlow | UnknownFlows]] | NotApplicable
     retention: tuple[Retention, ...] | NotApplicable
+    reorganisation: tuple[Follower[Any] | Busy, ...] | NotApplicable = ()
 
 
 def direction(accounts: set[bytes], receiver: bytes, payer: bytes) -> int:

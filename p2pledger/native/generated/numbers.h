@@ -155,6 +155,9 @@ enum {
     ASSET_CLAIMS = 128,
     ASSET_MATURED = 256,
     ASSET_COUNTING = 512,
+    ASSET_CLOSED = 1024,
+    ASSET_RESTRICTED = 2048,
+    ASSET_CERTIFICATED = 4096,
 };
 
 /* Flags of accounts. */
@@ -250,6 +253,7 @@ enum {
     DUE_UNCROSS_BOOK = 85,
     DUE_BOOK_TIMETABLE = 86,
     DUE_DELIST_BOOKS = 87,
+    DUE_REORGANISE = 88,
     DUE_POSTING_EXPIRY = 90,
 };
 

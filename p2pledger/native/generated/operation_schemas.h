@@ -833,7 +833,7 @@ static const struct field FIELDS_85_0[] = {
 static const struct field FIELDS_85_1[] = {
     {FIELD_BYTES, 0, 32, 32},
     {FIELD_BYTES, 0, 16, 16},
-    {FIELD_NUMBER, 0, 0, 3},
+    {FIELD_NUMBER, 0, 0, 5},
     {FIELD_BYTES, 0, 16, 16},
     {FIELD_NUMBER, 0, 0, 18446744073709551615u},
     {FIELD_BYTES, 0, 16, 16},
@@ -1376,6 +1376,39 @@ static const struct field FIELDS_166_0[] = {
 };
 static const struct schema SCHEMAS_166[] = {{FIELDS_166_0, 5, 2, 0}, {NULL, 0, 0, 0}};
 
+/* announce_reorganisation */
+static const struct field FIELDS_167_0[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_NUMBER, 0, 0, 7},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_NUMBER, 0, 0, 4294967295u},
+    {FIELD_LIST, 6, 1, 8},
+        {FIELD_RECORD, 0, 0, 5},
+            {FIELD_BYTES, 0, 16, 16},
+            {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+            {FIELD_NUMBER, 0, 1, 1000000000000u},
+            {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+            {FIELD_NUMBER, 0, 1, 3},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 16},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_NUMBER, 0, 0, 3},
+    {FIELD_TEXT, 0, 0, 16},
+};
+static const struct schema SCHEMAS_167[] = {{FIELDS_167_0, 5, 12, 0}, {NULL, 0, 0, 0}};
+
+/* elect */
+static const struct field FIELDS_168_0[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_NUMBER, 0, 1, 3},
+};
+static const struct schema SCHEMAS_168[] = {{FIELDS_168_0, 5, 5, 0}, {NULL, 0, 0, 0}};
+
 /* post_indication */
 static const struct field FIELDS_170_0[] = {
     {FIELD_BYTES, 0, 32, 32},
@@ -1566,6 +1599,8 @@ static const struct schema *const SCHEMAS[] = {
     [164] = SCHEMAS_164,
     [165] = SCHEMAS_165,
     [166] = SCHEMAS_166,
+    [167] = SCHEMAS_167,
+    [168] = SCHEMAS_168,
     [170] = SCHEMAS_170,
     [171] = SCHEMAS_171,
     [172] = SCHEMAS_172,

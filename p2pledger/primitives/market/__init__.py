@@ -24,6 +24,7 @@ from p2pledger.primitives.market.offers import OFFER_OPERATIONS
 from p2pledger.primitives.market.orders import ORDER_OPERATIONS
 from p2pledger.primitives.market.parties import PARTY_OPERATIONS
 from p2pledger.primitives.market.recovery import RECOVERY_OPERATIONS
+from p2pledger.primitives.market.reorganisations import REORGANISATION_OPERATIONS
 from p2pledger.primitives.market.repos import REPO_OPERATIONS
 from p2pledger.primitives.market.trading import TRADING_OPERATIONS
 from p2pledger.primitives.schema.forms import Operation
@@ -66,6 +67,8 @@ MARKET_OPERATIONS: Final[tuple[type[Operation], ...]] = (
     *OBLIGATION_OPERATIONS,
     # Order books, from 161.
     *TRADING_OPERATIONS,
+    # Reorganisations, from 167.
+    *REORGANISATION_OPERATIONS,
     # The over-the-counter board, from 170.
     *BOARD_OPERATIONS,
 )

@@ -26,7 +26,7 @@ __all__ = [
 ]
 
 
-@added_in(5, "AMORTISATION")
+@added_in(5, "AMORTISATION", "RIGHTS", "REORGANISATION")
 class ActionKind(IntEnum):
     """The kind of payment. The numbers are stored in operations and rows, and never change their meaning."""
 
@@ -38,6 +38,20 @@ class ActionKind(IntEnum):
     """of a bond, whose units are destroyed"""
     AMORTISATION = 3
     """of a part of a bond's principal; the units remain"""
+    RIGHTS = 4
+    """a dividend in subscription rights, which are another security of the issuer"""
+    REORGANISATION = 5
+    """marks the action of an ``announce_reorganisation``, and cannot be announced here"""
+
+    @property
+    def has_ex_date(self) -> bool:
+        """Whether the trade date decides who is entitled, rather than the settlement date."""
+        return self in (ActionKind.DIVIDEND, ActionKind.RIGHTS)
+
+    @property
+    def pays_income(self) -> bool:
+        """Whether holders of record get something that trades, repos and debts in the asset must pass on."""
+        return self.has_ex_date or self in (ActionKind.INTEREST, ActionKind.AMORTISATION)
 
 
 class Rounding(IntEnum):
@@ -70,7 +84,7 @@ class AnnounceAction(Operation):
     per: Amount
     """The holding for which ``amount`` is paid."""
     money: AssetName
-    """The asset in which holders are paid."""
+    """The asset in which holders are paid: money, or the rights."""
     amount: Amount
     """The payment for each ``per`` units or, with a rate, their principal."""
     record_day: Day
@@ -117,7 +131,7 @@ class FundAction(Operation):
     rules_version: ClassVar[int] = 4
     action: Reference
     money: AssetName
-    """The asset in which the action pays."""
+    """The asset in which the action pays, or one of its outturns."""
     amount: Amount
 
 

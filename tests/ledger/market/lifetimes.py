@@ -21,7 +21,7 @@ STANDING = {
     "exchange": "BookRow Ticker Trader BookOfSecurity BookOfSymbol BookOfVenue",
     "links": "Link Flow RetiredCrossings",
     "netting": "MarketRow Member Debt DefaultRow WrittenOff",
-    "corporate actions": "ClaimDays ClosedActions Resumed BondRow",
+    "corporate actions": "ClaimDays ClosedActions Resumed BondRow Reorganised",
     "repo": "AgreementRow AgreementOf",
     "retention": "Horizon Sweep RetiredRoot Needed FirstKept Survey",
     # An invariant holds their entries equal to the rows in the state.
@@ -45,7 +45,7 @@ DELETED_WHEN_FINISHED = {
     "orders": "OrderOver Seizing",
     "netting": "Short Gives Brings Guarantee GuaranteeSum",
     "contracts": "Pledged MarginRow",
-    "corporate actions": "RecordDay OpenAction Entitled",
+    "corporate actions": "RecordDay OpenAction Entitled Closure Converting Involved Followed Election Postponed",
     "repo": "DebtRow RepoUnder",
     "faults": "Parked ParkedFor Backlog",
 }
@@ -56,7 +56,7 @@ DEPENDANTS = {
     "settlement": "LegRow AffirmationRow Pieces",
     "netting": "Net Entry",
     "contracts": "ContractOf",
-    "corporate actions": "ActionOf",
+    "corporate actions": "ActionOf Reorganisation",
     "retention": "PieceOf",
 }
 """They retire with their record."""

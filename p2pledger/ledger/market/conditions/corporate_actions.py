@@ -31,6 +31,7 @@ from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.custody import Beneficiary, allocated, beneficiary_key
 from p2pledger.ledger.market.conditions.instruments import circulating
 from p2pledger.ledger.market.conditions.needed import Need
+from p2pledger.ledger.market.conditions.reorganisations import Closure
 from p2pledger.ledger.market.conditions.retired import missing
 from p2pledger.ledger.market.holdings.due import DueKind, schedule
 from p2pledger.ledger.market.holdings.flags import set_asset_flag
@@ -357,6 +358,16 @@ def end_record_days(books: Books, place: BlockContext, budget: int = U64_MAX) ->
         row = require_action(books, identifier)
         books.put(RecordDay, key, None)
         budget -= len(open_actions_of(books, row.terms.asset))
+        is_reorganisation = row.terms.kind is ActionKind.REORGANISATION
+        closure = books.row(Closure, Closure.key(row.terms.asset))
+        if closure is not None and (is_reorganisation or closure.record_ms < row.record_ms):
+            continue  # This date concerns the new units, so the reorganisation ends it afterwards.
+        if is_reorganisation:
+            put_action(books, identifier, replace(row, status=ActionStatus.RECORDED))
+            books.put(Closure, Closure.key(row.terms.asset), Closure(identifier, row.record_ms))
+            set_asset_flag(books, row.terms.asset, AssetFlag.CLOSED, True)
+            schedule(books, row.record_ms, DueKind.REORGANISE, identifier)
+            continue
         if row.terms.kind is ActionKind.REDEMPTION:
             due = payment_for(row.terms, circulating(books, row.terms.asset))
             put_action(books, identifier, replace(row, status=ActionStatus.RECORDED, due=due))
@@ -378,7 +389,7 @@ def brings_claim(row: ActionRow, made_day: int, due_day: int, time_ms: int) -> b
     Before the record date has ended that is the buyer, since he will hold the units then; after it the seller.
     """
     terms, is_over = row.terms, row.is_recorded_by(time_ms)
-    if terms.kind is ActionKind.REDEMPTION:  # The units themselves carry the claim.
+    if not terms.kind.pays_income:  # The units themselves carry the claim.
         return False
     if terms.kind in (ActionKind.INTEREST, ActionKind.AMORTISATION):
         return is_over and due_day <= terms.record_day
@@ -413,7 +424,7 @@ def note_closed(books: Books, terms: AnnounceAction) -> None:
     row = books.row(ClosedActions, key) or ClosedActions()
     if terms.kind is ActionKind.REDEMPTION:
         row = replace(row, redemption=terms.id)
-    elif terms.kind is ActionKind.DIVIDEND:
+    elif terms.kind.has_ex_date:
         row = replace(row, made_before=max(row.made_before, terms.first_ex_day))
     else:
         row = replace(row, due_before=max(row.due_before, terms.record_day + 1))

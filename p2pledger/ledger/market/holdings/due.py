@@ -6,11 +6,13 @@ order: by time, then kind, then reference. The rules that create, change and end
 
 A task whose handler has faulted is *parked*: it leaves the queue, and waits for a retry. To its feature it is still
 scheduled, only late, so unscheduling it also deletes the parked row. A retry therefore never runs an obsolete task.
+A task that is *postponed* until a reorganisation has ended is treated alike.
 """
 
 from __future__ import annotations
 
 from enum import IntEnum, unique
+from itertools import islice
 from typing import ClassVar, Self
 
 from p2pledger.ledger.books import Books, Readable
@@ -67,6 +69,7 @@ class DueKind(IntEnum):
     UNCROSS_BOOK = 85
     BOOK_TIMETABLE = 86
     DELIST_BOOKS = 87
+    REORGANISE = 88
     POSTING_EXPIRY = 90
 
 
@@ -98,6 +101,14 @@ class ParkedFor(PartRow):
 
 
 @dataclass(frozen=True, slots=True)
+class Postponed(PartRow):
+    """A task that waits for the running reorganisation, under its key in DUE."""
+
+    table: ClassVar[Table] = Table.CORPORATE_ACTIONS
+    kind: ClassVar[int] = 27
+
+
+@dataclass(frozen=True, slots=True)
 class DueItem:
     """A key of DUE, taken apart."""
 
@@ -124,9 +135,13 @@ def schedule(books: Books, time_ms: int, kind: DueKind, reference: bytes) -> Non
 
 
 def is_scheduled(books: Books, time_ms: int, kind: DueKind, reference: bytes) -> bool:
-    """Return whether this task is queued or parked."""
+    """Return whether this task is queued, parked or postponed."""
     task = due_key(time_ms, kind, reference)
-    return books.row(Due, task) is not None or books.row(Parked, Parked.key(task)) is not None
+    return any(books.row(kind, key) is not None for kind, key in _places(task))
+
+
+def _places(task: bytes) -> tuple[tuple[type[TableRow], bytes], ...]:
+    return (Due, task), (Parked, Parked.key(task)), (Postponed, Postponed.key(task))
 
 
 def unschedule(books: Books, time_ms: int, kind: DueKind, reference: bytes) -> None:
@@ -146,7 +161,22 @@ def park(books: Books, item: DueItem, row: Parked) -> None:
         books.put(ParkedFor, ParkedFor.key(party, task), ParkedFor())
 
 
+def postpone(books: Books, item: DueItem) -> None:
+    """Keep a task that is not in the queue until ``resume_postponed``."""
+    books.put(Postponed, Postponed.key(due_key(item.time_ms, item.kind, item.reference)), Postponed())
+
+
+def resume_postponed(books: Books, limit: int) -> int:
+    """Queue the next postponed tasks at their original times. Return their number."""
+    items = [DueItem.of(key[1:42]) for key, _ in islice(books.rows(Postponed), limit)]
+    for item in items:
+        schedule(books, item.time_ms, item.kind, item.reference)
+    return len(items)
+
+
 def _unpark(books: Books, task: bytes) -> None:
+    if books.row(Postponed, Postponed.key(task)) is not None:
+        books.put(Postponed, Postponed.key(task), None)
     if (row := books.row(Parked, Parked.key(task))) is not None:
         books.put(Parked, Parked.key(task), None)
         for party in row.parties:

@@ -25,6 +25,7 @@ INCOME_CAUSES: Final[Mapping[ActionKind, BusinessCause]] = {
     ActionKind.DIVIDEND: BusinessCause.DIVIDEND,
     ActionKind.REDEMPTION: BusinessCause.REDEMPTION,
     ActionKind.AMORTISATION: BusinessCause.AMORTISATION,
+    ActionKind.RIGHTS: BusinessCause.RIGHTS,
 }
 
 
@@ -168,4 +169,5 @@ def action_text(action: ActionRow | None) -> str:
     if action is None:
         return ""
     terms = action.terms
-    return f"{INCOME_CAUSES[terms.kind]} of {asset_text(terms.asset)}, record date {day_text(terms.record_day)}"
+    kind = INCOME_CAUSES.get(terms.kind, terms.kind.name.lower())
+    return f"{kind} of {asset_text(terms.asset)}, record date {day_text(terms.record_day)}"

@@ -1,4 +1,4 @@
-"""The business causes of coupons, dividends and redemptions."""
+"""The business causes of coupons, dividends, redemptions and reorganisations."""
 
 from __future__ import annotations
 
@@ -6,6 +6,8 @@ from typing import Final
 
 from p2pledger.ledger.market.conditions.corporate_actions import ActionRow
 from p2pledger.ledger.market.feature import MovementCauses
+from p2pledger.ledger.market.features.corporate_actions.positions import Booking
+from p2pledger.ledger.market.features.corporate_actions.reorganisation_rows import Election
 from p2pledger.ledger.market.holdings.buckets import Bucket
 from p2pledger.ledger.market.holdings.movement import Cause, Movement
 from p2pledger.ledger.market.reading.causes import (
@@ -14,14 +16,22 @@ from p2pledger.ledger.market.reading.causes import (
     Explanation,
     action_text,
 )
+from p2pledger.ledger.rule import require_asset
 from p2pledger.primitives.market.business_causes import BusinessCause
+from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.text.amounts import amount_text
+from p2pledger.primitives.text.dates import day_text
 
 
 def explain(block: ExecutedBlock, movement: Movement, account: bytes) -> Explanation:
-    identifier = movement.purpose.identifier if movement.purpose else movement.spot.reference
+    record, identifier = movement.purpose or (None, movement.spot.reference)
+    if isinstance(record, Booking):
+        return _booked(block, movement, record)
     action = block.row(ActionRow, ActionRow.key(identifier))
     assert action is not None
-    if movement.target_spot.bucket is Bucket.PAID_IN:
+    if isinstance(record, Election):
+        cause = BusinessCause.ELECTION_RELEASE if movement.cause is Cause.RETURN else BusinessCause.ELECTION_RESERVATION
+    elif movement.target_spot.bucket is Bucket.PAID_IN:
         cause = BusinessCause.INCOME_FUNDING
     else:
         cause = BusinessCause.INCOME_REFUND if movement.cause is Cause.RETURN else INCOME_CAUSES[action.terms.kind]
@@ -29,4 +39,20 @@ def explain(block: ExecutedBlock, movement: Movement, account: bytes) -> Explana
     return Explanation(cause, "", action_text(action), identifier, issuer)
 
 
-CAUSES: Final = MovementCauses(explain, (ActionRow,))
+def _booked(block: ExecutedBlock, movement: Movement, booking: Booking) -> Explanation:
+    """Show old units, new units, fraction and price together: holders cannot check cash in lieu otherwise."""
+    terms, credit = booking.terms, booking.credit
+    cause, decimals = BusinessCause[terms.kind.name], require_asset(block.after, terms.asset).decimals
+    old, new = (amount_text(each, decimals) for each in (booking.old, booking.new))
+    text = f"{cause.replace('_', ' ')} of {asset_text(terms.asset)}, record date {day_text(terms.record_day)}: {old}"
+    text += f" units became {new}" if booking.new not in (0, booking.old) else " units"
+    if credit is not None and credit.fraction_of:
+        outturn, cause = credit.fraction_of, BusinessCause.CASH_IN_LIEU
+        fraction = credit.fraction / 10 ** require_asset(block.after, outturn.asset).decimals
+        price = amount_text(outturn.fraction_price, 8).rstrip("0").rstrip(".")
+        text += f"; {fraction} of {asset_text(outturn.asset)} at {price}"
+    has_two_sides = movement.source is not None and movement.target is not None
+    return Explanation(cause, "", text, terms.id, None if has_two_sides else terms.by)
+
+
+CAUSES: Final = MovementCauses(explain, (ActionRow, Booking, Election))

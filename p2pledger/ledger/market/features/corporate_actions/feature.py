@@ -14,21 +14,34 @@ from p2pledger.ledger.market.conditions.corporate_actions import (
     RecordDay,
     Resumed,
 )
+from p2pledger.ledger.market.conditions.reorganisations import Closure, Converting, Followed, Involved, Reorganised
 from p2pledger.ledger.market.feature import (
     Encumbrancer,
     Feature,
     View,
 )
-from p2pledger.ledger.market.features.corporate_actions import bonds, forecast, indexes, reports, servicing, views
+from p2pledger.ledger.market.features.corporate_actions import (
+    bonds,
+    elections,
+    forecast,
+    indexes,
+    reports,
+    servicing,
+    views,
+)
 from p2pledger.ledger.market.features.corporate_actions.causes import CAUSES
 from p2pledger.ledger.market.features.corporate_actions.invariants import check_actions
 from p2pledger.ledger.market.features.corporate_actions.record_dates import end_record_date
+from p2pledger.ledger.market.features.corporate_actions.reorganisation_rows import Election, Reorganisation
+from p2pledger.ledger.market.features.corporate_actions.reorganisation_rules import AnnounceReorganisationRule
+from p2pledger.ledger.market.features.corporate_actions.reorganising import reorganise
 from p2pledger.ledger.market.features.corporate_actions.retention import RETENTIONS
-from p2pledger.ledger.market.holdings.due import DueKind
+from p2pledger.ledger.market.holdings.due import DueKind, Postponed
 from p2pledger.ledger.market.reading.budget import CURSOR
 from p2pledger.ledger.market.reading.readers import Tells
 from p2pledger.ledger.tables import Table
 from p2pledger.primitives.market.buckets import Bucket
+from p2pledger.primitives.market.reorganisations import AnnounceReorganisation, Elect
 from p2pledger.primitives.schema.fields import (
     Account,
     AssetName,
@@ -46,13 +59,27 @@ CORPORATE_ACTIONS: Final = Feature(
         ClosedActions,
         Resumed,
         bonds.BondRow,
+        Closure,
+        Converting,
+        Involved,
+        Reorganised,
+        Followed,
+        Reorganisation,
+        Election,
+        Postponed,
     ),
-    rules={**servicing.RULES, **bonds.RULES},
+    rules={
+        **servicing.RULES,
+        **bonds.RULES,
+        AnnounceReorganisation: AnnounceReorganisationRule(),
+        Elect: elections.ElectRule(),
+    },
     scheduled_tasks={
         DueKind.RECORD_DATE: end_record_date,
         DueKind.RECORD_HOLDERS: servicing.record_holders,
         DueKind.PAY_HOLDERS: servicing.pay_holders,
         DueKind.RESUME_ACTIONS: servicing.resume_actions,
+        DueKind.REORGANISE: reorganise,
         DueKind.BOND: bonds.service_bond,
     },
     views=(
@@ -63,7 +90,12 @@ CORPORATE_ACTIONS: Final = Feature(
     ),
     indexes=(indexes.WAITING_BONDS,),
     invariants=(check_actions,),
-    encumbrancers=(Encumbrancer("corporate action", Bucket.PAID_IN, Table.CORPORATE_ACTIONS, key=ActionRow.key),),
+    encumbrancers=(
+        Encumbrancer("corporate action", Bucket.PAID_IN, Table.CORPORATE_ACTIONS, key=ActionRow.key),
+        Encumbrancer(
+            "election", Bucket.ESCROWED, Table.CORPORATE_ACTIONS, elections.withdraw_for_order, key=Election.key
+        ),
+    ),
     tasks=reports.tasks,
     statement=(CAUSES,),
     exposure=reports.exposure,

@@ -23,6 +23,11 @@ from p2pledger.ledger.market.conditions.retired import remember
 from p2pledger.ledger.market.feature import Retention
 from p2pledger.ledger.market.features.contracts.terms import needs_of_terms
 from p2pledger.ledger.market.features.corporate_actions.bonds import BondRow
+from p2pledger.ledger.market.features.corporate_actions.reorganisation_rows import (
+    Reorganisation,
+    Step,
+    require_reorganisation,
+)
 from p2pledger.ledger.market.features.corporate_actions.servicing import GRACE_MS
 from p2pledger.ledger.market.features.obligations.rows import DebtCause, Obligation
 from p2pledger.ledger.rule import BlockContext
@@ -34,6 +39,8 @@ def _finished_ms(books: Books, key: bytes, row: ActionRow) -> int | None:
     is_redeemed = terms.kind is ActionKind.REDEMPTION and row.status is not ActionStatus.WITHDRAWN
     if is_redeemed or books.row(OpenAction, OpenAction.key(terms.asset, key[1:33])) is not None:
         return None
+    if terms.kind is ActionKind.REORGANISATION:
+        return row.ended_ms if require_reorganisation(books, key[1:33]).step is Step.ENDED else None
     if terms.record_day >= first_needed_day(books, terms.asset):
         return None
     # The task that ends the issuer's grace period may outlast the payment.
@@ -43,6 +50,8 @@ def _finished_ms(books: Books, key: bytes, row: ActionRow) -> int | None:
 def _retire(books: Books, place: BlockContext, key: bytes, row: ActionRow) -> int:
     books.put(ActionRow, key, None)
     books.put(ActionOf, ActionOf.key(row.terms.asset, key[1:33]), None)
+    if row.terms.kind is ActionKind.REORGANISATION:
+        books.put(Reorganisation, Reorganisation.key(key[1:33]), None)
     remember(books, place, key[1:33])
     return 2
 

@@ -48,6 +48,7 @@ from p2pledger.ledger.market.conditions.debts import reserved_for_debts
 from p2pledger.ledger.market.conditions.held import disposable
 from p2pledger.ledger.market.conditions.instruments import circulating
 from p2pledger.ledger.market.conditions.parties import same_party
+from p2pledger.ledger.market.conditions.reorganisations import Involved
 from p2pledger.ledger.market.conditions.retired import require_not_retired
 from p2pledger.ledger.market.features.contracts.terms import RETRY_MS
 from p2pledger.ledger.market.features.corporate_actions.entitlements import (
@@ -58,6 +59,13 @@ from p2pledger.ledger.market.features.corporate_actions.entitlements import (
     record_next,
 )
 from p2pledger.ledger.market.features.corporate_actions.redemption import next_round_ms, redeem_next
+from p2pledger.ledger.market.features.corporate_actions.reorganisation_rows import require_reorganisation
+from p2pledger.ledger.market.features.corporate_actions.reorganisation_rules import (
+    involve,
+    pay_in,
+    signers_of,
+    withdraw_reorganisation,
+)
 from p2pledger.ledger.market.features.settlement.market_claims import claims_end_ms
 from p2pledger.ledger.market.holdings.buckets import FREE_SPOT, Spot
 from p2pledger.ledger.market.holdings.due import DueKind, schedule, unschedule
@@ -193,13 +201,14 @@ class AnnounceActionRule:
         identifier, asset = operation.id, operation.asset
         permissions.require(books, place, operation.by, operation.code, asset=asset)
         require_issuer(books, operation)
-        if require_asset(books, operation.money).kind is not AssetKind.MONEY:
-            raise Refused(Reason.WRONG_MONEY)
+        _require_payable(books, operation)
         calendar = require_calendar(books, operation.calendar)
         row = row_of(operation, calendar)
         before = books.row(ActionRow, ActionRow.key(identifier))
         if before is not None:
             _require_announced(before)
+            if before.terms.kind is ActionKind.REORGANISATION:
+                raise Refused(Reason.IDENTIFIER_USED, "by a reorganisation")
         require_not_retired(books, identifier)
         _require_sound(row, calendar, place)
         _require_ex_day(row, before, place)
@@ -213,7 +222,25 @@ class AnnounceActionRule:
                 raise Refused(Reason.BAD_ACTION, rule="another asset, or other money than was paid in")
             _forget_record_day(books, identifier, before)
             row = replace(row, paid_in=before.paid_in, is_drawn=before.is_drawn)
+            _release_rights(books, before.terms)
+        if operation.kind is ActionKind.RIGHTS:
+            involve(books, operation.money, identifier, row.pay_ms)
         announce(books, row)
+
+
+def _require_payable(books: Books, terms: AnnounceAction) -> None:
+    paid = require_asset(books, terms.money)
+    if terms.kind is ActionKind.REORGANISATION:
+        raise Refused(Reason.BAD_ACTION, "use announce_reorganisation")
+    if (paid.kind is AssetKind.MONEY) == (terms.kind is ActionKind.RIGHTS):
+        raise Refused(Reason.WRONG_MONEY)
+    if terms.kind is ActionKind.RIGHTS and not same_party(books, terms.by, paid.issuer):
+        raise Refused(Reason.NOT_PERMITTED, "the rights must be the issuer's own")
+
+
+def _release_rights(books: Books, terms: AnnounceAction) -> None:
+    if terms.kind is ActionKind.RIGHTS:
+        books.put(Involved, Involved.key(terms.money, terms.id), None)
 
 
 def _require_sound(row: ActionRow, calendar: CalendarRow, place: BlockContext) -> None:
@@ -234,7 +261,7 @@ def _require_sound(row: ActionRow, calendar: CalendarRow, place: BlockContext) -
 def _require_ex_day(row: ActionRow, before: ActionRow | None, place: BlockContext) -> None:
     """Validate the ex date, which applies to trades from the moment at which it begins."""
     terms = row.terms
-    if terms.ex_day and terms.kind is not ActionKind.DIVIDEND:
+    if terms.ex_day and not terms.kind.has_ex_date:
         raise Refused(Reason.BAD_ACTION, rule="an ex day, and no dividend")
     if terms.first_ex_day > terms.record_day + 1:
         raise Refused(Reason.BAD_ACTION, rule="the ex day is more than a day after the record day")
@@ -275,13 +302,21 @@ class WithdrawActionRule:
     """
 
     def must_sign(self, books: Books, operation: WithdrawAction) -> Iterator[bytes]:
-        yield from issuer_and_keeper(books, require_action(books, operation.action).terms)
+        terms = require_action(books, operation.action).terms
+        if terms.kind is ActionKind.REORGANISATION:
+            return signers_of(books, require_reorganisation(books, operation.action).terms)
+        return issuer_and_keeper(books, terms)
 
     def execute(self, books: Books, operation: WithdrawAction, place: BlockContext) -> None:
         identifier, row = operation.action, require_action(books, operation.action)
         permissions.require(books, place, row.terms.by, operation.code, asset=row.terms.asset)
         _require_announced(row)
-        _withdraw(books, place, identifier, row, operation.code)
+        require_asset(books, row.terms.asset)  # A closed register holds record dates back.
+        if row.terms.kind is ActionKind.REORGANISATION:
+            _forget_record_day(books, identifier, row)
+            withdraw_reorganisation(books, place, identifier, row)
+        else:
+            _withdraw(books, place, identifier, row, operation.code)
 
 
 class FundActionRule:
@@ -301,12 +336,17 @@ class FundActionRule:
     def execute(self, books: Books, operation: FundAction, place: BlockContext) -> None:
         identifier, row = operation.action, require_action(books, operation.action)
         payer, money, amount = row.terms.by, row.terms.money, operation.amount
+        is_reorganisation = row.terms.kind is ActionKind.REORGANISATION
+        money = operation.money if is_reorganisation else money
         permissions.require(books, place, payer, operation.code, asset=money, amount=amount)
         if row.status > ActionStatus.RECORDED:
             raise Refused(Reason.ACTION_CLOSED, rule=f"it is {row.status.name.lower()}")
         if operation.money != money:
             raise Refused(Reason.WRONG_MONEY)
         require_amount(amount)
+        if is_reorganisation:
+            pay_in(books, place, require_reorganisation(books, identifier).terms, money, amount, operation.code)
+            return
         row = _pay_in(books, place, identifier, row, amount, operation.code)
         if row.status is ActionStatus.RECORDED and not row.missing:
             if place.has(Gate.UNFUNDED_INCOME_IS_OWED):
@@ -418,6 +458,8 @@ def resume_actions(books: Books, place: BlockContext, reference: bytes) -> int:
     keys = [key for key, _ in islice(books.rows(ActionOf, after=progress.after or None), piece)]
     for key in keys:
         row = require_action(books, key[17:49])
+        if row.terms.kind is ActionKind.REORGANISATION:
+            continue
         if row.status is ActionStatus.RECORDED and row.missing and not row.is_drawn:
             schedule(books, row.pay_ms + GRACE_MS, DueKind.PAY_HOLDERS, key[17:49])
         elif row.status is ActionStatus.PAID and books.row(OpenAction, OpenAction.key(key[1:49])) is None:
@@ -505,6 +547,7 @@ def _end(
     """Return the remaining funding to the account that paid it in."""
     left, spot, payer = row.paid_in - row.paid, Spot(Bucket.PAID_IN, identifier), row.terms.by
     row = replace(row, status=status, ended_ms=place.time_ms)
+    _release_rights(books, row.terms)
     # The action has ended before its money is free, for an order may take that then.
     put_action(books, identifier, row)
     if status is ActionStatus.PAID:

@@ -1,0 +1,139 @@
+"""Reorganisations: corporate actions that replace an asset's units, or add to them.
+
+Rules: ``corporate_actions/reorganisation_rules.py``; codes and schemas: docs/reference/operations.md.
+"""
+
+from __future__ import annotations
+
+from enum import IntEnum
+from typing import Annotated, ClassVar, Final
+
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.market.actions import AnnounceAction
+from p2pledger.primitives.names import object_id
+from p2pledger.primitives.schema import fields
+from p2pledger.primitives.schema.field_types import Account, AssetName, Day, Price, Reference, Salt
+from p2pledger.primitives.schema.forms import OPTIONAL, Formed, Operation, within
+
+MAX_OPTIONS: Final = 3
+
+
+class ReorganisationKind(IntEnum):
+    """The kind of reorganisation. The numbers are stored, and never change their meaning."""
+
+    SPLIT = 0
+    """each holding is multiplied by a ratio, which is below 1 in a reverse split"""
+    STOCK_DIVIDEND = 1
+    """holders get more of the same asset"""
+    SPIN_OFF = 2
+    """holders keep their units, and get other assets"""
+    MERGER = 3
+    """all units are exchanged for other assets"""
+    PARTIAL_CALL = 4
+    """a number of units is repaid, drawn evenly from all positions"""
+    TENDER = 5
+    """holders may sell their units to the announcing account"""
+    CONVERSION = 6
+    """holders may exchange their units for other assets"""
+    EXERCISE = 7
+    """holders of rights may subscribe; unused rights lapse"""
+
+
+@dataclass(frozen=True, slots=True)
+class Outturn(Formed):
+    """What holders receive: ``new`` of an asset for each ``old`` units, both as people write them. Rounded down."""
+
+    asset: AssetName
+    new: Price
+    """The units or money received, with up to eight decimals."""
+    old: Annotated[int, within(1, 10**12)] = 1
+    """The whole units for which they are received."""
+    fraction_price: Price = 0
+    """The price of one new unit at which fractions are paid in ``money``. At 0 they are forfeited."""
+    option: Annotated[int, within(1, MAX_OPTIONS)] = 1
+    """The option to which it belongs, if holders have a choice."""
+
+
+@dataclass(frozen=True, slots=True)
+class AnnounceReorganisation(Operation):
+    """Announces a split, stock dividend, spin-off, merger, partial call, tender, conversion or exercise of rights.
+
+    It takes effect at the end of the record date, which is also the deadline for elections. Signed by the announcing
+    account, the issuer (except for a tender) and the depositories of all securities that it names.
+    """
+
+    code: ClassVar[int] = 167
+    rules_version: ClassVar[int] = 5
+    by: Account
+    """The account that provides the outturns, and receives tendered units and subscription money."""
+    salt: Salt
+    kind: ReorganisationKind
+    """The type of reorganisation."""
+    asset: AssetName
+    """The asset whose units change."""
+    record_day: Day
+    """The last day of the old units, and of elections."""
+    outturns: Annotated[tuple[Outturn, ...], within(1, 8)]
+    """What holders receive. In a split and a stock dividend, this is the asset itself."""
+    units: Annotated[int, fields.Amount("units", of="asset")] = 0
+    """The units that a partial call repays, or the most that a tender accepts (0 for all)."""
+    min_units: Annotated[int, fields.Amount("min_units", of="asset")] = 0
+    """A tender lapses if fewer units are tendered."""
+    money: Annotated[AssetName, OPTIONAL] = b""
+    """The money in which fractions and the subscription price are paid."""
+    price: Price = 0
+    """The subscription price of one new unit, for an exercise of rights."""
+    default: Annotated[int, within(0, MAX_OPTIONS)] = 0
+    """The option of holders who do not elect. If omitted, a merger gives option 1, rights lapse, and others keep."""
+    calendar: Annotated[str, within(0, 16)] = ""
+    """The calendar that fixes the end of the record date. Omit it for UTC."""
+
+    @property
+    def id(self) -> bytes:
+        """The identifier of the corporate action, which ``fund_action`` and ``withdraw_action`` take too."""
+        return object_id(AnnounceAction.code, self.by, self.salt)
+
+    @property
+    def options(self) -> int:
+        """The number of options."""
+        return max(each.option for each in self.outturns)
+
+    @property
+    def is_elective(self) -> bool:
+        """Whether holders have a choice."""
+        return self.kind >= ReorganisationKind.TENDER or self.options > 1
+
+    @property
+    def is_mandatory(self) -> bool:
+        """Whether it changes the units of holders who do not elect."""
+        return self.kind not in (ReorganisationKind.TENDER, ReorganisationKind.CONVERSION) or bool(self.default)
+
+    @property
+    def default_option(self) -> int:
+        """The option of holders who do not elect; 0 if they get nothing."""
+        return self.default or int(self.kind < ReorganisationKind.TENDER)
+
+
+@dataclass(frozen=True, slots=True)
+class Elect(Operation):
+    """Elects an option of a reorganisation for some units, which are set aside with any subscription money.
+
+    It replaces the account's earlier election of that option. Zero units withdraw it.
+    """
+
+    code: ClassVar[int] = 168
+    rules_version: ClassVar[int] = 5
+    by: Account
+    """The account that holds the units."""
+    action: Reference
+    """The reorganisation."""
+    asset: AssetName
+    """The asset whose units change."""
+    units: Annotated[int, fields.Amount("units", of="asset")]
+    """The units for which this option is elected, in total."""
+    option: Annotated[int, within(1, MAX_OPTIONS)] = 1
+    """The number of the option."""
+
+
+REORGANISATION_OPERATIONS: Final = (AnnounceReorganisation, Elect)
+"""Codes 167 and 168."""
