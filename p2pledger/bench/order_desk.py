@@ -14,7 +14,7 @@ from p2pledger.api.block_contents import transactions_of
 from p2pledger.api.client import Client
 from p2pledger.bench.venue import VENUE, VENUE_ACCOUNT, VenueDesk
 from p2pledger.cluster.local import Cluster
-from p2pledger.ledger.market.features.exchange.rows import Ticker
+from p2pledger.ledger.market.features.exchange.rows import BookRow, Ticker
 from p2pledger.load.books import Books
 from p2pledger.load.order_flow import LOT, TICK, OrderFlow, Recount
 from p2pledger.load.orders import Order
@@ -80,7 +80,8 @@ class OrderFlowDesk(VenueDesk):
         for book, security in self._securities.items():
             row = (await client.row(Ticker.table, Ticker.key(book))).value
             ticker = Ticker.decode(row) if row else Ticker()
-            actual = ticker.trades, ticker.bid_total, ticker.ask_total
+            lot = BookRow.decode((await client.row(BookRow.table, BookRow.key(book))).value or b"").lot
+            actual = ticker.trades, ticker.bid_lots * lot, ticker.ask_lots * lot
             expected = trades[security], *(recount.open_units[security, side] for side in Side)
             if actual != expected:
                 faults.append(

@@ -141,7 +141,7 @@ int p2l_book_load(const struct p2l_book *book, const uint8_t id[32], struct p2l_
 
 /* The rows of an order ------------------------------------------------------------------------------------------ */
 
-enum { LEVEL_QUANTITY, LEVEL_COUNT, LEVEL_FIELDS };
+enum { LEVEL_LOTS, LEVEL_COUNT, LEVEL_FIELDS };
 
 static int level_add(struct p2l_book *book, const struct p2l_order *order)
 {
@@ -151,7 +151,7 @@ static int level_add(struct p2l_book *book, const struct p2l_order *order)
     p2l_side_key(key, EXCHANGE_LEVEL, order->book, order->side, order->price, 0);
     if (!p2l_numbers_read(journal->state, key, level, LEVEL_FIELDS))
         return 0;
-    level[LEVEL_QUANTITY] += p2l_order_rest(order); /* at most the total of its side */
+    level[LEVEL_LOTS] += p2l_order_rest(order) / book->terms->lot; /* at most the total of its side */
     level[LEVEL_COUNT]++;
     return p2l_numbers_write(journal, key, level, LEVEL_FIELDS);
 }
@@ -162,17 +162,18 @@ static int take_quantity(struct p2l_book *book, const struct p2l_order *order, u
     struct p2l_journal *journal = &book->dealings->journal;
     uint8_t key[P2L_BOOK_KEY];
     uint64_t level[LEVEL_FIELDS];
-    if (book->ticker.totals[order->side] < quantity)
+    const uint64_t lots = quantity / book->terms->lot;
+    if (book->ticker.lots[order->side] < lots)
         return 0;
-    book->ticker.totals[order->side] -= quantity;
+    book->ticker.lots[order->side] -= lots;
     book->is_changed = 1;
     if (!order->is_stored)
         return 1;
     p2l_side_key(key, EXCHANGE_LEVEL, order->book, order->side, order->price, 0);
-    if (!p2l_numbers_read(journal->state, key, level, LEVEL_FIELDS) || level[LEVEL_QUANTITY] < quantity ||
+    if (!p2l_numbers_read(journal->state, key, level, LEVEL_FIELDS) || level[LEVEL_LOTS] < lots ||
         level[LEVEL_COUNT] == 0)
         return 0;
-    level[LEVEL_QUANTITY] -= quantity;
+    level[LEVEL_LOTS] -= lots;
     level[LEVEL_COUNT] -= order->status != TRADING_OPEN;
     return level[LEVEL_COUNT] > 0 ? p2l_numbers_write(journal, key, level, LEVEL_FIELDS)
                                   : p2l_journal_delete(journal, ORDER_BOOKS, key);
@@ -252,10 +253,10 @@ int p2l_book_add(struct p2l_book *book, const struct p2l_order *order)
         return P2L_UNDECIDED;
     if (holding->amounts[0] < amount)
         return P2L_REASON_INSUFFICIENT_FREE;
-    if (!p2l_reserve(dealings, asset, order->account, spot_of(order), amount, ENTER_TRADING_ORDER) ||
-        book->ticker.totals[order->side] > UINT64_MAX - p2l_order_rest(order))
+    if (!p2l_reserve(dealings, asset, order->account, spot_of(order), amount, ENTER_TRADING_ORDER))
         return P2L_UNDECIDED;
-    book->ticker.totals[order->side] += p2l_order_rest(order);
+    /* Each open lot reserves at least one unit of an asset, whose supply fits. */
+    book->ticker.lots[order->side] += p2l_order_rest(order) / book->terms->lot;
     book->is_changed = 1;
     return P2L_REASON_OK;
 }
@@ -303,22 +304,18 @@ int p2l_book_may_fill(const struct p2l_book *book, const struct p2l_order *order
     received = p2l_asset_find(dealings->assets, dealings->journal.state, p2l_reserved_asset(book->terms, !order->side));
     if (!(received->flags & ASSET_HOLDERS))
         return 1;
-    /* Both quantities are parts of the total of the bids, so their sum fits. */
+    if (bought_before > UINT64_MAX - rest)
+        return 0;
     amount = order->side == SIDE_BUY ? rest + bought_before : p2l_book_value(book->terms, rest, order->price);
     return amount != 0 && p2l_asset_rules(received, dealings->conditions) != NULL &&
            p2l_holders_admit(dealings->conditions, &received->rules, dealings->books, dealings->journal.state,
                              order->account, amount);
 }
 
-static uint64_t saturating_add(uint64_t one, uint64_t other)
-{
-    return one > UINT64_MAX - other ? UINT64_MAX : one + other;
-}
-
 static int record_fill(struct p2l_book *book, struct p2l_order *order, uint64_t quantity, uint64_t value)
 {
     order->filled += quantity;
-    order->value = saturating_add(order->value, value);
+    order->value = p2l_saturating_add(order->value, value);
     if (p2l_order_rest(order) == 0)
         order->status = TRADING_FILLED;
     if (!take_quantity(book, order, quantity))
@@ -343,8 +340,8 @@ static int fill(struct p2l_book *book, struct p2l_order *bid, struct p2l_order *
          !p2l_give_back(dealings, terms->money, bid->account, spot_of(bid), reserved - value, ENTER_TRADING_ORDER)))
         return 0;
     ticker->trades++;
-    ticker->volume = saturating_add(ticker->volume, quantity);
-    ticker->turnover = saturating_add(ticker->turnover, value);
+    ticker->volume = p2l_saturating_add(ticker->volume, quantity);
+    ticker->turnover = p2l_saturating_add(ticker->turnover, value);
     if (ticker->first_price == 0)
         ticker->first_price = price;
     if (price > ticker->high_price)

@@ -45,6 +45,11 @@ int p2l_book_add(struct p2l_book *book, const struct p2l_order *order);
 int p2l_book_rest(struct p2l_book *book, struct p2l_order *order);
 int p2l_book_finish(struct p2l_book *book, struct p2l_order *order, uint64_t status, int reason, const char *rule);
 
+static inline uint64_t p2l_saturating_add(uint64_t one, uint64_t other)
+{
+    return one > UINT64_MAX - other ? UINT64_MAX : one + other;
+}
+
 static inline int p2l_has_expired(const struct p2l_book *book, uint64_t expires_ms)
 {
     return expires_ms != 0 && expires_ms < book->dealings->time_ms;

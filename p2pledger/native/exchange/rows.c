@@ -163,8 +163,8 @@ int p2l_ticker_read(const struct p2l_state *state, const uint8_t book[32], struc
 int p2l_ticker_write(struct p2l_journal *journal, const uint8_t book[32], const struct p2l_ticker *ticker)
 {
     const uint64_t numbers[NUMBERS_MAX] = {
-        ticker->sequence, ticker->totals[SIDE_BUY], ticker->totals[SIDE_SELL], ticker->trades,    ticker->volume,
-        ticker->turnover, ticker->first_price,      ticker->high_price,        ticker->low_price, ticker->last_price};
+        ticker->sequence, ticker->lots[SIDE_BUY], ticker->lots[SIDE_SELL], ticker->trades,    ticker->volume,
+        ticker->turnover, ticker->first_price,    ticker->high_price,      ticker->low_price, ticker->last_price};
     uint8_t key[P2L_BOOK_KEY];
     p2l_book_key(key, EXCHANGE_TICKER, book, NULL);
     return p2l_numbers_write(journal, key, numbers, NUMBERS_MAX);

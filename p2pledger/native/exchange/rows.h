@@ -34,7 +34,7 @@ int p2l_book_terms_read(const struct p2l_state *state, const uint8_t id[32], str
 uint64_t p2l_book_value(const struct p2l_book_terms *terms, uint64_t quantity, uint64_t price);
 
 struct p2l_ticker {
-    uint64_t sequence, totals[2], trades, volume, turnover, first_price, high_price, low_price, last_price;
+    uint64_t sequence, lots[2], trades, volume, turnover, first_price, high_price, low_price, last_price;
 };
 int p2l_ticker_read(const struct p2l_state *state, const uint8_t book[32], struct p2l_ticker *ticker);
 int p2l_ticker_write(struct p2l_journal *journal, const uint8_t book[32], const struct p2l_ticker *ticker);

@@ -73,7 +73,7 @@ static void offset(struct p2l_uncrossing *work)
     if (quantity != 0 && bid->price >= ask->price) {
         work->low = ask->price;
         work->high = bid->price;
-        work->volume += quantity; /* at most the total of a side */
+        work->volume += quantity; /* at most the units of all asks, which are reserved */
     } else if (work->volume != 0) {
         if (bid->price > work->low)
             work->low = bid->price;
@@ -144,7 +144,7 @@ static int screen(struct p2l_book *book, struct p2l_uncrossing *work, struct p2l
     if (interest[own_price] == 0)
         interest[own_price] = order->price;
     if (is_bid)
-        interest[BID_QUANTITY] += p2l_order_rest(order);
+        interest[BID_QUANTITY] = p2l_saturating_add(interest[BID_QUANTITY], p2l_order_rest(order));
     return p2l_numbers_write(journal, key, interest, FIELDS);
 }
 

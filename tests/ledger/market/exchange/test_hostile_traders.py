@@ -1,15 +1,19 @@
 """No trader can keep a book open or busy, make a rule fail, or use an order to dodge its creditors."""
 
+from dataclasses import replace
+
 import pytest
 
+from p2pledger.ledger.market.features.exchange.auction_price import indicative
 from p2pledger.ledger.market.features.exchange.rows import BookRow
 from p2pledger.ledger.market.features.exchange.uncrossing import MAX_ROUNDS, work_of
 from p2pledger.ledger.market.features.instruments import holder_rules
 from p2pledger.primitives.chain.transactions import Issue, Transfer
+from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.market.instruments import SetHolderRules
-from p2pledger.primitives.market.trading import BookPhase, PhaseChange, SetBookPhase
+from p2pledger.primitives.market.trading import BookPhase, PhaseChange, SetBookPhase, Side
 from tests.ledger.market.exchange.venue import BOOK, SSE, ask, bid, book, cancel, enter, listed, outcome_of, phase, run
-from tests.ledger.market.market_world import BOND, CASH, DAY_MS, account, founded
+from tests.ledger.market.market_world import BOND, CASH, DAY_MS, account, founded, in_bulk
 from tests.ledger.market.test_obligations import debts, owed, retry
 from tests.ledger.market.trading import TODAY, at
 
@@ -84,3 +88,26 @@ def test_a_count_of_holders_cancels_no_resting_order(monkeypatch):
     rules = SetHolderRules(account("csdc"), BOND, most_holders=9)
     world.refuse("holder_limit", [rules, ask("alice", 10, 100)], "csdc", "alice")
     assert outcome_of(world, resting) == ("open", 0, 0)
+
+
+@pytest.mark.parametrize("first_phase", ["continuous", "call"])
+def test_huge_cheap_bids_leave_room_for_others(first_phase):
+    """Each is for nearly 2^64 units, and reserves about 184,000 yuan. An auction adds the first to Carol's small bid."""
+    lot, many = 10**12, U64_MAX // 10**12
+    world = founded()
+    world.do([Issue(BOND, ALICE, 2 * lot)], "issuer")
+    world.do([Issue(CASH, CAROL, 3 * many)], "icbc")
+    listed(world, lot=lot, tick=1, quoted_per=10**6)
+    phase(world, first_phase)
+    small = replace(bid("carol", lot, 0), price=2)
+    huge = [replace(bid("carol", many * lot, 0), price=1) for _ in range(3)]
+    other = replace(bid("bob", lot, 0), price=1)
+    for order, name in (small, "carol"), *((each, "carol") for each in huge), (other, "bob"):
+        assert in_bulk(world, order, name)
+    low = (3 * many + 1) * lot
+    assert [(price, level.quantity) for price, level in book(world).levels(Side.BUY)] == [(2, lot), (1, low)]
+    sold = enter(world, replace(ask("alice", 2 * lot, 0), price=1))
+    if first_phase == "call":
+        assert indicative(book(world)) == (1, 2 * lot, low - lot)
+        phase(world, "continuous")
+    assert [outcome_of(world, each)[:2] for each in (sold, huge[0])] == [("filled", 2 * lot), ("open", lot)]

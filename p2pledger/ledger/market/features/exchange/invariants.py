@@ -32,7 +32,7 @@ from p2pledger.primitives.market.trading import BookPhase, Side, TimeInForce
 def check_orders(state: Readable) -> Iterator[str]:
     """Check each open order's reserve and expiry, and that queues, levels and totals list exactly these orders."""
     books, queued = Books(state), {}
-    quantities, counts, totals = Counter[bytes](), Counter[bytes](), Counter[tuple[bytes, Side]]()
+    lots, counts, totals = Counter[bytes](), Counter[bytes](), Counter[tuple[bytes, Side]]()
     for key, row in books.rows(OpenOrder):
         identifier, order, name = key[1:33], row.order, f"trading order {key[1:33].hex()}"
         book = books.row(BookRow, BookRow.key(order.book))
@@ -50,16 +50,16 @@ def check_orders(state: Readable) -> Iterator[str]:
         side = side_key(order.book, order.side)
         queued[Queued.key(side, position_of(order))] = Queued(identifier)
         level = Level.key(side, rank_of(order.side, order.price))
-        quantities[level] += order.remaining
+        lots[level] += order.remaining // book.lot
         counts[level] += 1
-        totals[order.book, order.side] += order.remaining
+        totals[order.book, order.side] += order.remaining // book.lot
     if dict(books.rows(Queued)) != queued:
         yield "the queues are not the open orders"
-    if dict(books.rows(Level)) != {key: Level(quantities[key], count) for key, count in counts.items()}:
+    if dict(books.rows(Level)) != {key: Level(lots[key], count) for key, count in counts.items()}:
         yield "the levels are not the sums of the open orders"
     for key, _ in books.rows(BookRow):
         ticker = ticker_of(books, key[1:33])
-        if [ticker.bid_total, ticker.ask_total] != [totals[key[1:33], side] for side in Side]:
+        if [ticker.bid_lots, ticker.ask_lots] != [totals[key[1:33], side] for side in Side]:
             yield f"the totals of book {key[1:33].hex()} are not its open orders"
 
 

@@ -64,6 +64,13 @@ class Resting(NamedTuple):
     order: TradingOrder
 
 
+class Depth(NamedTuple):
+    """The open units at one price, which may exceed 64 bits, and the number of their orders."""
+
+    quantity: int
+    orders: int
+
+
 class OrderBook:
     """One book, as a transaction or a scheduled task sees it. Every change is written to ``books`` at once."""
 
@@ -93,9 +100,10 @@ class OrderBook:
     def best(self, side: Side, after: bytes = b"") -> Resting | None:
         return next(self.queue(side, after), None)
 
-    def levels(self, side: Side) -> Iterator[tuple[int, Level]]:
+    def levels(self, side: Side) -> Iterator[tuple[int, Depth]]:
         """Yield the prices of a side, the best first."""
-        return ((price_in(key), row) for key, row in self.books.rows(Level, Level.prefix(side_key(self.id, side))))
+        rows = self.books.rows(Level, Level.prefix(side_key(self.id, side)))
+        return ((price_in(key), Depth(row.lots * self.row.lot, row.count)) for key, row in rows)
 
     def is_crossed(self) -> bool:
         bid, ask = (next(self.levels(side), None) for side in Side)
@@ -192,15 +200,14 @@ class OrderBook:
 
     def _count(self, order: TradingOrder, quantity: int, count: int) -> None:
         """Add to the level of an order, and to the total of its side."""
-        ticker = self.ticker
+        ticker, lots = self.ticker, quantity // self.row.lot
         if order.side is Side.BUY:
-            require_room(ticker.bid_total, quantity)
-            self.store_ticker(replace(ticker, bid_total=ticker.bid_total + quantity))
-        else:  # Asks are reserved units, whose sum fits.
-            self.store_ticker(replace(ticker, ask_total=ticker.ask_total + quantity))
+            self.store_ticker(replace(ticker, bid_lots=ticker.bid_lots + lots))
+        else:
+            self.store_ticker(replace(ticker, ask_lots=ticker.ask_lots + lots))
         key = Level.key(side_key(self.id, order.side), rank_of(order.side, order.price))
         before = self.books.row(Level, key) or Level(0, 0)
-        level = Level(before.quantity + quantity, before.count + count)
+        level = Level(before.lots + lots, before.count + count)
         self.books.put(Level, key, level if level.count else None)
 
 

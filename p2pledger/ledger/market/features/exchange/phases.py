@@ -47,7 +47,7 @@ def change_phase(book: OrderBook, phase: BookPhase) -> None:
         return
     if row.phase in _CLOSED_PHASES and phase not in _CLOSED_PHASES:
         ticker = book.ticker
-        book.store_ticker(Ticker(ticker.sequence, ticker.bid_total, ticker.ask_total))
+        book.store_ticker(Ticker(ticker.sequence, ticker.bid_lots, ticker.ask_lots))
     book.store(replace(row, phase=phase, must_close=row.must_close or phase in _CLOSED_PHASES))
     if phase is BookPhase.DELISTED:
         book.books.put(BookOfSecurity, BookOfSecurity.key(row.security, row.venue, book.id), None)

@@ -97,12 +97,12 @@ class Queued(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Level(PartRow):
-    """Under a book, a side and the rank of a price: the open quantity there, and the number of its orders."""
+    """Under a book, a side and the rank of a price: the open lots there, and the number of its orders."""
 
     table: ClassVar[Table] = Table.ORDER_BOOKS
     kind: ClassVar[int] = 3
 
-    quantity: int
+    lots: int
     count: int
 
 
@@ -157,17 +157,18 @@ class BookRow(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Ticker(PartRow):
-    """Under a book: the last sequence number, the open quantity of each side, and the trades since it last opened.
+    """Under a book: the last sequence number, the open lots of each side, and the trades since it last opened.
 
-    ``volume`` and ``turnover`` stop at 2^64 - 1.
+    Each open lot reserves at least one smallest unit of an asset, so a sum of lots fits 64 bits; the units of all bids
+    need not. ``volume`` and ``turnover`` stop at 2^64 - 1.
     """
 
     table: ClassVar[Table] = Table.ORDER_BOOKS
     kind: ClassVar[int] = 5
 
     sequence: int = 0
-    bid_total: int = 0
-    ask_total: int = 0
+    bid_lots: int = 0
+    ask_lots: int = 0
     trades: int = 0
     volume: int = 0
     turnover: int = 0
@@ -227,7 +228,10 @@ class Uncrossing(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Interest(PartRow):
-    """Under a book and a party: its best prices (0: none) and the quantity of its bids that a price search has read."""
+    """Under a book and a party: its best prices (0: none) and the quantity of its bids that a price search has read.
+
+    That quantity stops at 2^64 - 1.
+    """
 
     table: ClassVar[Table] = Table.ORDER_BOOKS
     kind: ClassVar[int] = 7

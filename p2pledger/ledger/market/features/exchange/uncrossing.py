@@ -43,6 +43,7 @@ from p2pledger.ledger.market.features.exchange.rows import (
 from p2pledger.ledger.market.features.exchange.terms import with_reference_price
 from p2pledger.ledger.market.holdings.due import DueKind, schedule
 from p2pledger.ledger.rule import BlockContext, Refused
+from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.trading import BookPhase, Side, TimeInForce, TradingOrderStatus
 from p2pledger.primitives.reasons import Reason
@@ -164,7 +165,8 @@ def _screen(book: OrderBook, work: Uncrossing, resting: Resting) -> Uncrossing |
         book.cancel(resting, refusal)
         return None
     if is_bid:
-        interest = replace(interest, bid_price=interest.bid_price or order.price, bid_quantity=bought + order.remaining)
+        bought = min(bought + order.remaining, U64_MAX)
+        interest = replace(interest, bid_price=interest.bid_price or order.price, bid_quantity=bought)
     else:
         interest = replace(interest, ask_price=interest.ask_price or order.price)
     books.put(Interest, Interest.key(book.id, party), interest)

@@ -75,7 +75,7 @@ class SetBookRule:
         present, ticker = books.row(BookRow, BookRow.key(identifier)), ticker_of(books, identifier)
         if present is not None:
             require_idle(OrderBook(books, place, identifier))
-        row = book_of_terms(books, operation, present, has_orders=bool(ticker.bid_total or ticker.ask_total))
+        row = book_of_terms(books, operation, present, has_orders=bool(ticker.bid_lots or ticker.ask_lots))
         require_tradable(books, row)
         books.put(BookRow, BookRow.key(identifier), row)
         book, is_new = OrderBook(books, place, identifier), present is None or present.phase is BookPhase.DELISTED

@@ -238,8 +238,8 @@ def book_line(read: Reading, book: OrderBook) -> BookLine:
         ticker=TickerLine(
             _price(row, best_bid),
             _price(row, best_ask),
-            _amount(read, row.security, ticker.bid_total),
-            _amount(read, row.security, ticker.ask_total),
+            _amount(read, row.security, ticker.bid_lots * row.lot),
+            _amount(read, row.security, ticker.ask_lots * row.lot),
             ticker.trades,
             _amount(read, row.security, ticker.volume),
             _amount(read, row.money, ticker.turnover),
@@ -252,7 +252,7 @@ def book_line(read: Reading, book: OrderBook) -> BookLine:
 
 def depth_of(read: Reading, book: OrderBook, side: Side, levels: int) -> tuple[LevelLine, ...]:
     return tuple(
-        LevelLine(_price(book.row, price), _amount(read, book.row.security, level.quantity), level.count)
+        LevelLine(_price(book.row, price), _amount(read, book.row.security, level.quantity), level.orders)
         for price, level in islice(book.levels(side), levels)
     )
 

@@ -81,8 +81,10 @@ class Exchange:
             if not is_right:
                 yield f"a task moved book {was.symbol} into a phase that is not in its timetable"
             ticker = rows.ticker_of(task.before, key[1:33])
+            lots = ticker.bid_lots + ticker.ask_lots
+            units = lots and lots * rows.require_book(task.before, key[1:33]).lot
             is_busy = task.before.row(rows.Uncrossing, rows.Uncrossing.key(key[1:33])) is not None
-            self.changes.setdefault(key[1:33], deque()).append((ticker.bid_total + ticker.ask_total, phase, is_busy))
+            self.changes.setdefault(key[1:33], deque()).append((units, phase, is_busy))
             self.counts[f"exchange: phases set by {task.kind.name.lower()}"] += 1
 
     def block(self, block: Block) -> Iterator[str]:
