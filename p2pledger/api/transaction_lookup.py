@@ -45,8 +45,12 @@ async def judged(client: Questions, outcome: Outcome, signed: bytes) -> Outcome:
     answer = await client.lookup([(valid_until, outcome.id)])
     if any(line is not None and line.height > outcome.height for line in answer.lines):
         return await from_blocks(client, outcome.id, signed)
-    is_open = answer.lines == (None,) and answer.height < valid_until
-    return replace(outcome, open_until=valid_until) if is_open else outcome
+    if answer.lines != (None,):
+        return outcome
+    if answer.height < valid_until:
+        return replace(outcome, open_until=valid_until)
+    latest = await from_blocks(client, outcome.id, signed)  # The state may have forgotten a later copy already.
+    return latest if latest.height > outcome.height else outcome
 
 
 async def from_blocks(client: Questions, identifier: bytes, signed: bytes) -> Outcome:

@@ -112,7 +112,8 @@ class Intake(Application):
             check_change(message, unpacked(order.terms), config)
             if order.has_ended:
                 raise Refusal(Cause.TOO_LATE, "the order has ended")
-            if any(x.type == "F" and x.state != State.REFUSED for x in self._records.unanswered(order.number)):
+            cancels = (each for each in self._records.unanswered(order.number) if each.type == "F")
+            if any(each.state not in (State.REFUSED, State.HELD) for each in cancels):
                 raise Refusal(Cause.PENDING_CANCEL, "a cancellation of the order is pending")
         elif message.type == "AE":
             check_trade(message)

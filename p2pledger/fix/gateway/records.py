@@ -24,10 +24,18 @@ INDEX IF NOT EXISTS gateway_unanswered ON gateway_requests (chain, number) WHERE
 INDEX IF NOT EXISTS gateway_made ON gateway_requests (record) WHERE length(record)
 INDEX IF NOT EXISTS gateway_open ON gateway_orders (tenant, current) WHERE length(current)"""
 
+_BEHIND_HELD: Final = """state = 0 AND chain AND (
+EXISTS (SELECT 1 FROM gateway_requests AS first WHERE first.number = gateway_requests.chain AND first.state = -1) OR
+type != 'F' AND EXISTS (SELECT 1 FROM gateway_requests AS other
+    WHERE other.state < 4 AND other.chain = gateway_requests.chain AND other.state = -1))"""
+"""A queued request waits for a held one about its order or trade. A cancellation waits only for the order itself."""
+
 
 class State(IntEnum):
     """The progress of a request. The store's indexes name these numbers."""
 
+    HELD = -1
+    """Its transaction was refused without a trace on the ledger, so it may still be executed."""
     QUEUED = 0
     SIGNED = 1
     """Its transaction is stored, and may have been submitted."""
@@ -45,7 +53,8 @@ class Request:
     ``chain`` is the number of the request that began its order or trade. ``record`` is the trading order or the
     instruction that it makes, and ``target`` the one that it cancels, replaces or allocates. ``is_pipelined``: an
     earlier request of the same round makes that target. ``cause`` and ``text`` explain a refusal, which with
-    ``awaits_end`` is sent after the order's last report. ``answer`` is kept for a resent request.
+    ``awaits_end`` is sent after the order's last report, and of a held request when its transaction has expired.
+    ``answer`` is kept for a resent request.
     ``received_ms`` of a message that arrives as a resend is when the client first sent it.
     """
 
@@ -166,8 +175,9 @@ class Records:
         return next(iter(self._requests("length(record) AND record = ? AND tenant = ?", record, self._tenant)), None)
 
     def waiting(self, session: str, state: State, limit: int) -> list[Request]:
-        """Return a session's oldest requests that are queued, or signed."""
-        return self._requests("state < 2 AND session = ? AND state = ? ORDER BY number LIMIT ?", session, state, limit)
+        """Return a session's oldest requests that are held, queued or signed; not those that wait for a held one."""
+        condition = f"state < 2 AND session = ? AND state = ? AND NOT ({_BEHIND_HELD}) ORDER BY number LIMIT ?"
+        return self._requests(condition, session, state, limit)
 
     def count_waiting(self, session: str) -> int:
         found = self._db.execute("SELECT count(*) FROM gateway_requests WHERE state < 2 AND session = ?", (session,))
@@ -188,7 +198,7 @@ class Records:
         """Return the accounts for which reports are still to come."""
         found = self._db.execute(
             "SELECT account FROM gateway_orders WHERE length(current) AND tenant = ?1 UNION "
-            "SELECT account FROM gateway_requests WHERE state < 4 AND state IN (1, 2) AND tenant = ?1",
+            "SELECT account FROM gateway_requests WHERE state < 4 AND state IN (-1, 1, 2) AND tenant = ?1",
             (self._tenant,),
         )
         return {account for (account,) in found if account}

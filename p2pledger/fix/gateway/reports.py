@@ -23,8 +23,10 @@ CANCELED: Final = "4"
 REPLACED: Final = "5"
 PENDING_CANCEL: Final = "6"
 REJECTED: Final = "8"
+PENDING_NEW: Final = "A"
 EXPIRED: Final = "C"
 RESTATED: Final = "D"
+PENDING_REPLACE: Final = "E"
 TRADE: Final = "F"
 TRADE_CANCEL: Final = "H"
 ORDER_STATUS: Final = "I"
@@ -87,6 +89,8 @@ _ALLOC_REJ_CODES: Final = {
 }
 _OTHER: Final = 99
 _ALLOC_OTHER: Final = 7
+_ALLOC_RECEIVED: Final = 3
+_PENDING: Final = {"D": PENDING_NEW, "F": PENDING_CANCEL, "G": PENDING_REPLACE}
 
 
 def explained(code: int, rule: str) -> str:
@@ -99,8 +103,7 @@ def refusal_by_ledger(outcome: Outcome) -> Refusal:
     cause = _CAUSES.get(outcome.code, Cause.OTHER)
     if outcome.code == Reason.BAD_TRADING_ORDER:
         cause = {"tick": Cause.TICK, "lot": Cause.QUANTITY}.get(outcome.rule.partition(" ")[0], cause)
-    warning = f"; its transaction stays valid until height {outcome.open_until}" if outcome.open_until else ""
-    return Refusal(cause, explained(outcome.code, outcome.rule) + warning)
+    return Refusal(cause, explained(outcome.code, outcome.rule))
 
 
 def _echo(message: Fields, wanted: tuple[Tag, ...]) -> dict[int, Value]:
@@ -164,6 +167,21 @@ def rejection(request: Message, order: Order | None, refusal: Refusal, version: 
         Tag.Text: text,
     }
     return Message("9", body, request.reply_header())
+
+
+def pending(request: Message, order: Order | None, reason: str, time_ms: int) -> Message:
+    """Return the interim answer to a request that the ledger has refused for ``reason``, and may yet execute."""
+    text = wire_text(f"pending, until it is executed or its transaction expires: {reason}")
+    if request.type == "AE":
+        return _trade_answer(request, {Tag.ExecType: PENDING_NEW}, text, time_ms)
+    if request.type == "J":
+        return _allocation_answer(request, {Tag.AllocStatus: _ALLOC_RECEIVED}, text, time_ms)
+    assert order is not None
+    kind = _PENDING[request.type]
+    more: dict[int, Value] = {Tag.OrdStatus: order.status if order.has_ended else kind, Tag.Text: text}
+    if request.type != "D":
+        more |= {Tag.ClOrdID: request[Tag.ClOrdID], Tag.OrigClOrdID: unpacked(order.terms)[Tag.ClOrdID]}
+    return execution_report(order, kind, time_ms, more)
 
 
 def acceptance(request: Message, identifier: bytes, found: InstructionStatement | None, time_ms: int) -> Message:

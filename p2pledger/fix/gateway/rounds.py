@@ -15,8 +15,11 @@ has no effect, so its request is signed again, for the next round, if
     it names a trading order that was not there yet, or that somebody else has replaced
     an earlier request of its round was executed in a later block, and may have released what this one lacked
 
-A transaction whose fee the tenant cannot pay is submitted again until it expires. It is in a block, so anybody could
-submit it once the money is there: a rejection would not be final.
+Some refusals leave no trace on the ledger, such as those for the fee or the signatures. The transaction is in a block,
+so anybody could submit it again, and a rejection would not be final. If the tenant cannot pay the fee, which concerns
+all requests, the round waits. Otherwise the request is *held*: it is reported as pending, later rounds pass it, and
+``watch`` submits the same bytes until they are executed, refused on record or expired. Transactions expire by height,
+and these submissions make the blocks that an idle network would not.
 
 Successes of orders are reported by ``following.py``, in the ledger's order.
 """
@@ -56,6 +59,7 @@ from p2pledger.primitives.responses.views import InstructionStatement
 MAX_ROUND: Final = 512
 _PATIENCE_S: Final = 3_600.0
 _CATCH_UP_S: Final = 20.0
+_RESUBMIT_S: Final = 0.1
 _GONE: Final = (Reason.UNKNOWN_TRADING_ORDER, Reason.TRADING_ORDER_ENDED)
 
 _log: Final = logging.getLogger("p2pledger.fix")
@@ -72,7 +76,7 @@ def _is_transient(error: Exception) -> bool:
 
 
 class Rounds:
-    """``run`` may be called again after an error of the client."""
+    """``run`` and ``watch`` may be called again after an error of the client."""
 
     def __init__(self, tenant: Tenant, market: Market, keypair: Keypair, session: str, max_order_age_s: int) -> None:
         self._tenant, self._records, self._market, self._keypair = tenant, tenant.records, market, keypair
@@ -89,6 +93,18 @@ class Rounds:
                 await self._tenant.changed(self._session)
                 continue
             self._tenant.notify(self._session)
+
+    async def watch(self) -> None:
+        """Bring the held requests to an end. While the oldest stays held, it alone is submitted, to spare the ledger."""
+        oldest = 0
+        while True:
+            if not (held := self._records.waiting(self._session, State.HELD, MAX_ROUND)):
+                await self._tenant.changed(self._session)
+                continue
+            await self._submit(held[:1] if held[0].number == oldest else held)
+            oldest = held[0].number
+            self._tenant.notify(self._session)
+            await trio.sleep(_RESUBMIT_S)
 
     async def _sign(self, queued: Sequence[Request]) -> None:
         market = self._market
@@ -215,12 +231,20 @@ class Rounds:
                 request = self._records.request(number)
                 if outcome.ok:
                     executed_height = max(executed_height, outcome.height)
-                if request.state != State.SIGNED:  # The stream was faster.
+                if request.state not in (State.SIGNED, State.HELD):  # The stream was faster.
                     continue
+                is_held = request.state == State.HELD
                 if outcome.ok:
+                    request.cause, request.text = "", ""
                     self._executed(request, outcome, instructions.get(number))
+                elif is_held and outcome.code == Reason.EXPIRED:
+                    self._tenant.refuse(request, Refusal(Cause[request.cause], request.text))
+                elif is_held and (outcome.open_until or not outcome.height):
+                    continue
                 elif outcome.code == Reason.CANNOT_PAY_FEE and outcome.open_until:
                     unpaid = outcome
+                elif outcome.open_until or (outcome.code == Reason.TOO_FAR_AHEAD and not outcome.height):
+                    self._tenant.hold(request, refusal_by_ledger(outcome))
                 elif self._was_premature(request, outcome, executed_height):
                     request.state, request.signed, request.record = State.QUEUED, b"", b""
                     self._records.save(request)
@@ -241,8 +265,8 @@ class Rounds:
             self._tenant.answer(request, acceptance(message, identifier, found, outcome.time_ms))
 
     def _was_premature(self, request: Request, outcome: Outcome, executed_height: int) -> bool:
-        if outcome.open_until:  # The same bytes may still be executed.
-            return False
+        if request.state == State.HELD and not (request.type == "F" and outcome.code in _GONE):
+            return False  # Later requests have passed it.
         if outcome.code == Reason.EXPIRED or 0 < outcome.height < executed_height:
             return True
         if outcome.code not in _GONE:

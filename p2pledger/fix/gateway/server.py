@@ -141,6 +141,7 @@ class _Runner:
             for name in tenant.sessions:
                 rounds = Rounds(tenant, market, self._keypair, name, self._config.max_order_age_s)
                 nursery.start_soon(_persist, rounds.run, market.client, name)
+                nursery.start_soon(_persist, rounds.watch, market.client, name)
             for account in accounts:
                 nursery.start_soon(_persist, Follower(tenant, market, account).run, market.client, self._where)
 

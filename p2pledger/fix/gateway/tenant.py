@@ -10,7 +10,7 @@ import trio
 from p2pledger.fix.gateway.config import TenantConfig
 from p2pledger.fix.gateway.fields import Cause, Refusal, wire_text
 from p2pledger.fix.gateway.records import Order, Records, Request, State, packed, unpacked
-from p2pledger.fix.gateway.reports import CANCELED, REJECTED, rejection
+from p2pledger.fix.gateway.reports import CANCELED, REJECTED, pending, rejection
 from p2pledger.fix.message import Message
 from p2pledger.fix.session import Session
 from p2pledger.fix.settings import Clock
@@ -51,6 +51,17 @@ class Tenant:
         self.send(request.session, message)
         self.notify(request.session)
 
+    def hold(self, request: Request, refusal: Refusal) -> None:
+        """Report a request as pending, and keep its refusal until its transaction can no longer be executed."""
+        order = self.records.order(request.chain) if request.type in ("D", "F", "G") else None
+        report = pending(unpacked(request.message), order, refusal.text, self.clock.utc_ms())
+        request.state, request.cause, request.text = State.HELD, refusal.cause.name, wire_text(refusal.text)
+        request.answer = packed(report) if order is None else b""
+        self.records.save(request)
+        self.send(request.session, report)
+        if order is not None:
+            self.release(order)
+
     def refuse(self, request: Request, refusal: Refusal, *, is_at_once: bool = False) -> None:
         """Refuse a request. Unless ``is_at_once``, a change of an order is answered after the earlier ones."""
         request.cause, request.text, order = refusal.cause.name, wire_text(refusal.text), None
@@ -71,6 +82,8 @@ class Tenant:
     def release(self, order: Order) -> None:
         """Send the refusals that have waited for earlier reports about an order, so that their OrdStatus is right."""
         for request in self.records.unanswered(order.number):
+            if request.state == State.HELD:
+                continue
             is_early = request.awaits_end and not order.has_ended and order.current == request.target
             if request.state != State.REFUSED or is_early:
                 return

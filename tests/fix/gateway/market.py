@@ -102,11 +102,14 @@ class Trader:
         terms["NoAllocs"] = [{"AllocAccount": account, "AllocQty": quantity} for account, quantity in shares.items()]
         self.send("J", **{"AllocID": reference, **terms, **more})
 
+    async def next(self):
+        with trio.fail_after(PATIENCE_S):
+            self.received.append(await self.client.receive())
+        return self.received[-1]
+
     async def expect(self, kind, text="", **fields):
         """The next message has this type and these fields, and its Text contains ``text``."""
-        with trio.fail_after(PATIENCE_S):
-            message = await self.client.receive()
-        self.received.append(message)
+        message = await self.next()
         wanted = {name: "" if value is None else str(value) for name, value in fields.items()}
         assert (message.type, {name: message.get(Tag[name]) for name in fields}) == (kind, wanted), message
         assert text in message.get(Tag.Text), message
