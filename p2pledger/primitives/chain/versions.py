@@ -92,6 +92,7 @@ class Gate(Enum):
     VOTED_POWERS = 5, "A vote on a party's roles replaces its sponsor, and `voted_powers` reserves offices for votes."
     EXPELLED_KEEPERS_YIELD = 5, "An expelled keeper can neither end a link nor open a closed network."
     FREE_VOTES = 5, "A voter that cannot pay the fee proposes, votes and withdraws a proposal without one."
+    NOVATIONS_STATE_CHANGED_TERMS = 5, "A repo whose terms have changed is novated only with stated terms."
     OFFERS_KEEP_THEIR_TERMS = 5, "An ended offer's identifier takes no other terms on that UTC day or the next."
 
     def __init__(self, since: int, description: str) -> None:

@@ -290,7 +290,7 @@ class NovateRepo(Operation):
     ccp: Account
     """The central counterparty. It needs a master agreement with each side."""
     terms: Annotated[tuple[NovatedTerms, ...], within(0, 1), since(5)] = ()
-    """The terms that the central counterparty accepts. Without them, it accepts any later change by the two sides."""
+    """The terms that the central counterparty accepts. Required if the repo has changed since it was opened."""
 
 
 @dataclass(frozen=True, slots=True)

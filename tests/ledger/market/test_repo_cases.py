@@ -194,8 +194,8 @@ def test_pair_off_of_an_end_against_a_start(world: World) -> None:
     assert (until(world, 26), until(world, 29)) == ([(GBP, ALICE, BOB, REPURCHASE - CASH)], end())
 
 
-def novated(world: World, repo: bytes) -> tuple[bytes, ...]:
-    world.do([replace(TERMS, other=CCP), replace(TERMS, by=CCP), NovateRepo(repo, CCP)], "alice", "bob", "csdc")
+def novated(world: World, repo: bytes, *terms: NovatedTerms) -> tuple[bytes, ...]:
+    world.do([replace(TERMS, other=CCP), replace(TERMS, by=CCP), NovateRepo(repo, CCP, terms)], "alice", "bob", "csdc")
     return line(world, repo).successors
 
 
@@ -213,7 +213,8 @@ def test_novation(world: World, day: int) -> None:
 def test_the_halves_of_a_novation_stay_paired_when_their_rate_changes(world: World) -> None:
     repo = traded(world)
     world.do(ChangeRepoRate(repo, read_rate("0.5%"), MARCH + 24), "alice", "bob")
-    novated(world, repo)
+    changed = {"rate_day": MARCH + 24, "next_rate": read_rate("0.5%")}
+    novated(world, repo, NovatedTerms(GILT, NOMINAL, GBP, CASH, read_rate("0.4%"), MARCH + 26, **changed))
     assert until(world, 26) == START + end(CASH + 10_931 + 27_327)
 
 
@@ -237,6 +238,7 @@ def test_the_sides_cannot_change_the_terms_that_a_novation_states(world: World, 
     world.do([replace(TERMS, other=CCP), replace(TERMS, by=CCP)], *signers)
     world.do(change(repo), "alice", "bob")
     world.refuse("terms_differ", NovateRepo(repo, CCP, (read,)), *signers, rule=differing)
+    world.refuse("terms_differ", NovateRepo(repo, CCP), *signers)
     world.do(NovateRepo(repo, CCP, (replace(read, **after),)), *signers)
 
 

@@ -92,7 +92,7 @@ def test_a_count_of_holders_cancels_no_resting_order(monkeypatch):
 
 @pytest.mark.parametrize("first_phase", ["continuous", "call"])
 def test_huge_cheap_bids_leave_room_for_others(first_phase):
-    """Each is for nearly 2^64 units, and reserves about 184,000 yuan. An auction adds the first to Carol's small bid."""
+    """Each is for nearly 2^64 units, and reserves about 184,000 yuan. An auction adds one to Carol's small bid."""
     lot, many = 10**12, U64_MAX // 10**12
     world = founded()
     world.do([Issue(BOND, ALICE, 2 * lot)], "issuer")

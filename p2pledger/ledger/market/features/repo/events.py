@@ -330,7 +330,7 @@ class NovateRepoRule:
     who may     both sides with the central counterparty
     signed by   seller, buyer, then ccp
     needs       an open repo with transfer of title; a master agreement of the central counterparty with each side,
-                under which the collateral is eligible; exactly the stated terms, if any are stated
+                under which the collateral is eligible; exactly the stated terms, or else those of the opening
     changes     two repos on the same terms replace it; nothing moves
     refuses     (unknown_repo), bad_repo, not_permitted, terms_differ, ineligible, holder_limit, order_stops
     """
@@ -344,6 +344,8 @@ class NovateRepoRule:
         permissions.require(books, place, operation.ccp, operation.code, asset=row.asset, amount=row.units)
         require(row.passes_title, "pledged collateral cannot be passed on")
         require(operation.ccp not in (row.seller, row.buyer), "the central counterparty is a side of the repo")
+        if row.is_amended and not operation.terms:
+            raise Refused(Reason.TERMS_DIFFER, "the repo has changed since it was opened: state its terms")
         for stated in operation.terms:
             _require_stated(row, stated)
         first, second = unused_id(books, row.id, b"seller"), unused_id(books, row.id, b"buyer")

@@ -25,6 +25,7 @@ from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.repos import (
     AgreeRepoTerms,
     IncomeTo,
+    NovatedTerms,
     RepoKind,
     agreement_id,
 )
@@ -176,6 +177,8 @@ class RepoRow(PartRow):
     next_rate: int = NO_RATE
     successors: tuple[bytes, ...] = ()
     owed_excess: Annotated[bytes, since(5)] = b""
+    is_amended: Annotated[bool, since(5)] = False
+    """One of its ``NovatedTerms`` has changed since it was opened. A successor inherits that."""
 
     @property
     def total_owed(self) -> int:
@@ -348,6 +351,9 @@ def put_debt(books: Books, row: DebtRow, next_ms: int) -> None:
 def put_repo(books: Books, place: BlockContext, row: RepoRow, not_before_ms: int = 0) -> None:
     """Writes a repo and queues its next step. Its agreement counts it, and is valued again."""
     agreement, before = require_agreement(books, row.agreement), books.row(RepoRow, RepoRow.key(row.id))
+    if before is not None and row.is_open and place.has(Gate.NOVATIONS_STATE_CHANGED_TERMS):
+        has_changed = any(getattr(row, each.name) != getattr(before, each.name) for each in NovatedTerms.form)
+        row = replace(row, is_amended=before.is_amended or has_changed)
     next_ms = 0
     if row.due_day:
         due_ms = require_calendar(books, agreement.terms.calendar).settlement_ms(row.due_day)
