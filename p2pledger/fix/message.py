@@ -281,3 +281,4 @@ _ROUTES: Final = (
     (Tag.SenderSubID, Tag.TargetSubID),
     (Tag.SenderLocationID, Tag.TargetLocationID),
 )
+ROUTING_TAGS: Final = tuple(tag for pair in _ROUTES for tag in pair)

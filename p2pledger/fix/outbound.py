@@ -24,7 +24,7 @@ _MAX_SCANNED: Final = 4_096
 """Stored messages for one chunk of a resend, which bounds the pause for other connections."""
 _STALE_MS: Final = 30_000
 _GAP_FILLED: Final = ADMIN_TYPES - {"3"}
-"""A Reject is the only session message that is sent again."""
+"""A Reject is the only session message that is sent again. The others leave the store with their connection."""
 _STAMPED: Final = frozenset({8, 9, 34, 35, 43, 49, 52, 56, 122})
 """The header fields that only the session sets."""
 _CARRIED: Final = "+"
@@ -95,8 +95,9 @@ class Outbound:
         last = self._log.numbers.next_out - 1 if self.last is None else self.last
         if self._next > last:
             return b""
-        chunk, first, now_ms = bytearray(), self._next, self._clock.utc_ms()
+        chunk, first, now_ms, has_transient = bytearray(), self._next, self._clock.utc_ms(), False
         for stored in self._log.messages(first, last):
+            has_transient |= stored.type in _GAP_FILLED
             # After a long wait the first SendingTime would be refused as inaccurate.
             raw = self._frame(stored)
             chunk += self._again(raw) if now_ms - stored.time_ms > _STALE_MS else raw
@@ -105,7 +106,13 @@ class Outbound:
                 break
         self._next = last + 1
         self._note_written(first, last)
+        if has_transient:
+            self._log.discard(first, last, _GAP_FILLED)
         return bytes(chunk)
+
+    def discard_unsent(self) -> None:
+        """Delete the session messages that an ending connection has not carried."""
+        self._log.discard(self._next, self._log.numbers.next_out, _GAP_FILLED)
 
     def _take_resend(self) -> bytes:
         first, last = self._resends.popleft()
@@ -154,6 +161,7 @@ class Outbound:
         if last > numbers.confirmed:
             self._log.update(confirmed=last, written=max(last, numbers.written))
             self._log.prune(last - self._settings.history)
+        self._log.shrink(self._settings.quota_bytes // 2)
 
     def doubt(self, first: int) -> None:
         """Record that the counterparty lacks message ``first``."""

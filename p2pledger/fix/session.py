@@ -10,6 +10,7 @@ An inbound message is checked in this order:
     oversized                                Reject, Logout
     wrong BeginString, no MsgSeqNum          Logout
     wrong CompID, inaccurate SendingTime     Reject, Logout
+    over the quota, and it needs an answer   Logout; its number is not counted
     MsgSeqNum too low                        ignored if PossDupFlag is set, else Logout
     MsgSeqNum too high                       queued, and one ResendRequest for the gap
     invalid by the dictionary                Reject
@@ -19,6 +20,9 @@ The application then gets each business message once and in order, in the transa
 FIX has no acknowledgements. A message counts as *confirmed* when the counterparty answers a later TestRequest, or
 names a later NextExpectedMsgSeqNum. Only confirmed messages are pruned, or dropped by a reset. A Logout confirms
 nothing, since it may cross a message; so an acceptor sends a TestRequest before its own, and reads on for the answer.
+
+The application may always send, so that no report is lost. But a counterparty cannot make an acceptor store more than
+``quota_bytes``: it must confirm first, which it can do with session messages alone.
 """
 
 from __future__ import annotations
@@ -69,6 +73,8 @@ _TEST_AFTER: Final = 1.2
 _DROP_AFTER: Final = 2.4
 """Heartbeat intervals of silence."""
 _FIX50SP2: Final = "9"
+_UNANSWERED: Final = ADMIN_TYPES - {"1"}
+_OVER_QUOTA: Final = "Too many messages are not confirmed: answer the TestRequest, log on again and resend"
 
 _log: Final = logging.getLogger("p2pledger.fix")
 
@@ -229,6 +235,15 @@ class Session:
                 self._drain_queue()
         self.wake()
 
+    @property
+    def _is_over_quota(self) -> bool:
+        return not self.is_initiator and self._log.numbers.stored_bytes > self.settings.quota_bytes
+
+    @property
+    def _is_near_quota(self) -> bool:
+        quota = self.settings.quota_bytes
+        return self.settings.confirm_delivery and quota * 3 // 4 < self._log.numbers.stored_bytes <= quota
+
     @contextmanager
     def paused(self) -> Iterator[None]:
         """Do not blame the counterparty for silence while we are not reading."""
@@ -275,9 +290,13 @@ class Session:
     def data_to_send(self) -> bytes:
         """Return the next bytes for the connection, about 64 KiB at most. Sync the store before writing them."""
         with self.store.transaction():
+            if self._is_near_quota and self.state is State.ACTIVE and self._probe <= self._log.numbers.confirmed:
+                self._confirm_delivery()
             data = self._out.take()
         if data:
             self._sent_s = self._clock.monotonic_s()
+            if self.state is State.LOGOUT_SENT and self._is_over_quota:  # The TestRequest follows a long backlog.
+                self._state_deadline_s = self._sent_s + LOGOUT_TIMEOUT_S
         return data
 
     def close(self, reason: str) -> None:
@@ -292,8 +311,13 @@ class Session:
         """The connection is gone."""
         was_logged_on = self._was_logged_on
         self.state, self.close_reason = State.DISCONNECTED, self.close_reason or reason
-        self._forget_connection()
         _log.info("%s: disconnected: %r", self.name, self.close_reason)
+        try:
+            if was_logged_on:
+                with self.store.transaction():
+                    self._out.discard_unsent()
+        finally:
+            self._forget_connection()
         if was_logged_on:
             with self.store.transaction():
                 self.application.on_logout(self)
@@ -416,6 +440,8 @@ class Session:
         if grave := self._identity_fault(message):
             self._reject(message, number, grave)
             return self._log_out(grave.text)
+        if self._is_over_quota and message.type not in _UNANSWERED:
+            return self.logout(_OVER_QUOTA)
         is_duplicate = message.header.flag(Tag.PossDupFlag)
         try:
             if message.type == "4" and not message.flag(Tag.GapFillFlag) and fault is None:
@@ -435,6 +461,8 @@ class Session:
                 self._enqueue(number, b"")
                 self._receive_resend_request(message)
             else:
+                if message.type == "0" and fault is None and self._is_over_quota:  # That is the cause of the gap.
+                    self._receive_heartbeat(message)
                 self._enqueue(number, raw)
         except Reject as error:
             self._reject(message, number, error, counts=False)
@@ -523,10 +551,7 @@ class Session:
                 raise Reject(Reason.DECRYPTION_PROBLEM, Tag.SecureData)
             match message.type:
                 case "0":
-                    if self._probe and message.get(Tag.TestReqID) == f"RECEIVED-{self._probe}":
-                        self._out.confirm(self._probe)
-                        if self._has_peer_left:
-                            self.close(self.close_reason)
+                    self._receive_heartbeat(message)
                 case "1":
                     self._send_admin("0", {Tag.TestReqID: message[Tag.TestReqID]})
                     if self.state is State.LOGOUT_SENT and self._out.last == self.next_out - 2:
@@ -569,6 +594,12 @@ class Session:
         if not is_reject:  # Two engines must not reject each other's rejects for ever.
             self._out.store(refusal.answer(message))
 
+    def _receive_heartbeat(self, heartbeat: Message) -> None:
+        if self._probe and heartbeat.get(Tag.TestReqID) == f"RECEIVED-{self._probe}":
+            self._out.confirm(self._probe)
+            if self._has_peer_left:
+                self.close(self.close_reason)
+
     def _receive_resend_request(self, request: Message) -> None:
         first, last = request.integer(Tag.BeginSeqNo), request.integer(Tag.EndSeqNo)
         if first < 1 or (last and last < first):
@@ -610,6 +641,9 @@ class Session:
             self._count(number)
         _log.info("%s: rejected message %d: %r", self.name, number, fault.text)
         if message.type == "3":
+            return
+        if self._is_over_quota and (counts or message.type in ADMIN_TYPES):  # A queued request still gets its answer.
+            self.logout(_OVER_QUOTA)
             return
         reason = fault.reason
         if reason is Reason.UNSUPPORTED_APPLICATION_VERSION and self.settings.begin_string != FIXT11:

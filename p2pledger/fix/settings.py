@@ -5,12 +5,15 @@ from __future__ import annotations
 import re
 import time
 from dataclasses import field
+from typing import Final
 
 from p2pledger.fix.codec import MAX_MESSAGE_BYTES
 from p2pledger.fix.dictionary import Dictionary
 from p2pledger.fix.standard import standard_dictionary
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import BadConfiguration
+
+DEFAULT_QUOTA_BYTES: Final = 256 * 2**20
 
 
 class Clock:
@@ -39,6 +42,8 @@ class Settings:
     max_clock_difference_s: int = 120
     history: int = 100_000
     """How many confirmed messages stay available for resends. Unconfirmed messages are never deleted."""
+    quota_bytes: int = DEFAULT_QUOTA_BYTES
+    """Of stored messages. The history gets half of it at most. Beyond it an acceptor takes no more requests."""
     confirm_delivery: bool = True
     """Send a TestRequest when business messages have been unconfirmed for a heartbeat interval."""
     is_test: bool = False

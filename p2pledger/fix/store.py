@@ -30,17 +30,25 @@ from p2pledger.storage.files import sync_directory
 from p2pledger.storage.lock import DirectoryLock
 
 FILE: Final = "fix.sqlite"
-_FORMAT: Final = 1
+_FORMAT: Final = 2
 _TABLES: Final = f"""
 BEGIN IMMEDIATE;
 CREATE TABLE IF NOT EXISTS fix_sessions (
     id INTEGER PRIMARY KEY, name TEXT NOT NULL UNIQUE, resets INTEGER NOT NULL DEFAULT 0,
     next_in INTEGER NOT NULL DEFAULT 1, next_out INTEGER NOT NULL DEFAULT 1,
-    written INTEGER NOT NULL DEFAULT 0, confirmed INTEGER NOT NULL DEFAULT 0);
+    written INTEGER NOT NULL DEFAULT 0, confirmed INTEGER NOT NULL DEFAULT 0,
+    stored_bytes INTEGER NOT NULL DEFAULT 0);
 CREATE TABLE IF NOT EXISTS fix_messages (
     session INTEGER NOT NULL, resets INTEGER NOT NULL, number INTEGER NOT NULL, type TEXT NOT NULL,
     time_ms INTEGER NOT NULL, frame BLOB NOT NULL, PRIMARY KEY (session, resets, number)) WITHOUT ROWID;
 PRAGMA user_version = {_FORMAT};
+COMMIT;
+"""
+_FROM_FORMAT_1: Final = """
+BEGIN IMMEDIATE;
+ALTER TABLE fix_sessions ADD COLUMN stored_bytes INTEGER NOT NULL DEFAULT 0;
+UPDATE fix_sessions SET stored_bytes = (SELECT coalesce(sum(length(frame)), 0) FROM fix_messages WHERE session = id);
+PRAGMA user_version = 2;
 COMMIT;
 """
 
@@ -56,6 +64,8 @@ class Numbers(NamedTuple):
     """Every business message up to this number was handed to a connection."""
     confirmed: int = 0
     """The counterparty has shown that it received every message up to this number."""
+    stored_bytes: int = 0
+    """The size of its stored frames."""
 
 
 class StoredMessage(NamedTuple):
@@ -93,10 +103,11 @@ class Store:
             resources.callback(DirectoryLock(directory, "a FIX gateway").release)
         db = sqlite3.connect(directory / FILE if directory else ":memory:", isolation_level=None)
         resources.callback(db.close)
-        if db.execute("PRAGMA user_version").fetchone()[0] > _FORMAT:
+        if (found := db.execute("PRAGMA user_version").fetchone()[0]) > _FORMAT:
             raise StorageFailed("the FIX store was written by a newer version", where=self._where)
         # With NORMAL a commit does not flush the write-ahead log. ``sync`` does, outside the event loop.
-        db.executescript("PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL;" + _TABLES)
+        db.executescript("PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL;")
+        db.executescript(_FROM_FORMAT_1 if found == 1 else _TABLES)
         if directory is not None:
             self._write_ahead_log = os.open(directory / f"{FILE}-wal", os.O_RDWR | os.O_CLOEXEC)
             resources.callback(os.close, self._write_ahead_log)
@@ -133,8 +144,8 @@ class Store:
             yield db
             if is_outermost:
                 db.executemany(
-                    "UPDATE fix_sessions SET resets = ?, next_in = ?, next_out = ?, written = ?, confirmed = ? "
-                    "WHERE id = ?",
+                    "UPDATE fix_sessions SET resets = ?, next_in = ?, next_out = ?, written = ?, confirmed = ?, "
+                    "stored_bytes = ? WHERE id = ?",
                     [(*log.numbers, log.id) for log in before],
                 )
                 db.execute("COMMIT")
@@ -177,7 +188,7 @@ class Store:
             with self.transaction() as db:
                 db.execute("INSERT OR IGNORE INTO fix_sessions (name) VALUES (?)", (name,))
                 row = db.execute(
-                    "SELECT id, resets, next_in, next_out, written, confirmed FROM fix_sessions WHERE name = ?", (name,)
+                    f"SELECT id, {', '.join(Numbers._fields)} FROM fix_sessions WHERE name = ?", (name,)
                 ).fetchone()
             self._logs[name] = SessionLog(self, row[0], Numbers(*row[1:]))
         return self._logs[name]
@@ -205,11 +216,13 @@ class SessionLog:
 
     def append(self, type: str, time_ms: int, frame: bytes) -> None:
         """Store a message under the next outbound number."""
-        resets, next_in, number, written, confirmed = self.numbers
+        resets, next_in, number, written, confirmed, stored_bytes = self.numbers
         self._store.db.execute(
             "INSERT INTO fix_messages VALUES (?, ?, ?, ?, ?, ?)", (self.id, resets, number, type, time_ms, frame)
         )
-        self._store.set_numbers(self, Numbers(resets, next_in, number + 1, written, confirmed))
+        self._store.set_numbers(
+            self, Numbers(resets, next_in, number + 1, written, confirmed, stored_bytes + len(frame))
+        )
 
     def messages(self, first: int, last: int) -> Iterator[StoredMessage]:
         """Yield the stored messages of a range of numbers, reading a few at a time."""
@@ -232,11 +245,33 @@ class SessionLog:
             f"AND type NOT IN ({', '.join('?' * len(omitted))})",
             (numbers.resets, numbers.next_out - 1, mark, time_ms, self.id, old.resets, old.confirmed, *omitted),
         )
-        self.update(next_out=numbers.next_out + copied.rowcount)
+        size = self._size("resets = ? AND number >= ?", numbers.resets, numbers.next_out)
+        self.update(next_out=numbers.next_out + copied.rowcount, stored_bytes=numbers.stored_bytes + size)
+
+    def _size(self, condition: str, *values: object) -> int:
+        query = f"SELECT coalesce(sum(length(frame)), 0) FROM fix_messages WHERE session = ? AND {condition}"
+        return int(self._store.db.execute(query, (self.id, *values)).fetchone()[0])
+
+    def _delete(self, condition: str, *values: object) -> None:
+        if size := self._size(condition, *values):
+            self._store.db.execute(f"DELETE FROM fix_messages WHERE session = ? AND {condition}", (self.id, *values))
+            self.update(stored_bytes=self.numbers.stored_bytes - size)
+
+    def discard(self, first: int, last: int, types: Collection[str]) -> None:
+        """Delete the messages of these types in a range of numbers."""
+        condition = f"resets = ? AND number BETWEEN ? AND ? AND type IN ({', '.join('?' * len(types))})"
+        self._delete(condition, self.numbers.resets, first, last, *types)
+
+    def shrink(self, max_bytes: int) -> None:
+        """Delete the oldest confirmed messages while more than ``max_bytes`` are stored."""
+        if (excess := self.numbers.stored_bytes - max_bytes) > 0:
+            last = 0
+            for stored in self.messages(1, self.numbers.confirmed):
+                last, excess = stored.number, excess - len(stored.frame)
+                if excess <= 0:
+                    break
+            self.prune(last)
 
     def prune(self, last: int) -> None:
         """Delete the messages up to number ``last``, and all from before the latest reset."""
-        self._store.db.execute(
-            "DELETE FROM fix_messages WHERE session = ? AND (resets, number) <= (?, ?)",
-            (self.id, self.numbers.resets, last),
-        )
+        self._delete("(resets, number) <= (?, ?)", self.numbers.resets, last)

@@ -216,3 +216,64 @@ def test_an_application_that_raises_leaves_only_the_reject(error, answer) -> Non
         script.logon()
         assert (script.send("D", 2, ORDER), script.session.next_in) == ([answer], 3)
         assert not script.store.db.execute("SELECT * FROM sqlite_schema WHERE name = 'orders'").fetchall()
+
+
+def stored_bytes(script):
+    found = script.store.db.execute("SELECT coalesce(sum(length(frame)), 0) FROM fix_messages").fetchone()[0]
+    assert found == script.store.log(script.session.name).numbers.stored_bytes
+    return found
+
+
+@pytest.mark.parametrize(
+    ("type", "fields"), [("D", ORDER), ("D", "11=A"), ("1", "112=" + "x" * 900), ("2", "7=0|16=0"), ("0", "43=Y")]
+)
+@pytest.mark.parametrize("resets", [False, True])
+def test_a_client_that_confirms_nothing_cannot_fill_the_store(type, fields, resets) -> None:
+    script = Script(application=Application(), quota_bytes=4_000)
+    with script.store:
+        for _ in range(10):
+            script.logon(*((1, "141=Y") if resets else (script.session.next_in,)))
+            for _ in range(20):
+                script.session.receive(script.raw(type, script.session.next_in, fields))
+                assert stored_bytes(script) < 5_500
+            script.answers()
+            script.session.disconnected()
+        assert stored_bytes(script) < 4_300
+
+
+def test_reports_beyond_the_quota_are_kept_and_requests_wait_for_their_confirmation(tmp_path) -> None:
+    with Store(tmp_path) as store:
+        for name in range(50):
+            Script(store).session.send(report(name))
+    with Store(tmp_path) as store:
+        script = Script(store, quota_bytes=4_000)
+        script.logon()
+        assert len(script.send("2", 2, "7=1|16=50")) == 50
+        assert script.send("D", 3, ORDER) == ["1#52 112=RECEIVED-52", "5#53"]
+        assert "not confirmed" in script.last[1][58]
+        script.send("0", 4, "112=RECEIVED-52")
+        script.session.disconnected()
+        assert (script.application.received, 1_000 < stored_bytes(script) <= 2_000) == ([], True)
+        assert script.logon(5) == ["A#54", "2#55 7=3"]
+        script.send("D", 3, ORDER)
+        assert len(script.application.received) == 1
+
+
+def test_a_client_without_heartbeats_is_asked_to_confirm_before_the_quota_is_reached() -> None:
+    script = Script(application=Application(), quota_bytes=4_000)
+    with script.store:
+        script.session.accept(script.raw("A", 1, "98=0|108=0"))
+        for _ in range(200):
+            script.send("D", script.session.next_in, ORDER)
+            for probe in [each[112] for each in script.last if each.type == "1"]:
+                script.send("0", script.session.next_in, f"112={probe}")
+        assert script.session.is_logged_on
+        assert stored_bytes(script) < 4_000
+
+
+def test_a_store_of_the_first_format_gets_its_sizes(tmp_path) -> None:
+    with Store(tmp_path) as store:
+        Script(store).session.send(report("a"))
+        store.db.executescript("ALTER TABLE fix_sessions DROP COLUMN stored_bytes; PRAGMA user_version = 1;")
+    with Store(tmp_path) as store:
+        assert stored_bytes(Script(store)) > 0

@@ -13,7 +13,7 @@ from typing import Any, Final, NoReturn, TypeVar
 
 from p2pledger.fix.dictionary import FIX44, FIXT11, Dictionary
 from p2pledger.fix.quickfix import read_dictionary
-from p2pledger.fix.settings import Settings
+from p2pledger.fix.settings import DEFAULT_QUOTA_BYTES, Settings
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import BadConfiguration
 from p2pledger.primitives.names import suggestion
@@ -24,6 +24,9 @@ VERSIONS: Final = {"4.4": FIX44, "5.0SP2": FIXT11}
 ALL: Final = "*"
 """In a venue's session: every account."""
 DEFAULT_PORT: Final = 9_880
+_MIB: Final = 2**20
+_MAX_QUOTA_MIB: Final = 2**30
+_REQUEST_QUOTA_MIB: Final = 4_096
 _PASSWORD_HASH: Final = re.compile(r"\$argon2id\$v=19\$m=\d{1,7},t=\d{1,2},p=1\$[A-Za-z0-9+/]{22}\$[A-Za-z0-9+/]{43}")
 _KINDS: Final = {str: "a text in quotes", int: "a whole number", list: "a list", dict: "a table"}
 _T = TypeVar("_T")
@@ -47,6 +50,7 @@ class SessionConfig:
     password_hash: str = field(default="", repr=False)
     certificate_sha256: bytes = b""
     ignored_tags: frozenset[int] = frozenset()
+    request_quota_bytes: int = _REQUEST_QUOTA_MIB * _MIB
 
 
 @dataclass(frozen=True, slots=True)
@@ -209,7 +213,7 @@ def _tenant(table: _Table, tls: Tls | None, dictionaries: Callable[[Path, Path |
     party = table.get("party", str)
     comp_id, sessions = table.get("comp_id", str, party), dict[str, SessionConfig]()
     known = "comp_id version rights accounts username password_hash certificate_sha256 ignored_tags dictionary"
-    for each in table.tables("sessions", f"{known} transport_dictionary"):
+    for each in table.tables("sessions", f"{known} transport_dictionary request_quota_mib message_quota_mib"):
         session = _session(each, comp_id, tls, dictionaries)
         if sessions.setdefault(session.settings.name, session) is not session:
             each.refuse(f"the session {session.settings.name} is defined twice")
@@ -246,11 +250,14 @@ def _session(
     if transport and not dictionary:
         table.refuse("transport_dictionary needs dictionary")
     theirs = table.get("comp_id", str)
+    request_quota = table.number("request_quota_mib", _REQUEST_QUOTA_MIB, 1, _MAX_QUOTA_MIB) * _MIB
+    message_quota = table.number("message_quota_mib", DEFAULT_QUOTA_BYTES // _MIB, 1, _MAX_QUOTA_MIB) * _MIB
     try:
-        settings = Settings(version, own, theirs, dictionaries(dictionary, transport) if dictionary else None)
+        read = dictionaries(dictionary, transport) if dictionary else None
+        settings = Settings(version, own, theirs, read, quota_bytes=message_quota)
     except BadConfiguration as error:
         error.where = error.where or table.where
         raise
     login = table.get("username", str, ""), password_hash, certificate
     ignored = frozenset(table.items("ignored_tags", int))
-    return SessionConfig(settings, frozenset(map(Right, rights)), accounts, *login, ignored)
+    return SessionConfig(settings, frozenset(map(Right, rights)), accounts, *login, ignored, request_quota)

@@ -3,10 +3,14 @@
 A request with a known identifier is never executed. If it has PossDupFlag or PossResend and the same fields, the client
 gets its order's status, or the earlier answer. Otherwise it is refused as a duplicate (FIX 4.4, volume 4, appendix D,
 matrices F.1.a and F.1.b).
+
+Requests stay in the store, so each session has a quota. Beyond it nothing is stored but valid cancellations, which may
+use as much again.
 """
 
 from __future__ import annotations
 
+import logging
 import re
 from hashlib import sha256
 from typing import Final
@@ -19,7 +23,16 @@ from p2pledger.fix.gateway.post_trade import check_allocation, check_trade, is_c
 from p2pledger.fix.gateway.records import Order, Request, State, packed, unpacked
 from p2pledger.fix.gateway.reports import NO_ORDER_ID, ORDER_STATUS, REJECTED, execution_report, terms_of
 from p2pledger.fix.gateway.tenant import Tenant
-from p2pledger.fix.message import BusinessReason, BusinessReject, Fields, Message, Reason, Reject, parse_timestamp
+from p2pledger.fix.message import (
+    ROUTING_TAGS,
+    BusinessReason,
+    BusinessReject,
+    Fields,
+    Message,
+    Reason,
+    Reject,
+    parse_timestamp,
+)
 from p2pledger.fix.session import Application, Session
 from p2pledger.fix.tags import Tag
 
@@ -32,9 +45,14 @@ _MESSAGES: Final = {
 }
 """The right that each needs, and the field that identifies it."""
 _IDENTIFIER: Final = re.compile("[ -~]{1,64}")
+_MAX_ROUTE_LENGTH: Final = 64
+"""Of a header field such as SenderSubID, which every report about the request repeats."""
 _LEDGER_ID: Final = re.compile("[0-9a-f]{64}")
 _MAY_CHANGE: Final = frozenset({Tag.TransactTime, Tag.Text})
 """Between a request and its repetition."""
+_WARNING_SHARE: Final = 0.8
+
+_log: Final = logging.getLogger("p2pledger.fix")
 
 
 def _content(fields: Fields) -> list[tuple[int, object]]:
@@ -59,6 +77,7 @@ class Intake(Application):
 
     def __init__(self, tenant: Tenant) -> None:
         self._tenant, self._records = tenant, tenant.records
+        self._warned: set[str] = set()
 
     async def ready(self, session: Session) -> None:
         while self._records.count_waiting(session.name) >= MAX_WAITING:
@@ -81,6 +100,9 @@ class Intake(Application):
             raise BusinessReject(BusinessReason.CONDITIONALLY_REQUIRED_FIELD_MISSING, f"{named(kind)} is missing")
         if not _IDENTIFIER.fullmatch(reference):
             raise Reject(Reason.VALUE_IS_INCORRECT, kind, f"{named(kind)} must be 1 to 64 printable ASCII characters")
+        for tag in ROUTING_TAGS:
+            if len(message.header.get(tag)) > _MAX_ROUTE_LENGTH:
+                raise Reject(Reason.VALUE_IS_INCORRECT, tag, f"{named(tag)} has over {_MAX_ROUTE_LENGTH} characters")
         digest = sha256(repr((message.type, _content(message))).encode()).digest()[:16]
         if (earlier := self._records.named(session.name, kind, reference)) is not None:
             return self._repeat(earlier, message, is_same=earlier.digest == digest)
@@ -90,9 +112,22 @@ class Intake(Application):
         try:
             self._check(request, message, config)
         except (Refusal, Reject) as error:
+            self._charge(request, config.request_quota_bytes)
             return tenant.refuse(request, refusal_of(error), is_at_once=True)
+        cancels = message.type == "F" or (message.type == "AE" and is_cancellation(message))
+        self._charge(request, config.request_quota_bytes * (2 if cancels else 1))
         self._records.save(request)
         return tenant.notify(session.name)
+
+    def _charge(self, request: Request, quota_bytes: int) -> None:
+        """Raises BusinessReject, which rolls the request's rows back."""
+        used = self._records.charge(request)
+        if used > quota_bytes * _WARNING_SHARE and request.session not in self._warned:
+            self._warned.add(request.session)
+            _log.warning("%s has used %d MiB for requests: raise request_quota_mib", request.session, used >> 20)
+        if used >= quota_bytes:
+            text = "This session has used up its request_quota_mib"
+            raise BusinessReject(BusinessReason.OTHER, text, request.reference)
 
     def _check(self, request: Request, message: Message, config: SessionConfig) -> None:
         """Check a new request, and link it to its order or trade."""

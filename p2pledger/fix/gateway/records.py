@@ -16,6 +16,7 @@ from p2pledger.storage.errors import WrongStore
 _TABLES: Final = """
 gateway_tenants (tenant TEXT PRIMARY KEY, network BLOB, account BLOB) WITHOUT ROWID
 gateway_cursors (tenant TEXT, account BLOB, cursor TEXT, PRIMARY KEY (tenant, account)) WITHOUT ROWID
+gateway_usage (session TEXT PRIMARY KEY, bytes INTEGER) WITHOUT ROWID
 gateway_replaced (tenant TEXT, current BLOB, first BLOB, PRIMARY KEY (tenant, current)) WITHOUT ROWID"""
 _INDEXES: Final = """
 UNIQUE INDEX IF NOT EXISTS gateway_references ON gateway_requests (session, kind, reference)
@@ -24,6 +25,8 @@ INDEX IF NOT EXISTS gateway_unanswered ON gateway_requests (chain, number) WHERE
 INDEX IF NOT EXISTS gateway_made ON gateway_requests (record) WHERE length(record)
 INDEX IF NOT EXISTS gateway_open ON gateway_orders (tenant, current) WHERE length(current)"""
 
+_ROW_BYTES: Final = 1_024
+"""An estimate of a request's other columns, its answer, its order and their indexes."""
 _BEHIND_HELD: Final = """state = 0 AND chain AND (
 EXISTS (SELECT 1 FROM gateway_requests AS first WHERE first.number = gateway_requests.chain AND first.state = -1) OR
 type != 'F' AND EXISTS (SELECT 1 FROM gateway_requests AS other
@@ -160,6 +163,14 @@ class Records:
 
     def next_number(self) -> int:
         return int(self._db.execute("SELECT coalesce(max(number), 0) + 1 FROM gateway_requests").fetchone()[0])
+
+    def charge(self, request: Request) -> int:
+        """Count a new request in its session's quota, and return the bytes that the earlier ones have used."""
+        found = self._db.execute("SELECT bytes FROM gateway_usage WHERE session = ?", (request.session,)).fetchone()
+        used = int(found[0]) if found else 0
+        total = used + len(request.message) + _ROW_BYTES
+        self._db.execute("INSERT OR REPLACE INTO gateway_usage VALUES (?, ?)", (request.session, total))
+        return used
 
     def _requests(self, condition: str, *values: object) -> list[Request]:
         return [Request(*row) for row in self._db.execute(f"SELECT * FROM gateway_requests WHERE {condition}", values)]

@@ -95,7 +95,7 @@ class Rounds:
             self._tenant.notify(self._session)
 
     async def watch(self) -> None:
-        """Bring the held requests to an end. While the oldest stays held, it alone is submitted, to spare the ledger."""
+        """Resubmit the held requests. While the oldest stays held, it goes alone, to spare the ledger."""
         oldest = 0
         while True:
             if not (held := self._records.waiting(self._session, State.HELD, MAX_ROUND)):

@@ -3,11 +3,13 @@
 import shutil
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
+from functools import partialmethod
 
 import pytest
 import trio
 
 from p2pledger import Cluster
+from p2pledger.api.client import Client
 from p2pledger.api.transaction_lookup import judged
 from p2pledger.cluster.remote import TableReader, table_rows
 from p2pledger.fix.gateway.rounds import Rounds
@@ -138,7 +140,7 @@ async def test_a_request_that_a_restored_store_has_queued_is_not_refused_as_a_du
             await one.report("B" + store, "4", "4", 0, 0)
 
 
-async def test_an_order_without_its_fee_waits_because_anybody_could_submit_it_later(tmp_path, caplog):
+async def test_an_order_without_its_fee_waits_because_anybody_could_submit_it_later(tmp_path, caplog, monkeypatch):
     async with Cluster(
         [VENUE], seed=7, directory=tmp_path / "c", profile="public", engine="simplex", index=True, processes=False
     ) as cluster:
@@ -169,3 +171,8 @@ async def test_an_order_without_its_fee_waits_because_anybody_could_submit_it_la
             assert (await judged(client, replace(unpaid, open_until=0), signed)).ok
             await one.report("A", "0", "0", 0, 1)
             await one.expect_nothing_more()
+
+            monkeypatch.setattr(Client, "draft", partialmethod(Client.draft, max_fee=0, valid_heights=12))
+            one.cancel("B", "A", "buy")
+            await one.report("B", "6", "6", 0, 1, "fee_too_low")
+            await one.expect("9", "fee_too_low", ClOrdID="B", OrdStatus=0)

@@ -3,10 +3,12 @@
 from datetime import timedelta
 
 import pytest
+import trio
 
+from p2pledger import Cluster
 from p2pledger.fix.tags import Tag
 from p2pledger.primitives.market.fails import part_id
-from tests.fix.gateway.market import BOND, SHARE, VENUE, session
+from tests.fix.gateway.market import BOND, CASH, PATIENCE_S, SHARE, VENUE, Site, opening, session
 
 pytestmark = pytest.mark.slow
 versions = pytest.mark.parametrize("version", ["4.4", "5.0SP2"])
@@ -126,3 +128,34 @@ async def test_two_brokers_match_a_trade_and_one_allocates_it(site, version):
             (first, 60, 61_500),
             (second, 40, 41_000),
         ]
+
+
+async def test_trades_and_an_allocation_settle_in_a_netting_cycle(tmp_path):
+    """The two trades form a ring that neither broker could settle gross."""
+    async with Cluster([VENUE], seed=7, directory=tmp_path / "c", index=True, processes=False) as cluster:
+        site = Site(cluster.directory, tmp_path, ledger := await cluster.ledger())
+        hours = {"opening_minute": "00:00", "cut_off_minute": "24:00", "settlement_minute": "00:00", "late": "move"}
+        calendar = {"by": "CSDC", "name": "CSDC", "utc_offset": "+00:00", "weekend": "", "holidays": "", **hours}
+        (await ledger.do("set_calendar", **calendar)).check()
+        (await ledger.do("set_netting", by="CSDC", market="CSDC", mode="both")).check()
+        (await ledger.all_of([*opening(), ("allow_partial", {"account": "broker-2", "on": True})])).check()
+        [fund] = await site.sub_accounts("broker-1", 1)
+        (await ledger.transfer("broker-1", fund, CASH, 1_025)).check()
+        before = await ledger.holdings("broker-1")
+        venue = site.tenant(VENUE, session("V", ["*"], ["trade_capture"]), assets=[CASH])
+        broker = site.tenant("broker-1", session("B", {"BLOCK": "broker-1", "FUND": fund}, ["trade_capture"]))
+        async with site.gateway(venue, broker), site.trader("V") as back, site.trader("B", "broker-1") as buyer:
+            many = {"Symbol": SHARE, "LastQty": 1_000 * int(before[SHARE])}
+            back.trade("OUT", BUYER, SELLER, **many)
+            back.trade("BACK", BUYER | {"Side": 2}, SELLER | {"Side": 1}, **many)
+            back.trade("BLOCK", BUYER, SELLER, Symbol=SHARE)
+            *ring, block = [(await back.expect("AR", "matched", TrdRptStatus=0))[Tag.ExecID] for _ in range(3)]
+            buyer.allocate("J", block, {"FUND": 100}, Symbol=SHARE, TradeDate=back.today)
+            await buyer.expect("P", AllocStatus=0)
+        cluster.advance(timedelta(days=2))
+        with trio.fail_after(PATIENCE_S):
+            while (cycle := (await ledger.client.netting("CSDC")).statement.cycles[-1]).phase != "closed":  # noqa: ASYNC110
+                await trio.sleep(0.05)
+        assert (cycle.entered, cycle.settled, cycle.removed) == (3, 3, 0)
+        assert {(await instruction(site, bytes.fromhex(each))).line.settlement for each in ring} == {"settled"}
+        assert (await ledger.holdings("broker-1"), (await ledger.holdings(fund))[SHARE]) == (before, 100)
