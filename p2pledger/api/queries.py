@@ -61,6 +61,7 @@ from p2pledger.primitives.responses.queries import (
     TransactionsAnswer,
     ViewAnswer,
 )
+from p2pledger.primitives.responses.reorganisations import Outturns, ReorganisationStatus
 from p2pledger.primitives.responses.repos import Repos
 from p2pledger.primitives.responses.storage import ChunkAnswer, StorageAnswer, TurnsAnswer
 from p2pledger.primitives.responses.trading import (
@@ -432,6 +433,16 @@ class Questions(Failover):
     async def actions(self, asset: AssetName) -> Viewed[Actions]:
         """An asset's corporate actions, with their payments, dates and next step."""
         return await self._joined(Actions, ActionsPage, "actions", asset)
+
+    @checked
+    async def reorganisation(self, action: Reference) -> Viewed[ReorganisationStatus]:
+        """A split, merger, tender or other reorganisation: its options, elections, funding and progress."""
+        return await self.view(ReorganisationStatus, "reorganisation", action)
+
+    @checked
+    async def outturns(self, party: Account) -> Viewed[Outturns]:
+        """A party's elections, and what announced reorganisations would bring it."""
+        return await self.view(Outturns, "outturns", party)
 
     @checked
     async def income(self, party: Account) -> Viewed[Income]:

@@ -318,6 +318,8 @@ _ASSET: Final = _group(
         _send("announce", "announce_action", "Announce or correct a corporate action."),
         Entry("reorganise", "Announce a split, merger, tender or the like.", operation="announce_reorganisation"),
         Entry("elect", "Choose an option of a reorganisation.", operation="elect"),
+        Entry("show", "Show a reorganisation and its elections.", "holdings.reorganisations:show"),
+        Entry("outturns", "List what reorganisations would bring a party.", "holdings.reorganisations:outturns"),
         _send("fund", "fund_action", "Pay in the proceeds for the holders."),
         _send("withdraw", "withdraw_action", "Withdraw an action before its record date ends."),
     ),

@@ -31,6 +31,7 @@ ASKED = {
     "account look-through": ("broker-1", BOND, "--as", "CSDC"),
     "asset action list": (BOND,),
     "party income": ("broker-1",),
+    "asset action outturns": ("broker-1",),
     "market obligation list": ("broker-1",),
     "party tasks": ("broker-2",),
     "party list": (),

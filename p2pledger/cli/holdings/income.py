@@ -57,6 +57,8 @@ def actions(
         return f"{amount_text(amount, line.money_decimals)} {asset_text(line.money)}"
 
     def terms(line: ActionLine) -> str:
+        if not line.amount:  # A reorganisation: ``next`` has its terms.
+            return ""
         rate = f" at {line.rate}" if line.rate else ""
         return f"{money(line, line.amount)} for {amount_text(line.per, line.decimals)}{rate}"
 

@@ -70,6 +70,8 @@ def tasks(
         say("'p2pledger draft show ID' shows a draft; 'draft sign ID WHO' or 'draft decline ID WHO' answers it")
     if any(line.what in ("send_quote", "accept_quote") for line in lines):
         say("'p2pledger market board quote', 'accept' or 'decline' answers a request or a quote")
+    if any(line.what == "elect" for line in lines):
+        say("'p2pledger asset action elect' chooses an option; 'asset action show ID' lists them")
     if any(line.what == "resume_book" for line in lines):
         say("'p2pledger book resume ID' resumes a book; 'book phase ID delisted' delists it")
     if any(line.what == "check_recovery" for line in lines):

@@ -41,6 +41,7 @@ _EXPELLED: Final = int(AccountFlag.EXPELLED)
 WIND_DOWN: Final = frozenset({
     "release", "redeem", "set_policy", "unstake", "cross", "appeal", "revoke_claim",
     "fulfil_escrow", "return_escrow", "withdraw_offer", "release_payment", "cancel_payment",
+    "announce_reorganisation", "elect",
     "announce_action", "withdraw_action", "fund_action", "service_bond", "attest", "reconcile", "end_link",
     "secure_contract", "release_collateral", "exercise_contract", "end_contract", "publish_value",
     "move_repo_margin", "reprice_repo", "substitute_repo", "end_repo", "deliver_repo_part", "pair_off_repos",

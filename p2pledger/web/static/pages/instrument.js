@@ -115,7 +115,7 @@ const actionTable = ({ lines }) =>
       { head: t("kind"), cell: (line) => said("action", line.kind), by: (line) => line.kind },
       { head: t("record_day"), cell: (line) => line.record_day, by: (line) => line.record_day },
       { head: t("pays_on"), cell: (line) => time(line.pay_at, { seconds: false }), by: (line) => line.pay_at },
-      { head: t("pays"), cell: (line) => [amount(line.amount, line.money), " ", t("per", { count: number(line.per) }), line.rate && ` × ${line.rate}`] },
+      { head: t("pays"), cell: (line) => !Number(line.amount) ? "" : [amount(line.amount, line.money), " ", t("per", { count: number(line.per) }), line.rate && ` × ${line.rate}`] },
       { head: t("state"), cell: (line) => [said("action", line.status), h("span", { class: "why" }, sentence(line.next))] },
     ],
   }) : empty(t("instrument.no_actions"));

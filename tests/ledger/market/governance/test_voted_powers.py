@@ -202,6 +202,7 @@ def test_a_genesis_states_it_from_its_rules_version_on():
 GRANTS_NO_POWER = """
     set_book_phase halt_book enter_trading_order cancel_trading_order
     add_legs affirm agree_contract agree_link agree_margin agree_repo_terms allocate allocate_block allow_partial
+    announce_reorganisation elect
     announce_action appeal attest attest_latency cancel cancel_payment cancel_proposal cancel_recovery cancel_task
     change_repo_rate close_cycle close_day close_out_repos commit_units cross declare_default decline_draft
     deliver_repo_part describe drop_reader end_contract end_limit end_link end_repo execute_draft exercise_contract

@@ -20,7 +20,7 @@ from p2pledger.ledger.rule import require_asset
 from p2pledger.primitives.market.business_causes import BusinessCause
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.text.amounts import amount_text
-from p2pledger.primitives.text.dates import day_text
+from p2pledger.primitives.text.prices import price_text
 
 
 def explain(block: ExecutedBlock, movement: Movement, account: bytes) -> Explanation:
@@ -44,13 +44,13 @@ def _booked(block: ExecutedBlock, movement: Movement, booking: Booking) -> Expla
     terms, credit = booking.terms, booking.credit
     cause, decimals = BusinessCause[terms.kind.name], require_asset(block.after, terms.asset).decimals
     old, new = (amount_text(each, decimals) for each in (booking.old, booking.new))
-    text = f"{cause.replace('_', ' ')} of {asset_text(terms.asset)}, record date {day_text(terms.record_day)}: {old}"
+    text = f"{cause.replace('_', ' ')} of {asset_text(terms.asset)}: {old}"
     text += f" units became {new}" if booking.new not in (0, booking.old) else " units"
     if credit is not None and credit.fraction_of:
         outturn, cause = credit.fraction_of, BusinessCause.CASH_IN_LIEU
         fraction = credit.fraction / 10 ** require_asset(block.after, outturn.asset).decimals
-        price = amount_text(outturn.fraction_price, 8).rstrip("0").rstrip(".")
-        text += f"; {fraction} of {asset_text(outturn.asset)} at {price}"
+        unit = "a unit" if outturn.asset == terms.asset else asset_text(outturn.asset)
+        text += f"; {fraction} of {unit} at {price_text(outturn.fraction_price)}"
     has_two_sides = movement.source is not None and movement.target is not None
     return Explanation(cause, "", text, terms.id, None if has_two_sides else terms.by)
 

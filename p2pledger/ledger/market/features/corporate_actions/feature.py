@@ -25,12 +25,13 @@ from p2pledger.ledger.market.features.corporate_actions import (
     elections,
     forecast,
     indexes,
+    reorganisation_views,
     reports,
     servicing,
     views,
 )
 from p2pledger.ledger.market.features.corporate_actions.causes import CAUSES
-from p2pledger.ledger.market.features.corporate_actions.invariants import check_actions
+from p2pledger.ledger.market.features.corporate_actions.invariants import check_actions, check_reorganisations
 from p2pledger.ledger.market.features.corporate_actions.record_dates import end_record_date
 from p2pledger.ledger.market.features.corporate_actions.reorganisation_rows import Election, Reorganisation
 from p2pledger.ledger.market.features.corporate_actions.reorganisation_rules import AnnounceReorganisationRule
@@ -45,6 +46,7 @@ from p2pledger.primitives.market.reorganisations import AnnounceReorganisation, 
 from p2pledger.primitives.schema.fields import (
     Account,
     AssetName,
+    Reference,
 )
 
 CORPORATE_ACTIONS: Final = Feature(
@@ -85,11 +87,13 @@ CORPORATE_ACTIONS: Final = Feature(
     views=(
         View("actions", views.actions, (AssetName("asset"),), Tells.PUBLIC),
         View("actions_page", views.actions_page, (AssetName("asset"), CURSOR), Tells.PUBLIC),
+        View("reorganisation", reorganisation_views.reorganisation, (Reference("action"),), Tells.PUBLIC),
+        View("outturns", reorganisation_views.outturns, (Account("party"),), Tells.OWN),
         View("income", views.income, (Account("party"),), Tells.OWN),
         View("income_page", views.income_page, (Account("party"), CURSOR), Tells.OWN),
     ),
     indexes=(indexes.WAITING_BONDS,),
-    invariants=(check_actions,),
+    invariants=(check_actions, check_reorganisations),
     encumbrancers=(
         Encumbrancer("corporate action", Bucket.PAID_IN, Table.CORPORATE_ACTIONS, key=ActionRow.key),
         Encumbrancer(

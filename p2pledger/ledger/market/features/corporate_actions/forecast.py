@@ -18,6 +18,7 @@ from p2pledger.ledger.market.conditions.corporate_actions import (
 from p2pledger.ledger.market.conditions.instruments import circulating
 from p2pledger.ledger.market.feature import CashFlow, UnknownFlows, direction
 from p2pledger.ledger.market.features.contracts.terms import FAULTS, calendar_of, resumed
+from p2pledger.ledger.market.features.corporate_actions import reorganisation_views
 from p2pledger.ledger.market.features.corporate_actions.bonds import FIXINGS, BondRow, action_for, next_event
 from p2pledger.ledger.market.features.corporate_actions.views import units_due, unpaid_actions
 from p2pledger.ledger.market.features.settlement.indexes import MARKET_CLAIMS
@@ -60,6 +61,7 @@ def cash_flows(read: Reading, accounts: set[bytes]) -> Iterator[CashFlow | Unkno
 
     A matched trade that has not settled moves the income of its units to the side that will be entitled to it.
     """
+    yield from reorganisation_views.cash_flows(read, accounts)
     books, calendar = read.books, days.calendar_of(read.version)
     trades = list(matched_legs(read, accounts))
     traded = {leg.asset for _, leg in trades}

@@ -107,5 +107,5 @@ def put_reorganisation(books: Books, row: Reorganisation) -> None:
 
 def paid_assets(terms: AnnounceReorganisation) -> list[bytes]:
     """Return the assets that the announcing account may have to provide."""
-    money = [terms.money for each in terms.outturns if each.fraction_price]
+    money = [terms.money for each in terms.outturns if each.fraction_price and terms.money]
     return sorted({*(each.asset for each in terms.outturns), *money} - {terms.asset})

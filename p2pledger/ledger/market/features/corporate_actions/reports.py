@@ -10,6 +10,7 @@ from p2pledger.ledger.market.feature import (
     Receivable,
 )
 from p2pledger.ledger.market.features.contracts.views import untold_text
+from p2pledger.ledger.market.features.corporate_actions import reorganisation_views
 from p2pledger.ledger.market.features.corporate_actions.bonds import STALLED, BondRow
 from p2pledger.ledger.market.features.corporate_actions.indexes import WAITING_BONDS
 from p2pledger.ledger.market.features.corporate_actions.views import lacking, missing_text, unpaid_actions
@@ -22,10 +23,11 @@ from p2pledger.primitives.responses.views import TaskLine
 
 
 def tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
-    """Yield the payments that an issuer must fund, and the rates that serviced bonds wait for."""
+    """Yield the payments that an issuer must fund, open elections, and the rates that serviced bonds wait for."""
     for key, row in read.queued(WAITING_BONDS, accounts, DueKind.BOND):
         yield from _bond_tasks(read, key[1:17], row, accounts)
     yield from _funding_tasks(read, accounts)
+    yield from reorganisation_views.tasks(read, accounts)
 
 
 def _funding_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:

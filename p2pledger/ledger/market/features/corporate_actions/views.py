@@ -16,6 +16,8 @@ from p2pledger.ledger.market.conditions.corporate_actions import (
     require_action,
 )
 from p2pledger.ledger.market.conditions.instruments import circulating
+from p2pledger.ledger.market.features.corporate_actions.reorganisation_rows import Reorganisation
+from p2pledger.ledger.market.features.corporate_actions.reorganisation_views import kind_of, next_text
 from p2pledger.ledger.market.features.corporate_actions.servicing import GRACE_MS
 from p2pledger.ledger.market.features.obligations.views import owed_to
 from p2pledger.ledger.market.features.settlement.indexes import MARKET_CLAIMS
@@ -60,10 +62,10 @@ def _action_lines(read: Reading, asset: bytes) -> Iterator[tuple[bytes, ActionLi
 
 
 def _line(read: Reading, identifier: bytes, row: ActionRow) -> ActionLine:
-    terms = row.terms
+    terms, changing = row.terms, read.books.row(Reorganisation, Reorganisation.key(identifier))
     return ActionLine(
         identifier,
-        terms.kind.name.lower(),
+        terms.kind.name.lower() if changing is None else kind_of(changing.terms),
         row.status.name.lower(),
         read.decimals(terms.asset),
         terms.per,
@@ -77,7 +79,7 @@ def _line(read: Reading, identifier: bytes, row: ActionRow) -> ActionLine:
         row.paid_in,
         row.paid,
         row.holders,
-        _next(read, row),
+        _next(read, row) if changing is None else next_text(read, row, changing),
     )
 
 

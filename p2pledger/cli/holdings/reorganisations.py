@@ -1,0 +1,99 @@
+"""Show a reorganisation, and what announced ones would bring a party."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
+from p2pledger.cli.output import counted, list_command, print_list, say
+from p2pledger.cli.shared.names import account_named_by
+from p2pledger.cli.shared.views import AtOption, LookOption, WhoArgument, emit_statement, read_view, time_text, who_text
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+    from p2pledger.api.queries import Questions, Viewed
+    from p2pledger.primitives.notation.operations import Names
+    from p2pledger.primitives.responses.reorganisations import AssetAmount, ReorganisationStatus
+
+
+def _amounts(amounts: Iterable[AssetAmount]) -> str:
+    from p2pledger.primitives.names import asset_text
+
+    return ", ".join(f"{each.amount} {asset_text(each.asset)}" for each in amounts) or "nothing"
+
+
+@list_command
+def show(
+    action: Annotated[str, typer.Argument(metavar="ID", help="The reorganisation's identifier, or a unique prefix.")],
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    as_json: JsonOption = False,
+    at: AtOption = "",
+) -> None:
+    """Show a reorganisation: its options, elections, funding and progress.
+
+    \b
+    Example: p2pledger asset action show 5c1f9e02
+    """
+    from p2pledger.api.references import identifier_named
+    from p2pledger.primitives.names import asset_text
+
+    async def ask(client: Questions, names: Names) -> Viewed[ReorganisationStatus]:
+        return await client.reorganisation(await identifier_named(client, "action", action))
+
+    answer, names = read_view(directory, node, ask, at=at)
+    if as_json:
+        emit_statement("reorganisation", answer)
+        return
+    found = answer.statement
+    print_list(
+        found.options,
+        (">option", lambda line: str(line.option)),
+        ("terms", lambda line: line.terms),
+        ("(default)", lambda line: "default" if line.is_default else ""),
+        (">elected", lambda line: line.elected),
+    )
+    say(f"{found.kind.replace('_', ' ')} of {asset_text(found.asset)}, {found.status}: {found.next}")
+    if found.needs:
+        say(f"{who_text(names, found.by)} provides {_amounts(found.needs)}")
+
+
+@list_command
+def outturns(
+    who: WhoArgument,
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    as_json: JsonOption = False,
+    reader: LookOption = "",
+    at: AtOption = "",
+) -> None:
+    """List a party's elections, and what announced reorganisations would bring it.
+
+    \b
+    Example: p2pledger asset action outturns broker-2
+    """
+    from p2pledger.primitives.names import asset_text
+
+    answer, names = read_view(
+        directory, node, lambda client, names: client.outturns(account_named_by(names, who)), reader, at=at
+    )
+    if as_json:
+        emit_statement("outturns", answer)
+        return
+    lines = answer.statement.lines
+    print_list(
+        lines,
+        ("account", lambda line: who_text(names, line.account)),
+        ("what", lambda line: line.kind),
+        (">units", lambda line: line.units),
+        ("asset", lambda line: asset_text(line.asset)),
+        ("option", lambda line: str(line.option or "not elected")),
+        ("become", lambda line: _amounts(line.receives)),
+        ("at", lambda line: time_text(line.effective_ms)),
+        ("id", lambda line: line.action.hex()),
+        is_quiet=True,
+    )
+    say(f"{counted(len(lines), 'outturn')} for {who} at height {answer.height}")

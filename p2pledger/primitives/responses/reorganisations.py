@@ -1,0 +1,67 @@
+"""The responses of the views ``reorganisation`` and ``outturns``. Amounts are exact decimal texts."""
+
+from __future__ import annotations
+
+from p2pledger.primitives.deferred import dataclass
+
+
+@dataclass(frozen=True, slots=True)
+class AssetAmount:
+    """An amount of an asset; negative if it is paid."""
+
+    asset: bytes
+    amount: str
+
+
+@dataclass(frozen=True, slots=True)
+class OptionLine:
+    """An option of a reorganisation: its terms in words, and the units elected for it."""
+
+    option: int
+    terms: str
+    is_default: bool
+    elected: str
+
+
+@dataclass(frozen=True, slots=True)
+class ReorganisationStatus:
+    """A reorganisation. ``status`` is announced, converting, done, withdrawn or lapsed; ``next`` explains it.
+
+    ``effective_ms`` is also the deadline for elections. ``needs`` is what ``by`` must provide: an estimate without cash
+    for fractions until the positions have been counted. ``positions`` have been converted so far.
+    """
+
+    action: bytes
+    kind: str
+    asset: bytes
+    by: bytes
+    record_day: int
+    effective_ms: int
+    is_elective: bool
+    options: tuple[OptionLine, ...]
+    needs: tuple[AssetAmount, ...]
+    positions: int
+    status: str
+    next: str
+
+
+@dataclass(frozen=True, slots=True)
+class OutturnLine:
+    """What an account would receive for some units, if the reorganisation took effect now and in full.
+
+    ``option`` is the one that it has elected, or 0 for its other units.
+    """
+
+    account: bytes
+    action: bytes
+    kind: str
+    asset: bytes
+    effective_ms: int
+    option: int
+    units: str
+    receives: tuple[AssetAmount, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class Outturns:
+    lines: tuple[OutturnLine, ...]
