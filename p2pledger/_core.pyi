@@ -187,6 +187,14 @@ class Branch:
         after: bytes,
         limit: int,
     ) -> tuple[int, bytes, int, bytes]: ...
+    def convert_holders(
+        self,
+        outturns: Iterable[tuple[bytes, tuple[int, int, int], tuple[int, int, int] | None]],
+        payer: bytes,
+        only_counts: bool,
+        after: bytes,
+        limit: int,
+    ) -> tuple[int, bytes, tuple[int, ...], bytes]: ...
     def savepoint(self) -> Version: ...
     def restore(self, savepoint: Version) -> None: ...
     def sweep(

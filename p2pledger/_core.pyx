@@ -244,6 +244,16 @@ cdef extern from "p2l.h" nogil:
                            p2l_holder_run *run, uint64_t *recorded, uint64_t *due)
     int p2l_pay_holders(p2l_state *state, const uint8_t *action, const uint8_t *money, const uint8_t *payer,
                         const p2l_ratio *ratio, uint64_t funds, p2l_holder_run *run, uint64_t *paid)
+    enum: P2L_OUTTURNS_MAX
+    struct p2l_outturn:
+        uint8_t asset[16]
+        p2l_ratio ratio, for_rest
+    struct p2l_conversion:
+        uint8_t payer[32]
+        int only_counts
+        size_t count
+        p2l_outturn outturns[P2L_OUTTURNS_MAX]
+    int p2l_convert_holders(p2l_state *state, const p2l_conversion *terms, p2l_holder_run *run, uint64_t *sums)
     struct p2l_sweep:
         uint64_t time_ms, before_ms, budget, cost, earliest_ms
         uint8_t after[128]
@@ -1822,6 +1832,34 @@ cdef class Branch(_State):
         finally:
             self.leave()
         return run.count, copied(run.position, 32 if run.count else 0), paid, bytes(moved[: run.moved_size])
+
+    def convert_holders(self, outturns, payer, only_counts, after, limit):
+        """Converts the next plain holdings: (count, last account, sums, accounts and amounts)."""
+        cdef list listed = list(outturns)
+        cdef p2l_conversion terms
+        cdef p2l_holder_run run
+        cdef uint64_t sums[1 + P2L_OUTTURNS_MAX]
+        cdef size_t i
+        cdef int status
+        if not 1 <= len(listed) <= P2L_OUTTURNS_MAX:
+            raise ValueError(f"there must be 1 .. {P2L_OUTTURNS_MAX} outturns")
+        terms.count, terms.only_counts = len(listed), bool(only_counts)
+        memcpy(terms.payer, pointer(as_width(payer, 32, "payer")), 32)
+        for i in range(terms.count):
+            asset, ratio, for_rest = listed[i]
+            memcpy(terms.outturns[i].asset, pointer(as_width(asset, 16, "asset")), 16)
+            terms.outturns[i].ratio = as_ratio(ratio)
+            terms.outturns[i].for_rest = as_ratio((0, 0, 0) if for_rest is None else for_rest)
+        cdef bytearray moved = begin_run(&run, after, limit, 1 + terms.count)
+        cdef p2l_state *state = self.enter()
+        try:
+            with nogil:
+                status = p2l_convert_holders(state, &terms, &run, sums)
+            self.finish(status)
+        finally:
+            self.leave()
+        totals = tuple([sums[i] for i in range(1 + terms.count)])
+        return run.count, copied(run.position, 32 if run.count else 0), totals, bytes(moved[: run.moved_size])
 
     def savepoint(self):
         """A version with the branch's present rows. The branch stays open."""

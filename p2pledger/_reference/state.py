@@ -441,6 +441,23 @@ class Branch:
         with self._owned():
             return 0, b"", 0, b""
 
+    def convert_holders(
+        self,
+        outturns: Iterable[tuple[bytes, tuple[int, int, int], tuple[int, int, int] | None]],
+        payer: bytes,
+        only_counts: bool,
+        after: bytes,
+        limit: int,
+    ) -> tuple[int, bytes, tuple[int, ...], bytes]:
+        """Converts up to `limit` holdings, up to one with encumbered units, omnibus shares or flags.
+
+        An outturn is an asset, a ratio, and None for the whole part or a ratio for the remainder. The first replaces
+        the holding. Returns the number of holdings, the last account, the sums of the old units and of each outturn,
+        and each account with these amounts. This one leaves all holdings to the rules.
+        """
+        with self._owned():
+            return 0, b"", (0, *(0 for _ in outturns)), b""
+
     def savepoint(self) -> Version:
         """A version with the branch's present rows. The branch stays open."""
         with self._owned() as tables:

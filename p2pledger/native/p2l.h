@@ -332,6 +332,23 @@ int p2l_record_holders(struct p2l_state *state, const uint8_t action[32], const 
 /* Credits recorded holders with at most `funds` together, and reports one amount for each. The caller debits *paid. */
 int p2l_pay_holders(struct p2l_state *state, const uint8_t action[32], const uint8_t money[16], const uint8_t payer[32],
                     const struct p2l_ratio *ratio, uint64_t funds, struct p2l_holder_run *run, uint64_t *paid);
+/* What a holding brings: its units times `ratio`, rounded down; or the remainder of that division times `for_rest`, if this has
+ * a denominator. The first outturn is the converted asset itself, and replaces the holding. */
+enum { P2L_OUTTURNS_MAX = 17 };
+struct p2l_outturn {
+    uint8_t asset[16];
+    struct p2l_ratio ratio, for_rest;
+};
+struct p2l_conversion {
+    uint8_t payer[32];
+    int only_counts; /* nothing is written or reported */
+    size_t count;    /* at least 1 */
+    struct p2l_outturn outturns[P2L_OUTTURNS_MAX];
+};
+/* Converts holdings that are all free. It reports, and adds up in `sums`, the old units and then each outturn. The caller changes
+ * the supply, and debits the payer. */
+int p2l_convert_holders(struct p2l_state *state, const struct p2l_conversion *terms, struct p2l_holder_run *run,
+                        uint64_t sums[1 + P2L_OUTTURNS_MAX]);
 
 /* Continues the sweep's pass over INSTRUCTIONS, or over the retired identifiers in SHARED (retirement.c), until a row is for the
  * rules in Python or the cost reaches the budget. */

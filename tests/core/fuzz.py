@@ -357,9 +357,12 @@ def serve_holders(core: ModuleType, rng: random.Random) -> Any:
     before, limit = branch.savepoint(), rng.choice((0, 1, 7, 2**64 - 1))
     number = lambda: rng.choice((0, 1, 3, 2**64 - 1, rng.getrandbits(64), rng.getrandbits(55)))  # noqa: E731
     ratio, after = (number(), number(), rng.randrange(4)), rng.randbytes(rng.choice((0, 32, 48, 64)))
+    others = [(rng.choice((CASH, BOND)), (number(), number(), 0), rng.choice((None, ratio))) for _ in range(16)]
+    outturns = [(BOND, ratio, None), *others[: rng.choice((0, 1, 2, 16))]]
     count, *_ = rng.choice(
         (
             lambda: branch.record_holders(bytes([rng.randrange(2)]) * 32, BOND, ratio, after, limit),
+            lambda: branch.convert_holders(outturns, account("issuer"), rng.random() < 0.2, after, limit),
             lambda: branch.pay_holders(bytes(32), CASH, account("issuer"), ratio, number(), after, limit),
         )
     )()

@@ -288,6 +288,7 @@ def test_instructions_entered_in_bulk(compiled: ModuleType) -> None:
 
 def test_runs_of_holders(compiled: ModuleType) -> None:
     version, results = holders()[0], []
+    outturns = [(BOND, (1, 7, 0), None), (CASH, (1, 7, 0), (9, 7, 0))]
 
     def work() -> None:
         branch = version.branch()
@@ -295,6 +296,9 @@ def test_runs_of_holders(compiled: ModuleType) -> None:
         counts = [
             branch.record_holders(b"\1" * 32, BOND, (3, 2, 0), b"", 99)[0],
             branch.pay_holders(bytes(32), CASH, bytes(32), (3, 2, 0), 10**9, b"", 99)[0],
+            branch.convert_holders(outturns, bytes(32), False, b"", 99)[
+                0
+            ],
         ]
         root = branch.savepoint().root()
         branch.restore(savepoint)

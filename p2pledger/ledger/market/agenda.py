@@ -186,11 +186,8 @@ class _Run:
             cost = max(1, HANDLERS[item.kind](books, place, item.reference))
             books.encode_rows()
         except Exception as error:
-            if books.uses_core and books.has_runs:
-                if not isinstance(error, Refused) and not is_rule_fault(error):
-                    raise
-                books.undo_runs()
-                return self.task(item, in_bulk=False)  # Only the rule decides that a task fails.
+            if books.used_core and (isinstance(error, Refused) or is_rule_fault(error)):
+                return self._by_rule_alone(item, books)
             if (isinstance(error, Refused) or is_rule_fault(error)) and must_wait(books):
                 return self._postpone(item, 1)
             if isinstance(error, Refused) and not place.has(Gate.FAULTS_ARE_CONTAINED):
@@ -198,18 +195,19 @@ class _Run:
                 return 1
             is_final = self._core_declines or not (item.kind in BULK_TASKS or books.has_runs)
             self.faults.append(contain(error, place, item.kind.name.lower(), item.reference, is_final=is_final))
-            books, cost = (
-                TaskBooks(self._branch, uses_core=False),
-                -(-place.spec.parameters.due_per_block // _MAX_FAULTS),
-            )
+            books = TaskBooks(self._branch, uses_core=False)
+            cost = -(-place.spec.parameters.due_per_block // _MAX_FAULTS)
             park(books, item, Parked(place.height, place.time_ms, _parties_or_none(books, item)))
         else:
             if must_wait(books):
-                if books.uses_core:
-                    books.undo_runs()
-                return self._postpone(item, cost)
+                return self._by_rule_alone(item, books) if books.used_core else self._postpone(item, cost)
         self._post(books)
         return cost
+
+    def _by_rule_alone(self, item: DueItem, books: TaskBooks) -> int:
+        """Repeat a task without the core's runs. Only its rule decides that it fails or waits."""
+        books.undo_runs()
+        return self.task(item, in_bulk=False)
 
     def _postpone(self, item: DueItem, cost: int) -> int:
         books = Books(self._branch)

@@ -43,6 +43,8 @@ const struct p2l_listing *p2l_listing_find(struct p2l_exchange *exchange, const 
     if (!listing->is_known)
         return NULL;
     listing->is_judged = is_judged_asset(dealings, terms->security) && is_judged_asset(dealings, terms->money);
+    listing->is_watched = (p2l_asset_find(dealings->assets, state, terms->security)->flags & P2L_ASSET_WATCHED) ||
+                          (p2l_asset_find(dealings->assets, state, terms->money)->flags & P2L_ASSET_WATCHED);
     listing->is_tradable = listing->is_judged && p2l_holder_of(state, terms->venue, &party) &&
                            memcmp(party, terms->venue, 32) == 0 &&
                            p2l_venue_is_on(dealings->conditions, terms->venue, terms->security) == 1 &&
@@ -56,7 +58,7 @@ int p2l_book_open(struct p2l_exchange *exchange, const uint8_t id[32], struct p2
     book->dealings = exchange->dealings;
     book->listing = p2l_listing_find(exchange, id);
     book->is_changed = 0;
-    if (book->listing == NULL)
+    if (book->listing == NULL || book->listing->is_watched)
         return 0;
     book->terms = &book->listing->terms;
     return p2l_ticker_read(book->dealings->journal.state, id, &book->ticker);

@@ -8,6 +8,8 @@
 
 /* The flags of an asset under which units are still moved in bulk, by its rules; others leave it to the rules in Python. */
 enum { P2L_ASSET_JUDGED = ASSET_HOLDERS | ASSET_PERMISSIONED | ASSET_CLAIMS };
+/* Under these, even an operation that only names the asset is for Python. */
+enum { P2L_ASSET_WATCHED = ASSET_CLOSED | ASSET_RESTRICTED | ASSET_CERTIFICATED };
 
 struct p2l_asset {
     uint8_t name[16];

@@ -406,6 +406,7 @@ static int place_offer(struct execution *execution, const struct operation *oper
     if (operation->amount == 0 || placed->value.data != NULL || placed->amounts[0] != 0 ||
         execution->place->time_ms > offer->expires_ms || memcmp(offer->gives, offer->takes, 16) == 0 ||
         !p2l_asset_find(&execution->assets, execution->state, offer->takes)->is_there ||
+        p2l_asset_find(&execution->assets, execution->state, offer->takes)->flags & P2L_ASSET_WATCHED ||
         check_asset(execution, p2l_asset_find(&execution->assets, execution->state, offer->gives)) != P2L_REASON_OK)
         return UNDECIDED;
     if (execution->place->rules_version >= GATE_OFFERS_KEEP_THEIR_TERMS &&

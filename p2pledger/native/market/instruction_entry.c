@@ -22,6 +22,7 @@ static int may_trade(const struct p2l_state *state, const uint8_t *account)
     return p2l_read_versioned(&reader, 3) && p2l_read_uint(&reader, &flags) && !(flags & ACCOUNT_EXPELLED);
 }
 
+/* 0 if there is no such asset, or its instructions are for Python. */
 static int read_kind(const struct p2l_state *state, const uint8_t *asset, uint64_t *kind)
 {
     struct p2l_span row;
@@ -30,7 +31,8 @@ static int read_kind(const struct p2l_state *state, const uint8_t *asset, uint64
     if (!p2l_state_get(state, ASSETS, asset, &row))
         return 0;
     reader = p2l_reader_over(row);
-    return p2l_read_versioned(&reader, 8) && p2l_read_uint(&reader, &flags) && p2l_read_uint(&reader, kind);
+    return p2l_read_versioned(&reader, 8) && p2l_read_uint(&reader, &flags) && !(flags & P2L_ASSET_WATCHED) &&
+           p2l_read_uint(&reader, kind);
 }
 
 /* The legs of an instruction with the kinds of their assets: their number, or -1 if that is not for this path. */
@@ -343,6 +345,8 @@ int p2l_affirm(struct p2l_dealings *dealings, const struct p2l_affirm *operation
     struct p2l_instruction row, follower;
     struct p2l_affirmation said;
     const struct p2l_calendar *calendar;
+    struct p2l_leg legs[P2L_LEGS_MAX];
+    uint64_t kinds[P2L_LEGS_MAX];
     int matches;
 
     if (dealings->time_ms > P2L_TIME_MAX ||
@@ -353,7 +357,8 @@ int p2l_affirm(struct p2l_dealings *dealings, const struct p2l_affirm *operation
         p2l_affirmation_read(journal->state, row.id, operation->account, &said) != 1 || row.processing != ACCEPTED ||
         row.settlement == SETTLED || row.irrevocable.height != 0 || row.irrevocable.time_ms != 0 ||
         row.due_kind == DUE_CYCLE || memcmp(operation->legs_digest, row.legs_digest, 32) != 0 ||
-        row.leg_count > P2L_LEGS_MAX /* its legs are charged to the block, in Python */)
+        row.leg_count > P2L_LEGS_MAX /* its legs are charged to the block, in Python */ ||
+        read_legs(journal->state, row.id, legs, kinds) < 0)
         return 0;
     if (said.affirmed)
         return 1;

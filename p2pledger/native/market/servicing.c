@@ -213,3 +213,76 @@ int p2l_pay_holders(struct p2l_state *state, const uint8_t action[32], const uin
     }
     return P2L_OK;
 }
+
+/* Reorganisations ----------------------------------------------------------------------------------------------- */
+
+/* As `Change.credits` in conditions/reorganisations.py. 0 if an amount, or its sum with `sums`, exceeds 64 bits. */
+static int work_out(const struct p2l_conversion *terms, uint64_t units, const uint64_t *sums, uint64_t *amounts)
+{
+    amounts[0] = units;
+    for (size_t i = 0; i < terms->count; i++) {
+        const struct p2l_outturn *outturn = &terms->outturns[i];
+        uint64_t rest;
+        if (!multiply_divide(units, outturn->ratio.numerator, outturn->ratio.denominator, &amounts[1 + i], &rest) ||
+            (outturn->for_rest.denominator != 0 && !apply_ratio(&outturn->for_rest, rest, &amounts[1 + i])))
+            return 0;
+    }
+    for (size_t i = 0; i <= terms->count; i++)
+        if (amounts[i] > UINT64_MAX - sums[i])
+            return 0;
+    return 1;
+}
+
+/* Whether an account can take its outturns from the payer. Several may be in one asset. */
+static int may_receive(const struct p2l_state *state, const struct p2l_conversion *terms, const uint8_t *account,
+                       const uint64_t *amounts)
+{
+    uint8_t key[HOLDING_KEY];
+    uint64_t holding[2], total = 0;
+    for (size_t i = 1; i < terms->count; i++) {
+        if (amounts[i] == 0)
+            continue;
+        if (amounts[i] > UINT64_MAX - total || memcmp(account, terms->payer, 32) == 0)
+            return 0;
+        total += amounts[i];
+        if (!credited(state, terms->outturns[i].asset, account, total, key, holding))
+            return 0;
+    }
+    return has_no_flags(state, account);
+}
+
+static int convert(struct p2l_state *state, const struct p2l_conversion *terms, const uint8_t key[HOLDING_KEY],
+                   uint64_t units, const uint64_t *amounts)
+{
+    uint8_t other[HOLDING_KEY];
+    uint64_t holding[2];
+    int status = P2L_OK, found;
+    if (amounts[0] != units)
+        status = amounts[0] > 0 ? put_pair(state, HOLDINGS, key, amounts[0], 0) : p2l_state_delete(state, HOLDINGS, key, &found);
+    for (size_t i = 1; i < terms->count && status == P2L_OK; i++)
+        if (amounts[i] > 0 && credited(state, terms->outturns[i].asset, key + 16, amounts[i], other, holding))
+            status = put_pair(state, HOLDINGS, other, holding[0], holding[1]);
+    return status;
+}
+
+int p2l_convert_holders(struct p2l_state *state, const struct p2l_conversion *terms, struct p2l_holder_run *run,
+                        uint64_t sums[1 + P2L_OUTTURNS_MAX])
+{
+    uint8_t key[HOLDING_KEY];
+    uint64_t holding[2], amounts[1 + P2L_OUTTURNS_MAX];
+    memset(sums, 0, (1 + terms->count) * sizeof *sums);
+    while (has_tables(state) && run->count < run->limit && next_holding(state, terms->outturns[0].asset, run, key, holding) &&
+           holding[0] > 0 && holding[1] == 0 && work_out(terms, holding[0], sums, amounts)) {
+        if (!terms->only_counts) {
+            if (!may_receive(state, terms, key + 16, amounts + 1))
+                break;
+            if (convert(state, terms, key, holding[0], amounts + 1) != P2L_OK)
+                return P2L_NO_MEMORY;
+            report(run, key + 16, amounts, 1 + terms->count);
+        }
+        for (size_t i = 0; i <= terms->count; i++)
+            sums[i] += amounts[i];
+        advance(run, key + 16);
+    }
+    return P2L_OK;
+}

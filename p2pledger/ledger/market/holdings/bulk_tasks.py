@@ -10,42 +10,55 @@ first one lets ``agenda.py`` undo a task that fails. No ``Books.mark`` or ``Book
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from fractions import Fraction
+from itertools import chain, starmap
 from struct import iter_unpack
-from typing import Final
+from typing import TypeAlias
 
 from p2pledger import core
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.holdings.movement import Movement
+from p2pledger.ledger.tables import Asset
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
 
-HOLDER: Final = b"each holder"
-"""Stands for the account in the patterns of ``MovedForHolders``."""
+CoreRatio: TypeAlias = tuple[int, int, int]
+"""A numerator, a denominator and a ``Rounding``."""
 
 
 class TaskBooks(Books):
     """The books of one scheduled task. ``has_runs``: the task has come to work that a compiled core may do."""
 
-    __slots__ = ("_branch", "_savepoint", "has_runs", "uses_core")
+    __slots__ = ("_assets_read", "_branch", "_savepoint", "has_runs", "uses_core")
 
     def __init__(self, branch: core.Branch, *, uses_core: bool) -> None:
         super().__init__(branch)
         self._branch, self.uses_core, self.has_runs = branch, uses_core, False
         self._savepoint: core.Version | None = None
+        self._assets_read: dict[bytes, Asset | None] = {}
+
+    @property
+    def used_core(self) -> bool:
+        """Whether the task has written to the branch."""
+        return self._savepoint is not None
 
     def posted(self) -> core.Branch:
         """Return the branch with all writes so far."""
         if self._savepoint is None:
             self._savepoint = self._branch.savepoint()
+        self._assets_read = self._seen.get(Asset, {}) | self._assets_read
         self.post(self._branch)
         return self._branch
 
+    def assets_read(self, flag: int) -> list[bytes]:
+        earlier = [asset for asset, row in self._assets_read.items() if row is not None and row.flags & flag]
+        return earlier + super().assets_read(flag)
+
     def undo_runs(self) -> None:
         """Restore the branch as it was before the task."""
-        if self._savepoint is not None:
-            self._branch.restore(self._savepoint)
+        assert self._savepoint is not None, "the task has had no run"
+        self._branch.restore(self._savepoint)
 
 
 def in_runs(
@@ -74,9 +87,8 @@ def in_runs(
     return done
 
 
-def core_ratio(numerator: int, denominator: int, rounding: int = 0) -> tuple[int, int, int] | None:
+def core_ratio(ratio: Fraction, rounding: int = 0) -> CoreRatio | None:
     """Return a ratio as the core takes it, or None if its lowest terms exceed 64 bits."""
-    ratio = Fraction(numerator, denominator)
     return (ratio.numerator, ratio.denominator, rounding) if max(ratio.as_integer_ratio()) <= U64_MAX else None
 
 
@@ -84,19 +96,12 @@ def core_ratio(numerator: int, denominator: int, rounding: int = 0) -> tuple[int
 class MovedForHolders:
     """The movements of a run, which become objects only when somebody reads them.
 
-    ``data`` has each holder's account, and then an amount of 8 bytes for each of the ``patterns``; 0 is no movement.
+    ``data`` has each holder's account and ``amounts`` numbers of 8 bytes, from which ``expand`` makes its movements.
     """
 
-    patterns: tuple[Movement, ...]
     data: bytes
+    amounts: int
+    expand: Callable[..., Iterable[Movement]]
 
     def __iter__(self) -> Iterator[Movement]:
-        for account, *amounts in iter_unpack(f">32s{len(self.patterns)}Q", self.data):
-            for like, amount in zip(self.patterns, amounts, strict=True):
-                if amount:
-                    source = account if like.source == HOLDER else like.source
-                    target = account if like.target == HOLDER else like.target
-                    yield Movement(
-                        like.asset, source, like.source_spot, target, like.target_spot, amount,
-                        like.cause, like.operation, like.purpose,
-                    )  # fmt: skip
+        return chain.from_iterable(starmap(self.expand, iter_unpack(f">32s{self.amounts}Q", self.data)))

@@ -6,6 +6,7 @@ fully funded and no guard watches its money or its payer. ``servicing.py`` sched
 
 from __future__ import annotations
 
+from fractions import Fraction
 from itertools import islice
 
 from p2pledger import core
@@ -21,11 +22,10 @@ from p2pledger.ledger.market.conditions.corporate_actions import (
     write_down,
 )
 from p2pledger.ledger.market.features.corporate_actions.payout import pay_out
-from p2pledger.ledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot, amount_in, take_from
-from p2pledger.ledger.market.holdings.bulk_tasks import HOLDER, MovedForHolders, core_ratio, in_runs
+from p2pledger.ledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot, amount_in
+from p2pledger.ledger.market.holdings.bulk_tasks import MovedForHolders, core_ratio, in_runs
 from p2pledger.ledger.market.holdings.movement import Cause, Movement
-from p2pledger.ledger.market.holdings.prior_rights import note_change
-from p2pledger.ledger.market.move import is_unguarded
+from p2pledger.ledger.market.move import debit_for_run, is_unguarded
 from p2pledger.ledger.rule import BlockContext
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
@@ -34,7 +34,7 @@ from p2pledger.primitives.market.actions import AnnounceAction, Rounding
 
 def record_next(books: Books, identifier: bytes, row: ActionRow, limit: int) -> tuple[ActionRow, int]:
     """Record the holders after ``recorded_to``. Return the action for the caller to store, and their number."""
-    asset, ratio = row.terms.asset, core_ratio(*income_per_unit(row.terms), row.terms.rounding)
+    asset, ratio = row.terms.asset, core_ratio(Fraction(*income_per_unit(row.terms)), row.terms.rounding)
 
     def in_python(most: int) -> int:
         nonlocal row
@@ -61,7 +61,7 @@ def record_next(books: Books, identifier: bytes, row: ActionRow, limit: int) -> 
 def pay_next(books: Books, place: BlockContext, identifier: bytes, row: ActionRow, limit: int) -> tuple[ActionRow, int]:
     """Pay the holders after ``paid_to``. Return the action for the caller to store, and their number."""
     terms, spot = row.terms, Spot(Bucket.PAID_IN, identifier)
-    money, payer, ratio = terms.money, terms.by, core_ratio(*income_per_unit(terms), terms.rounding)
+    money, payer, ratio = terms.money, terms.by, core_ratio(Fraction(*income_per_unit(terms)), terms.rounding)
 
     def in_python(most: int) -> int:
         nonlocal row
@@ -74,6 +74,9 @@ def pay_next(books: Books, place: BlockContext, identifier: bytes, row: ActionRo
             row = replace(row, paid_to=batch[-1][0][33:])
         return len(batch)
 
+    def payment(account: bytes, amount: int) -> tuple[Movement]:
+        return (Movement(money, payer, spot, account, FREE_SPOT, amount, Cause.SETTLEMENT, 0),)
+
     def in_core(branch: core.Branch, most: int) -> int:
         nonlocal row
         if ratio is None or row.total or not is_unguarded(books, money, payer):
@@ -81,10 +84,8 @@ def pay_next(books: Books, place: BlockContext, identifier: bytes, row: ActionRo
         funds = amount_in(books, money, payer, spot)
         count, last, paid, moved = branch.pay_holders(identifier, money, payer, ratio, funds, row.paid_to, most)
         if paid:
-            take_from(books, money, payer, spot, paid)
-            note_change(books, money, payer, spot, -paid)
-            payment = Movement(money, payer, spot, HOLDER, FREE_SPOT, 0, Cause.SETTLEMENT, 0)
-            books.told.append(MovedForHolders((payment,), moved))
+            debit_for_run(books, money, payer, spot, paid)
+            books.told.append(MovedForHolders(moved, 1, payment))
         if count:
             row = replace(row, paid=row.paid + paid, paid_to=last + bytes(16))
         return count

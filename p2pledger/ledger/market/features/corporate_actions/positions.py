@@ -51,7 +51,7 @@ def positions_after(books: Books, asset: bytes, mark: bytes) -> Iterator[Positio
         account = key[16:]
         shares = allocated(books, account, asset) if has_shares else 0
         if holding.free > shares:
-            yield Position(account + _FREE, FREE_SPOT, holding.free - shares)
+            yield free_position(account, holding.free - shares)
         if shares or holding.locked:
             yield from _beside_free(books, asset, account, _FREE)
 
@@ -69,31 +69,50 @@ def _beside_free(books: Books, asset: bytes, account: bytes, after: bytes) -> It
         yield Position(account + _ENCUMBRANCE + key[48:], Spot(row.bucket, key[48:]), row.amount)
 
 
+def is_last_of_account(books: Books, asset: bytes, mark: bytes) -> bool:
+    """Return whether no position of the same account follows the one with this mark."""
+    return not mark or next(_beside_free(books, asset, mark[:32], mark[32:]), None) is None
+
+
+def free_position(account: bytes, units: int) -> Position:
+    return Position(account + _FREE, FREE_SPOT, units)
+
+
 def convert(books: Books, place: BlockContext, change: Change, position: Position, credits: Sequence[Credit]) -> None:
     """Replace a position by its credits, in its spot."""
-    asset, account, spot, customer = change.asset, position.account, position.spot, position.customer
+    asset, account, customer = change.asset, position.account, position.customer
     old, new = position.units, credits[0].amount
+    if customer and new < old:
+        reallocate(books, account, asset, customer, b"", old - new)
+    if new != old:
+        restate(books, place, restatement(change, position, new))
+    if customer and new > old:
+        reallocate(books, account, asset, b"", customer, new - old)
+    pay_credits(books, place, change, position, credits)
+
+
+def restatement(change: Change, position: Position, new: int) -> Movement:
+    """Return the movement that makes a position ``new`` units, which are more or fewer than it has."""
+    asset, account, spot, old = change.asset, position.account, position.spot, position.units
     purpose = Purpose(Booking(change.terms, old, new), change.id)
     if new < old:
-        if customer:
-            reallocate(books, account, asset, customer, b"", old - new)
-        restate(books, place, Movement(asset, account, spot, None, FREE_SPOT, old - new, Cause.REDEMPTION, 0, purpose))
-    elif new > old:
-        restate(books, place, Movement(asset, None, FREE_SPOT, account, spot, new - old, Cause.CREATION, 0, purpose))
-        if customer:
-            reallocate(books, account, asset, b"", customer, new - old)
-    pay_credits(books, place, change, position, credits)
+        return Movement(asset, account, spot, None, FREE_SPOT, old - new, Cause.REDEMPTION, 0, purpose)
+    return Movement(asset, None, FREE_SPOT, account, spot, new - old, Cause.CREATION, 0, purpose)
+
+
+def delivery(change: Change, position: Position, new: int, credit: Credit) -> Movement:
+    """Return the movement of a credit from the funding to a position that becomes ``new`` units."""
+    purpose = Purpose(Booking(change.terms, position.units, new, credit), change.id)
+    route = change.terms.by, Spot(Bucket.PAID_IN, change.id), position.account, position.spot
+    return Movement(credit.asset, *route, credit.amount, Cause.SETTLEMENT, 0, purpose)
 
 
 def pay_credits(
     books: Books, place: BlockContext, change: Change, position: Position, credits: Sequence[Credit]
 ) -> None:
     """Deliver all credits but the first from the funding."""
-    funding, account = (change.terms.by, Spot(Bucket.PAID_IN, change.id)), position.account
     for credit in credits[1:]:
         if credit.amount:
-            purpose = Purpose(Booking(change.terms, position.units, credits[0].amount, credit), change.id)
-            route = *funding, account, position.spot
-            force(books, place, Movement(credit.asset, *route, credit.amount, Cause.SETTLEMENT, 0, purpose))
+            force(books, place, delivery(change, position, credits[0].amount, credit))
             if position.customer:
-                credit_customer(books, account, credit.asset, position.customer, credit.amount)
+                credit_customer(books, position.account, credit.asset, position.customer, credit.amount)

@@ -28,6 +28,7 @@ from functools import cache
 from itertools import islice
 from typing import Any, Final, TypeAlias
 
+from p2pledger import core
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.corporate_actions import (
     ActionStatus,
@@ -49,6 +50,7 @@ from p2pledger.ledger.market.conditions.reorganisations import (
 )
 from p2pledger.ledger.market.feature import Busy, Follower, NotApplicable, Stage
 from p2pledger.ledger.market.features.corporate_actions.elections import is_frozen, return_election, settle_election
+from p2pledger.ledger.market.features.corporate_actions.plain_holdings import PlainHoldings
 from p2pledger.ledger.market.features.corporate_actions.positions import Position, convert, positions_after
 from p2pledger.ledger.market.features.corporate_actions.record_dates import end_record_dates
 from p2pledger.ledger.market.features.corporate_actions.reorganisation_rows import (
@@ -63,6 +65,7 @@ from p2pledger.ledger.market.features.corporate_actions.reorganisation_rows impo
 from p2pledger.ledger.market.features.corporate_actions.reorganisation_rules import involved_in, pay_in, securities_of
 from p2pledger.ledger.market.holdings.backlog import start_backlog
 from p2pledger.ledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot, amount_in
+from p2pledger.ledger.market.holdings.bulk_tasks import in_runs
 from p2pledger.ledger.market.holdings.due import DueKind, resume_postponed, schedule
 from p2pledger.ledger.market.holdings.flags import set_asset_flag
 from p2pledger.ledger.market.holdings.movement import Cause, Movement
@@ -242,7 +245,7 @@ def _needing(row: Reorganisation, credits: Iterable[Credit]) -> Reorganisation:
     needs = Counter({each.asset: int.from_bytes(each.amount, "big") for each in row.needs})
     for credit in credits:
         needs[credit.asset] += credit.amount
-    return replace(row, needs=tuple(Total(asset, big_bytes(amount)) for asset, amount in sorted(needs.items())))
+    return replace(row, needs=tuple(Total(asset, big_bytes(amount)) for asset, amount in sorted((+needs).items())))
 
 
 # Positions
@@ -253,17 +256,31 @@ def _exchange_positions(books: Books, place: BlockContext, row: Reorganisation) 
     is_counting = row.step is Step.COUNT_POSITIONS
     if (is_counting and not change.others) or not row.circulating:
         return _next_step(row), 1
-    page, seen = list(islice(positions_after(books, change.asset, row.after), limit)), row.seen
+    after, seen, plain = row.after, row.seen, PlainHoldings(change)
     counted: list[Credit] = []
-    for position in page:
-        credits = change.credits(position.units, _called(change, seen, position))
-        seen += position.units
-        if not is_counting:
-            convert(books, place, change, position, credits)
-        elif position.spot.bucket is not Bucket.ESCROWED or position.spot.reference[:16] != change.id[:16]:
-            counted += credits[1:]
-    row = _needing(row, counted) if is_counting else replace(row, positions=row.positions + len(page))
-    return (replace(row, after=page[-1].mark, seen=seen) if len(page) == limit else _next_step(row)), len(page)
+
+    def in_python(most: int) -> int:
+        nonlocal after, seen
+        page = list(islice(positions_after(books, change.asset, after), most))
+        for position in page:
+            credits = change.credits(position.units, _called(change, seen, position))
+            after, seen = position.mark, seen + position.units
+            if not is_counting:
+                convert(books, place, change, position, credits)
+            elif position.spot.bucket is not Bucket.ESCROWED or position.spot.reference[:16] != change.id[:16]:
+                counted.extend(credits[1:])
+        return len(page)
+
+    def in_core(branch: core.Branch, most: int) -> int:
+        nonlocal after, seen
+        run = plain.exchange(books, branch, after, most, only_counts=is_counting)
+        after, seen = run.mark, seen + run.units
+        counted.extend(run.credits)
+        return run.holdings
+
+    count = in_runs(books, limit, in_core, in_python)
+    row = _needing(row, counted) if is_counting else replace(row, positions=row.positions + count)
+    return (replace(row, after=after, seen=seen) if count == limit else _next_step(row)), count
 
 
 def _called(change: Change, seen: int, position: Position) -> int:
