@@ -94,7 +94,7 @@ def test_the_refusal_of_a_halted_book(flag):
 
 def settlement():
     world = founded()
-    world.do(calendar(), "csdc")
+    world.do(calendar(), "operator", "csdc", "sse")
     return world, state(world, matched(world, calendar="TARGET")).due_ms
 
 

@@ -57,7 +57,8 @@ class PlainHoldings:
 
     def _for_core(self) -> list[tuple[bytes, CoreRatio, CoreRatio | None]]:
         """Return no outturns if the core cannot work with them."""
-        change, outturns = self._change, []
+        change = self._change
+        outturns: list[tuple[bytes, CoreRatio, CoreRatio | None]] = []
         if change.terms.kind is ReorganisationKind.PARTIAL_CALL:
             return []
         for asset, exact, term in self._columns:
