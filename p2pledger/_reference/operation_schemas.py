@@ -1242,4 +1242,48 @@ SCHEMAS: dict[int, tuple[tuple[int, int, tuple[Shape, ...]], ...]] = {
             ("bytes", 32, 32),
         )),
     ),
+    212: (  # call_vote
+        (5, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 16, 16),
+            ("text", 1, 256),
+            ("list", 1, 8, False, ("bytes", 16, 16)),
+            ("number", 0, 4294967295),
+            ("number", 0, 18446744073709551615),
+            ("list", 0, 8, False, ("number", 1, 1000000)),
+            ("switch",),
+            ("text", 1, 32),
+            ("text", 1, 32),
+            ("number", 0, 2),
+            ("list", 0, 32, False, ("text", 1, 64)),
+            ("number", 0, 32),
+            ("text", 0, 16),
+            ("bytes or nothing", 32),
+        )),
+    ),
+    213: (  # withdraw_vote
+        (5, 0, (
+            ("bytes", 32, 32),
+        )),
+    ),
+    214: (  # cast_ballot
+        (5, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+            ("bytes", 16, 16),
+            ("list", 0, 33, False, ("text", 1, 64)),
+            ("list", 0, 33, False, ("number", 0, 18446744073709551615)),
+            ("bytes or nothing", 32),
+            ("bytes or nothing", 32),
+        )),
+    ),
+    215: (  # appoint_proxy
+        (5, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+            ("bytes or nothing", 32),
+            ("bytes or nothing", 32),
+            ("bytes or nothing", 32),
+        )),
+    ),
 }

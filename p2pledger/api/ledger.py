@@ -29,6 +29,7 @@ import trio
 
 from p2pledger.api import trading
 from p2pledger.api.arguments import checked
+from p2pledger.api.ballots import Ballot, Vote, ballot_of, ballots_of, vote_named, vote_of, votes_of
 from p2pledger.api.board import Posting, board_of, negotiations_of, postings_of
 from p2pledger.api.book_names import book_named, books_of, trading_order_named, trading_orders_of, with_books
 from p2pledger.api.client import Client, ConnectionLost, Outcome, TimedOut
@@ -274,6 +275,25 @@ class Ledger:
         names = await self._names_again(fresh=True)
         party = await self._account(who, names)
         return postings_of(await self._answered(lambda: negotiations_of(self.client, party)), names)
+
+    @checked
+    async def vote(self, vote: str | bytes) -> Vote:
+        """Return a holders' vote with its count and result. ``market.call_vote`` calls one."""
+        return vote_of((await self._answered(lambda: vote_named(self.client, vote))).statement)
+
+    @checked
+    async def votes(self, asset: str) -> list[Vote]:
+        """Return the holders' votes in which an asset is a class, the latest record date first."""
+        answer = await self._answered(lambda: votes_of(self.client, asset))
+        return [vote_of(line) for line in answer.statement.lines]
+
+    @checked
+    async def ballots(self, vote: str | bytes, who: str = "") -> list[Ballot]:
+        """Return who voted how; or all votes that a party has as a holder, a customer or a proxy, cast or not."""
+        names = await self._names_again(fresh=True)
+        party = await self._account(who, names) if who else b""
+        answer = await self._answered(lambda: ballots_of(self.client, vote, party))
+        return [ballot_of(line, names) for line in answer.statement.lines]
 
     @checked
     async def books(self, *, venue: str = "", security: str = "", symbol: str = "") -> list[trading.Book]:

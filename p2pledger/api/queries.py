@@ -17,6 +17,7 @@ from p2pledger.primitives.chain.capacity import Capacity
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.codec import Fields, Value
 from p2pledger.primitives.errors import PeerFault
+from p2pledger.primitives.responses.ballots import Ballots, VoteLine, Votes
 from p2pledger.primitives.responses.board import Postings
 from p2pledger.primitives.responses.credit import MOST_CHECKS, ChecksAnswer, Limits
 from p2pledger.primitives.responses.evidence import EvidenceList
@@ -537,6 +538,26 @@ class Questions(Failover):
     async def negotiations(self, party: Account, *, after: bytes = b"") -> Viewed[Postings]:
         """The open indications, requests and quotes by a party or to it, in pages of up to 250."""
         return await self.view(Postings, "negotiations", party, after)
+
+    @checked
+    async def vote(self, vote: Reference) -> Viewed[VoteLine]:
+        """A holders' vote with its terms, its count and its result."""
+        return await self.view(VoteLine, "vote", vote)
+
+    @checked
+    async def votes(self, asset: AssetName, *, after: bytes = b"") -> Viewed[Votes]:
+        """The holders' votes in which an asset is a class, in pages of up to 20."""
+        return await self.view(Votes, "votes", asset, after)
+
+    @checked
+    async def ballots(self, vote: Reference, *, after: bytes = b"") -> Viewed[Ballots]:
+        """Who voted how, in pages of about 200."""
+        return await self.view(Ballots, "ballots", vote, after)
+
+    @checked
+    async def voting_rights(self, vote: Reference, party: Account, *, after: bytes = b"") -> Viewed[Ballots]:
+        """The votes that a party has as a holder, a customer or a proxy, with their ballots, in pages of about 200."""
+        return await self.view(Ballots, "voting_rights", vote, party, after)
 
     @checked
     async def books(

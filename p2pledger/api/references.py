@@ -28,7 +28,7 @@ INSTRUCTION: Final = "instruction"
 """The field by which operations name an instruction."""
 TYPED: Final[ContextVar[object]] = ContextVar("typed", default=())
 """The arguments of the running command. ``all_names`` looks up the account prefixes in them."""
-_RETIRING: Final = ("action", "contract", "crossing", "draft", "escrow", "order", "payment", "repo")
+_RETIRING: Final = ("action", "contract", "crossing", "draft", "escrow", "order", "payment", "repo", "vote")
 """The kinds of record, other than instructions, that ``record_named`` looks for."""
 _MOST_PAGES: Final = 10
 """Pages of instructions among which a mistyped reference is looked for."""
@@ -173,11 +173,12 @@ async def completed(
     client: Questions, names: Names, operation: str, fields: Mapping[str, Any]
 ) -> tuple[dict[str, Any], Names]:
     """Return the fields of an operation with whole identifiers, and ``names`` for its accounts."""
+    from p2pledger.api.ballots import with_voter
     from p2pledger.api.book_names import with_trading_fields
     from p2pledger.primitives.notation.operations import list_items
     from p2pledger.primitives.notation.values import operation_kind
     from p2pledger.primitives.schema.fields import PublicKey
-    from p2pledger.primitives.schema.forms import ListOf
+    from p2pledger.primitives.schema.forms import ListOf, operation_name
 
     form, given = operation_kind(operation).form, dict(fields)
     names = await with_accounts(client, names, [given.get(field.name) for field in form if _has_account(field)])
@@ -197,7 +198,7 @@ async def completed(
             given["only"] = await _encumbrances_named(client, names, given, list_items(each, given["only"], names))
         if isinstance(each, PublicKey) and is_prefix(given.get(each.name)):
             given[each.name] = names.node_key(given[each.name]).hex()
-    return given, names
+    return await with_voter(client, names, operation_name(operation_kind(operation)), given), names
 
 
 async def _encumbrances_named(

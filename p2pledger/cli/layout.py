@@ -67,6 +67,7 @@ _TX: Final = _group(
         Entry("halt-book", "See 'book halt'.", operation="halt_book"),
         Entry("enter-trading-order", "See 'book buy'.", operation="enter_trading_order"),
         Entry("cancel-trading-order", "See 'book cancel'.", operation="cancel_trading_order"),
+        Entry("cast-ballot", "See 'company ballot cast'.", operation="cast_ballot"),
         _send("set-recovery", "set_recovery", "See 'account recovery set'."),
         _send("start-recovery", "start_recovery", "See 'account recovery start'."),
         _send("order-recovery", "order_recovery", "See 'account recovery order'."),
@@ -337,6 +338,17 @@ _ASSET: Final = _group(
 _COMPANY: Final = _group(
     "company",
     "Raise money, restrict sales of shares, and hold ballots.",
+    _group(
+        "ballot",
+        "Call votes of holders, and cast ballots.",
+        Entry("call", "Call a vote on a resolution, or an election.", operation="call_vote"),
+        Entry("withdraw", "Withdraw a vote before its record date ends.", operation="withdraw_vote"),
+        Entry("cast", "Cast, replace or withdraw a ballot.", "holdings.ballots:cast"),
+        Entry("proxy", "Appoint or revoke a proxy.", operation="appoint_proxy"),
+        Entry("list", "List the votes of a share class.", "holdings.ballots:votes"),
+        Entry("show", "Show the terms, count and result of a vote.", "holdings.ballots:show"),
+        Entry("ballots", "List who voted how, or a party's votes.", "holdings.ballots:ballots"),
+    ),
 )
 
 _CAPTABLE: Final = _group(

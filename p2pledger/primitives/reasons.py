@@ -186,6 +186,12 @@ class Reason(IntEnum):
     NOT_ADDRESSED = 347, "The request or quote is not addressed to this account."
     TOO_MANY_QUOTES = 348, "The indication or request has no room for another negotiation."
     TERMS_DIFFER = 360, "The terms of the offer or repo differ from those that the signer stated."
+    UNKNOWN_VOTE = 393, "There is no such vote of holders."
+    BAD_VOTE_TERMS = 394, "The classes, dates, thresholds or candidates of the vote are not valid."
+    VOTE_NOT_OPEN = 395, "The vote has not opened yet, or has ended."
+    NO_VOTES = 396, "The holder had no voting shares at the record date. The issuer's own shares do not vote."
+    BAD_BALLOT = 397, "The ballot names an unknown choice, or spends more votes than the holder has."
+    BALLOT_STANDS = 398, "A proxy cannot replace the holder's ballot, and a custodian can replace neither."
 
     @property
     def is_of_receipts(self) -> bool:

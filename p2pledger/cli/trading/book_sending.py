@@ -1,6 +1,6 @@
 """p2pledger book buy, sell, replace, cancel, phase, halt and resume.
 
-Each command returns the fields of one operation. ``_sends`` adds the options of all sending commands, and sends it.
+Each command returns the fields of one operation. ``sends`` adds the options of all sending commands, and sends it.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ _VenueOption = Annotated[
 ]
 
 
-def _sends(operation: str) -> Callable[[Callable[..., _Fields]], Callable[..., None]]:
+def sends(operation: str) -> Callable[[Callable[..., _Fields]], Callable[..., None]]:
     def make(function: Callable[..., _Fields]) -> Callable[..., None]:
         own = inspect.signature(function, eval_str=True).parameters
 
@@ -92,14 +92,14 @@ def _order_command(side: str, reserve: str) -> Callable[..., None]:
         f"Enter a trading order to {side}, and reserve its {reserve}. Each fill settles at once. By default the rest "
         f"stays until the book closes.\n\n\b\nExample: p2pledger book {side} broker-1 BOND@VENUE-A 100 --price 99.50"
     )
-    return _sends("enter_trading_order")(enter)
+    return sends("enter_trading_order")(enter)
 
 
 buy = _order_command("buy", "money")
 sell = _order_command("sell", "units")
 
 
-@_sends("enter_trading_order")
+@sends("enter_trading_order")
 def replace(
     order: OrderArgument,
     quantity: Annotated[
@@ -124,13 +124,13 @@ def replace(
     return replacement_terms(order, by, quantity, price, time_in_force, expires, reference)
 
 
-@_sends("cancel_trading_order")
+@sends("cancel_trading_order")
 def cancel(order: OrderArgument, by: _ByOption = "") -> _Fields:
     """Cancel the rest of a trading order, and release its money or units."""
     return {"order": order, "by": by}
 
 
-@_sends("set_book_phase")
+@sends("set_book_phase")
 def phase(
     book: BookArgument,
     phase: Annotated[
@@ -145,7 +145,7 @@ def phase(
     return {"book": book, "phase": phase, "by": by}
 
 
-@_sends("halt_book")
+@sends("halt_book")
 def halt(
     book: BookArgument,
     reason: Annotated[str, typer.Option("--reason", metavar="TEXT", help="Why, for everybody to read.")] = "",
@@ -155,7 +155,7 @@ def halt(
     return {"book": book, "on": "on", "reason": reason, "by": by}
 
 
-@_sends("halt_book")
+@sends("halt_book")
 def resume(book: BookArgument, by: _VenueOption = "") -> _Fields:
     """Resume a halted book. If it is crossed, an auction comes first."""
     return {"book": book, "on": "off", "by": by}

@@ -9,6 +9,7 @@ from typing import Any, Final
 from p2pledger.ledger.books import Readable
 from p2pledger.ledger.market.feature import Encumbrancer, Feature, Handler, NotApplicable, Retention
 from p2pledger.ledger.market.features.accounts.feature import ACCOUNTS
+from p2pledger.ledger.market.features.ballots.feature import BALLOTS
 from p2pledger.ledger.market.features.board.feature import BOARD
 from p2pledger.ledger.market.features.calendars.feature import CALENDARS
 from p2pledger.ledger.market.features.contracts.feature import CONTRACTS
@@ -64,6 +65,7 @@ FEATURES: Final[tuple[Feature, ...]] = (
     INDEXES,
     EXCHANGE,
     BOARD,
+    BALLOTS,
 )
 """All features. Each imports only from those before it. Append new ones."""
 

@@ -256,6 +256,8 @@ enum {
     DUE_DELIST_BOOKS = 87,
     DUE_REORGANISE = 88,
     DUE_POSTING_EXPIRY = 90,
+    DUE_COUNT_VOTERS = 107,
+    DUE_CLOSE_VOTE = 108,
 };
 
 /* The kind of the rows of parked tasks. */

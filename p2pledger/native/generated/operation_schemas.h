@@ -1474,6 +1474,59 @@ static const struct field FIELDS_175_0[] = {
 };
 static const struct schema SCHEMAS_175[] = {{FIELDS_175_0, 5, 2, 0}, {NULL, 0, 0, 0}};
 
+/* call_vote */
+static const struct field FIELDS_212_0[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_TEXT, 0, 1, 256},
+    {FIELD_LIST, 1, 1, 8},
+        {FIELD_BYTES, 0, 16, 16},
+    {FIELD_NUMBER, 0, 0, 4294967295u},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_LIST, 1, 0, 8},
+        {FIELD_NUMBER, 0, 1, 1000000},
+    {FIELD_SWITCH, 0, 0, 0},
+    {FIELD_TEXT, 0, 1, 32},
+    {FIELD_TEXT, 0, 1, 32},
+    {FIELD_NUMBER, 0, 0, 2},
+    {FIELD_LIST, 1, 0, 32},
+        {FIELD_TEXT, 0, 1, 64},
+    {FIELD_NUMBER, 0, 0, 32},
+    {FIELD_TEXT, 0, 0, 16},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 32},
+};
+static const struct schema SCHEMAS_212[] = {{FIELDS_212_0, 5, 15, 0}, {NULL, 0, 0, 0}};
+
+/* withdraw_vote */
+static const struct field FIELDS_213_0[] = {
+    {FIELD_BYTES, 0, 32, 32},
+};
+static const struct schema SCHEMAS_213[] = {{FIELDS_213_0, 5, 1, 0}, {NULL, 0, 0, 0}};
+
+/* cast_ballot */
+static const struct field FIELDS_214_0[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_LIST, 1, 0, 33},
+        {FIELD_TEXT, 0, 1, 64},
+    {FIELD_LIST, 1, 0, 33},
+        {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 32},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 32},
+};
+static const struct schema SCHEMAS_214[] = {{FIELDS_214_0, 5, 7, 0}, {NULL, 0, 0, 0}};
+
+/* appoint_proxy */
+static const struct field FIELDS_215_0[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 32},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 32},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 32},
+};
+static const struct schema SCHEMAS_215[] = {{FIELDS_215_0, 5, 5, 0}, {NULL, 0, 0, 0}};
+
 static const struct schema *const SCHEMAS[] = {
     [1] = SCHEMAS_1,
     [2] = SCHEMAS_2,
@@ -1607,6 +1660,10 @@ static const struct schema *const SCHEMAS[] = {
     [173] = SCHEMAS_173,
     [174] = SCHEMAS_174,
     [175] = SCHEMAS_175,
+    [212] = SCHEMAS_212,
+    [213] = SCHEMAS_213,
+    [214] = SCHEMAS_214,
+    [215] = SCHEMAS_215,
 };
 
 #endif

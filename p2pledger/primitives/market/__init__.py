@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from p2pledger.primitives.market.actions import ACTION_OPERATIONS
+from p2pledger.primitives.market.ballots import BALLOT_OPERATIONS
 from p2pledger.primitives.market.board import BOARD_OPERATIONS
 from p2pledger.primitives.market.calendars import CALENDAR_OPERATIONS
 from p2pledger.primitives.market.contracts import CONTRACT_OPERATIONS
@@ -71,4 +72,6 @@ MARKET_OPERATIONS: Final[tuple[type[Operation], ...]] = (
     *REORGANISATION_OPERATIONS,
     # The over-the-counter board, from 170.
     *BOARD_OPERATIONS,
+    # Holders' votes, from 212.
+    *BALLOT_OPERATIONS,
 )

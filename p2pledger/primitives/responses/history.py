@@ -53,7 +53,10 @@ VIEW_INDEX_TABLE: Final = 63
 VIEW_INDEX_KINDS: Final = range(80, 83)
 """The table and kinds of the rows by which views find other rows. The index keeps them for recent heights only."""
 UNKNOWN_RECORDS: Final = frozenset(
-    {"retired", *(f"unknown_{kind}" for kind in ("instruction", "contract", "repo", "draft", "proposal", "cycle"))}
+    {
+        "retired",
+        *(f"unknown_{kind}" for kind in ("instruction", "contract", "repo", "draft", "proposal", "cycle", "vote")),
+    }
 )
 """The codes with which a view says that the state lacks a record of a kind that retires."""
 UNKNOWN_TRADING_ORDER: Final = "unknown_trading_order"

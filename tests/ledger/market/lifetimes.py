@@ -41,6 +41,7 @@ DELETED_WHEN_FINISHED = {
     "offers": "OfferRow EndedOffer",
     "exchange": "FinishedOrder OpenOrder Queued Level Uncrossing Interest Immediate",
     "board": "PostingRow Listed PostingOf Negotiation",
+    "ballots": "VoteRecord Proxy VotesFor PendingVote",
     "payments": "Waiting",
     "orders": "OrderOver Seizing",
     "netting": "Short Gives Brings Guarantee GuaranteeSum",
@@ -57,6 +58,7 @@ DEPENDANTS = {
     "netting": "Net Entry",
     "contracts": "ContractOf",
     "corporate actions": "ActionOf Reorganisation",
+    "ballots": "Tally Ballot VoteOf",
     "retention": "PieceOf",
 }
 """They retire with their record."""

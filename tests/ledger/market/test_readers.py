@@ -34,7 +34,7 @@ from p2pledger.primitives.market.trading import AdmitTrader
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.responses.trading import VenueStanding
 from p2pledger.primitives.responses.views import InstructionList, Shortages, unpack
-from tests.ledger.market import test_repos
+from tests.ledger.market import test_ballots, test_repos
 from tests.ledger.market.authority import by_authority
 from tests.ledger.market.closing import close, reopen
 from tests.ledger.market.exchange import venue
@@ -182,7 +182,10 @@ def test_no_view_tells_a_stranger_of_trades_orders_and_holdings(closed: World) -
     closed.do(draft, "bob")
     ask = venue.ask("alice", 1, 100)
     venue.listed(closed).do([AdmitTrader(venue.SSE, ALICE, True), ask], "sse", "alice")
+    vote = test_ballots.call(closed, assets=(BOND,))
     arguments: dict[str, tuple[Value, ...]] = {
+        "ballots": (vote.id, b""),
+        "voting_rights": (vote.id, ALICE, b""),
         "trading_order": (ask.id,),
         "trading_orders": (ALICE, venue.BOOK, b""),
         "book_orders": (venue.BOOK, b""),
@@ -246,7 +249,7 @@ def test_no_view_tells_a_stranger_of_trades_orders_and_holdings(closed: World) -
         answer = told.get((name, "carol"), b"")
         assert ALICE not in answer, name
         assert BOB not in answer, name
-        if not name.startswith(("investor", "look_through", "book_orders", "traders")):  # Carol's or the venue's
+        if not name.startswith(("investor", "look_through", "book_orders", "traders", "ballots")):  # not Alice's
             assert (name, "alice") in told, name
     standings = [unpack(VenueStanding, told["venue_standing", who]) for who in ("carol", "alice")]
     assert standings == [VenueStanding("hidden", ("hidden",)), VenueStanding("hidden", ("no",))]

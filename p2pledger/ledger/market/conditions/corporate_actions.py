@@ -29,15 +29,16 @@ from typing import Annotated, ClassVar
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.custody import Beneficiary, allocated, beneficiary_key
-from p2pledger.ledger.market.conditions.instruments import circulating
+from p2pledger.ledger.market.conditions.instruments import circulating, is_mirror
 from p2pledger.ledger.market.conditions.needed import Need
+from p2pledger.ledger.market.conditions.parties import same_party
 from p2pledger.ledger.market.conditions.reorganisations import Closure
 from p2pledger.ledger.market.conditions.retired import missing
 from p2pledger.ledger.market.holdings.due import DueKind, schedule
 from p2pledger.ledger.market.holdings.flags import set_asset_flag
 from p2pledger.ledger.market.holdings.movement import Cause, Movement
 from p2pledger.ledger.rule import BlockContext, Refused, require_asset
-from p2pledger.ledger.tables import NOBODY, AssetFlag, Holding, PartRow, Table
+from p2pledger.ledger.tables import NOBODY, Asset, AssetFlag, Holding, PartRow, Table
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
@@ -118,6 +119,11 @@ class ActionRow(PartRow):
     """The sum of all entitlements (big-endian) if the action pays pro rata; otherwise empty."""
     served: Annotated[bytes, since(5)] = b""
     """The sum of the entitlements that have been paid pro rata so far (big-endian)."""
+
+    @property
+    def is_for_vote(self) -> bool:
+        """Whether it only records the holders of a vote (``VoteRecord``), and so has no payment time."""
+        return not self.pay_ms
 
     @property
     def total_due(self) -> int:
@@ -238,6 +244,18 @@ class Resumed(PartRow):
     after: bytes = b""
 
 
+@dataclass(frozen=True, slots=True)
+class VoteRecord(PartRow):
+    """Under an asset and an ``ActionRow`` that records its holders for a vote, from the end of the record date on.
+
+    Such an action has no ``OpenAction`` and no ``ActionOf``, so claims, repo income and views never meet it. Its
+    identifier is 16 bytes of the vote's, then the asset. ``features/ballots/lifecycle.py`` creates and deletes it.
+    """
+
+    table: ClassVar[Table] = Table.ISSUER_SERVICES
+    kind: ClassVar[int] = 110
+
+
 def actions_of(books: Books, asset: bytes) -> list[bytes]:
     """The identifiers of all corporate actions that an asset ever had."""
     return [key[17:49] for key, _ in books.rows(ActionOf, ActionOf.prefix(asset))]
@@ -248,10 +266,21 @@ def open_actions_of(books: Books, asset: bytes) -> list[bytes]:
     return [key[17:49] for key, _ in books.rows(OpenAction, OpenAction.prefix(asset))]
 
 
-def require_action(books: Books, identifier: bytes) -> ActionRow:
+def vote_records_of(books: Books, asset: bytes) -> list[bytes]:
+    return [key[17:49] for key, _ in books.rows(VoteRecord, VoteRecord.prefix(asset))]
+
+
+def recordings_of(books: Books, asset: bytes) -> Iterator[tuple[bytes, ActionRow]]:
+    """Yield the actions, those for votes too, for which the holders of an asset are being recorded."""
+    for identifier in open_actions_of(books, asset) + vote_records_of(books, asset):
+        if (row := require_action(books, identifier, or_for_vote=True)).status is ActionStatus.RECORDING:
+            yield identifier, row
+
+
+def require_action(books: Books, identifier: bytes, *, or_for_vote: bool = False) -> ActionRow:
     """``unknown_action`` where there is none."""
     row = books.row(ActionRow, ActionRow.key(identifier))
-    if row is None:
+    if row is None or (row.is_for_vote and not or_for_vote):
         raise missing(books, identifier, Reason.UNKNOWN_ACTION)
     return row
 
@@ -355,8 +384,11 @@ def end_record_days(books: Books, place: BlockContext, budget: int = U64_MAX) ->
         if int.from_bytes(key[1:9], "big") > place.time_ms or budget <= 0:
             break
         identifier = key[9:41]
-        row = require_action(books, identifier)
+        row = require_action(books, identifier, or_for_vote=True)
         books.put(RecordDay, key, None)
+        if row.is_for_vote:
+            budget -= _record_for_vote(books, identifier, row)
+            continue
         budget -= len(open_actions_of(books, row.terms.asset))
         is_reorganisation = row.terms.kind is ActionKind.REORGANISATION
         closure = books.row(Closure, Closure.key(row.terms.asset))
@@ -381,6 +413,29 @@ def end_record_days(books: Books, place: BlockContext, budget: int = U64_MAX) ->
         set_claim_days(books, row.terms.asset)
         if place.has(Gate.PAGED_RECORD_DATES):  # If this date was parked, the task may have run in vain.
             schedule(books, row.record_ms, DueKind.RECORD_HOLDERS, identifier)
+
+
+def _record_for_vote(books: Books, identifier: bytes, row: ActionRow) -> int:
+    """Begin to record a class in every register to which its units can have crossed. Return the cost.
+
+    A register that is closed for an earlier reorganisation comes here again when it reopens. No units cross meanwhile.
+    """
+    home, registers = row.terms.asset, dict(books.rows(Asset, row.terms.asset[:12]))
+    is_resumed = books.row(VoteRecord, VoteRecord.key(home, identifier)) is not None
+    for asset, other in registers.items():
+        is_same = (other.kind, other.decimals) == (registers[home].kind, registers[home].decimals)
+        is_same = is_same and same_party(books, other.issuer, row.terms.by) and not is_mirror(books, asset)
+        if asset != home and (is_resumed or not is_same):
+            continue
+        record, each = identifier[:16] + asset, replace(row, terms=replace(row.terms, asset=asset, money=asset))
+        books.put(VoteRecord, VoteRecord.key(asset, record), VoteRecord())
+        closure = books.row(Closure, Closure.key(asset))
+        if closure is None or closure.record_ms >= row.record_ms:
+            each = replace(each, status=ActionStatus.RECORDING)
+            set_asset_flag(books, asset, AssetFlag.RECORDED, True)
+            schedule(books, row.record_ms, DueKind.RECORD_HOLDERS, record)
+        put_action(books, record, each)
+    return len(registers)
 
 
 def brings_claim(row: ActionRow, made_day: int, due_day: int, time_ms: int) -> bool:
@@ -455,12 +510,10 @@ def write_down_before(books: Books, asset: bytes, account: bytes, units: int, cu
     """Writes what somebody had before a change, for each action of the asset whose holders are being written down."""
     if not require_asset(books, asset).flags & AssetFlag.RECORDED.value:
         return
-    for identifier in open_actions_of(books, asset):
-        before = require_action(books, identifier)
-        if before.status is ActionStatus.RECORDING:
-            row = write_down(books, identifier, before, account, units, customer)
-            if row is not before:
-                put_action(books, identifier, row)
+    for identifier, before in recordings_of(books, asset):
+        row = write_down(books, identifier, before, account, units, customer)
+        if row is not before:
+            put_action(books, identifier, row)
 
 
 class RecordGuard:

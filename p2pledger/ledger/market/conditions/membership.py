@@ -49,6 +49,7 @@ WIND_DOWN: Final = frozenset({
     "authorise_penalties", "end_limit", "release_units", "leave_market", "post_cover", "withdraw_cover", "close_cycle",
     "post_draft", "sign_draft", "execute_draft", "decline_draft", "set_recovery", "cancel_recovery",
     "retry_task", "cancel_task", "decline_posting", "withdraw_posting",
+    "withdraw_vote", "cast_ballot", "appoint_proxy",
     "pay_obligation", "set_off_obligations", "write_off_obligation",
     "cancel_trading_order", "halt_book", "set_book_phase",
 })  # fmt: skip

@@ -117,6 +117,8 @@ ARTICLES: Final[tuple[Article, ...]] = (
     Article("who is under an order appeals", ("appeal",), fixed=True),
     Article("owners negotiate on the board",
             ("post_indication", "request_quotes", "send_quote", "accept_quote", "decline_posting", "withdraw_posting")),
+    Article("issuers call votes of their holders", ("call_vote", "withdraw_vote")),
+    Article("holders vote, themselves or by proxy", ("cast_ballot", "appoint_proxy"), fixed=True),
     Article("parties post drafts", ("post_draft",)),
     Article("who is asked signs or declines a draft", ("sign_draft", "execute_draft", "decline_draft"), fixed=True),
     Article("owners name guardians, who replace their keys",

@@ -16,6 +16,7 @@ from p2pledger.ledger.market.conditions.corporate_actions import ActionRow
 from p2pledger.ledger.market.conditions.orders import OrderRow
 from p2pledger.ledger.market.conditions.postings import PostingRow
 from p2pledger.ledger.market.conditions.retired import day_key
+from p2pledger.ledger.market.features.ballots.rows import VoteRow
 from p2pledger.ledger.market.features.contracts.rows import ContractRow
 from p2pledger.ledger.market.features.drafts.rules import DraftRow
 from p2pledger.ledger.market.features.escrow.rules import EscrowRow
@@ -100,6 +101,7 @@ KINDS: Final = {
     "trading_order": Kind(
         OpenOrder, lambda row: (row.order.account,), lambda read, _, row: may_read_trading_order(read, row.order)
     ),
+    "vote": Kind(VoteRow, lambda row: (row.terms.by,), _is_public),
 }
 
 
@@ -145,6 +147,8 @@ def may_find_transactions(read: Reading, digits: str) -> bool:
 
 def line_of(read: Reading, name: str, identifier: bytes, row: Any, digits: str) -> IdentifierLine | None:
     """Describe a record; None if the reader may not find it by these digits."""
+    if name == "action" and row.is_for_vote:
+        return None
     kind = KINDS[name]
     sides = tuple(filter(any, kind.sides(row)))
     if read.scope.reads_all or (

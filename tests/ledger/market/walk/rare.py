@@ -13,6 +13,7 @@ from p2pledger.primitives.chain import transactions as tx
 from p2pledger.primitives.chain.transactions import OPERATIONS
 from p2pledger.primitives.market import (
     actions,
+    ballots,
     board,
     contracts,
     drafts,
@@ -95,6 +96,15 @@ def _two_accounts_quote(room: Room) -> list[Operation]:
     return [made, *(board.SendQuote(by, room.salt(), *terms) for by in (ALICE, opened("segregated")))]
 
 
+def _votes(room: Room) -> list[Operation]:
+    return room.drawn(room.pick((ballots.CastBallot,) * 4 + (ballots.AppointProxy, ballots.CallVote)))
+
+
+_OF_VOTES = (
+    *(f"operation {name}" for name in ("cast_ballot", "appoint_proxy")),
+    *(f"due work {name}" for name in ("count_voters", "close_vote")),
+    *(f"reason {name}" for name in ("bad_vote_terms", "vote_not_open", "no_votes", "bad_ballot", "ballot_stands")),
+)
 _DRAWS: dict[str, Draw] = {
     "operation appeal": lambda room: [
         made := _order(room, orders.Power.FREEZE, account=ALICE, appeal_until_ms=room.now_ms + DAY_MS),
@@ -157,6 +167,8 @@ _DRAWS: dict[str, Draw] = {
     **dict.fromkeys(
         ("reason unknown_posting", "reason bad_posting", "reason not_addressed"), _kinds(board.AcceptQuote)
     ),
+    **dict.fromkeys(_OF_VOTES, _votes),
+    "reason unknown_vote": lambda room: [ballots.WithdrawVote(bytes(32))],
     "reason too_many_quotes": _two_accounts_quote,
     **dict.fromkeys(_OF_ORDERS, _kinds(trading.EnterTradingOrder, trading.CancelTradingOrder, trading.SetBookPhase)),
     "reason bad_book": lambda room: [replace(_BOOK, lot=0)],
@@ -191,7 +203,7 @@ def pursue(goal: str, tally: Tally, *, is_fast: bool = False) -> None:
         walker = Walker.on(engine, dice, tally, earlier_rules, is_fast=is_fast, retains=retains)
         room = walker.room
         for step in range(1, _STEPS + 1):
-            pause_ms = DAY_MS * (step % 10 == 0 and (goal.startswith("due work") or bool(retains)))
+            pause_ms = DAY_MS * (step % 10 == 0 and (goal.startswith("due work") or bool(retains) or goal in _OF_VOTES))
             walker.send([room.transaction(draw(room))], room.moment_of_next_block() + pause_ms)
             walker.upgrade()
             if goal not in tally.missing() or goal.split()[-1] in {kind.name.lower() for kind in walker.stage.worked}:

@@ -14,6 +14,7 @@ from p2pledger.ledger.market.conditions.needed import needed
 from p2pledger.ledger.market.conditions.orders import OrderRow, OrderStatus
 from p2pledger.ledger.market.conditions.published import PublishedValue
 from p2pledger.ledger.market.conditions.retired import RetiredIds, horizon_day
+from p2pledger.ledger.market.features.ballots.rows import VoteRow
 from p2pledger.ledger.market.features.contracts.rows import ContractRow
 from p2pledger.ledger.market.features.corporate_actions.bonds import BondRow
 from p2pledger.ledger.market.features.escrow.rules import EscrowRow, EscrowStatus
@@ -139,6 +140,7 @@ def open_business(books: Books) -> tuple[set[bytes], set[bytes]]:
         *(each for key, row in books.rows(Obligation) for each in (key[1:33], row.reference) if any(each)),
         *(each for key, _ in books.rows(MarketClaim) for each in (key[1:33], key[37:69])),
         *(key for key, row in actions.items() if row.status < ActionStatus.PAID),
+        *(key[1:33] for key, row in books.rows(VoteRow) if not row.ended_ms),
     }
     assets = {leg.asset for key in trades for leg in legs_of(books, key)}
     assets |= {row.terms.asset for key, row in actions.items() if key in identifiers}

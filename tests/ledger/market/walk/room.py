@@ -57,6 +57,7 @@ from p2pledger.primitives.market import (
     orders,
     parties,
 )
+from p2pledger.primitives.market.ballots import BALLOT_OPERATIONS
 from p2pledger.primitives.market.board import BOARD_OPERATIONS
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.calendars import (
@@ -100,7 +101,7 @@ from tests.ledger.market.market_world import (
     account,
 )
 from tests.ledger.market.trading import calendar
-from tests.ledger.market.walk import board, exchange, fails, netting, obligations, repos
+from tests.ledger.market.walk import ballots, board, exchange, fails, netting, obligations, repos
 from tests.ledger.market.walk.contract_terms import PRICE, draw_terms
 from tests.ledger.market.walk.credit import draw_credit
 from tests.ledger.market.walk.governance import draw_governance
@@ -319,6 +320,8 @@ class Room:
             return draw_credit(self, kind)
         if kind in OBLIGATION_OPERATIONS:
             return obligations.draw(self, kind)
+        if kind in BALLOT_OPERATIONS:
+            return ballots.draw(self, kind)
         if kind in BOARD_OPERATIONS:
             return board.draw(self, kind)
         if kind in TRADING_OPERATIONS:

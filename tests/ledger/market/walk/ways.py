@@ -317,6 +317,8 @@ class _Walked:
         """Who is written down is paid; where the record day ends in the same block, who holds the asset then."""
         row = self.before.row(ActionRow, ActionRow.key(identifier))
         assert row is not None
+        if row.is_for_vote:
+            return
         self.found.leave(row.terms.money, row.terms.by, PAID_IN, row.paid_in, identifier)
         written = [row_key[33:65] for row_key, _ in self.before.rows(Entitled, Entitled.prefix(identifier))]
         holders = [account for asset, account, _, _ in self.spots if asset == row.terms.asset]

@@ -25,7 +25,7 @@ def check_actions(state: Readable) -> Iterator[str]:
     books = Books(state)
     for key, row in books.rows(ActionRow):
         identifier = key[1:33]
-        if books.row(ActionOf, ActionOf.key(row.terms.asset, identifier)) is None:
+        if not row.is_for_vote and books.row(ActionOf, ActionOf.key(row.terms.asset, identifier)) is None:
             yield f"corporate action {identifier.hex()} is not listed under its asset"
         if row.paid > row.paid_in:
             yield f"corporate action {identifier.hex()} has paid out more than was paid in"

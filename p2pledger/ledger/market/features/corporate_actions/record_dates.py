@@ -57,7 +57,7 @@ def detach_record_dates(books: Books, place: BlockContext) -> list[DueItem]:
 
 def end_record_date(books: Books, place: BlockContext, reference: bytes) -> int:
     """Scheduled task: ends one detached record date. The holders at this moment are the holders of record."""
-    row = require_action(books, reference)
+    row = require_action(books, reference, or_for_vote=True)
     if row.status is ActionStatus.ANNOUNCED:
         books.put(RecordDay, RecordDay.key(row.record_ms.to_bytes(8, "big"), reference), RecordDay())
         end_record_dates(books, place)

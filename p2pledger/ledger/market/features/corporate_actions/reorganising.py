@@ -36,6 +36,7 @@ from p2pledger.ledger.market.conditions.corporate_actions import (
     open_actions_of,
     put_action,
     require_action,
+    vote_records_of,
 )
 from p2pledger.ledger.market.conditions.instruments import circulating
 from p2pledger.ledger.market.conditions.reorganisations import (
@@ -355,8 +356,8 @@ def _reopen(books: Books, place: BlockContext, row: Reorganisation) -> Progress:
 
 def _held_record_dates(books: Books, place: BlockContext, asset: bytes) -> Iterator[bytes]:
     """Yield the timers of the record dates that ended while the register was closed."""
-    for identifier in {*open_actions_of(books, asset), *involved_in(books, asset)}:
-        action = require_action(books, identifier)
+    for identifier in {*open_actions_of(books, asset), *involved_in(books, asset), *vote_records_of(books, asset)}:
+        action = require_action(books, identifier, or_for_vote=True)
         if action.status is ActionStatus.ANNOUNCED and action.record_ms <= place.time_ms:
             yield RecordDay.key(action.record_ms.to_bytes(8, "big"), identifier)
 

@@ -37,7 +37,7 @@ from p2pledger.primitives.market.actions import ActionKind
 def _finished_ms(books: Books, key: bytes, row: ActionRow) -> int | None:
     terms = row.terms
     is_redeemed = terms.kind is ActionKind.REDEMPTION and row.status is not ActionStatus.WITHDRAWN
-    if is_redeemed or books.row(OpenAction, OpenAction.key(terms.asset, key[1:33])) is not None:
+    if is_redeemed or row.is_for_vote or books.row(OpenAction, OpenAction.key(terms.asset, key[1:33])) is not None:
         return None
     if terms.kind is ActionKind.REORGANISATION:
         return row.ended_ms if require_reorganisation(books, key[1:33]).step is Step.ENDED else None

@@ -41,6 +41,7 @@ from p2pledger.ledger.market.conditions.corporate_actions import (
     open_actions_of,
     payable,
     put_action,
+    recordings_of,
     require_action,
     set_claim_days,
 )
@@ -373,7 +374,7 @@ def _piece(place: BlockContext) -> int:
 
 def record_holders(books: Books, place: BlockContext, reference: bytes) -> int:
     """Scheduled task: records the next holders as of the end of the record date. The cost is their number."""
-    row = require_action(books, reference)
+    row = require_action(books, reference, or_for_vote=True)
     if row.status is not ActionStatus.RECORDING:
         return 1
     asset, piece = row.terms.asset, _piece(place)
@@ -383,10 +384,10 @@ def record_holders(books: Books, place: BlockContext, reference: bytes) -> int:
         schedule(books, place.time_ms, DueKind.RECORD_HOLDERS, reference)
         return piece
     put_action(books, reference, replace(row, status=ActionStatus.RECORDED, recorded_to=_EVERYBODY))
-    others = [require_action(books, identifier) for identifier in open_actions_of(books, asset)]
-    if all(other.status is not ActionStatus.RECORDING for other in others):
+    if not any(recordings_of(books, asset)):
         set_asset_flag(books, asset, AssetFlag.RECORDED, False)
-    schedule(books, max(row.pay_ms, place.time_ms), DueKind.PAY_HOLDERS, reference)
+    following = DueKind.COUNT_VOTERS if row.is_for_vote else DueKind.PAY_HOLDERS
+    schedule(books, max(row.pay_ms, place.time_ms), following, reference)
     return count
 
 

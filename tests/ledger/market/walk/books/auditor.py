@@ -29,6 +29,7 @@ from p2pledger.ledger.rule import BlockContext
 from p2pledger.ledger.transition import Outcome
 from p2pledger.primitives.market.repos import CloseOutRepos
 from p2pledger.primitives.schema.forms import Operation
+from tests.ledger.market.walk.books.ballots import Ballots
 from tests.ledger.market.walk.books.board import Board
 from tests.ledger.market.walk.books.contracts import Contracts
 from tests.ledger.market.walk.books.customers import Customers
@@ -54,6 +55,7 @@ class Auditor:
         self._contracts, self._penalties = Contracts(self.counts), Penalties(self.counts)
         self._customers, self._cycles, self._repos = Customers(self.counts), Cycles(self.counts), Repos(self.counts)
         self._board, self._exchange = Board(self.counts), Exchange(self.counts)
+        self._ballots = Ballots(self.counts)
         close_out = SimpleNamespace(must_sign=RULES[CloseOutRepos].must_sign, execute=self._close_out)
         self._rules = {**RULES, CloseOutRepos: close_out}
         self._handlers = {kind: partial(self._run, kind, handler) for kind, handler in agenda.HANDLERS.items()}
@@ -137,6 +139,7 @@ class Auditor:
         self._contracts.enter(block)
         for book in (self._debts, self._income, self._penalties, self._customers, self._exchange):
             self._findings += book.block(block)
+        self._findings += self._ballots.block(block)
         self._findings += self._board.block(block)
         found, self._findings = self._findings, []
         return found if place.rules_version >= 5 else []

@@ -79,6 +79,8 @@ class Customers:
 
     def block(self, block: Block) -> Iterator[str]:
         for key, _, row in block.changed(ActionRow):
+            if row and row.is_for_vote:
+                continue
             if row and row.status is ActionStatus.ANNOUNCED and row.terms.kind is not ActionKind.REDEMPTION:
                 self.announced[key[1:33]] = row
             else:

@@ -129,7 +129,7 @@ class Income:
 
     def block(self, block: Block) -> Iterator[str]:
         for key, was, row in block.changed(ActionRow):
-            if row is None:  # It has retired. The books keep it, in case a trade still has a claim on it.
+            if row is None or row.is_for_vote:  # The books keep a retired one, in case a trade has a claim on it.
                 continue
             if was is None:
                 self.actions[key[1:33]] = Distribution(row)

@@ -196,5 +196,6 @@ def _has_unnoted_income(books: Books, repos: Sequence[RepoRow], time_ms: int) ->
     return any(books.asset(row.asset).flags & AssetFlag.MATURED and row.passes_title for row in repos) or any(
         row.asset == action.terms.asset and row.noted_ms < action.record_ms <= time_ms
         for _, action in books.rows(ActionRow)
+        if not action.is_for_vote
         for row in repos
     )

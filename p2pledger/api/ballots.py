@@ -1,0 +1,180 @@
+"""Reads holders' votes: all pages of their views, and their lines by names and decimal amounts."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Iterable, Mapping
+from dataclasses import replace
+from decimal import Decimal
+from typing import TYPE_CHECKING, Any, Final, TypeVar
+
+from p2pledger.api.connection import RequestFailed
+from p2pledger.api.references import identifier_named
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.names import asset_id, asset_text
+from p2pledger.primitives.notation.values import Names, field_value
+from p2pledger.primitives.schema.fields import Account, AssetName
+
+if TYPE_CHECKING:
+    from p2pledger.api.queries import Questions, Viewed
+    from p2pledger.primitives.responses.ballots import BallotLine, Ballots, ChoiceLine, VoteLine, Votes
+
+_Page = TypeVar("_Page", "Ballots", "Votes")
+_ACCOUNTS: Final = ("by", "holder", "omnibus")
+
+
+@dataclass(frozen=True, slots=True)
+class ClassCount:
+    """The count of one share class. ``result`` is empty unless the classes vote separately."""
+
+    asset: str
+    votes_per_share: int
+    eligible: Decimal
+    present: Decimal
+    votes: Mapping[str, Decimal]
+    result: str
+
+
+@dataclass(frozen=True, slots=True)
+class Vote:
+    """A holders' vote. ``status`` is called, recording, open, closed, withdrawn or void.
+
+    ``result`` is empty until it has closed, and then passed, rejected, no_quorum, elected or seats_vacant. ``votes``
+    adds up the classes; it is empty while a closed network hides the running count.
+    """
+
+    id: str
+    question: str
+    status: str
+    closes_ms: int
+    choices: tuple[str, ...]
+    seats: int
+    classes: tuple[ClassCount, ...]
+    votes: Mapping[str, Decimal]
+    result: str
+    elected: tuple[str, ...]
+    tied: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class Ballot:
+    """The votes of one holder in one class. ``holder``, ``omnibus`` and ``asset`` are as ``cast_ballot`` takes them.
+
+    ``available`` is what a ballot may spend. ``cast_as`` is holder, proxy or custodian, and empty without a ballot.
+    """
+
+    holder: str
+    omnibus: str
+    asset: str
+    available: Decimal
+    proxy: str
+    cast_by: str
+    cast_as: str
+    votes: Mapping[str, Decimal]
+
+
+async def _all_pages(ask: Callable[[bytes], Awaitable[Viewed[_Page]]]) -> Viewed[_Page]:
+    page: Viewed[Any] = await ask(b"")
+    lines = [*page.statement.lines]
+    while page.statement.next:
+        page = await ask(page.statement.next)
+        lines += page.statement.lines
+    return replace(page, statement=replace(page.statement, lines=tuple(lines)))
+
+
+async def vote_named(client: Questions, vote: str | bytes) -> Viewed[VoteLine]:
+    """Return the vote with this identifier or unique prefix."""
+    return await client.vote(await identifier_named(client, "vote", vote))
+
+
+async def votes_of(client: Questions, asset: str) -> Viewed[Votes]:
+    """Return all votes in which an asset is a class, the latest record date first."""
+    answer = await _all_pages(lambda after: client.votes(asset_id(asset), after=after))
+    lines = sorted(answer.statement.lines, key=lambda line: -line.record_ms)
+    return replace(answer, statement=replace(answer.statement, lines=tuple(lines)))
+
+
+async def ballots_of(client: Questions, vote: str | bytes, party: bytes = b"") -> Viewed[Ballots]:
+    """Return all ballots of a vote, or all voting rights of a party."""
+    identifier = await identifier_named(client, "vote", vote)
+    if party:
+        return await _all_pages(lambda after: client.voting_rights(identifier, party, after=after))
+    return await _all_pages(lambda after: client.ballots(identifier, after=after))
+
+
+async def with_voter(client: Questions, names: Names, operation: str, fields: dict[str, Any]) -> dict[str, Any]:
+    """Return the fields of a ballot or a proxy with the holder, omnibus account and class, where only one is possible.
+
+    Without a ``holder``, only the signer's own votes are considered, and never those that it has as a proxy.
+    """
+    if operation not in ("cast_ballot", "appoint_proxy") or not (fields.get("vote") and fields.get("by")):
+        return fields
+    line = (await vote_named(client, fields["vote"])).statement
+    given = {name: field_value(Account(name), fields[name], names) for name in _ACCOUNTS if fields.get(name)}
+    asset = field_value(AssetName("asset"), fields["asset"], names) if fields.get("asset") else b""
+    found: set[tuple[bytes, bytes, bytes]] = set()
+    for party in dict.fromkeys((given["by"], given.get("holder", given["by"]))):
+        try:
+            page = (await client.voting_rights(line.vote, party)).statement
+        except RequestFailed:  # The ledger will name the fault, if there is one.
+            continue
+        found |= {
+            (each.holder, each.omnibus, each.asset if operation == "cast_ballot" else b"")
+            for each in (() if page.next else page.lines)
+            if (each.holder == given["holder"] if "holder" in given else each.proxy != given["by"])
+            if given.get("omnibus", each.omnibus) == each.omnibus and asset[:12] in (b"", each.asset[:12])
+        }
+    # The fields as they stand may name one of several: the account itself, or its share in the omnibus account.
+    named = given.get("holder", given["by"]), given.get("omnibus", b"")
+    chosen = {each for each in found if each[:2] == named} or found
+    if len(chosen) > 1:
+        hint = "Give the asset, the holder or the omnibus account, which 'p2pledger company ballot ballots' lists"
+        raise InvalidInput("there are votes in several classes or accounts", hint=hint, code="ambiguous")
+    if len(found) > 1:
+        names.say("This is one of several holdings that vote separately: see 'p2pledger company ballot ballots'")
+    if chosen:
+        [(holder, omnibus, only)] = chosen
+        filled = {"holder": holder * (holder != given["by"]), "omnibus": omnibus, "asset": only}
+    else:
+        filled = {"asset": line.classes[0].asset * (operation == "cast_ballot" and len(line.classes) == 1)}
+    return {**fields, **{name: value for name, value in filled.items() if value and not fields.get(name)}}
+
+
+def _decimal(amount: int, decimals: int) -> Decimal:
+    return Decimal(f"{amount}e-{decimals}")
+
+
+def _by_choice(choices: Iterable[ChoiceLine], decimals: int) -> dict[str, Decimal]:
+    return {each.choice: _decimal(each.amount, decimals) for each in choices}
+
+
+def vote_of(line: VoteLine) -> Vote:
+    """Return a vote with decimal amounts."""
+    classes = tuple(
+        ClassCount(
+            asset_text(each.asset),
+            each.votes_per_share,
+            _decimal(each.eligible, each.decimals),
+            _decimal(each.present, each.decimals),
+            _by_choice(each.choices, each.decimals),
+            each.result,
+        )
+        for each in line.classes
+    )
+    finest = max(each.decimals for each in line.classes)
+    votes = {  # Added as integers, because a sum of decimals is rounded.
+        choice: _decimal(sum(one.choices[at].amount * 10 ** (finest - one.decimals) for one in line.classes), finest)
+        for at, choice in enumerate(line.choices if line.shows_count else ())
+    }
+    terms = line.question, line.status, line.closes_ms, line.choices, line.seats
+    return Vote(line.vote.hex(), *terms, classes, votes, line.result, line.elected, line.tied)
+
+
+def ballot_of(line: BallotLine, names: Names) -> Ballot:
+    """Return a ballot by names and decimal amounts."""
+
+    def who(account: bytes) -> str:
+        return names.name_of(account) or account.hex() if account else ""
+
+    held = who(line.holder), who(line.omnibus), asset_text(line.asset), _decimal(line.available, line.decimals)
+    return Ballot(*held, who(line.proxy), who(line.cast_by), line.cast_as, _by_choice(line.choices, line.decimals))

@@ -1,0 +1,1 @@
+"""Holders' votes at a record date: resolutions and cumulative elections, with classes and proxies."""

@@ -1,0 +1,23 @@
+"""A short walk that dwells on holders' votes."""
+
+import pytest
+
+from p2pledger.primitives.market.ballots import BALLOT_OPERATIONS, AppointProxy, CastBallot
+from tests.ledger.market.market_world import DAY_MS
+from tests.ledger.market.walk.room import KINDS, SeededDice
+from tests.ledger.market.walk.tally import Tally
+from tests.ledger.market.walk.walker import Walker
+
+
+@pytest.mark.slow
+def test_the_walk_recounts_votes():
+    walker = Walker.on("pos", SeededDice.of(3), Tally())
+    for step in range(1, 91):
+        walker.fill((KINDS, BALLOT_OPERATIONS, (CastBallot, CastBallot, AppointProxy))[step % 3])
+        if step % 15 == 0:
+            walker.send([], walker.stage.now_ms + DAY_MS)
+    walker.pause(70)
+    walker.finish()
+    counts = walker.tally.others
+    assert counts["votes that were recounted"]
+    assert counts["ballots of a holder"]
