@@ -68,3 +68,8 @@ def test_an_index_lists_the_page(page: Path) -> None:
     """The index of a page is the nearest other README.md, in its folder or above."""
     index = next(readme for folder in page.parents if (readme := folder / "README.md") != page and readme.exists())
     assert page in {file for file, _ in links(index)}, f"add the page to {name_of(index)}"
+
+
+def test_no_page_has_a_conflict_marker() -> None:
+    marked = [name_of(page) for page in PAGES if re.search("^(<{7}|>{7}) ", page.read_text(encoding="utf-8"), re.M)]
+    assert marked == []

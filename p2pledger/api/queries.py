@@ -441,9 +441,9 @@ class Questions(Failover):
         return await self.view(ReorganisationStatus, "reorganisation", action)
 
     @checked
-    async def outturns(self, party: Account) -> Viewed[Outturns]:
-        """A party's elections, and what announced reorganisations would bring it."""
-        return await self.view(Outturns, "outturns", party)
+    async def outturns(self, party: Account, *, after: bytes = b"") -> Viewed[Outturns]:
+        """A party's elections, and what announced reorganisations would bring it, in pages of up to 1,000."""
+        return await self.view(Outturns, "outturns", party, after)
 
     @checked
     async def income(self, party: Account) -> Viewed[Income]:

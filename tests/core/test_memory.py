@@ -296,9 +296,7 @@ def test_runs_of_holders(compiled: ModuleType) -> None:
         counts = [
             branch.record_holders(b"\1" * 32, BOND, (3, 2, 0), b"", 99)[0],
             branch.pay_holders(bytes(32), CASH, bytes(32), (3, 2, 0), 10**9, b"", 99)[0],
-            branch.convert_holders(outturns, bytes(32), False, b"", 99)[
-                0
-            ],
+            branch.convert_holders(outturns, bytes(32), False, b"", 99)[0],
         ]
         root = branch.savepoint().root()
         branch.restore(savepoint)

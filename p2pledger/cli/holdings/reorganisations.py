@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import TYPE_CHECKING, Annotated
 
 import typer
@@ -16,7 +17,7 @@ if TYPE_CHECKING:
 
     from p2pledger.api.queries import Questions, Viewed
     from p2pledger.primitives.notation.operations import Names
-    from p2pledger.primitives.responses.reorganisations import AssetAmount, ReorganisationStatus
+    from p2pledger.primitives.responses.reorganisations import AssetAmount, Outturns, ReorganisationStatus
 
 
 def _amounts(amounts: Iterable[AssetAmount]) -> str:
@@ -77,9 +78,16 @@ def outturns(
     """
     from p2pledger.primitives.names import asset_text
 
-    answer, names = read_view(
-        directory, node, lambda client, names: client.outturns(account_named_by(names, who)), reader, at=at
-    )
+    async def ask(client: Questions, names: Names) -> Viewed[Outturns]:
+        party = account_named_by(names, who)
+        page = await client.outturns(party)
+        lines = page.statement.lines
+        while page.statement.next:
+            page = await client.outturns(party, after=page.statement.next)
+            lines += page.statement.lines
+        return replace(page, statement=replace(page.statement, lines=lines))
+
+    answer, names = read_view(directory, node, ask, reader, at=at)
     if as_json:
         emit_statement("outturns", answer)
         return

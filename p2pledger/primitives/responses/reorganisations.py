@@ -64,4 +64,7 @@ class OutturnLine:
 
 @dataclass(frozen=True, slots=True)
 class Outturns:
+    """A page of outturns. ``next`` starts the next page, and is empty after the last one."""
+
     lines: tuple[OutturnLine, ...]
+    next: bytes

@@ -219,7 +219,7 @@ def test_no_view_tells_a_stranger_of_trades_orders_and_holdings(closed: World) -
         "obligations": (ALICE, b""),
         "negotiations": (ALICE, b""),
         "income": (ALICE,),
-        "outturns": (ALICE,),
+        "outturns": (ALICE, b""),
         "repos": (ALICE, b""),
         "repo": (repo.id,),
         "contracts_with_progress": (ALICE,),

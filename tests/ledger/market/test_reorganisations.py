@@ -162,9 +162,11 @@ def test_holders_choose_among_options_and_silence_gets_the_default(world):
     elect(world, terms, "carol", 1_000, option=2)
     elect(world, terms, "carol", 0, option=2)
     assert (tasks(world, "alice"), len(tasks(world, "carol"))) == ([], 1)
-    assert [(line.option, line.units, line.receives) for line in ask(world, Outturns, "outturns", ALICE).lines] == [
-        (2, "601", (AssetAmount(NEW_SHARE, "300"),)),
+    assert [
+        (line.option, line.units, line.receives) for line in ask(world, Outturns, "outturns", ALICE, b"").lines
+    ] == [
         (0, "399", (AssetAmount(CASH, "798.00"),)),
+        (2, "601", (AssetAmount(NEW_SHARE, "300"),)),
     ]
     assert set(ask(world, ReorganisationStatus, "reorganisation", terms.id).needs) == {
         AssetAmount(CASH, "2798.00"),

@@ -44,6 +44,7 @@ from tests.ledger.market.exchange import venue
 from tests.ledger.market.governance import council
 from tests.ledger.market.market_world import BOND, CASH, SHARE, account, opened
 from tests.ledger.market.netting.house import NET, SSE, house, run, trade
+from tests.ledger.market.reorganising import VOLUNTARY, announce
 from tests.ledger.market.test_drafts import posting
 from tests.ledger.market.test_repos import TERMS
 from tests.ledger.market.trading import TODAY, salt
@@ -61,7 +62,7 @@ TWINS = {name: paged for name in VIEWS if (paged := f"{name.removesuffix('_with_
 """Released views without a cursor, and the views that give the same lines in pages."""
 SINGLE = {
     "one record": "contract contract_with_progress forecast instruction instruction_reasons posted_draft proposal "
-    "recovery repo book book_terms trading_order",
+    "recovery reorganisation repo book book_terms trading_order",
     "the network's or a market's settings": "capacity fail_rules money_supply netting readers retirement rulebook",
     "at most ten matches": "contracts_named identifiers",
     "the operations in the question": "explain shortages signers",
@@ -121,6 +122,7 @@ def market():
         dates = TODAY + days, TODAY + days + 1
         coupon = AnnounceAction(account("issuer"), salt(), ActionKind.INTEREST, BOND, 1, CASH, 1, *dates)
         world.do(coupon, "issuer", "csdc")
+        tender = announce(world, replace(VOLUNTARY["tender"], asset=BOND), days=9)
         world.do(by_authority(power=Power.FREEZE, account=ALICE, asset=SHARE), "regulator", "court")
         grant(world, LimitKind.COUNTERPARTY, "alice", other, CASH, 5)
         grant(world, LimitKind.COUNTERPARTY, other, "alice", CASH, 5)
@@ -138,6 +140,7 @@ def market():
         "venue": SSE, "asset": BOND, "market": NET, "calendar": NET, "cycle": 1, "height": height, "all": True,
         "instruction": trades[0], "limit": 100, "reference": "", "operation": Transfer.code, "number": 1,
         "operations": (encode(Issue(BOND, BOB, 1).values()),), "kind": "repo", "digits": "abcd",
+        "action": tender.id,
         "book": terms.id, "symbol": "", "levels": 1, "accounts": (ALICE,), "order": bytes(32),
         **dict.fromkeys(("contract", "repo", "draft"), bytes(32)), **dict.fromkeys(("skip", "amount", "removed"), 0),
     }  # fmt: skip

@@ -88,7 +88,7 @@ CORPORATE_ACTIONS: Final = Feature(
         View("actions", views.actions, (AssetName("asset"),), Tells.PUBLIC),
         View("actions_page", views.actions_page, (AssetName("asset"), CURSOR), Tells.PUBLIC),
         View("reorganisation", reorganisation_views.reorganisation, (Reference("action"),), Tells.PUBLIC),
-        View("outturns", reorganisation_views.outturns, (Account("party"),), Tells.OWN),
+        View("outturns", reorganisation_views.outturns, (Account("party"), CURSOR), Tells.OWN),
         View("income", views.income, (Account("party"),), Tells.OWN),
         View("income_page", views.income_page, (Account("party"), CURSOR), Tells.OWN),
     ),

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Collection, Iterator, Mapping
-from itertools import islice
 
 from p2pledger.ledger.market.conditions.corporate_actions import ActionRow, ActionStatus, require_action
 from p2pledger.ledger.market.conditions.instruments import circulating
@@ -18,7 +17,8 @@ from p2pledger.ledger.market.features.corporate_actions.reorganisation_rows impo
 )
 from p2pledger.ledger.market.holdings.buckets import Bucket, Spot, amount_in
 from p2pledger.ledger.market.reading import days
-from p2pledger.ledger.market.reading.access import PAGE, NoView, Reading
+from p2pledger.ledger.market.reading.access import NoView, Reading
+from p2pledger.ledger.market.reading.budget import cursor_of, page_of
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.market.reorganisations import AnnounceReorganisation, Outturn, ReorganisationKind
 from p2pledger.primitives.names import asset_text
@@ -153,7 +153,7 @@ def _expected(
 
 
 def outturns(read: Reading, fields: Fields) -> Outturns:
-    """What announced reorganisations would bring a party's accounts, in at most 1,000 lines."""
+    """What announced reorganisations would bring a party's accounts, in pages."""
     accounts = read.accounts_for("the outturns of", fields.binary("party", 32))
     lines = (
         OutturnLine(
@@ -165,7 +165,7 @@ def outturns(read: Reading, fields: Fields) -> Outturns:
         for account in accounts
         for option, units, found in _expected(read, terms, account)
     )  # fmt: skip
-    return Outturns(tuple(islice(lines, PAGE)))
+    return Outturns(*page_of(lines, lambda line: line.action + line.account + bytes((line.option,)), cursor_of(fields)))
 
 
 def tasks(read: Reading, accounts: Collection[bytes]) -> Iterator[TaskLine]:
