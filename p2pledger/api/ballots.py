@@ -5,22 +5,18 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from dataclasses import replace
 from decimal import Decimal
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 
-from p2pledger.api.connection import RequestFailed
 from p2pledger.api.references import identifier_named
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import asset_id, asset_text
-from p2pledger.primitives.notation.values import Names, field_value
-from p2pledger.primitives.schema.fields import Account, AssetName
 
 if TYPE_CHECKING:
     from p2pledger.api.queries import Questions, Viewed
+    from p2pledger.primitives.notation.values import Names
     from p2pledger.primitives.responses.ballots import BallotLine, Ballots, ChoiceLine, VoteLine, Votes
 
 _Page = TypeVar("_Page", "Ballots", "Votes")
-_ACCOUNTS: Final = ("by", "holder", "omnibus")
 
 
 @dataclass(frozen=True, slots=True)
@@ -100,44 +96,6 @@ async def ballots_of(client: Questions, vote: str | bytes, party: bytes = b"") -
     if party:
         return await _all_pages(lambda after: client.voting_rights(identifier, party, after=after))
     return await _all_pages(lambda after: client.ballots(identifier, after=after))
-
-
-async def with_voter(client: Questions, names: Names, operation: str, fields: dict[str, Any]) -> dict[str, Any]:
-    """Return the fields of a ballot or a proxy with the holder, omnibus account and class, where only one is possible.
-
-    Without a ``holder``, only the signer's own votes are considered, and never those that it has as a proxy.
-    """
-    if operation not in ("cast_ballot", "appoint_proxy") or not (fields.get("vote") and fields.get("by")):
-        return fields
-    line = (await vote_named(client, fields["vote"])).statement
-    given = {name: field_value(Account(name), fields[name], names) for name in _ACCOUNTS if fields.get(name)}
-    asset = field_value(AssetName("asset"), fields["asset"], names) if fields.get("asset") else b""
-    found: set[tuple[bytes, bytes, bytes]] = set()
-    for party in dict.fromkeys((given["by"], given.get("holder", given["by"]))):
-        try:
-            page = (await client.voting_rights(line.vote, party)).statement
-        except RequestFailed:  # The ledger will name the fault, if there is one.
-            continue
-        found |= {
-            (each.holder, each.omnibus, each.asset if operation == "cast_ballot" else b"")
-            for each in (() if page.next else page.lines)
-            if (each.holder == given["holder"] if "holder" in given else each.proxy != given["by"])
-            if given.get("omnibus", each.omnibus) == each.omnibus and asset[:12] in (b"", each.asset[:12])
-        }
-    # The fields as they stand may name one of several: the account itself, or its share in the omnibus account.
-    named = given.get("holder", given["by"]), given.get("omnibus", b"")
-    chosen = {each for each in found if each[:2] == named} or found
-    if len(chosen) > 1:
-        hint = "Give the asset, the holder or the omnibus account, which 'p2pledger company ballot ballots' lists"
-        raise InvalidInput("there are votes in several classes or accounts", hint=hint, code="ambiguous")
-    if len(found) > 1:
-        names.say("This is one of several holdings that vote separately: see 'p2pledger company ballot ballots'")
-    if chosen:
-        [(holder, omnibus, only)] = chosen
-        filled = {"holder": holder * (holder != given["by"]), "omnibus": omnibus, "asset": only}
-    else:
-        filled = {"asset": line.classes[0].asset * (operation == "cast_ballot" and len(line.classes) == 1)}
-    return {**fields, **{name: value for name, value in filled.items() if value and not fields.get(name)}}
 
 
 def _decimal(amount: int, decimals: int) -> Decimal:

@@ -173,8 +173,8 @@ async def completed(
     client: Questions, names: Names, operation: str, fields: Mapping[str, Any]
 ) -> tuple[dict[str, Any], Names]:
     """Return the fields of an operation with whole identifiers, and ``names`` for its accounts."""
-    from p2pledger.api.ballots import with_voter
     from p2pledger.api.book_names import with_trading_fields
+    from p2pledger.api.voters import with_voter
     from p2pledger.primitives.notation.operations import list_items
     from p2pledger.primitives.notation.values import operation_kind
     from p2pledger.primitives.schema.fields import PublicKey
