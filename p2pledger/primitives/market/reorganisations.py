@@ -43,6 +43,7 @@ class ReorganisationKind(IntEnum):
 class Outturn(Formed):
     """What holders receive: ``new`` of an asset for each ``old`` units, both as people write them. Rounded down."""
 
+    min_parts: ClassVar[int] = 3
     asset: AssetName
     new: Price
     """The units or money received, with up to eight decimals."""
@@ -74,7 +75,7 @@ class AnnounceReorganisation(Operation):
     record_day: Day
     """The last day of the old units, and of elections."""
     outturns: Annotated[tuple[Outturn, ...], within(1, 8)]
-    """What holders receive. In a split and a stock dividend, this is the asset itself."""
+    """What holders receive: in a split or stock dividend, the asset itself. The last two parts are optional."""
     units: Annotated[int, fields.Amount("units", of="asset")] = 0
     """The units that a partial call repays, or the most that a tender accepts (0 for all)."""
     min_units: Annotated[int, fields.Amount("min_units", of="asset")] = 0

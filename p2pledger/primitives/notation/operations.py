@@ -113,7 +113,7 @@ def assets_named(name: str, fields: Mapping[str, Plain]) -> set[bytes]:
             for item in _items(field, plain):
                 gather(field.item, item)
         elif isinstance(field, Record | Row) and not is_of_times(field):
-            table = _table(field.name, field.form, plain)
+            table = _table(field, plain)
             for part in field.form:
                 if part.name in table:
                     gather(part, table[part.name])
@@ -223,7 +223,7 @@ def _value(field: Field, plain: Plain, names: Names, salt: bytes, asset: bytes) 
             defaults = defaults_of(field.kind) if isinstance(field, Record) else {}
             if is_of_times(field):
                 plain = _times(field, plain)
-            values = _values(field.form, _table(field.name, field.form, plain), names, salt, asset, defaults)
+            values = _values(field.form, _table(field, plain), names, salt, asset, defaults)
             return (
                 field.kind(**values) if isinstance(field, Record) else tuple(values[part.name] for part in field.form)
             )
@@ -260,8 +260,10 @@ def _items(field: ListOf, plain: Plain) -> Sequence[Plain]:
     return plain
 
 
-def _table(name: str, form: Form, plain: Plain) -> Mapping[str, Plain]:
-    """The parts of a record by name."""
+def _table(field: Record | Row, plain: Plain) -> Mapping[str, Plain]:
+    """The parts of a record by name. One with ``min_parts`` may omit the parts after these."""
+    name, form = field.name, field.form
+    least = getattr(field.kind, "min_parts", len(form)) if isinstance(field, Record) else len(form)
     if isinstance(plain, str):
         if plain.lstrip().startswith(("{", "[")):
             plain = _json(name, plain)
@@ -271,13 +273,13 @@ def _table(name: str, form: Form, plain: Plain) -> Mapping[str, Plain]:
                 plain = dict(part.split("=", 1) for part in plain)
     if isinstance(plain, Mapping):
         return plain
-    if not isinstance(plain, Sequence) or isinstance(plain, bytes) or len(plain) != len(form):
+    if not isinstance(plain, Sequence) or isinstance(plain, bytes) or not least <= len(plain) <= len(form):
         listed = isinstance(plain, Sequence) and not isinstance(plain, bytes | str)
         shown = ",".join(str(part) for part in plain) if listed else str(plain)
         why = "commas separate its fields, so write amounts without commas" if listed and len(plain) > len(form) else ""
         hint = f"It has {', '.join(part.name for part in form)}"
         raise InvalidInput(f"{shown[:80]!r} is not a valid {name}", why=why, hint=hint, code="bad_field")
-    return {part.name: value for part, value in zip(form, plain, strict=True)}
+    return {part.name: value for part, value in zip(form, plain, strict=False)}
 
 
 def _times(field: Record | Row, plain: Plain) -> Plain:

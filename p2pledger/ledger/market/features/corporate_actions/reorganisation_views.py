@@ -165,7 +165,11 @@ def outturns(read: Reading, fields: Fields) -> Outturns:
         for account in accounts
         for option, units, found in _expected(read, terms, account)
     )  # fmt: skip
-    return Outturns(*page_of(lines, lambda line: line.action + line.account + bytes((line.option,)), cursor_of(fields)))
+    return Outturns(*page_of(sorted(lines, key=_position), _position, cursor_of(fields)))
+
+
+def _position(line: OutturnLine) -> bytes:
+    return line.effective_ms.to_bytes(8, "big") + line.action + line.account + bytes((line.option,))
 
 
 def tasks(read: Reading, accounts: Collection[bytes]) -> Iterator[TaskLine]:
