@@ -27,6 +27,7 @@ from p2pledger.primitives.market import (
     orders,
     parties,
     recovery,
+    reorganisations,
     repos,
     trading,
 )
@@ -98,6 +99,13 @@ def _two_accounts_quote(room: Room) -> list[Operation]:
 
 def _votes(room: Room) -> list[Operation]:
     return room.drawn(room.pick((ballots.CastBallot,) * 4 + (ballots.AppointProxy, ballots.CallVote)))
+
+
+def _closed_register(room: Room) -> list[Operation]:
+    """A dividend with the same record date keeps the register closed beyond the first block."""
+    terms = actions.ActionKind.DIVIDEND, SHARE, 1, CASH, 1, room.today, room.today + 1
+    dividend = actions.AnnounceAction(account("issuer"), room.salt(), *terms)
+    return [dividend, *room.drawn(reorganisations.AnnounceReorganisation)]
 
 
 _OF_VOTES = (
@@ -181,6 +189,9 @@ _DRAWS: dict[str, Draw] = {
             account("issuer"), room.salt(), _REDEMPTION, BOND, 1, CASH, 1, room.today, room.today + 1
         ),
     ],
+    "due work reorganise": _kinds(reorganisations.AnnounceReorganisation),
+    "reason register_closed": _closed_register,
+    "reason bad_election": lambda room: [(made := room.drawn(reorganisations.Elect))[0], made[-1]],
     "reason terms_differ": _other_terms,
     "reason retired": _ended_escrow,
     "reason before_window": lambda room: [replace(_trade(room), trade_day=room.today - 100)],
@@ -191,6 +202,7 @@ _OWN_KIND = {f"operation {operation_name(kind)}": _kinds(kind) for kind in OPERA
 _UNDER_SIMPLEX = ("operation set_validators", "operation report", "reason bad_evidence")
 _AFTER_UPGRADE = ("due work reindex_unmatched",)
 _WITH_RETENTION = ("reason retired", "reason before_window")
+_OVER_DAYS = (*_OF_VOTES, "reason register_closed")
 GOALS = tuple(_DRAWS)
 
 
@@ -203,7 +215,9 @@ def pursue(goal: str, tally: Tally, *, is_fast: bool = False) -> None:
         walker = Walker.on(engine, dice, tally, earlier_rules, is_fast=is_fast, retains=retains)
         room = walker.room
         for step in range(1, _STEPS + 1):
-            pause_ms = DAY_MS * (step % 10 == 0 and (goal.startswith("due work") or bool(retains) or goal in _OF_VOTES))
+            pause_ms = DAY_MS * (
+                step % 10 == 0 and (goal.startswith("due work") or bool(retains) or goal in _OVER_DAYS)
+            )
             walker.send([room.transaction(draw(room))], room.moment_of_next_block() + pause_ms)
             walker.upgrade()
             if goal not in tally.missing() or goal.split()[-1] in {kind.name.lower() for kind in walker.stage.worked}:

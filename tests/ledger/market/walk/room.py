@@ -81,6 +81,7 @@ from p2pledger.primitives.market.obligations import OBLIGATION_OPERATIONS
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import AccountKind, Effect, RoleNumber, Tier
 from p2pledger.primitives.market.recovery import RECOVERY_OPERATIONS
+from p2pledger.primitives.market.reorganisations import REORGANISATION_OPERATIONS
 from p2pledger.primitives.market.repos import REPO_OPERATIONS
 from p2pledger.primitives.market.trading import TRADING_OPERATIONS, EnterTradingOrder
 from p2pledger.primitives.names import AssetKind, account_of_key, account_opened, asset_id, asset_text, isin_is_valid
@@ -101,7 +102,7 @@ from tests.ledger.market.market_world import (
     account,
 )
 from tests.ledger.market.trading import calendar
-from tests.ledger.market.walk import ballots, board, exchange, fails, netting, obligations, repos
+from tests.ledger.market.walk import ballots, board, exchange, fails, netting, obligations, reorganisations, repos
 from tests.ledger.market.walk.contract_terms import PRICE, draw_terms
 from tests.ledger.market.walk.credit import draw_credit
 from tests.ledger.market.walk.governance import draw_governance
@@ -322,6 +323,8 @@ class Room:
             return obligations.draw(self, kind)
         if kind in BALLOT_OPERATIONS:
             return ballots.draw(self, kind)
+        if kind in REORGANISATION_OPERATIONS:
+            return reorganisations.draw(self, kind)
         if kind in BOARD_OPERATIONS:
             return board.draw(self, kind)
         if kind in TRADING_OPERATIONS:
