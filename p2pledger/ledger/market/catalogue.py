@@ -30,6 +30,7 @@ from p2pledger.ledger.market.features.parties.feature import PARTIES
 from p2pledger.ledger.market.features.payments.feature import PAYMENTS
 from p2pledger.ledger.market.features.recovery.feature import RECOVERY
 from p2pledger.ledger.market.features.repo.feature import REPO
+from p2pledger.ledger.market.features.restrictions.feature import RESTRICTIONS
 from p2pledger.ledger.market.features.retention.feature import RETENTION
 from p2pledger.ledger.market.features.settlement.feature import SETTLEMENT
 from p2pledger.ledger.market.features.validators.feature import VALIDATORS
@@ -65,6 +66,7 @@ FEATURES: Final[tuple[Feature, ...]] = (
     INDEXES,
     EXCHANGE,
     BOARD,
+    RESTRICTIONS,
     BALLOTS,
 )
 """All features. Each imports only from those before it. Append new ones."""

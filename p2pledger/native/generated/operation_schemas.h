@@ -1474,6 +1474,111 @@ static const struct field FIELDS_175_0[] = {
 };
 static const struct schema SCHEMAS_175[] = {{FIELDS_175_0, 5, 2, 0}, {NULL, 0, 0, 0}};
 
+/* restrict_transfers */
+static const struct field FIELDS_190_0[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_ASCENDING_LIST, 1, 0, 128},
+        {FIELD_BYTES, 0, 32, 32},
+    {FIELD_ASCENDING_LIST, 1, 0, 12},
+        {FIELD_BYTES, 0, 32, 32},
+    {FIELD_NUMBER, 0, 0, 12},
+    {FIELD_SWITCH, 0, 0, 0},
+    {FIELD_SWITCH, 0, 0, 0},
+    {FIELD_SWITCH, 0, 0, 0},
+    {FIELD_SWITCH, 0, 0, 0},
+    {FIELD_NUMBER, 0, 1, 90},
+    {FIELD_NUMBER, 0, 1, 90},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_NUMBER, 0, 0, 20000000000u},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_ASCENDING_LIST, 1, 0, 12},
+        {FIELD_BYTES, 0, 32, 32},
+};
+static const struct schema SCHEMAS_190[] = {{FIELDS_190_0, 5, 19, 0}, {NULL, 0, 0, 0}};
+
+/* lift_restrictions */
+static const struct field FIELDS_191_0[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_ASCENDING_LIST, 1, 0, 12},
+        {FIELD_BYTES, 0, 32, 32},
+};
+static const struct schema SCHEMAS_191[] = {{FIELDS_191_0, 5, 4, 0}, {NULL, 0, 0, 0}};
+
+/* offer_sale */
+static const struct field FIELDS_192_0[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+};
+static const struct schema SCHEMAS_192[] = {{FIELDS_192_0, 5, 7, 0}, {NULL, 0, 0, 0}};
+
+/* accept_sale */
+static const struct field FIELDS_193_0[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 32, 32},
+};
+static const struct schema SCHEMAS_193[] = {{FIELDS_193_0, 5, 2, 0}, {NULL, 0, 0, 0}};
+
+/* approve_sale */
+static const struct field FIELDS_194_0[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 32, 32},
+};
+static const struct schema SCHEMAS_194[] = {{FIELDS_194_0, 5, 2, 0}, {NULL, 0, 0, 0}};
+
+/* cancel_sale */
+static const struct field FIELDS_195_0[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 32, 32},
+};
+static const struct schema SCHEMAS_195[] = {{FIELDS_195_0, 5, 2, 0}, {NULL, 0, 0, 0}};
+
+/* exercise_first_refusal */
+static const struct field FIELDS_196_0[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+};
+static const struct schema SCHEMAS_196[] = {{FIELDS_196_0, 5, 4, 0}, {NULL, 0, 0, 0}};
+
+/* tag_along */
+static const struct field FIELDS_197_0[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+};
+static const struct schema SCHEMAS_197[] = {{FIELDS_197_0, 5, 4, 0}, {NULL, 0, 0, 0}};
+
+/* propose_drag */
+static const struct field FIELDS_198_0[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+};
+static const struct schema SCHEMAS_198[] = {{FIELDS_198_0, 5, 5, 0}, {NULL, 0, 0, 0}};
+
+/* consent_to_drag */
+static const struct field FIELDS_199_0[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 32, 32},
+};
+static const struct schema SCHEMAS_199[] = {{FIELDS_199_0, 5, 2, 0}, {NULL, 0, 0, 0}};
+
 /* call_vote */
 static const struct field FIELDS_212_0[] = {
     {FIELD_BYTES, 0, 32, 32},
@@ -1660,6 +1765,16 @@ static const struct schema *const SCHEMAS[] = {
     [173] = SCHEMAS_173,
     [174] = SCHEMAS_174,
     [175] = SCHEMAS_175,
+    [190] = SCHEMAS_190,
+    [191] = SCHEMAS_191,
+    [192] = SCHEMAS_192,
+    [193] = SCHEMAS_193,
+    [194] = SCHEMAS_194,
+    [195] = SCHEMAS_195,
+    [196] = SCHEMAS_196,
+    [197] = SCHEMAS_197,
+    [198] = SCHEMAS_198,
+    [199] = SCHEMAS_199,
     [212] = SCHEMAS_212,
     [213] = SCHEMAS_213,
     [214] = SCHEMAS_214,

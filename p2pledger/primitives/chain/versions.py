@@ -94,6 +94,7 @@ class Gate(Enum):
     FREE_VOTES = 5, "A voter that cannot pay the fee proposes, votes and withdraws a proposal without one."
     NOVATIONS_STATE_CHANGED_TERMS = 5, "A repo whose terms have changed is novated only with stated terms."
     OFFERS_KEEP_THEIR_TERMS = 5, "An ended offer's identifier takes no other terms on that UTC day or the next."
+    RESTRICTED_SHARES = 5, "A company may restrict its shares, which then change hands only by a sale or a drag-along."
 
     def __init__(self, since: int, description: str) -> None:
         self.since = since

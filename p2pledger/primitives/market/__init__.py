@@ -27,6 +27,7 @@ from p2pledger.primitives.market.parties import PARTY_OPERATIONS
 from p2pledger.primitives.market.recovery import RECOVERY_OPERATIONS
 from p2pledger.primitives.market.reorganisations import REORGANISATION_OPERATIONS
 from p2pledger.primitives.market.repos import REPO_OPERATIONS
+from p2pledger.primitives.market.restrictions import RESTRICTION_OPERATIONS
 from p2pledger.primitives.market.trading import TRADING_OPERATIONS
 from p2pledger.primitives.schema.forms import Operation
 
@@ -72,6 +73,8 @@ MARKET_OPERATIONS: Final[tuple[type[Operation], ...]] = (
     *REORGANISATION_OPERATIONS,
     # The over-the-counter board, from 170.
     *BOARD_OPERATIONS,
+    # Transfer restrictions, from 190.
+    *RESTRICTION_OPERATIONS,
     # Holders' votes, from 212.
     *BALLOT_OPERATIONS,
 )

@@ -36,6 +36,8 @@ class BusinessCause(StrEnum):
     ESCROW_DEPOSIT = auto()
     ESCROW_PAYOUT = auto()
     ESCROW_RETURN = auto()
+    SALE_RESERVATION = auto()
+    SALE_RELEASE = auto()
 
     ISSUE = auto()
     CANCELLATION = auto()

@@ -145,13 +145,13 @@ class PortAccount(Operation):
 
 @dataclass(frozen=True, slots=True)
 class PortHolding(Operation):
-    """Moves a customer's share out of the omnibus account of an expelled member. Signed by the customer and the owner
-    of the target."""
+    """Moves a customer's share out of the omnibus account of an expelled member; restricted shares also out of any
+    other, into the customer's own account. Signed by the customer and the owner of the target."""
 
     code: ClassVar[int] = 24
     rules_version: ClassVar[int] = 4
     account: Account
-    """The omnibus account of the expelled member."""
+    """The omnibus account."""
     customer: Account
     """The customer whose whole share moves."""
     asset: AssetName

@@ -51,6 +51,7 @@ WIND_DOWN: Final = frozenset({
     "retry_task", "cancel_task", "decline_posting", "withdraw_posting",
     "withdraw_vote", "cast_ballot", "appoint_proxy",
     "pay_obligation", "set_off_obligations", "write_off_obligation",
+    "approve_sale", "cancel_sale", "tag_along",
     "cancel_trading_order", "halt_book", "set_book_phase",
 })  # fmt: skip
 """The operations that serve or end what was agreed before. ``_winds_down`` knows those that only sometimes do."""

@@ -71,6 +71,7 @@ class DueKind(IntEnum):
     DELIST_BOOKS = 87
     REORGANISE = 88
     POSTING_EXPIRY = 90
+    SALE = 99
     COUNT_VOTERS = 107
     CLOSE_VOTE = 108
 

@@ -23,6 +23,7 @@ from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.calendars import NO_CALENDAR, CalendarRow, require_calendar
 from p2pledger.ledger.market.conditions.needed import Need, needed
 from p2pledger.ledger.market.conditions.published import Published
+from p2pledger.ledger.market.conditions.restrictions import require_unrestricted
 from p2pledger.ledger.market.features.calendars.rows import former_calendar
 from p2pledger.ledger.rule import BlockContext, Refused, require_asset
 from p2pledger.primitives.chain.versions import Gate
@@ -278,6 +279,7 @@ def require_runs(books: Books, operation: AgreeContract | ServiceBond, contract:
         if not currency.isascii():
             raise Refused(Reason.BAD_CONTRACT, "a currency is no asset such as CNY@ICBC")
         require_asset(books, asset_id(currency))
+        require_unrestricted(books, asset_id(currency), "contract")
     if told.asked and not operation.publishers:
         raise Refused(Reason.BAD_CONTRACT, f"it names no publisher of {told.asked[0]}")
     if (limit_day := needed(books).limit_day) and any(moment // DAY < limit_day for moment in told.moments_asked):

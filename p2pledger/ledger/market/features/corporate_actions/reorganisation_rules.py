@@ -19,6 +19,7 @@ from p2pledger.ledger.market.conditions.corporate_actions import (
 )
 from p2pledger.ledger.market.conditions.parties import holder_of, same_party
 from p2pledger.ledger.market.conditions.reorganisations import PRICE_ONE, Involved
+from p2pledger.ledger.market.conditions.restrictions import require_reorganisable
 from p2pledger.ledger.market.conditions.retired import require_not_retired
 from p2pledger.ledger.market.features.corporate_actions.reorganisation_rows import (
     Reorganisation,
@@ -74,7 +75,7 @@ class AnnounceReorganisationRule:
                 that reorganises it or pays in it; there are at most 16 of these
     changes     the corporate action; its record date is scheduled
     refuses     (unknown_asset), (unknown_register), not_permitted, identifier_used, unknown_calendar, wrong_money,
-                bad_action (naming the invalid term), ineligible
+                bad_action (naming the invalid term), ineligible, below_floor, transfer_restricted
     """
 
     def must_sign(self, books: Books, operation: AnnounceReorganisation) -> Iterator[bytes]:
@@ -83,6 +84,7 @@ class AnnounceReorganisationRule:
     def execute(self, books: Books, operation: AnnounceReorganisation, place: BlockContext) -> None:
         permissions.require(books, place, operation.by, operation.code, asset=operation.asset)
         announce_reorganisation(books, place, operation)
+        require_reorganisable(books, operation)
 
 
 def announce_reorganisation(books: Books, place: BlockContext, terms: AnnounceReorganisation) -> None:

@@ -342,7 +342,8 @@ def _reopen(books: Books, place: BlockContext, row: Reorganisation) -> Progress:
     if has_effect and terms.is_mandatory:
         key = Reorganised.key(terms.asset, action.record_ms.to_bytes(8, "big"))
         books.put(Reorganised, key, Reorganised(terms, row.circulating))
-        if not Change(books, terms, row.circulating).kept:
+        # The buyer in a drag-along has got new units.
+        if not Change(books, terms, row.circulating).kept and not circulating(books, terms.asset):
             set_asset_flag(books, terms.asset, AssetFlag.MATURED, True)
             schedule(books, place.time_ms, DueKind.DELIST_BOOKS, terms.asset.ljust(32, b"\0"))
     set_asset_flag(books, terms.asset, AssetFlag.CLOSED, False)

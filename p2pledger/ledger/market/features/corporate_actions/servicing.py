@@ -50,6 +50,7 @@ from p2pledger.ledger.market.conditions.held import disposable
 from p2pledger.ledger.market.conditions.instruments import circulating
 from p2pledger.ledger.market.conditions.parties import same_party
 from p2pledger.ledger.market.conditions.reorganisations import Involved
+from p2pledger.ledger.market.conditions.restrictions import require_unrestricted
 from p2pledger.ledger.market.conditions.retired import require_not_retired
 from p2pledger.ledger.market.features.contracts.terms import RETRY_MS
 from p2pledger.ledger.market.features.corporate_actions.entitlements import (
@@ -137,6 +138,7 @@ def require_redeemable(books: Books, asset: bytes) -> None:
         raise Refused(Reason.BAD_ACTION, rule="money is no bond")
     if row.flags & AssetFlag.MATURED:
         raise Refused(Reason.BAD_ACTION, rule="it has matured")
+    require_unrestricted(books, asset, "redemption")
 
 
 def _has_other_redemption(books: Books, terms: AnnounceAction) -> bool:

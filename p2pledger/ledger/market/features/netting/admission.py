@@ -62,7 +62,7 @@ from p2pledger.primitives.reasons import Reason
 
 __all__ = ["as_locked", "enter", "gather", "is_nettable", "settle_against_cap", "withdraw_promises"]
 
-_NOT_NETTED: Final = STOPPED | int(AssetFlag.MATURED | AssetFlag.ORDERED)
+_NOT_NETTED: Final = STOPPED | int(AssetFlag.MATURED | AssetFlag.ORDERED | AssetFlag.RESTRICTED)
 _COUNTED: Final = int(AssetFlag.HOLDERS)
 _ORDERED: Final = int(AccountFlag.ORDERED)
 

@@ -14,6 +14,7 @@ from p2pledger.ledger.market.conditions.custody import (
 )
 from p2pledger.ledger.market.conditions.omnibus import HOUSE_RULE, reallocate, require_unordered
 from p2pledger.ledger.market.conditions.parties import Owner, holder_of
+from p2pledger.ledger.market.conditions.restrictions import require_unrestricted
 from p2pledger.ledger.rule import BlockContext, Refused, Rule, require_amount, require_asset
 from p2pledger.ledger.tables import NOBODY, Party
 from p2pledger.primitives.market.parties import Allocate
@@ -31,7 +32,7 @@ class AllocateRule:
                 outside any order over the account; a target that may hold the asset
     changes     the shares, and the holder totals of an asset with holder rules; no units move
     refuses     (bad_custody), zero_amount, same_account, unknown_asset, not_permitted, unknown_party, inactive,
-                insufficient_allocation, order_stops, ineligible, holder_limit
+                transfer_restricted, insufficient_allocation, order_stops, ineligible, holder_limit
     """
 
     def must_sign(self, books: Books, operation: Allocate) -> Iterator[bytes]:
@@ -53,6 +54,7 @@ class AllocateRule:
             if party and (party == NOBODY or books.row(Party, party) is None):
                 raise Refused(Reason.UNKNOWN_PARTY)
         instruments.judge(books, asset)
+        require_unrestricted(books, asset, "reallocation")
         if source:
             present = allocated(books, account, asset, source)
         else:

@@ -19,6 +19,7 @@ from p2pledger.ledger.market.conditions.parties import (
     holder_of,
     powers_need_votes,
 )
+from p2pledger.ledger.market.conditions.restrictions import require_free_to_register
 from p2pledger.ledger.market.holdings.due import DueKind, schedule
 from p2pledger.ledger.market.holdings.flags import set_account_flag
 from p2pledger.ledger.rule import BlockContext, Refused, Rule, require_account
@@ -144,7 +145,8 @@ class RegisterAccountRule:
                 4,096 accounts of the owner, so that a regulatory order can cover them all
     changes     the owner; the flag OMNIBUS; the account's holdings count towards the owner's holder limits; regulatory
                 orders over the owner cover the account
-    refuses     not_permitted, unknown_account, already_registered, unknown_party, bad_custody, order_stops
+    refuses     not_permitted, unknown_account, already_registered, unknown_party, bad_custody, order_stops,
+                transfer_restricted (it holds or issues a restricted share)
     """
 
     def must_sign(self, books: Books, operation: RegisterAccount) -> Iterator[bytes]:
@@ -168,6 +170,7 @@ class RegisterAccountRule:
         if (count := sum(1 for _ in accounts_of(books, owner))) >= MOST_ACCOUNTS:
             raise Refused(Reason.BAD_CUSTODY, rule=f"a party has at most {MOST_ACCOUNTS} accounts")
         if owner != account:
+            require_free_to_register(books, account)
             orders.require_room_for_account(books, place, owner, count)
 
         before = holder_of(books, account)

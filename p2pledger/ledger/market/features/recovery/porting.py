@@ -12,6 +12,7 @@ from p2pledger.ledger.market.conditions.custody import allocated, is_omnibus
 from p2pledger.ledger.market.conditions.membership import is_expelled
 from p2pledger.ledger.market.conditions.omnibus import credit_customer, reallocate, require_unordered
 from p2pledger.ledger.market.conditions.parties import Owner, holder_of
+from p2pledger.ledger.market.conditions.restrictions import is_restricted
 from p2pledger.ledger.market.features.parties.registration import require_fitting
 from p2pledger.ledger.market.features.recovery.rules import hand_over
 from p2pledger.ledger.market.holdings.buckets import FREE_SPOT
@@ -57,9 +58,9 @@ class PortAccountRule:
 class PortHoldingRule:
     """Moves all of a customer's share of one asset out of an omnibus account.
 
-    who may     a customer of an expelled member
+    who may     a customer of an expelled member; any customer, to take a restricted share into its own account
     signed by   customer, then the owner of the target
-    needs       an omnibus account of an expelled member; as the target, an account of the customer or an omnibus
+    needs       an omnibus account of such a member or share; as the target, an account of the customer or an omnibus
                 account whose owner may allocate; no regulatory order over the share
     changes     the units move; in an omnibus account they become the customer's share again
     refuses     bad_custody, insufficient_allocation, not_permitted, order_stops, the guards except that of holders
@@ -71,9 +72,10 @@ class PortHoldingRule:
 
     def execute(self, books: Books, operation: PortHolding, place: BlockContext) -> None:
         account, customer, asset, target = operation.account, operation.customer, operation.asset, operation.target
-        if not is_omnibus(books, account) or not is_expelled(books, account):
-            raise Refused(Reason.BAD_CUSTODY, "no omnibus account of an expelled member")
         is_own = holder_of(books, target) == customer
+        may_leave = is_expelled(books, account) or (is_own and is_restricted(books, asset))
+        if not is_omnibus(books, account) or not may_leave:
+            raise Refused(Reason.BAD_CUSTODY, "no omnibus account of an expelled member")
         if target == account or not (is_own or is_omnibus(books, target)):
             raise Refused(Reason.BAD_CUSTODY, "the target is not the customer's, nor an omnibus account")
         share = allocated(books, account, asset, customer)

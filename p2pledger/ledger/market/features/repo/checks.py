@@ -10,6 +10,7 @@ from p2pledger.ledger.market.conditions import holders
 from p2pledger.ledger.market.conditions.calendars import CalendarRow
 from p2pledger.ledger.market.conditions.orders import OrderRow, name_of, orders_over
 from p2pledger.ledger.market.conditions.parties import holder_of
+from p2pledger.ledger.market.conditions.restrictions import require_unrestricted
 from p2pledger.ledger.market.conditions.retired import require_not_retired
 from p2pledger.ledger.market.features.repo.cover import Pledge, Prices, pledges_of
 from p2pledger.ledger.market.features.repo.rows import (
@@ -74,6 +75,7 @@ def require_eligible(
     """The agreement lists the asset, and the other side may hold it: that side may come to own it."""
     require(any(each.asset == asset for each in terms.eligible), "the agreement does not list the asset as eligible")
     require(not require_asset(books, asset).flags & AssetFlag.MATURED, f"{asset_text(asset)} has matured")
+    require_unrestricted(books, asset, "collateral")
     taker = terms.other if giver == terms.by else terms.by
     holders.judge(books, place, asset, holder_of(books, taker), units, giver=holder_of(books, giver))
 

@@ -32,6 +32,7 @@ from p2pledger.ledger.market.conditions.calendars import require_calendar
 from p2pledger.ledger.market.conditions.markets import first_attempt_ms, has_defaulted, market_of
 from p2pledger.ledger.market.conditions.membership import require_unexpelled
 from p2pledger.ledger.market.conditions.parties import holder_of, same_party
+from p2pledger.ledger.market.conditions.restrictions import require_deliverable
 from p2pledger.ledger.market.conditions.venues import require_on
 from p2pledger.ledger.market.features.settlement import match_index, matching
 from p2pledger.ledger.market.features.settlement.closures import has_more_time, moved_on
@@ -101,6 +102,7 @@ def take_legs(books: Books, place: BlockContext, identifier: bytes, row: Instruc
                 kinds[leg.asset] = require_asset(books, leg.asset).kind
                 if from_venue and kinds[leg.asset] is AssetKind.SECURITY:
                     require_on(books, leg.asset, holder_of(books, row.by))
+            require_deliverable(books, leg.asset, leg.giver, leg.taker)
         except Refused as refusal:
             raise Refused(refusal.reason, leg_rule(index, refusal)) from None
         books.put(LegRow, leg_key(identifier, index), LegRow(leg.giver, leg.taker, leg.asset, leg.amount))

@@ -1,0 +1,1 @@
+"""Transfer restrictions: sales under first refusal and tag-along, and drag-alongs."""

@@ -1,0 +1,46 @@
+"""The entries of sales in account statements and the cash ladder."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from p2pledger.ledger.market.conditions.restrictions import RestrictionRow
+from p2pledger.ledger.market.feature import CashFlow, MovementCauses
+from p2pledger.ledger.market.features.restrictions.rows import Phase, SaleBy, SaleRow, require_sale, value_of
+from p2pledger.ledger.market.holdings.movement import Cause, Movement
+from p2pledger.ledger.market.reading.access import Reading
+from p2pledger.ledger.market.reading.causes import ExecutedBlock, Explanation
+from p2pledger.ledger.market.reading.days import calendar_of
+from p2pledger.primitives.market.business_causes import BusinessCause
+from p2pledger.primitives.text.dates import DAY_MS
+
+
+def explain(block: ExecutedBlock, movement: Movement, account: bytes) -> Explanation:
+    assert movement.purpose is not None, "a movement of a sale names it"
+    row, subject = movement.purpose
+    if isinstance(row, RestrictionRow):
+        return Explanation(BusinessCause.TRADE_PURCHASE, detail="drag-along", subject=subject)
+    if movement.source == movement.target:
+        cause = BusinessCause.SALE_RELEASE if movement.cause is Cause.RETURN else BusinessCause.SALE_RESERVATION
+    elif (account == movement.source) == (movement.asset == row.asset):
+        cause = BusinessCause.TRADE_SALE
+    else:
+        cause = BusinessCause.TRADE_PURCHASE
+    return Explanation(cause, detail="drag-along" if row.is_drag else "private sale", subject=subject)
+
+
+CAUSES: Final = MovementCauses(explain, (SaleRow, RestrictionRow))
+
+
+def cash_flows(read: Reading, accounts: set[bytes]) -> Iterator[CashFlow]:
+    """Yield the most that each accepted sale brings its seller. Buyers have reserved their money already."""
+    for account in sorted(accounts):
+        for _, entry in read.books.rows(SaleBy, SaleBy.prefix(account)):
+            row = require_sale(read.books, entry.sale)
+            if row.phase in (Phase.COMPANY_DECIDES, Phase.INVESTORS_DECIDE):
+                has_more = row.phase is Phase.COMPANY_DECIDES and (row.investor_refusal or row.tag_along)
+                day = calendar_of(read.version).day_of(row.due_ms + row.investor_days * DAY_MS * has_more)
+                is_certain = row.phase is Phase.INVESTORS_DECIDE or not row.needs_approval
+                value = value_of(read.books, row, row.quantity)
+                yield CashFlow(row.money, day, value, "private sale", is_certain and not row.tag_along)
