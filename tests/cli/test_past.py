@@ -11,6 +11,7 @@ from typer.main import get_command
 
 from p2pledger.cli.app import app
 from p2pledger.contracts.terms import Terms
+from p2pledger.primitives.market.ballots import CallVote
 from p2pledger.primitives.market.repos import OpenRepo
 from p2pledger.primitives.names import account_named, object_id
 from p2pledger.sync import Cluster, Ledger
@@ -23,6 +24,7 @@ from tests.test_reference_pages import commands_of
 pytestmark = pytest.mark.slow
 
 BOND, CASH = "CND100000017@CSDC", "CNY@ICBC"
+_VOTE = object_id(CallVote.code, account_named("CCDC"), bytes(16)).hex()
 ASKED = {
     "holdings": ("broker-1",),
     "account positions": ("broker-1",),
@@ -67,6 +69,9 @@ ASKED = {
     "book orders": ("broker-1",),
     "book order": (),  # with the identifier of the one that is made
     "book trades": ("BOND",),
+    "company ballot list": (BOND,),
+    "company ballot show": (_VOTE,),
+    "company ballot ballots": (_VOTE,),
     "market board list": (BOND,),
     "market board negotiations": ("broker-1",),
 }
@@ -142,6 +147,9 @@ def test_every_command_says_at_a_height_what_it_said_then(p2pledger: Command, cl
     ledger.market.set_book(venue="broker-8", symbol="BOND", security=BOND, money=CASH, tick="1", lot=1).check()
     order = ledger.sell("broker-1", "BOND", 5, price="100").check().made
     ledger.buy("broker-2", "BOND", 2, price="100").check()
+    day = datetime.now(UTC).date() + timedelta(days=100)
+    dates = {"record_day": str(day), "closes_ms": f"{day + timedelta(days=2)}T12:00Z"}
+    ledger.market.call_vote(by="CCDC", salt=bytes(16), question="Extend?", assets=BOND, **dates).check()
     asked = {**ASKED, "contract status": (deal(ledger),), "book order": (order,)}
 
     def ask(name: str, *more: object) -> Done:

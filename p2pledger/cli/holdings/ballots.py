@@ -146,7 +146,7 @@ def ballots(
 ) -> None:
     """List who voted how, or the votes that a party has as a holder, a customer or a proxy.
 
-    Customers of an omnibus account appear only to readers who may look through it: give --as.
+    Customers of an omnibus account appear only to readers who may look through it.
     """
     from p2pledger.api.ballots import ballots_of
     from p2pledger.primitives.names import asset_text

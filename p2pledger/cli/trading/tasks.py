@@ -66,6 +66,8 @@ def tasks(
     )
     if any(line.what == "cover" for line in lines):
         say("an instruction that is not covered in time is retried on each business day, until the date shown")
+    if any(line.what == "cast_ballot" for line in lines):
+        say("'p2pledger company ballot show ID' shows a vote; 'company ballot cast WHO ID CHOICE' casts a ballot")
     if any(line.what == "sign_draft" for line in lines):
         say("'p2pledger draft show ID' shows a draft; 'draft sign ID WHO' or 'draft decline ID WHO' answers it")
     if any(line.what in ("send_quote", "accept_quote") for line in lines):

@@ -52,7 +52,7 @@ class CallVote(Operation):
     closes_ms: TimeMs
     """The last moment for a ballot: at least an hour after the record date, and within 366 days."""
     votes_per_share: Annotated[tuple[VotesPerShare, ...], within(0, MAX_CLASSES)] = ()
-    """The votes of one share of each class. Omit them for one vote each."""
+    """The votes of one share of each class. Omit them for one vote per share."""
     by_class: bool = False
     """Whether each class must reach the quorum and the majority on its own. An election cannot be by class."""
     quorum: Annotated[str, within(1, 32)] = "more than 0%"

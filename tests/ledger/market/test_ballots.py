@@ -410,6 +410,8 @@ def test_ballots_and_voting_rights_come_in_pages(world, monkeypatch):
             [AppointProxy(account(name), terms.id, BROKER, b"", omnibus), ballot(terms, name, "for", omnibus=omnibus)],
             name,
         )
+    monkeypatch.setattr(ballot_views, "MAX_VOTERS", 2)
+    assert sum("proxy of many holders" in task.sentence for task in tasks(world, "broker")) == 1
     for view, arguments, more in (("ballots", (terms.id,), []), ("voting_rights", (terms.id, BROKER), [pool])):
         pages = [ask(world, "broker", Ballots, view, *arguments, b"")]
         while pages[-1].next:

@@ -73,6 +73,8 @@ READERS: Final = "readers"
 """The topic of the claim by which the keeper of a register decides."""
 ENTITLED: Final = "entitled"
 """Its value: only those entitled are to read."""
+NODES: Final = "nodes hold everything"
+"""Why a node's key reads all data."""
 _ACCOUNT: Final = re.compile("[0-9a-f]{64}")
 _MOST_REMEMBERED: Final = 65_536
 """Most answers that a reader remembers."""
@@ -109,7 +111,7 @@ class Reader:
         self.key, self.name = key, name
         self._books = Books(state)
         self._remembered: dict[tuple[bytes, bytes | None], str] = {}
-        self.all_because = "nodes hold everything" if key == node_key != b"" else self._all_because(state)
+        self.all_because = NODES if key == node_key != b"" else self._all_because(state)
         """Why it may read everything; empty where it may not."""
 
     @property
@@ -232,7 +234,7 @@ class Reader:
         if not is_closed(self._books):
             return "this network is open"
         if validators_in_force(state, U64_MAX).signer_of(self.key) is not None or is_reader(self._books, self.key):
-            return "nodes hold everything"
+            return NODES
         if any(is_supervisor(self._books, party) and self._signs_for(party) for party in self._named()):
             return SUPERVISORS
         return ""

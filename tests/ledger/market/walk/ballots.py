@@ -13,8 +13,6 @@ def draw(room, kind):
     fitting = [row for row in rows if row.status is wanted]
     if kind is CallVote or not rows or (not fitting and room.one_in(4)):
         drawn = [_call(room)]
-        if kind is WithdrawVote:
-            drawn.append(WithdrawVote(drawn[0].id))
     else:
         terms = room.pick(fitting if fitting and not room.one_in(10) else rows).terms
         drawn = [WithdrawVote(terms.id) if kind is WithdrawVote else _act(room, kind, terms)]

@@ -34,6 +34,7 @@ from p2pledger.ledger.market.features.ballots.rows import (
 )
 from p2pledger.ledger.market.reading.access import NoView, Reading, optional
 from p2pledger.ledger.market.reading.budget import cursor_of
+from p2pledger.ledger.market.reading.readers import NODES
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.names import asset_text
@@ -45,7 +46,7 @@ VOTES_PAGE: Final = 20
 """An election with all its classes and candidates has 24 kB."""
 BALLOTS_PAGE: Final = 200
 """A ballot with all candidates has 2.6 kB."""
-_MAX_VOTERS: Final = 200
+MAX_VOTERS: Final = 200
 """Any holder can appoint a party as its proxy, so the tasks of one vote look at no more voters than this."""
 
 
@@ -133,7 +134,7 @@ def _may_read(read: Reading, voter: Voter, asset: bytes, proxy: bytes) -> bool:
     if not voter.customer:
         return bool(read.scope.may_read(voter.account, asset) or (proxy and read.scope.may_read(proxy)))
     entitled = [voter.customer, proxy, voter.account, *(each for each, _ in entitled_to(books, voter.account, asset))]
-    if any(_signs_for(read, each) for each in entitled):
+    if read.scope.all_because == NODES or any(_signs_for(read, each) for each in entitled):
         return True
     return any(is_supervisor(books, party) for party in read.scope.parties())
 
@@ -205,18 +206,20 @@ def tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
         if _status(read, row) != "open":
             continue
         tallies, principals = tallies_of(read.books, identifier), dict[bytes, set[bytes]]()
-        voters = list(islice(_voters(read, identifier, accounts), len(accounts) + _MAX_VOTERS + 1))
-        has_more, what = len(voters) > len(accounts) + _MAX_VOTERS, f'"{row.terms.question}"'
+        voters = list(islice(_voters(read, identifier, accounts), len(accounts) + MAX_VOTERS + 1))
+        has_more, what = len(voters) > len(accounts) + MAX_VOTERS, f'"{row.terms.question}"'
         for voter in dict.fromkeys([*map(Voter, sorted(accounts)), *voters]):
-            lines = [line for line in _lines(read, row, tallies, voter) if line.cast_as in ("", "custodian")]
-            if lines and voter.holder in accounts:
-                yield _holder_task(read, row, lines)
-            elif lines:
+            lines = list(_lines(read, row, tallies, voter))
+            uncast = [line for line in lines if line.cast_as in ("", "custodian")]
+            if voter.holder in accounts:
+                if uncast:
+                    yield _holder_task(read, row, uncast)
+            elif uncast or (lines and has_more):  # The voters beyond the limit may have no ballot.
                 principals.setdefault(lines[0].proxy, set()).add(voter.holder)
         for proxy, holders in sorted(principals.items()):
             who = read.called(min(holders)) if len(holders) == 1 else f"{len(holders)} holders"
-            sentence = f"vote on {what} as the proxy of {who}" + " or more" * has_more
-            yield TaskLine("cast_ballot", identifier, proxy, row.closes_ms, sentence)
+            who = "many holders; `p2pledger company ballot ballots` shows who has no ballot yet" if has_more else who
+            yield TaskLine("cast_ballot", identifier, proxy, row.closes_ms, f"vote on {what} as the proxy of {who}")
 
 
 def _holder_task(read: Reading, row: VoteRow, lines: list[BallotLine]) -> TaskLine:

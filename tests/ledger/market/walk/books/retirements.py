@@ -21,6 +21,7 @@ from p2pledger.ledger.tables import PartRow, Table
 from p2pledger.ledger.transition import Outcome, execute_block
 from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.market.actions import AnnounceAction
+from p2pledger.primitives.market.ballots import CallVote
 from p2pledger.primitives.market.contracts import AgreeContract
 from p2pledger.primitives.market.escrow import OpenEscrow
 from p2pledger.primitives.market.governance import Decree, Propose
@@ -34,7 +35,7 @@ from p2pledger.primitives.schema.forms import Operation
 from tests.ledger.market.lifetimes import RETIRING, kind_of
 from tests.ledger.market.market_world import DAY_MS
 
-_RECORDED = Instruct | PayAcross | Cross | OpenEscrow | Order | AgreeContract | AnnounceAction | OpenRepo
+_RECORDED = Instruct | PayAcross | Cross | OpenEscrow | Order | AgreeContract | AnnounceAction | CallVote | OpenRepo
 _OF_RETENTION = Reason.RETIRED, Reason.BEFORE_WINDOW, Reason.IDENTIFIER_USED
 _COMPARED = Table.HOLDINGS, Table.LOCKS, Table.ENCUMBRANCES, Table.OBLIGATIONS, Table.BENEFICIARIES
 
