@@ -28,6 +28,9 @@ from p2pledger._reference import (
     Verdict,
     verify_zip215,
 )
+from p2pledger._reference.evm import values as evm
+from p2pledger._reference.evm.machine import run_program, trace_program
+from p2pledger._reference.keccak import keccak256
 from p2pledger._reference.verify import verify_columns_by
 
 __all__ = [
@@ -49,7 +52,9 @@ __all__ = [
     "empty_state",
     "encode_batch",
     "encode_value",
+    "evm",
     "has_shape",
+    "keccak256",
     "level",
     "levels",
     "merkle_proof",
@@ -59,12 +64,14 @@ __all__ = [
     "pow_search",
     "receipts",
     "receipts_root",
+    "run_program",
     "scan_batch",
     "scan_transactions",
     "set_level",
     "sha256_many",
     "sha512_many",
     "state_verify",
+    "trace_program",
     "validate",
     "verify_all",
     "verify_batch",
