@@ -339,6 +339,23 @@ _COMPANY: Final = _group(
     "company",
     "Raise money, restrict sales of shares, and hold ballots.",
     _group(
+        "offering",
+        "Offer securities to the public; subscribe and bid.",
+        Entry("open", "As an issuer, open an offering or an auction.", operation="open_offering"),
+        Entry("subscribe", "Subscribe to an offering or a campaign, or bid a price.", operation="subscribe"),
+        Entry("bid", "Bid a yield or a discount rate.", operation="bid_rate"),
+        Entry("withdraw", "Withdraw a subscription before the cut-off.", operation="withdraw_subscription"),
+        Entry("cancel", "Cancel an offering, or give up a campaign.", operation="cancel_offering"),
+        Entry("reveal", "Reveal a lottery's secret.", operation="reveal_secret"),
+    ),
+    _group(
+        "campaign",
+        "Raise money that investors release by milestones.",
+        Entry("open", "As an issuer, open a crowdfunding campaign.", operation="open_campaign"),
+        Entry("report", "Report a milestone, and open the vote.", operation="report_milestone"),
+        Entry("vote", "Vote to release, reject or stop.", operation="vote_in_campaign"),
+    ),
+    _group(
         "restrictions",
         "Set, show and lift the transfer restrictions of a share.",
         Entry("set", "Restrict a share, or amend its terms.", operation="restrict_transfers"),

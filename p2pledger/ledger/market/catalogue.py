@@ -24,6 +24,7 @@ from p2pledger.ledger.market.features.instruments.feature import INSTRUMENTS
 from p2pledger.ledger.market.features.links.feature import LINKS
 from p2pledger.ledger.market.features.netting.feature import NETTING
 from p2pledger.ledger.market.features.obligations.feature import OBLIGATIONS
+from p2pledger.ledger.market.features.offerings.feature import OFFERINGS
 from p2pledger.ledger.market.features.offers.feature import OFFERS
 from p2pledger.ledger.market.features.orders.feature import ORDERS
 from p2pledger.ledger.market.features.parties.feature import PARTIES
@@ -68,6 +69,7 @@ FEATURES: Final[tuple[Feature, ...]] = (
     BOARD,
     RESTRICTIONS,
     BALLOTS,
+    OFFERINGS,
 )
 """All features. Each imports only from those before it. Append new ones."""
 

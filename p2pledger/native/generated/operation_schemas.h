@@ -1474,6 +1474,128 @@ static const struct field FIELDS_175_0[] = {
 };
 static const struct schema SCHEMAS_175[] = {{FIELDS_175_0, 5, 2, 0}, {NULL, 0, 0, 0}};
 
+/* open_offering */
+static const struct field FIELDS_178_0[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_TEXT, 0, 1, 64},
+    {FIELD_NUMBER, 0, 0, 5},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 32},
+    {FIELD_ASCENDING_LIST, 1, 0, 8},
+        {FIELD_TEXT, 0, 1, 16},
+    {FIELD_ASCENDING_LIST, 1, 0, 32},
+        {FIELD_BYTES, 0, 32, 32},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_NUMBER, 0, 1, 100},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_NUMBER, 0, 0, 20000000000u},
+    {FIELD_NUMBER, 0, 0, 366},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 32},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 32},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 32},
+};
+static const struct schema SCHEMAS_178[] = {{FIELDS_178_0, 5, 24, 0}, {NULL, 0, 0, 0}};
+
+/* open_campaign */
+static const struct field FIELDS_179_0[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_TEXT, 0, 1, 64},
+    {FIELD_NUMBER, 0, 0, 99},
+    {FIELD_LIST, 4, 1, 16},
+        {FIELD_RECORD, 0, 0, 3},
+            {FIELD_TEXT, 0, 1, 64},
+            {FIELD_NUMBER, 0, 1, 100},
+            {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_NUMBER, 0, 1, 90},
+    {FIELD_NUMBER, 0, 1, 100},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 32},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 32},
+    {FIELD_ASCENDING_LIST, 1, 0, 8},
+        {FIELD_TEXT, 0, 1, 16},
+    {FIELD_ASCENDING_LIST, 1, 0, 32},
+        {FIELD_BYTES, 0, 32, 32},
+    {FIELD_NUMBER, 0, 1, 100},
+};
+static const struct schema SCHEMAS_179[] = {{FIELDS_179_0, 5, 21, 0}, {NULL, 0, 0, 0}};
+
+/* subscribe */
+static const struct field FIELDS_180_0[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+};
+static const struct schema SCHEMAS_180[] = {{FIELDS_180_0, 5, 4, 0}, {NULL, 0, 0, 0}};
+
+/* bid_rate */
+static const struct field FIELDS_181_0[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_NUMBER, 0, 0, 20000000000u},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+};
+static const struct schema SCHEMAS_181[] = {{FIELDS_181_0, 5, 5, 0}, {NULL, 0, 0, 0}};
+
+/* withdraw_subscription */
+static const struct field FIELDS_182_0[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 32, 32},
+};
+static const struct schema SCHEMAS_182[] = {{FIELDS_182_0, 5, 2, 0}, {NULL, 0, 0, 0}};
+
+/* cancel_offering */
+static const struct field FIELDS_183_0[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 32, 32},
+};
+static const struct schema SCHEMAS_183[] = {{FIELDS_183_0, 5, 2, 0}, {NULL, 0, 0, 0}};
+
+/* reveal_secret */
+static const struct field FIELDS_184_0[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 32, 32},
+};
+static const struct schema SCHEMAS_184[] = {{FIELDS_184_0, 5, 3, 0}, {NULL, 0, 0, 0}};
+
+/* report_milestone */
+static const struct field FIELDS_185_0[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_NUMBER, 0, 1, 16},
+    {FIELD_BYTES, 0, 32, 32},
+};
+static const struct schema SCHEMAS_185[] = {{FIELDS_185_0, 5, 4, 0}, {NULL, 0, 0, 0}};
+
+/* vote_in_campaign */
+static const struct field FIELDS_186_0[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_NUMBER, 0, 0, 3},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 32},
+};
+static const struct schema SCHEMAS_186[] = {{FIELDS_186_0, 5, 4, 0}, {NULL, 0, 0, 0}};
+
 /* restrict_transfers */
 static const struct field FIELDS_190_0[] = {
     {FIELD_BYTES, 0, 32, 32},
@@ -1765,6 +1887,15 @@ static const struct schema *const SCHEMAS[] = {
     [173] = SCHEMAS_173,
     [174] = SCHEMAS_174,
     [175] = SCHEMAS_175,
+    [178] = SCHEMAS_178,
+    [179] = SCHEMAS_179,
+    [180] = SCHEMAS_180,
+    [181] = SCHEMAS_181,
+    [182] = SCHEMAS_182,
+    [183] = SCHEMAS_183,
+    [184] = SCHEMAS_184,
+    [185] = SCHEMAS_185,
+    [186] = SCHEMAS_186,
     [190] = SCHEMAS_190,
     [191] = SCHEMAS_191,
     [192] = SCHEMAS_192,

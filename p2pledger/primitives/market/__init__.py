@@ -21,6 +21,7 @@ from p2pledger.primitives.market.links import LINK_OPERATIONS
 from p2pledger.primitives.market.money import MONEY_OPERATIONS
 from p2pledger.primitives.market.netting import NETTING_OPERATIONS
 from p2pledger.primitives.market.obligations import OBLIGATION_OPERATIONS
+from p2pledger.primitives.market.offerings import OFFERING_OPERATIONS
 from p2pledger.primitives.market.offers import OFFER_OPERATIONS
 from p2pledger.primitives.market.orders import ORDER_OPERATIONS
 from p2pledger.primitives.market.parties import PARTY_OPERATIONS
@@ -73,6 +74,8 @@ MARKET_OPERATIONS: Final[tuple[type[Operation], ...]] = (
     *REORGANISATION_OPERATIONS,
     # The over-the-counter board, from 170.
     *BOARD_OPERATIONS,
+    # Offerings and campaigns, from 178.
+    *OFFERING_OPERATIONS,
     # Transfer restrictions, from 190.
     *RESTRICTION_OPERATIONS,
     # Holders' votes, from 212.

@@ -98,3 +98,9 @@ class BusinessCause(StrEnum):
     CONTRACT_CLOSE_OUT = auto()
 
     OBLIGATION_PAYMENT = auto()
+
+    OFFERING_RESERVATION = auto()
+    OFFERING_RELEASE = auto()
+    ALLOTMENT = auto()
+    CAMPAIGN_PAYOUT = auto()
+    CAMPAIGN_REPAYMENT = auto()

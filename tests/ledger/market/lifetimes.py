@@ -44,6 +44,7 @@ DELETED_WHEN_FINISHED = {
     "board": "PostingRow Listed PostingOf Negotiation",
     "restrictions": "Participant Queued OpenSale SaleBy SaleTo",
     "ballots": "VoteRecord Proxy VotesFor PendingVote",
+    "offerings": "Participant BidLevel QueueEntry OfferingOf LeadAsset",
     "payments": "Waiting",
     "orders": "OrderOver Seizing",
     "netting": "Short Gives Brings Guarantee GuaranteeSum",
@@ -62,6 +63,7 @@ DEPENDANTS = {
     "corporate actions": "ActionOf Reorganisation",
     "ballots": "Tally Ballot VoteOf",
     "retention": "PieceOf",
+    "offerings": "CampaignRow Subscription Subscriber",
 }
 """They retire with their record."""
 

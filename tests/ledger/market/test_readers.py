@@ -218,6 +218,7 @@ def test_no_view_tells_a_stranger_of_trades_orders_and_holdings(closed: World) -
         "penalties": (ALICE, b""),
         "obligations": (ALICE, b""),
         "negotiations": (ALICE, b""),
+        "subscriptions": (b"", ALICE, b""),
         "income": (ALICE,),
         "outturns": (ALICE, b""),
         "repos": (ALICE, b""),

@@ -50,6 +50,7 @@ WIND_DOWN: Final = frozenset({
     "post_draft", "sign_draft", "execute_draft", "decline_draft", "set_recovery", "cancel_recovery",
     "retry_task", "cancel_task", "decline_posting", "withdraw_posting",
     "withdraw_vote", "cast_ballot", "appoint_proxy",
+    "withdraw_subscription", "cancel_offering", "reveal_secret", "report_milestone", "vote_in_campaign",
     "pay_obligation", "set_off_obligations", "write_off_obligation",
     "approve_sale", "cancel_sale", "tag_along",
     "cancel_trading_order", "halt_book", "set_book_phase",

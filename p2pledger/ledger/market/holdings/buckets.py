@@ -82,18 +82,18 @@ FACTS: Final[Mapping[Bucket, Fact]] = MappingProxyType(
             "the payment: made, cancelled by the payer, or expired",
         ),
         Bucket.PAID_IN: Fact(
-            "paid in for a corporate action or a netting cycle",
+            "paid in for a corporate action, a netting cycle or an offering",
             "account, until it is paid out",
             "account",
             "account",
-            "the corporate action: paid, or withdrawn; the cycle",
+            "the corporate action: paid, or withdrawn; the cycle; the offering or campaign",
         ),
         Bucket.PLEDGED: Fact(
-            "collateral for the holder's debts",
+            "collateral for the holder's debts, or a lead investor's stake",
             "account, until it defaults",
             "account",
             "account",
-            "the contract: its end, a default, or the secured party",
+            "the contract: its end, a default, or the secured party; the end of the campaign",
         ),
         Bucket.COMMITTED: Fact(
             "set aside for a venue",

@@ -71,6 +71,8 @@ class DueKind(IntEnum):
     DELIST_BOOKS = 87
     REORGANISE = 88
     POSTING_EXPIRY = 90
+    OFFERING = 93
+    CAMPAIGN = 94
     SALE = 99
     COUNT_VOTERS = 107
     CLOSE_VOTE = 108

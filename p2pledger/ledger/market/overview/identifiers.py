@@ -25,6 +25,7 @@ from p2pledger.ledger.market.features.exchange.views import may_read_trading_ord
 from p2pledger.ledger.market.features.governance.rows import NumberRow
 from p2pledger.ledger.market.features.links.rules import Crossing
 from p2pledger.ledger.market.features.obligations.rows import Obligation
+from p2pledger.ledger.market.features.offerings.rows import CampaignRow, OfferingRow
 from p2pledger.ledger.market.features.offers.rules import OfferRow
 from p2pledger.ledger.market.features.orders.views import may_read_order
 from p2pledger.ledger.market.features.payments.rules import Payment
@@ -90,6 +91,7 @@ KINDS: Final = {
     "account": Kind(Account, lambda row: (), _may_read_account, is_open_by_name=True),
     "action": Kind(ActionRow, lambda row: (), _is_public),
     "book": Kind(BookRow, lambda row: (row.venue,), _is_public),
+    "campaign": Kind(CampaignRow, lambda row: (row.terms.by,), _is_public),
     "contract": Kind(ContractRow, lambda row: (row.terms.by, row.terms.other)),
     "crossing": Kind(Crossing, lambda row: (row.account,)),
     "draft": Kind(DraftRow, lambda row: (row.by,), lambda read, _, row: read.scope.may_read_any(row.concerned)),
@@ -97,6 +99,7 @@ KINDS: Final = {
     "instruction": Kind(InstructionRow, lambda row: (row.by,), concerns),
     "obligation": Kind(Obligation, lambda row: (row.debtor, row.creditor)),
     "offer": Kind(OfferRow, lambda row: (row.by, row.taker), is_open_by_name=True),
+    "offering": Kind(OfferingRow, lambda row: (row.terms.by,), _is_public),
     "order": Kind(OrderRow, lambda row: (row.authority,), lambda read, _, row: may_read_order(read, row)),
     "payment": Kind(Payment, lambda row: (row.payer, row.payee), _may_read_payment),
     "posting": Kind(PostingRow, lambda row: (row.by,), _may_read_posting),

@@ -215,6 +215,8 @@ GRANTS_NO_POWER = """
     withdraw_offer withdraw_proposal write_off_obligation
     appoint_proxy call_vote cast_ballot withdraw_vote
     accept_quote decline_posting post_indication request_quotes send_quote withdraw_posting
+    bid_rate cancel_offering open_campaign open_offering report_milestone reveal_secret subscribe vote_in_campaign
+    withdraw_subscription
 """
 
 

@@ -24,6 +24,7 @@ from p2pledger.primitives.market import (
     links,
     money,
     netting,
+    offerings,
     orders,
     parties,
     recovery,
@@ -40,6 +41,7 @@ from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.schema.forms import Operation, operation_name
 from tests.ledger.market.market_world import BOND, CASH, DAY_MS, SHARE, account
 from tests.ledger.market.trading import dvp, instruct, offer
+from tests.ledger.market.walk import offerings as offering_draws
 from tests.ledger.market.walk.room import LOOSE, UNKNOWN_ASSET, Room, SeededDice, opening
 from tests.ledger.market.walk.stage import opened
 from tests.ledger.market.walk.tally import Tally
@@ -113,6 +115,14 @@ _OF_VOTES = (
     *(f"due work {name}" for name in ("count_voters", "close_vote")),
     *(f"reason {name}" for name in ("bad_vote_terms", "vote_not_open", "no_votes", "bad_ballot", "ballot_stands")),
 )
+
+
+def _full_offering(room: Room) -> list[Operation]:
+    issue, made, *_ = offering_draws.opening(room, offerings.Method.PRICE_AUCTION)
+    made = replace(made, lot=0)
+    return [issue, made, offerings.Subscribe(ALICE, made.id, made.quantity)]
+
+
 _DRAWS: dict[str, Draw] = {
     "operation appeal": lambda room: [
         made := _order(room, orders.Power.FREEZE, account=ALICE, appeal_until_ms=room.now_ms + DAY_MS),
@@ -192,6 +202,17 @@ _DRAWS: dict[str, Draw] = {
     "due work reorganise": _kinds(reorganisations.AnnounceReorganisation),
     "reason register_closed": _closed_register,
     "reason bad_election": lambda room: [(made := room.drawn(reorganisations.Elect))[0], made[-1]],
+    **dict.fromkeys(("due work offering", "reason bad_offering"), _kinds(offerings.OpenOffering)),
+    **dict.fromkeys(
+        ("due work campaign", "reason bad_milestone", "reason related_party", "reason not_subscribed"),
+        _kinds(offerings.VoteInCampaign, offerings.ReportMilestone),
+    ),
+    "reason unknown_offering": lambda room: [offerings.Subscribe(ALICE, bytes(32), 1)],
+    "reason offering_closed": lambda room: [*(made := room.drawn(offerings.CancelOffering)), made[-1]],
+    "reason bad_subscription": _kinds(offerings.Subscribe),
+    "reason offering_full": _full_offering,
+    "reason subscription_binding": _kinds(offerings.WithdrawSubscription),
+    "reason wrong_secret": _kinds(offerings.RevealSecret),
     "reason terms_differ": _other_terms,
     "reason retired": _ended_escrow,
     "reason before_window": lambda room: [replace(_trade(room), trade_day=room.today - 100)],

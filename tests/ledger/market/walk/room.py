@@ -78,6 +78,7 @@ from p2pledger.primitives.market.instruments import InstrumentStatus, Nature
 from p2pledger.primitives.market.money import MoneyKind
 from p2pledger.primitives.market.netting import NETTING_OPERATIONS
 from p2pledger.primitives.market.obligations import OBLIGATION_OPERATIONS
+from p2pledger.primitives.market.offerings import OFFERING_OPERATIONS
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import AccountKind, Effect, RoleNumber, Tier
 from p2pledger.primitives.market.recovery import RECOVERY_OPERATIONS
@@ -102,7 +103,17 @@ from tests.ledger.market.market_world import (
     account,
 )
 from tests.ledger.market.trading import calendar
-from tests.ledger.market.walk import ballots, board, exchange, fails, netting, obligations, reorganisations, repos
+from tests.ledger.market.walk import (
+    ballots,
+    board,
+    exchange,
+    fails,
+    netting,
+    obligations,
+    offerings,
+    reorganisations,
+    repos,
+)
 from tests.ledger.market.walk.contract_terms import PRICE, draw_terms
 from tests.ledger.market.walk.credit import draw_credit
 from tests.ledger.market.walk.governance import draw_governance
@@ -329,6 +340,8 @@ class Room:
             return board.draw(self, kind)
         if kind in TRADING_OPERATIONS:
             return exchange.draw(self, kind)
+        if kind in OFFERING_OPERATIONS:
+            return offerings.draw(self, kind)
         if kind in FAIL_OPERATIONS:
             return fails.draw(self, kind)
         operation = getattr(self, operation_name(kind))()

@@ -37,6 +37,7 @@ from tests.ledger.market.walk.books.cycles import Cycles
 from tests.ledger.market.walk.books.debts import Debts
 from tests.ledger.market.walk.books.exchange import Exchange
 from tests.ledger.market.walk.books.income import Income
+from tests.ledger.market.walk.books.offerings import Offerings
 from tests.ledger.market.walk.books.penalties import Penalties
 from tests.ledger.market.walk.books.records import Block, Task, differences
 from tests.ledger.market.walk.books.repos import Repos
@@ -56,6 +57,7 @@ class Auditor:
         self._customers, self._cycles, self._repos = Customers(self.counts), Cycles(self.counts), Repos(self.counts)
         self._board, self._exchange = Board(self.counts), Exchange(self.counts)
         self._ballots = Ballots(self.counts)
+        self._offerings = Offerings(self.counts)
         close_out = SimpleNamespace(must_sign=RULES[CloseOutRepos].must_sign, execute=self._close_out)
         self._rules = {**RULES, CloseOutRepos: close_out}
         self._handlers = {kind: partial(self._run, kind, handler) for kind, handler in agenda.HANDLERS.items()}
@@ -141,6 +143,7 @@ class Auditor:
             self._findings += book.block(block)
         self._findings += self._ballots.block(block)
         self._findings += self._board.block(block)
+        self._findings += self._offerings.block(block)
         found, self._findings = self._findings, []
         return found if place.rules_version >= 5 else []
 

@@ -1,0 +1,178 @@
+"""The responses of the views of offerings and campaigns.
+
+Quantities, prices and money are exact decimal texts in whole units, and rates are texts such as ``3.665%``. A text is
+empty where a term does not apply, or a result is not known yet.
+"""
+
+from __future__ import annotations
+
+from p2pledger.primitives.deferred import dataclass
+
+
+@dataclass(frozen=True, slots=True)
+class OfferingLine:
+    """An offering or, if ``is_campaign``, a campaign: its terms, as in ``open_offering``, and then its results.
+
+    ``status`` is open; screening, clearing, drawing, ranking, delivering or refunding after the close; funded or
+    closing for a campaign; and at last allotted, completed, stopped, failed or cancelled. ``reason`` explains the last
+    three. ``next_ms`` is the time of its next step. ``percent_filled`` is the part that the marginal bids get.
+    Quantities and prices are not restated after a split.
+    """
+
+    offering: bytes
+    is_campaign: bool
+    by: bytes
+    security: bytes
+    money: bytes
+    method: str
+    registration: str
+    prospectus: bytes
+    required: tuple[str, ...]
+    insiders: tuple[bytes, ...]
+    witness: bytes
+    quantity: str
+    lot: str
+    over_allotment: str
+    cap_percent: int
+    max_noncompetitive: str
+    price: str
+    max_price: str
+    max_rate: str
+    term: int
+    target: str
+    opened_ms: int
+    withdraw_until_ms: int
+    closes_ms: int
+    status: str
+    reason: str
+    next_ms: int
+    ended_ms: int
+    subscribers: int
+    demand: str
+    sold: str
+    raised: str
+    final_price: str
+    high_rate: str
+    coupon: str
+    price_per_100: str
+    percent_filled: str
+    bid_to_cover: str
+
+
+@dataclass(frozen=True, slots=True)
+class Offerings:
+    """A page of offerings and campaigns. ``next`` starts the next page, and is empty after the last one."""
+
+    lines: tuple[OfferingLine, ...]
+    next: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class MilestoneLine:
+    """``status`` is pending, voting, released or forfeited. ``payout`` is its money, once the campaign is funded."""
+
+    number: int
+    title: str
+    percent: int
+    payout: str
+    due_ms: int
+    status: str
+
+
+@dataclass(frozen=True, slots=True)
+class ReportLine:
+    """A report and its vote, which ends or ended at ``ends_ms``. ``status`` is voting, approved or rejected.
+
+    The votes against include those to stop.
+    """
+
+    milestone: int
+    document: bytes
+    filed_ms: int
+    ends_ms: int
+    status: str
+    stake_for: str
+    voters_for: int
+    stake_against: str
+    voters_against: int
+
+
+@dataclass(frozen=True, slots=True)
+class Campaign:
+    """A campaign. The money raised is ``released`` to the issuer, ``repaid`` to the investors, or ``unreleased``."""
+
+    offering: OfferingLine
+    upfront_percent: int
+    voting_days: int
+    quorum_percent: int
+    lead: bytes
+    lead_quantity: str
+    backers: int
+    released: str
+    repaid: str
+    unreleased: str
+    stake_to_stop: str
+    voters_to_stop: int
+    milestones: tuple[MilestoneLine, ...]
+    reports: tuple[ReportLine, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class BidLine:
+    """``bid`` is a price or a rate; it is empty at a fixed price and for a non-competitive bid."""
+
+    quantity: str
+    bid: str
+
+
+@dataclass(frozen=True, slots=True)
+class SubscriptionLine:
+    """One party's subscription. ``number`` identifies it in a lottery.
+
+    ``result`` is pending, allotted, unsuccessful, refunded, excluded (at the close) or forfeited (at delivery), and
+    ``reason`` explains the last two. ``funds`` was set aside, and ``paid`` of it was kept. In a campaign ``repaid`` is
+    its share of the unreleased money, and ``verdict`` its present vote.
+    """
+
+    offering: bytes
+    number: int
+    investor: bytes
+    security: bytes
+    money: bytes
+    quantity: str
+    bids: tuple[BidLine, ...]
+    funds: str
+    result: str
+    reason: str
+    allotted: str
+    paid: str
+    repaid: str
+    verdict: str
+
+
+@dataclass(frozen=True, slots=True)
+class Subscriptions:
+    """A page of subscriptions. ``next`` starts the next page, and is empty after the last one."""
+
+    lines: tuple[SubscriptionLine, ...]
+    next: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class Draw:
+    """The inputs and the result of a lottery, without names. ``offered`` and ``lot`` are smallest units.
+
+    ``entries`` is a page of the subscriptions' numbers, and ``winners`` are those among them that were awarded a lot.
+    ``next`` starts the next page, and is 0 after the last one.
+    """
+
+    offering: bytes
+    offered: int
+    lot: int
+    issuer_hash: bytes
+    witness_hash: bytes
+    issuer_secret: bytes
+    witness_secret: bytes
+    entries: tuple[int, ...]
+    winners: tuple[int, ...]
+    next: int

@@ -1,0 +1,307 @@
+"""Campaigns: milestones and votes, and all that a founder might try to get at the unreleased money."""
+
+from dataclasses import replace
+
+import pytest
+
+from p2pledger.ledger.books import Books
+from p2pledger.ledger.market.features.obligations.rows import DebtCause, owe
+from p2pledger.ledger.market.reading.access import Reading
+from p2pledger.ledger.tables import Holding, Party
+from p2pledger.primitives.chain.transactions import Issue, Redeem, Release, Transfer
+from p2pledger.primitives.market.offerings import (
+    CancelOffering,
+    Milestone,
+    ReportMilestone,
+    Subscribe,
+    Verdict,
+    VoteInCampaign,
+    WithdrawSubscription,
+)
+from p2pledger.primitives.market.orders import Power
+from p2pledger.primitives.market.parties import AccountKind, Effect, RegisterAccount, RoleNumber, SetPermission, Tier
+from p2pledger.primitives.responses.offerings import Campaign
+from p2pledger.reports.exposure import exposures
+from tests.ledger.market import reorganising
+from tests.ledger.market.authority import by_authority
+from tests.ledger.market.market_world import CASH, DAY_MS, SHARE, account, founded
+from tests.ledger.market.offerings.raising import (
+    ALICE,
+    BOB,
+    CAROL,
+    ISSUER,
+    advance,
+    ask,
+    campaign,
+    crowd,
+    line,
+    opened,
+    send,
+    tasks,
+)
+
+RELEASE, REJECT, STOP = Verdict.RELEASE, Verdict.REJECT, Verdict.STOP
+DAVE = account("dave")
+
+
+@pytest.fixture
+def world():
+    return founded()
+
+
+def funded(world, **terms):
+    """Stakes of 60.00, 30.00 and 10.00, of which 20.00 are released."""
+    made = opened(world, campaign(world, **terms), alice=60, bob=30, carol=10)
+    advance(world, made)
+    return made
+
+
+def shown(world, made):
+    return ask(world, Campaign, "campaign", made.id)
+
+
+def report(world, made, milestone=1):
+    filed = ReportMilestone(ISSUER, made.id, milestone, world.height.to_bytes(32, "big"))
+    world.do(filed, "issuer")
+    return filed.report
+
+
+def vote(world, made, document, **verdicts):
+    world.do([VoteInCampaign(account(name), made.id, each, document) for name, each in verdicts.items()], *verdicts)
+
+
+def cash(world, *names):
+    return [world.free(name, CASH) for name in names]
+
+
+def owe_to_dave(world, debtor, amount):
+    with world.version.branch() as branch:
+        books = Books(branch)
+        owe(books, world.place, debtor, DAVE, CASH, amount, DebtCause.MARKET_CLAIM, bytes(32))
+        books.post(branch)
+        world.version = branch.commit()
+
+
+def test_the_investors_release_the_money_milestone_by_milestone(world):
+    made = funded(world, lead=BOB, lead_quantity=30)
+    assert (world.holding("issuer", CASH), world.holding("bob", SHARE)) == (Holding(2_000, 8_000), Holding(0, 30))
+    assert tasks(world, "issuer") == [("report_milestone", made.milestones[0].due_ms)]
+    document = report(world, made)
+    assert tasks(world, "carol") == [("vote_in_campaign", world.now_ms + 7 * DAY_MS)]
+    vote(world, made, document, alice=RELEASE)
+    assert (cash(world, "issuer"), tasks(world, "alice")[0][0]) == ([2_000], "wait")
+    advance(world, made)
+    assert world.holding("issuer", CASH) == Holding(5_000, 5_000)
+    world.refuse("insufficient_free", Transfer(BOB, ALICE, SHARE, 1), "bob")
+    vote(world, made, report(world, made, 2), alice=RELEASE, carol=RELEASE)  # Most stakes and voters: at once.
+    assert world.holding("issuer", CASH) == Holding(10_000)
+    advance(world, made)
+    found = shown(world, made)
+    assert (found.offering.status, found.released, world.holding("bob", SHARE)) == ("completed", "100.00", Holding(30))
+    assert [(each.payout, each.status) for each in found.milestones] == [("30.00", "released"), ("50.00", "released")]
+    assert tasks(world, "issuer") == tasks(world, "bob") == []
+
+
+@pytest.mark.parametrize(
+    ("terms", "reason"),
+    [({"target": 5_001}, "target missed"), ({"lead": CAROL, "lead_quantity": 5}, "no lead investor")],
+)
+def test_a_campaign_without_its_target_or_its_lead_investor_refunds_everybody(world, terms, reason):
+    made = opened(world, campaign(world, **terms), alice=30, bob=20)
+    advance(world, made)
+    assert (line(world, made).status, line(world, made).reason) == ("failed", reason)
+    assert (cash(world, "alice", "bob", "issuer"), world.free("issuer", SHARE)) == ([50_000, 50_000, 0], 100)
+
+
+def test_the_lead_investor_cannot_withdraw(world):
+    made = opened(world, campaign(world, lead=BOB, lead_quantity=30))
+    world.refuse("bad_subscription", Subscribe(BOB, made.id, 29), "bob")
+    world.do(Subscribe(BOB, made.id, 30), "bob")
+    world.refuse(
+        "subscription_binding", WithdrawSubscription(BOB, made.id), "bob", rule="the lead investor's stake is locked"
+    )
+
+
+@pytest.mark.parametrize(
+    "ending", ["milestone 1 missed", "milestone 1 not approved", "stopped by the investors", "given up by the issuer"]
+)
+def test_a_campaign_that_stops_shares_the_rest_by_stake(world, ending):
+    made = funded(world, lead=BOB, lead_quantity=30)
+    if "approved" in ending:
+        for _ in range(3):
+            vote(world, made, report(world, made), bob=RELEASE)  # No quorum.
+            advance(world, made)
+    elif "investors" in ending:
+        vote(world, made, b"", bob=STOP, carol=STOP)
+        report(world, made)  # A new report does not clear the votes to stop.
+        assert shown(world, made).stake_to_stop == "40.00"
+        vote(world, made, b"", alice=STOP)
+    elif "issuer" in ending:
+        world.do(CancelOffering(ISSUER, made.id), "issuer")
+    if "approved" not in ending:
+        advance(world, made)
+    found = shown(world, made)
+    assert (found.offering.status, found.offering.reason, found.repaid, found.unreleased) == (
+        "stopped",
+        ending,
+        "80.00",
+        "0.00",
+    )
+    assert cash(world, "alice", "bob", "carol", "issuer") == [48_800, 49_400, 49_800, 2_000]
+    assert world.holding("bob", SHARE) == Holding(30)
+    world.refuse("offering_closed", ReportMilestone(ISSUER, made.id, 1, bytes(32)), "issuer")
+
+
+def test_a_report_on_the_last_day_gets_its_whole_vote(world):
+    made = funded(world)
+    world.wait_until(made.milestones[0].due_ms - 2_000)
+    vote(world, made, report(world, made), alice=REJECT)
+    vote(world, made, shown(world, made).reports[0].document, alice=RELEASE)
+    advance(world, made)
+    assert (shown(world, made).released, world.now_ms > made.milestones[0].due_ms) == ("50.00", True)
+
+
+def test_the_rest_is_shared_exactly_among_many_investors():
+    world = founded(due_per_block=50)
+    made = opened(world, campaign(world, quantity=500, price=33_333_333))
+    investors = crowd(world, 70, 1_000)
+    send(world, [Subscribe(who, made.id, 1 + at % 11) for at, who in enumerate(investors)])
+    advance(world, made)
+    raised = world.holding("issuer", CASH).total
+    assert advance(world, made) > 2
+    assert sum(1_000 - world.books.holding(CASH, who).free for who in investors) == raised // 5
+    assert world.holding("issuer", CASH) == Holding(raised // 5)
+
+
+@pytest.mark.parametrize(
+    ("change", "reason"),
+    [
+        ({"upfront_percent": 21}, "bad_offering"),
+        ({"target": 0}, "bad_offering"),
+        ({"voting_days": 30}, "wrong_time"),
+        ({"milestones": (Milestone("too early", 80, 1),)}, "wrong_time"),
+        ({"lead": BOB}, "bad_offering"),
+        ({"lead": ISSUER, "lead_quantity": 1}, "related_party"),
+    ],
+)
+def test_wrong_terms_are_refused_by_name(world, change, reason):
+    world.refuse(reason, [Issue(SHARE, ISSUER, 100), campaign(world, **change)], "issuer")
+
+
+def test_a_founder_cannot_subscribe_through_related_accounts(world):
+    made = opened(world, campaign(world, insiders=(DAVE, account("icbc"))[:: 1 if account("icbc") > DAVE else -1]))
+    own, founders, kept, anonymous = (world.open("issuer", name) for name in ("own", "founders", "kept", "anonymous"))
+    for name, each, owner, custodian in (
+        ("own", own, "issuer", "csdc"),
+        ("founders", founders, "dave", "csdc"),
+        ("kept", kept, "bob", "icbc"),
+    ):
+        world.do(
+            RegisterAccount(each, account(owner), account(custodian), Tier.INVESTOR, AccountKind(0)),
+            owner,
+            name,
+            custodian,
+        )
+    [sponsored] = crowd(world, 1, 10_000)
+    with world.version.branch() as branch:
+        branch.put(Party.table, sponsored, replace(world.row(Party, sponsored), sponsor=account("icbc")).encode())
+        world.version = branch.commit()
+    for who, signer, reason in (
+        (ISSUER, "issuer", "related_party"),
+        (own, "own", "related_party"),
+        (DAVE, "dave", "related_party"),
+        (founders, "founders", "related_party"),
+        (kept, "kept", "related_party"),
+        (sponsored, "alice", "related_party"),
+        (anonymous, "anonymous", "unknown_party"),
+    ):
+        world.refuse(reason, [Issue(CASH, who, 6_000), Subscribe(who, made.id, 60)], "icbc", signer)
+
+
+def test_a_founder_with_all_shares_cannot_take_unreleased_money(world):
+    made = funded(world)
+    bought = [Transfer(account(name), DAVE, SHARE, world.free(name, SHARE)) for name in ("alice", "bob", "carol")]
+    world.do([*bought, Issue(SHARE, ISSUER, 10**9)], "alice", "bob", "carol", "issuer")
+    world.refuse(
+        "bad_milestone", ReportMilestone(ISSUER, made.id, 2, bytes(32)), "issuer", rule="the next milestone is 1"
+    )
+    document = report(world, made)
+    silence = SetPermission(
+        account("operator"), "silence", Effect.DENY, RoleNumber.ANYBODY, b"", (VoteInCampaign.code,)
+    )
+    for reason, operation, *signers in (
+        ("related_party", VoteInCampaign(ISSUER, made.id, RELEASE, document), "issuer"),
+        ("not_subscribed", VoteInCampaign(DAVE, made.id, RELEASE, document), "dave"),
+        ("unauthorised", VoteInCampaign(ALICE, made.id, RELEASE, document), "issuer"),
+        ("bad_milestone", VoteInCampaign(ALICE, made.id, RELEASE, bytes(32)), "alice"),
+        ("bad_milestone", ReportMilestone(ISSUER, made.id, 1, bytes(32)), "issuer"),
+        ("offering_closed", Subscribe(DAVE, made.id, 100), "dave"),
+        ("bad_permission", silence, "operator"),
+        ("insufficient_free", Transfer(ISSUER, DAVE, CASH, 2_001), "issuer"),
+        ("insufficient_free", Redeem(CASH, ISSUER, 2_001), "issuer", "icbc"),
+        ("insufficient_locked", Release(ISSUER, CASH, 1, ISSUER), "issuer"),
+    ):
+        world.refuse(reason, operation, *signers)
+    advance(world, made)  # Silence releases nothing.
+    assert world.holding("issuer", CASH) == Holding(2_000, 8_000)
+    vote(world, made, b"", alice=STOP)  # The sellers have kept their votes, and their repayments.
+    advance(world, made)
+    assert cash(world, "alice", "bob", "carol", "dave") == [48_800, 49_400, 49_800, 0]
+
+
+def test_an_undeclared_ally_with_most_of_the_money_cannot_outvote_another_investor(world):
+    made = funded(world)
+    vote(world, made, report(world, made), alice=RELEASE, carol=REJECT)
+    advance(world, made)
+    assert ([each.status for each in shown(world, made).reports], cash(world, "issuer")) == (["rejected"], [2_000])
+
+
+@pytest.mark.parametrize("claimant", ["creditor", "clawback", "freeze"])
+def test_claims_against_the_issuer_reach_only_released_money(world, claimant):
+    made = funded(world)
+    terms = {"account": ISSUER, "asset": CASH}
+    seizure = by_authority(power=Power.FORCED_TRANSFER, target=DAVE, **terms)
+    world.refuse("out_of_reach", seizure, "regulator", "court")
+    if claimant == "creditor":
+        owe_to_dave(world, ISSUER, 10_000)
+    else:
+        order = (
+            replace(seizure, power=Power.CLAWBACK)
+            if claimant == "clawback"
+            else by_authority(power=Power.FREEZE, **terms)
+        )
+        world.do(order, "regulator", "court")
+    vote(world, made, report(world, made), alice=RELEASE, bob=RELEASE)
+    vote(world, made, b"", alice=STOP)
+    advance(world, made)
+    assert cash(world, "alice", "bob", "carol") == [47_000, 48_500, 49_500]
+    assert cash(world, "issuer", "dave") == ([5_000, 0] if claimant == "freeze" else [0, 5_000])
+
+
+def test_a_debtor_cannot_withdraw_a_subscription_past_its_creditors(world):
+    made = opened(world, campaign(world, price=500 * 10**6), bob=100)
+    owe_to_dave(world, BOB, 100)
+    world.refuse("insufficient_free", [WithdrawSubscription(BOB, made.id), Transfer(BOB, ALICE, CASH, 50_000)], "bob")
+
+
+@pytest.mark.parametrize("kind", reorganising.MANDATORY)
+def test_a_campaign_and_the_lock_of_its_lead_investor_survive_a_reorganisation(world, kind):
+    made = funded(reorganising.with_outturns(world), lead=BOB, lead_quantity=30)
+    reorganising.reorganise(world, reorganising.MANDATORY[kind])
+    assets = SHARE, reorganising.NEW_SHARE, CASH
+    assert [world.free("bob", each) for each in assets] == [0, 0, 47_000]
+    totals = [world.holding("bob", each).total for each in assets]
+    vote(world, made, report(world, made), alice=RELEASE, bob=RELEASE)
+    advance(world, made)
+    assert (line(world, made).reason, shown(world, made).released) == ("milestone 2 missed", "50.00")
+    totals[2] += 1_500
+    assert [world.holding("bob", each) for each in assets] == [Holding(each) for each in totals]
+
+
+def test_unreleased_money_is_a_secured_exposure(world):
+    funded(world)
+    read = Reading(world.version, world.place, b"")
+    for party, loans in ((b"", ["48.00", "24.00", "8.00"]), (ISSUER, ["48.00", "24.00", "8.00"]), (BOB, ["24.00"])):
+        assert [(str(each.loans), str(each.secured)) for each in exposures(read, party=party)] == [
+            (x, x) for x in loans
+        ]
