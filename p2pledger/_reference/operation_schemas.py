@@ -1438,6 +1438,86 @@ SCHEMAS: dict[int, tuple[tuple[int, int, tuple[Shape, ...]], ...]] = {
             ("bytes", 32, 32),
         )),
     ),
+    200: (  # set_share_class
+        (5, 0, (
+            ("bytes", 16, 16),
+            ("text", 1, 100),
+            ("text", 1, 16),
+            ("number", 0, 18446744073709551615),
+            ("switch",),
+            ("bytes or nothing", 16),
+            ("number", 1, 18446744073709551615),
+            ("number", 1, 18446744073709551615),
+            ("text", 1, 24),
+            ("text", 1, 24),
+        )),
+    ),
+    201: (  # set_option_pool
+        (5, 0, (
+            ("bytes", 16, 16),
+            ("text", 1, 100),
+            ("number", 0, 18446744073709551615),
+        )),
+    ),
+    202: (  # grant_options
+        (5, 0, (
+            ("bytes", 16, 16),
+            ("text", 1, 48),
+            ("bytes", 32, 32),
+            ("number", 0, 18446744073709551615),
+            ("number", 0, 18446744073709551615),
+            ("bytes or nothing", 16),
+            ("text", 0, 100),
+            ("number", 0, 3),
+            ("number", 0, 4294967295),
+            ("number", 0, 4294967295),
+            ("number", 0, 1200),
+            ("number", 0, 1200),
+            ("number", 1, 1200),
+            ("number", 0, 6),
+            ("list", 0, 128, False, ("record", ("text", 1, 64), ("number", 0, 4), ("number", 0, 4294967295), ("number", 1, 4294967295), ("switch",), ("number", 0, 18446744073709551615), ("number", 0, 4294967295), ("text", 0, 64), ("number", 0, 36600), ("number", 1, 1500), ("number", 0, 31), ("list", 0, 16, False, ("text", 1, 64)))),
+        )),
+    ),
+    203: (  # record_vesting
+        (5, 0, (
+            ("bytes", 16, 16),
+            ("text", 1, 48),
+            ("text", 0, 64),
+            ("number", 0, 4294967295),
+            ("number", 0, 18446744073709551615),
+        )),
+    ),
+    204: (  # exercise_options
+        (5, 0, (
+            ("bytes", 16, 16),
+            ("text", 1, 48),
+            ("number", 0, 18446744073709551615),
+            ("number", 0, 18446744073709551615),
+            ("bytes or nothing", 16),
+        )),
+    ),
+    205: (  # cancel_options
+        (5, 0, (
+            ("bytes", 16, 16),
+            ("text", 1, 48),
+            ("number", 0, 18446744073709551615),
+            ("switch",),
+            ("text", 0, 100),
+        )),
+    ),
+    206: (  # import_history
+        (5, 0, (
+            ("bytes", 32, 32),
+            ("number", 0, 18446744073709551615),
+            ("list", 1, 32, False, ("record", ("number", 0, 4294967295), ("bytes", 1, 16384))),
+        )),
+    ),
+    207: (  # issue_imported
+        (5, 0, (
+            ("bytes", 32, 32),
+            ("list", 0, 32, False, ("record", ("bytes", 16, 16), ("bytes", 32, 32))),
+        )),
+    ),
     212: (  # call_vote
         (5, 0, (
             ("bytes", 32, 32),

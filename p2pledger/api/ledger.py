@@ -32,6 +32,7 @@ from p2pledger.api.arguments import checked
 from p2pledger.api.ballots import Ballot, Vote, ballot_of, ballots_of, vote_named, vote_of, votes_of
 from p2pledger.api.board import Posting, board_of, negotiations_of, postings_of
 from p2pledger.api.book_names import book_named, books_of, trading_order_named, trading_orders_of, with_books
+from p2pledger.api.cap_table import cap_table_of, chain_of, vesting_of
 from p2pledger.api.client import Client, ConnectionLost, Outcome, TimedOut
 from p2pledger.api.drafts import Draft
 from p2pledger.api.events import Events
@@ -53,6 +54,7 @@ from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.notation.operations import operation_of
 from p2pledger.primitives.notation.values import Names, field_value
 from p2pledger.primitives.policies import Policy
+from p2pledger.primitives.responses.cap_table import CapTable, CertificateLine, Vesting
 from p2pledger.primitives.responses.keys import Recovery
 from p2pledger.primitives.responses.trading import MAX_LEVELS
 from p2pledger.primitives.schema.fields import Account
@@ -268,6 +270,24 @@ class Ledger:
             return postings_of(await board_of(self.client, security), await self.names(fresh=True))
 
         return await self._answered(ask)
+
+    @checked
+    async def cap_table(self, company: str) -> CapTable:
+        """Return a company's classes, pools and holders with their certificates. ``p2pledger.ocf`` has past dates."""
+        account = await self._account(company, await self._names_again(fresh=True))
+        return (await self._answered(lambda: cap_table_of(self.client, account))).statement
+
+    @checked
+    async def certificate_chain(self, company: str, label: str) -> list[CertificateLine]:
+        """Return a share certificate with its predecessors and successors, the oldest first."""
+        account = await self._account(company, await self._names_again(fresh=True))
+        return list((await self._answered(lambda: chain_of(self.client, account, label))).statement.lines)
+
+    @checked
+    async def vesting(self, company: str, grant: str) -> Vesting:
+        """Return an option grant with its instalments, and what has vested by today."""
+        account = await self._account(company, await self._names_again(fresh=True))
+        return (await self._answered(lambda: vesting_of(self.client, account, grant))).statement
 
     @checked
     async def negotiations(self, who: str) -> list[Posting]:

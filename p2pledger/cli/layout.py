@@ -68,6 +68,8 @@ _TX: Final = _group(
         Entry("enter-trading-order", "See 'book buy'.", operation="enter_trading_order"),
         Entry("cancel-trading-order", "See 'book cancel'.", operation="cancel_trading_order"),
         Entry("cast-ballot", "See 'company ballot cast'.", operation="cast_ballot"),
+        Entry("import-history", "See 'captable import'.", operation="import_history"),
+        Entry("issue-imported", "See 'captable import'.", operation="issue_imported"),
         _send("set-recovery", "set_recovery", "See 'account recovery set'."),
         _send("start-recovery", "start_recovery", "See 'account recovery start'."),
         _send("order-recovery", "order_recovery", "See 'account recovery order'."),
@@ -389,6 +391,12 @@ _COMPANY: Final = _group(
 _CAPTABLE: Final = _group(
     "captable",
     "Show, import and export a cap table; grant options.",
+    Entry("class", "Make a security a share class, or change its terms.", operation="set_share_class"),
+    Entry("pool", "Create or resize an option pool.", operation="set_option_pool"),
+    Entry("grant", "Grant options.", operation="grant_options"),
+    Entry("vest", "Record a vesting event, or accelerate vesting.", operation="record_vesting"),
+    Entry("exercise", "Exercise vested options.", operation="exercise_options"),
+    Entry("cancel", "Cancel options.", operation="cancel_options"),
 )
 
 _MONEY: Final = _group(

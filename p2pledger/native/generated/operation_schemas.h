@@ -1701,6 +1701,114 @@ static const struct field FIELDS_199_0[] = {
 };
 static const struct schema SCHEMAS_199[] = {{FIELDS_199_0, 5, 2, 0}, {NULL, 0, 0, 0}};
 
+/* set_share_class */
+static const struct field FIELDS_200_0[] = {
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_TEXT, 0, 1, 100},
+    {FIELD_TEXT, 0, 1, 16},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_SWITCH, 0, 0, 0},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 16},
+    {FIELD_NUMBER, 0, 1, 18446744073709551615u},
+    {FIELD_NUMBER, 0, 1, 18446744073709551615u},
+    {FIELD_TEXT, 0, 1, 24},
+    {FIELD_TEXT, 0, 1, 24},
+};
+static const struct schema SCHEMAS_200[] = {{FIELDS_200_0, 5, 10, 0}, {NULL, 0, 0, 0}};
+
+/* set_option_pool */
+static const struct field FIELDS_201_0[] = {
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_TEXT, 0, 1, 100},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+};
+static const struct schema SCHEMAS_201[] = {{FIELDS_201_0, 5, 3, 0}, {NULL, 0, 0, 0}};
+
+/* grant_options */
+static const struct field FIELDS_202_0[] = {
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_TEXT, 0, 1, 48},
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 16},
+    {FIELD_TEXT, 0, 0, 100},
+    {FIELD_NUMBER, 0, 0, 3},
+    {FIELD_NUMBER, 0, 0, 4294967295u},
+    {FIELD_NUMBER, 0, 0, 4294967295u},
+    {FIELD_NUMBER, 0, 0, 1200},
+    {FIELD_NUMBER, 0, 0, 1200},
+    {FIELD_NUMBER, 0, 1, 1200},
+    {FIELD_NUMBER, 0, 0, 6},
+    {FIELD_LIST, 14, 0, 128},
+        {FIELD_RECORD, 0, 0, 12},
+            {FIELD_TEXT, 0, 1, 64},
+            {FIELD_NUMBER, 0, 0, 4},
+            {FIELD_NUMBER, 0, 0, 4294967295u},
+            {FIELD_NUMBER, 0, 1, 4294967295u},
+            {FIELD_SWITCH, 0, 0, 0},
+            {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+            {FIELD_NUMBER, 0, 0, 4294967295u},
+            {FIELD_TEXT, 0, 0, 64},
+            {FIELD_NUMBER, 0, 0, 36600},
+            {FIELD_NUMBER, 0, 1, 1500},
+            {FIELD_NUMBER, 0, 0, 31},
+            {FIELD_LIST, 1, 0, 16},
+                {FIELD_TEXT, 0, 1, 64},
+};
+static const struct schema SCHEMAS_202[] = {{FIELDS_202_0, 5, 15, 0}, {NULL, 0, 0, 0}};
+
+/* record_vesting */
+static const struct field FIELDS_203_0[] = {
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_TEXT, 0, 1, 48},
+    {FIELD_TEXT, 0, 0, 64},
+    {FIELD_NUMBER, 0, 0, 4294967295u},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+};
+static const struct schema SCHEMAS_203[] = {{FIELDS_203_0, 5, 5, 0}, {NULL, 0, 0, 0}};
+
+/* exercise_options */
+static const struct field FIELDS_204_0[] = {
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_TEXT, 0, 1, 48},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 16},
+};
+static const struct schema SCHEMAS_204[] = {{FIELDS_204_0, 5, 5, 0}, {NULL, 0, 0, 0}};
+
+/* cancel_options */
+static const struct field FIELDS_205_0[] = {
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_TEXT, 0, 1, 48},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_SWITCH, 0, 0, 0},
+    {FIELD_TEXT, 0, 0, 100},
+};
+static const struct schema SCHEMAS_205[] = {{FIELDS_205_0, 5, 5, 0}, {NULL, 0, 0, 0}};
+
+/* import_history */
+static const struct field FIELDS_206_0[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_LIST, 3, 1, 32},
+        {FIELD_RECORD, 0, 0, 2},
+            {FIELD_NUMBER, 0, 0, 4294967295u},
+            {FIELD_BYTES, 0, 1, 16384},
+};
+static const struct schema SCHEMAS_206[] = {{FIELDS_206_0, 5, 3, 0}, {NULL, 0, 0, 0}};
+
+/* issue_imported */
+static const struct field FIELDS_207_0[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_LIST, 3, 0, 32},
+        {FIELD_RECORD, 0, 0, 2},
+            {FIELD_BYTES, 0, 16, 16},
+            {FIELD_BYTES, 0, 32, 32},
+};
+static const struct schema SCHEMAS_207[] = {{FIELDS_207_0, 5, 2, 0}, {NULL, 0, 0, 0}};
+
 /* call_vote */
 static const struct field FIELDS_212_0[] = {
     {FIELD_BYTES, 0, 32, 32},
@@ -1906,6 +2014,14 @@ static const struct schema *const SCHEMAS[] = {
     [197] = SCHEMAS_197,
     [198] = SCHEMAS_198,
     [199] = SCHEMAS_199,
+    [200] = SCHEMAS_200,
+    [201] = SCHEMAS_201,
+    [202] = SCHEMAS_202,
+    [203] = SCHEMAS_203,
+    [204] = SCHEMAS_204,
+    [205] = SCHEMAS_205,
+    [206] = SCHEMAS_206,
+    [207] = SCHEMAS_207,
     [212] = SCHEMAS_212,
     [213] = SCHEMAS_213,
     [214] = SCHEMAS_214,

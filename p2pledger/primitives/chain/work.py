@@ -52,6 +52,10 @@ _CLASSES: Final = {
     # These go through rows or events that their bytes do not show, so they are charged far more than was measured.
     (15_000, 3): """register_account agree_contract service_bond release_payment set_payment_policy open_repo
         novate_repo reprice_repo substitute_repo""",
+    (15_000, 12): "import_history",
+    (15_000, 0): "record_vesting exercise_options cancel_options",
+    (5_000, 150): "issue_imported",
+    (10_000, 6): "grant_options",
     (5_000, 15): "allocate_block",
     (50_000, 3): "set_permission drop_permission move_repo_margin propose decree",
     (240_000, 0): "order close_out_repos",

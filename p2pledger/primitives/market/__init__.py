@@ -8,6 +8,7 @@ from p2pledger.primitives.market.actions import ACTION_OPERATIONS
 from p2pledger.primitives.market.ballots import BALLOT_OPERATIONS
 from p2pledger.primitives.market.board import BOARD_OPERATIONS
 from p2pledger.primitives.market.calendars import CALENDAR_OPERATIONS
+from p2pledger.primitives.market.cap_table import CAP_TABLE_OPERATIONS
 from p2pledger.primitives.market.contracts import CONTRACT_OPERATIONS
 from p2pledger.primitives.market.credit import CREDIT_OPERATIONS
 from p2pledger.primitives.market.drafts import DRAFT_OPERATIONS
@@ -78,6 +79,8 @@ MARKET_OPERATIONS: Final[tuple[type[Operation], ...]] = (
     *OFFERING_OPERATIONS,
     # Transfer restrictions, from 190.
     *RESTRICTION_OPERATIONS,
+    # Cap tables, from 200.
+    *CAP_TABLE_OPERATIONS,
     # Holders' votes, from 212.
     *BALLOT_OPERATIONS,
 )

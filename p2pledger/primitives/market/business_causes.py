@@ -41,6 +41,7 @@ class BusinessCause(StrEnum):
 
     ISSUE = auto()
     CANCELLATION = auto()
+    OPTION_EXERCISE = auto()
     REGISTER_TRANSFER = auto()
     ACCOUNT_PORTING = auto()
     REGULATORY_ORDER = auto()

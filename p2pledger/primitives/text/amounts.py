@@ -7,6 +7,7 @@ of any asset. Ambiguous amounts, such as 1,5 or 1.000, are refused.
 from __future__ import annotations
 
 import re
+from fractions import Fraction
 from typing import Final
 
 from p2pledger.primitives.errors import InvalidInput
@@ -35,6 +36,12 @@ def units_of(text: str, decimals: int, asset: str) -> int:
         if fraction[decimals:].strip("0"):
             raise InvalidInput(f"{asset} has {decimals} decimals, {text} has {len(fraction)}", code="bad_amount")
     return _counted(whole + fraction[:decimals].ljust(decimals, "0"), text)
+
+
+def exact_text(number: Fraction) -> str:
+    """Format a number that is not negative with the decimals that it needs, at most 18, and without separators."""
+    whole, fraction = divmod(int(number * 10**18), 10**18)
+    return f"{whole}.{fraction:018}".rstrip("0").rstrip(".")
 
 
 def smallest_units(text: str) -> int:

@@ -23,6 +23,7 @@ STANDING = {
     "links": "Link Flow RetiredCrossings",
     "netting": "MarketRow Member Debt DefaultRow WrittenOff",
     "corporate actions": "ClaimDays ClosedActions Resumed BondRow Reorganised",
+    "cap_table": "CompanyRow ClassRow HolderRow PoolRow",
     "repo": "AgreementRow AgreementOf",
     "retention": "Horizon Sweep RetiredRoot Needed FirstKept Survey",
     # An invariant holds their entries equal to the rows in the state.
@@ -51,6 +52,7 @@ DELETED_WHEN_FINISHED = {
     "contracts": "Pledged MarginRow",
     "corporate actions": "RecordDay OpenAction Entitled Closure Converting Involved Followed Election Postponed",
     "repo": "DebtRow RepoUnder",
+    "cap_table": "GrantOfClass GrantOfHolder",
     "faults": "Parked ParkedFor Backlog",
 }
 """Their rules delete them, with or without retention."""

@@ -22,7 +22,7 @@ from p2pledger.ledger.market.reading.readers import (
 from p2pledger.ledger.rule import BlockContext
 from p2pledger.ledger.tables import Table
 from p2pledger.network import queries
-from p2pledger.primitives.chain.transactions import Transfer
+from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.codec import Value, encode
 from p2pledger.primitives.market.contracts import AgreeContract, SecureContract
 from p2pledger.primitives.market.drafts import PostDraft
@@ -36,6 +36,7 @@ from p2pledger.primitives.responses.trading import VenueStanding
 from p2pledger.primitives.responses.views import InstructionList, Shortages, unpack
 from tests.ledger.market import test_ballots, test_repos
 from tests.ledger.market.authority import by_authority
+from tests.ledger.market.cap_table import company
 from tests.ledger.market.closing import close, reopen
 from tests.ledger.market.exchange import venue
 from tests.ledger.market.market_world import BOND, BOND_ACROSS, CASH, DAY_MS, SHARE, World, account, founded
@@ -183,6 +184,9 @@ def test_no_view_tells_a_stranger_of_trades_orders_and_holdings(closed: World) -
     ask = venue.ask("alice", 1, 100)
     venue.listed(closed).do([AdmitTrader(venue.SSE, ALICE, True), ask], "sse", "alice")
     vote = test_ballots.call(closed, assets=(BOND,))
+    company.define(closed, stock := company.PREFERRED)
+    options = replace(company.GRANT, asset=stock, holder=ALICE)
+    closed.do([replace(company.COMMON, asset=stock), Issue(stock, ALICE, 1), options], "issuer")
     arguments: dict[str, tuple[Value, ...]] = {
         "ballots": (vote.id, b""),
         "voting_rights": (vote.id, ALICE, b""),
@@ -219,6 +223,11 @@ def test_no_view_tells_a_stranger_of_trades_orders_and_holdings(closed: World) -
         "obligations": (ALICE, b""),
         "negotiations": (ALICE, b""),
         "subscriptions": (b"", ALICE, b""),
+        "cap_table": (company.ISSUER, b""),
+        "cap_table_journal": (company.ISSUER, 1),
+        "share_certificate": (company.ISSUER, "CS-1"),
+        "option_grants": (company.ISSUER, 0, b""),
+        "grant_vesting": (company.ISSUER, "EC-1", 0),
         "income": (ALICE,),
         "outturns": (ALICE, b""),
         "repos": (ALICE, b""),
@@ -250,7 +259,8 @@ def test_no_view_tells_a_stranger_of_trades_orders_and_holdings(closed: World) -
         answer = told.get((name, "carol"), b"")
         assert ALICE not in answer, name
         assert BOB not in answer, name
-        if not name.startswith(("investor", "look_through", "book_orders", "traders", "ballots")):  # not Alice's
+        of_others = ("investor", "look_through", "book_orders", "traders", "ballots", "cap_table_journal")
+        if not name.startswith(of_others):
             assert (name, "alice") in told, name
     standings = [unpack(VenueStanding, told["venue_standing", who]) for who in ("carol", "alice")]
     assert standings == [VenueStanding("hidden", ("hidden",)), VenueStanding("hidden", ("no",))]

@@ -48,6 +48,7 @@ WIND_DOWN: Final = frozenset({
     "close_out_repos", "set_hold", "cancel", "lock_instruction", "settle", "allow_partial", "settle_part",
     "authorise_penalties", "end_limit", "release_units", "leave_market", "post_cover", "withdraw_cover", "close_cycle",
     "post_draft", "sign_draft", "execute_draft", "decline_draft", "set_recovery", "cancel_recovery",
+    "record_vesting", "cancel_options",
     "retry_task", "cancel_task", "decline_posting", "withdraw_posting",
     "withdraw_vote", "cast_ballot", "appoint_proxy",
     "withdraw_subscription", "cancel_offering", "reveal_secret", "report_milestone", "vote_in_campaign",

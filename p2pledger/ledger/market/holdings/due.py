@@ -74,6 +74,8 @@ class DueKind(IntEnum):
     OFFERING = 93
     CAMPAIGN = 94
     SALE = 99
+    CERTIFY_HOLDERS = 104
+    OPTION_EXPIRY = 105
     COUNT_VOTERS = 107
     CLOSE_VOTE = 108
 

@@ -69,6 +69,7 @@ class Reorganisation(PartRow):
     needs: tuple[Total, ...] = ()
     positions: int = 0
     lapsed: str = ""
+    announced_ms: int = 0
 
 
 @dataclass(frozen=True, slots=True)

@@ -108,7 +108,7 @@ def announce_reorganisation(books: Books, place: BlockContext, terms: AnnounceRe
     days = terms.record_day, terms.record_day
     summary = AnnounceAction(terms.by, terms.salt, ActionKind.REORGANISATION, asset, 1, asset, 0, *days, terms.calendar)
     put_action(books, identifier, ActionRow(summary, record_ms, record_ms, record_ms))
-    put_reorganisation(books, Reorganisation(terms, (0,) * terms.options))
+    put_reorganisation(books, Reorganisation(terms, (0,) * terms.options, announced_ms=place.time_ms))
     books.put(ActionOf, ActionOf.key(asset, identifier), ActionOf())
     books.put(RecordDay, RecordDay.key(record_ms.to_bytes(8, "big"), identifier), RecordDay())
     schedule(books, record_ms, DueKind.REORGANISE, identifier)

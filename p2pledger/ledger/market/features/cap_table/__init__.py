@@ -1,0 +1,1 @@
+"""Cap tables: share classes, option pools and grants, certificates, and imported history."""

@@ -1,0 +1,137 @@
+"""The events in a company's journal, from which its cap table at any date follows.
+
+An event is one of six operations, with its defaults filled in, or one of the four records here. The records are encoded
+like operations, but no transaction holds them, so their codes are their own.
+"""
+
+from __future__ import annotations
+
+from enum import IntEnum
+from hashlib import sha256
+from typing import Annotated, ClassVar, Final, TypeAlias, get_args
+
+from p2pledger.primitives.codec import U64_MAX, Fields, decode, encode
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.errors import PeerFault
+from p2pledger.primitives.market.cap_table import (
+    CancelOptions,
+    ExerciseOptions,
+    GrantOptions,
+    Label,
+    PastEntry,
+    RecordVesting,
+    SetOptionPool,
+    SetShareClass,
+)
+from p2pledger.primitives.schema.field_types import Account, Amount, AssetName
+from p2pledger.primitives.schema.forms import Operation, operation_name, within
+
+MAX_CERTIFICATES: Final = 64
+"""The live certificates of one holding, and so the work of one movement. Further shares are consolidated."""
+MAX_PAST_CERTIFICATES: Final = 512
+"""The same during an imported history."""
+
+_Term: TypeAlias = Annotated[int, within(1, U64_MAX)]
+
+
+class Occasion(IntEnum):
+    """Why certificates end or are issued."""
+
+    ISSUE = 0
+    EXERCISE = 1
+    TRANSFER = 2
+    REISSUE = 3
+    SPLIT = 4
+    CONVERSION = 5
+    REPURCHASE = 6
+    CANCELLATION = 7
+    RETRACTION = 8
+
+
+@dataclass(frozen=True, slots=True)
+class Company(Operation):
+    """The issuer's particulars, which an import brings."""
+
+    code: ClassVar[int] = 1
+    name: Annotated[str, within(1, 200)]
+    country: Annotated[str, within(2, 2)]
+    formed: Annotated[str, within(10, 10)]
+    """An ISO date, which may be before 1970."""
+
+
+@dataclass(frozen=True, slots=True)
+class NewCertificate:
+    """``balance_of``: the ended certificate whose remainder it is. ``price``: of one share, such as ``0.01 USD``."""
+
+    label: Label
+    asset: AssetName
+    holder: Account
+    quantity: Amount
+    balance_of: Annotated[str, within(0, 48)] = ""
+    price: Annotated[str, within(0, 48)] = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Certificates(Operation):
+    """Ends certificates and issues their successors. ``price``: of one repurchased share."""
+
+    code: ClassVar[int] = 2
+    occasion: Occasion
+    ended: Annotated[tuple[Label, ...], within(0, MAX_CERTIFICATES)]
+    issued: Annotated[tuple[NewCertificate, ...], within(0, 2 * MAX_CERTIFICATES)]
+    note: Annotated[str, within(0, 100)] = ""
+    price: Annotated[str, within(0, 48)] = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Split(Operation):
+    """A class has been split, new shares to old ones. It scales the pools; certificates and grants have own events."""
+
+    code: ClassVar[int] = 3
+    asset: AssetName
+    numerator: _Term
+    denominator: _Term
+
+
+@dataclass(frozen=True, slots=True)
+class GrantSplit(Operation):
+    """A grant follows a split: its quantities round down, and its exercise price rounds up."""
+
+    code: ClassVar[int] = 4
+    asset: AssetName
+    grant: Label
+    numerator: _Term
+    denominator: _Term
+
+
+Event: TypeAlias = (
+    Company
+    | Certificates
+    | Split
+    | GrantSplit
+    | SetShareClass
+    | SetOptionPool
+    | GrantOptions
+    | RecordVesting
+    | ExerciseOptions
+    | CancelOptions
+)
+_KINDS: Final[dict[object, type[Event]]] = {kind.code: kind for kind in get_args(Event)}
+
+
+def encode_event(event: Event) -> bytes:
+    return encode(event.values())
+
+
+def decode_event(data: bytes) -> Event:
+    """Raises PeerFault ``malformed`` unless the bytes are an event."""
+    values = decode(data, limit_bytes=len(data), what="event")
+    if type(values) is not tuple or not values or type(values[0]) is not int or values[0] not in _KINDS:
+        raise PeerFault("an event is not an array that starts with a known code", code="malformed")
+    kind = _KINDS[values[0]]
+    return kind.read(Fields(values, what=operation_name(kind), count=1 + len(kind.form), version=kind.code))
+
+
+def chained(digest: bytes, entry: PastEntry) -> bytes:
+    """Return the digest of an imported history after one more entry. It lets an import recognise its own beginning."""
+    return sha256(encode((digest, entry.day, entry.event))).digest()

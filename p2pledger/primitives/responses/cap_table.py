@@ -1,0 +1,189 @@
+"""The responses of the views of cap tables. Quantities and prices are exact decimal texts, and days are UTC days."""
+
+from __future__ import annotations
+
+from p2pledger.primitives.deferred import dataclass
+
+
+@dataclass(frozen=True, slots=True)
+class ShareClassLine:
+    """A share class. ``authorised`` is empty if unlimited. One share converts into ``ratio`` shares of ``converts_to``.
+
+    ``fully_diluted`` counts its shares, its options and the ``available`` part of its pools, after all conversions.
+    ``unissued``: the part of ``outstanding`` that an unfinished import has certified, but not issued yet.
+    """
+
+    asset: bytes
+    name: str
+    decimals: int
+    is_preferred: bool
+    authorised: str
+    converts_to: bytes
+    ratio: str
+    outstanding: str
+    options: str
+    available: str
+    fully_diluted: str
+    unissued: str
+
+
+@dataclass(frozen=True, slots=True)
+class PoolLine:
+    """An option pool. ``fully_diluted`` counts its ``available`` shares after all conversions."""
+
+    name: str
+    asset: bytes
+    reserved: str
+    options: str
+    exercised: str
+    available: str
+    fully_diluted: str
+
+
+@dataclass(frozen=True, slots=True)
+class HeldCertificate:
+    label: str
+    quantity: str
+
+
+@dataclass(frozen=True, slots=True)
+class StakeLine:
+    """One account's shares and options of one class. ``name`` is that of its party, if it has one."""
+
+    account: bytes
+    name: str
+    asset: bytes
+    shares: str
+    options: str
+    fully_diluted: str
+    unissued: str
+    certificates: tuple[HeldCertificate, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class CapTable:
+    """A company's totals, and a page of the stakes that the reader may see, by class and account.
+
+    ``is_complete`` is false while an import runs, or while the holders of a new class get their first certificates.
+    The journal has ``entries``, of which the first are ``imported``, with this ``digest``.
+    """
+
+    company: bytes
+    name: str
+    day: int
+    is_live: bool
+    is_complete: bool
+    entries: int
+    imported: int
+    digest: bytes
+    outstanding: str
+    fully_diluted: str
+    classes: tuple[ShareClassLine, ...]
+    pools: tuple[PoolLine, ...]
+    stakes: tuple[StakeLine, ...]
+    next: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class CertificateLine:
+    """A certificate. ``issued_by`` and ``ended_by`` are occasions such as transfer; the latter is empty while live."""
+
+    label: str
+    asset: bytes
+    holder: bytes
+    quantity: str
+    price: str
+    day: int
+    issued_by: str
+    predecessors: tuple[str, ...]
+    ended_day: int
+    ended_by: str
+    successors: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class GrantLine:
+    """A grant on a day, after all splits. ``vested`` includes ``exercised``. ``expiry_day`` is 0 for never."""
+
+    label: str
+    asset: bytes
+    holder: bytes
+    kind: str
+    pool: str
+    day: int
+    expiry_day: int
+    price: str
+    money: bytes
+    quantity: str
+    vested: str
+    exercised: str
+    cancelled: str
+    outstanding: str
+    exercisable: str
+
+
+@dataclass(frozen=True, slots=True)
+class InstalmentLine:
+    day: int
+    quantity: str
+    total: str
+
+
+@dataclass(frozen=True, slots=True)
+class Vesting:
+    """A grant with its past and future instalments, and the start or events that it ``awaits``.
+
+    ``accelerated`` options have vested in addition. They and the cancelled ones shorten the schedule from its end.
+    """
+
+    grant: GrantLine
+    day: int
+    accelerated: str
+    instalments: tuple[InstalmentLine, ...]
+    awaits: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class Grants:
+    """A page of the open grants that the reader may see, as of ``day``."""
+
+    day: int
+    lines: tuple[GrantLine, ...]
+    next: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class IssuedLine:
+    label: str
+    asset: bytes
+    holder: bytes
+    quantity: str
+
+
+@dataclass(frozen=True, slots=True)
+class JournalLine:
+    """An entry of a company's journal. ``event`` is its exact encoding, and the fields before it describe that.
+
+    ``kind`` is an occasion of certificates, or company, share_class, pool, class_split, grant, vesting,
+    option_exercise, option_cancellation or grant_split. ``subject`` names the class, pool or grant.
+    """
+
+    number: int
+    day: int
+    is_imported: bool
+    kind: str
+    subject: str
+    asset: bytes
+    quantity: str
+    note: str
+    ended: tuple[str, ...]
+    issued: tuple[IssuedLine, ...]
+    event: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class JournalPage:
+    """Consecutive entries. The next page begins after the last of them; the state that answered had ``entries``."""
+
+    entries: int
+    lines: tuple[JournalLine, ...]
