@@ -16,20 +16,22 @@ from p2pledger.primitives.market import fails, repos
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, FundAction, Rounding
 from p2pledger.primitives.market.calendars import CloseDay, ReopenDay
 from p2pledger.primitives.market.contracts import AgreeContract, AgreeMargin, Eligible, PublishValue, SecureContract
+from p2pledger.primitives.market.escrow import FulfilEscrow, OpenEscrow, ReturnEscrow
 from p2pledger.primitives.market.instructions import Affirm, Instruct, Leg, Origin
 from p2pledger.primitives.market.money import Quarantine
 from p2pledger.primitives.market.netting import NettingMode, SetNetting
 from p2pledger.primitives.market.offers import PlaceOffer
 from p2pledger.primitives.market.orders import Order, Power
 from p2pledger.primitives.market.parties import Allocate
+from p2pledger.primitives.market.reorganisations import ReorganisationKind
 from p2pledger.primitives.names import AssetKind, asset_text, isin_is_valid
 from p2pledger.primitives.schema.forms import Operation
 from p2pledger.primitives.text.rates import read_rate
 from tests.ledger.market.market_world import CASH, DAY_MS, HOUR_MS, account
 from tests.ledger.market.trading import calendar
-from tests.ledger.market.walk import contract_terms
+from tests.ledger.market.walk import contract_terms, reorganisations
 from tests.ledger.market.walk.room import MINUTE_MS, PEOPLE, Room
-from tests.ledger.market.walk.stage import opened
+from tests.ledger.market.walk.stage import crowd, opened
 
 MARKET = "DEALS"
 """The calendar of episodes: open every day, with settlement at 14:00 and the cut-off at 16:00."""
@@ -106,8 +108,7 @@ def draw_episode(room: Room, business: Part | None = None, disturbances: Sequenc
     """Return an episode that begins now. The parts that are not given are drawn."""
     parties = [account(name) for name in PEOPLE]
     parties = [parties.pop(room.dice.below(len(parties))) for _ in range(3)]
-    isin = next(text for digit in range(10) if isin_is_valid(text := f"DE1{room.stage.height:08}{digit}"))
-    episode = Episode(room, parties, isin.encode() + b"CSDC", room.today + 1)
+    episode = Episode(room, parties, _security(f"DE1{room.stage.height:08}"), room.today + 1)
     episode.send(0, calendar(MARKET, weekend=()), Define(episode.asset, AssetKind.SECURITY, 0, ISSUER, "A security"))
     episode.send(0, Quarantine(account("pboc"), CASH, False, bytes(32)))
     episode.cues.append((0, lambda: _refunds(room, [*parties, ISSUER])))
@@ -118,6 +119,10 @@ def draw_episode(room: Room, business: Part | None = None, disturbances: Sequenc
         disturbance(episode)
     episode.cues.sort(key=lambda cue: cue[0])
     return episode
+
+
+def _security(stem: str) -> bytes:
+    return next(text for digit in range(10) if isin_is_valid(text := f"{stem}{digit}")).encode() + b"CSDC"
 
 
 def _refunds(room: Room, parties: Sequence[bytes]) -> list[Operation]:
@@ -243,7 +248,52 @@ def clawback(episode: Episode) -> None:
     episode.critical_ms.append(expires_ms)
 
 
+def custody(episode: Episode) -> None:
+    """Units in every kind of position, among so many holders that a conversion takes several blocks."""
+    room, asset, (one, other, third) = episode.room, episode.asset, episode.parties
+    holders = (*episode.parties, POOL, *map(opened, crowd()[: room.pick((0, 45, 90))]))
+    episode.send(0, *(Issue(asset, who, 501 if at < 4 else 1 + at % 9) for at, who in enumerate(holders)))
+    episode.send(0, Allocate(POOL, b"", one, asset, 13), Allocate(POOL, b"", other, asset, room.pick((1, 488))))
+    episode.send(0, Lock(one, asset, room.pick((1, 100)), other))
+    episode.send(0, PlaceOffer(third, room.salt(), asset, 10, CASH, 9, 3, episode.at(room.pick((0, 1)), 0.001), b""))
+    held = OpenEscrow(
+        other, room.salt(), asset, 101, third, after_height=1, expires_ms=episode.at(room.pick((0, 1)), 2)
+    )
+    episode.send(0, held)
+    episode.send(episode.at(0, 1), room.pick((FulfilEscrow(held.id), ReturnEscrow(held.id, third))))
+    episode.cues.append((0, lambda: episode.trade(one, third, 101, episode.day)))
+    if room.one_in(2):
+        terms = {"account": room.pick((one, other, POOL)), "asset": asset, "expires_ms": episode.at(1, 9)}
+        power, quantity = room.pick(((Power.FREEZE, 0), (Power.PARTIAL_FREEZE, 53), (Power.PARTIAL_FREEZE, 480)))
+        order = Order(account("regulator"), account("court"), room.salt(), power, quantity=quantity, **terms)
+        episode.send(episode.at(0, 0) - MINUTE_MS, replace(order, catches_later=room.one_in(2)))
+    episode.critical_ms.append(episode.at(0, 0))
+    episode.send(episode.at(0, 17))
+    reorganisation(episode, 0)
+
+
 # Disturbances
+
+
+def reorganisation(episode: Episode, days: int | None = None, kind: ReorganisationKind | None = None) -> None:
+    """The security is reorganised as a day begins. Holders elect until then, and try to move units meanwhile."""
+    room, asset = episode.room, episode.asset
+    if room.stage.rules_version < 5:
+        return
+    days = room.pick((0, 0, 1, 1, 2)) if days is None else days
+    successor, end_ms = _security(f"DE2{room.stage.height:06}{len(episode.cues) % 100:02}"), episode.at(days, 0)
+    kind = room.pick((ReorganisationKind.SPLIT, *ReorganisationKind)) if kind is None else kind
+    terms = reorganisations.draw_terms(room, kind, asset, successor, episode.day + days - 1, 1_000)
+    episode.send(0, Define(successor, AssetKind.SECURITY, 0, ISSUER, "A successor"))
+    episode.send(0, Issue(successor, terms.by, room.pick((20_000,) * 7 + (20,))))
+    episode.send(room.pick((0, end_ms - HOUR_MS)), terms)
+    for _ in range(4 * terms.is_elective):
+        episode.cues.append((end_ms - 30 * MINUTE_MS, lambda: [reorganisations.election(room, terms)]))
+    if room.one_in(3):
+        episode.send(end_ms - 20 * MINUTE_MS, reorganisations.amendment(room, terms))
+    for _ in range(3):
+        episode.send(end_ms, Transfer(*room.two(episode.parties), room.pick((asset, asset, successor, CASH)), 1))
+        episode.send(end_ms)
 
 
 def closure(episode: Episode) -> None:
@@ -298,5 +348,17 @@ def outage(episode: Episode) -> None:
     episode.cues.append((start_ms, end_ms - start_ms))
 
 
-BUSINESSES = (loan, loan, forward, income, chain, cycle, repo, clawback)
-DISTURBANCES = (closure, new_calendar, quarantine, freeze, shortage, shortage, backlog, outage)
+BUSINESSES = (loan, loan, forward, income, chain, cycle, repo, clawback, custody)
+DISTURBANCES = (
+    closure,
+    new_calendar,
+    quarantine,
+    freeze,
+    shortage,
+    shortage,
+    backlog,
+    outage,
+    reorganisation,
+    reorganisation,
+    reorganisation,
+)

@@ -40,6 +40,7 @@ from p2pledger.primitives.market.trading import Side
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.schema.forms import Operation, operation_name
 from tests.ledger.market.market_world import BOND, CASH, DAY_MS, SHARE, account
+from tests.ledger.market.reorganising import VOLUNTARY
 from tests.ledger.market.trading import dvp, instruct, offer
 from tests.ledger.market.walk import offerings as offering_draws
 from tests.ledger.market.walk.room import LOOSE, UNKNOWN_ASSET, Room, SeededDice, opening
@@ -103,11 +104,15 @@ def _votes(room: Room) -> list[Operation]:
     return room.drawn(room.pick((ballots.CastBallot,) * 4 + (ballots.AppointProxy, ballots.CallVote)))
 
 
+def _tender(room: Room) -> reorganisations.AnnounceReorganisation:
+    return replace(VOLUNTARY["tender"], salt=room.salt(), record_day=room.today)
+
+
 def _closed_register(room: Room) -> list[Operation]:
     """A dividend with the same record date keeps the register closed beyond the first block."""
     terms = actions.ActionKind.DIVIDEND, SHARE, 1, CASH, 1, room.today, room.today + 1
     dividend = actions.AnnounceAction(account("issuer"), room.salt(), *terms)
-    return [dividend, *room.drawn(reorganisations.AnnounceReorganisation)]
+    return [dividend, _tender(room)]
 
 
 _OF_VOTES = (
@@ -201,7 +206,6 @@ _DRAWS: dict[str, Draw] = {
     ],
     "due work reorganise": _kinds(reorganisations.AnnounceReorganisation),
     "reason register_closed": _closed_register,
-    "reason bad_election": lambda room: [(made := room.drawn(reorganisations.Elect))[0], made[-1]],
     **dict.fromkeys(("due work offering", "reason bad_offering"), _kinds(offerings.OpenOffering)),
     **dict.fromkeys(
         ("due work campaign", "reason bad_milestone", "reason related_party", "reason not_subscribed"),
@@ -213,6 +217,7 @@ _DRAWS: dict[str, Draw] = {
     "reason offering_full": _full_offering,
     "reason subscription_binding": _kinds(offerings.WithdrawSubscription),
     "reason wrong_secret": _kinds(offerings.RevealSecret),
+    "reason bad_election": lambda room: [made := _tender(room), reorganisations.Elect(ALICE, made.id, BOND, 1)],
     "reason terms_differ": _other_terms,
     "reason retired": _ended_escrow,
     "reason before_window": lambda room: [replace(_trade(room), trade_day=room.today - 100)],

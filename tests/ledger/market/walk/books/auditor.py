@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import traceback
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from copy import copy
 from functools import partial
@@ -20,12 +20,15 @@ from p2pledger.ledger import report, transition
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market import agenda
 from p2pledger.ledger.market.catalogue import RULES
+from p2pledger.ledger.market.conditions.corporate_actions import ActionRow
+from p2pledger.ledger.market.conditions.reorganisations import must_wait
 from p2pledger.ledger.market.feature import Handler
 from p2pledger.ledger.market.features.obligations.rows import Obligation
 from p2pledger.ledger.market.holdings.bulk_tasks import TaskBooks
 from p2pledger.ledger.market.holdings.due import DueKind, next_due_ms
 from p2pledger.ledger.market.holdings.movement import Movement
 from p2pledger.ledger.rule import BlockContext
+from p2pledger.ledger.tables import AssetFlag
 from p2pledger.ledger.transition import Outcome
 from p2pledger.primitives.market.repos import CloseOutRepos
 from p2pledger.primitives.schema.forms import Operation
@@ -40,8 +43,8 @@ from tests.ledger.market.walk.books.income import Income
 from tests.ledger.market.walk.books.offerings import Offerings
 from tests.ledger.market.walk.books.penalties import Penalties
 from tests.ledger.market.walk.books.records import Block, Task, differences
+from tests.ledger.market.walk.books.reorganisations import Reorganisations
 from tests.ledger.market.walk.books.repos import Repos
-from tests.ledger.market.walk.ways import Spot
 
 
 class Auditor:
@@ -58,30 +61,44 @@ class Auditor:
         self._board, self._exchange = Board(self.counts), Exchange(self.counts)
         self._ballots = Ballots(self.counts)
         self._offerings = Offerings(self.counts)
+        self._reorganisations, self._must_wait = Reorganisations(self.counts), False
         close_out = SimpleNamespace(must_sign=RULES[CloseOutRepos].must_sign, execute=self._close_out)
         self._rules = {**RULES, CloseOutRepos: close_out}
         self._handlers = {kind: partial(self._run, kind, handler) for kind, handler in agenda.HANDLERS.items()}
         self._findings: list[str] = []
 
     @contextmanager
-    def watching(self, version: core.Version, time_ms: int, spots: Mapping[Spot, int]) -> Iterator[None]:
-        """Follow the tasks and close-outs of one execution of a block. ``spots`` are the holdings in ``version``."""
+    def watching(self, version: core.Version, time_ms: int) -> Iterator[None]:
+        """Follow the tasks and close-outs of one execution of a block."""
         self.ran.clear()
         self.has_runs = False
-        self._income.take_registers(time_ms, Books(version), spots, self._debts.open.values())
-        self._customers.take_registers(time_ms, Books(version))
-        saved = agenda.HANDLERS, transition.RULES
-        agenda.HANDLERS, transition.RULES = self._handlers, self._rules
+        self._take_registers(time_ms, Books(version))
+        saved = agenda.HANDLERS, transition.RULES, agenda.must_wait
+        # The assets that a task has read decide whether it waits, and the books read more of them.
+        agenda.HANDLERS, transition.RULES, agenda.must_wait = self._handlers, self._rules, lambda _: self._must_wait
         try:
             yield
         finally:
-            agenda.HANDLERS, transition.RULES = saved
+            agenda.HANDLERS, transition.RULES, agenda.must_wait = saved
+
+    def _take_registers(self, time_ms: int, books: Books) -> None:
+        def has_ended(row: ActionRow) -> bool:
+            return row.record_ms <= time_ms and not self._reorganisations.holds_back(row.terms.asset, row.record_ms)
+
+        self._income.take_registers(time_ms, books, has_ended, self._debts.open.values())
+        self._customers.take_registers(books, has_ended)
 
     def _run(self, kind: DueKind, handler: Handler, books: TaskBooks, place: BlockContext, reference: bytes) -> int:
         self.ran.append(kind)
         before = _snapshot(books)
         books.uses_core = False
-        cost = handler(books, place, reference)
+        try:
+            cost = handler(books, place, reference)
+        finally:
+            self._must_wait = must_wait(books)
+        if self._must_wait:
+            self.counts["reorganisations: tasks that were postponed"] += 1
+            return cost
         self.has_runs |= books.has_runs
         was, changes, written = self._debts.open, [], books.mark()
         if written.get(Obligation.table):
@@ -95,6 +112,9 @@ class Auditor:
                 self._findings += book.task(task)
             if place.rules_version >= 5:
                 self._findings += self._repos.task(task)
+            self._findings += self._reorganisations.task(task)
+            if kind is DueKind.REORGANISE:  # It may release record dates.
+                self._take_registers(place.time_ms, books)
         return cost
 
     def _close_out(self, books: Books, operation: CloseOutRepos, place: BlockContext) -> None:
@@ -102,7 +122,7 @@ class Auditor:
         RULES[CloseOutRepos].execute(books, operation, place)
         changes = differences(dict(before.rows(Obligation)), dict(books.rows(Obligation)))
         movements = [each for each in books.told[told:] if isinstance(each, Movement)]
-        if place.rules_version >= 5:
+        if place.rules_version >= 5 and not books.assets_read(AssetFlag.CLOSED):
             with self._containing():
                 task = Task(None, b"", place.time_ms, before, books, movements, changes, {})
                 self._findings += self._repos.close_out(operation, task)
@@ -142,6 +162,7 @@ class Auditor:
         for book in (self._debts, self._income, self._penalties, self._customers, self._exchange):
             self._findings += book.block(block)
         self._findings += self._ballots.block(block)
+        self._findings += self._reorganisations.block(block)
         self._findings += self._board.block(block)
         self._findings += self._offerings.block(block)
         found, self._findings = self._findings, []

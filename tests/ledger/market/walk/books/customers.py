@@ -6,7 +6,7 @@ Those are an allocation, a redemption, a payment for the customer, porting, and 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field, replace
 
 from p2pledger.ledger.books import Books
@@ -38,9 +38,9 @@ class Customers:
     expected: Counter[Share] = field(default_factory=Counter)
     """The changes of shares that the tasks of this block explain."""
 
-    def take_registers(self, time_ms: int, books: Books) -> None:
-        """Before a block: note the customers' entitlements for each record date that has ended."""
-        for identifier in [each for each, row in self.announced.items() if row.record_ms <= time_ms]:
+    def take_registers(self, books: Books, has_ended: Callable[[ActionRow], bool]) -> None:
+        """Note the customers' entitlements for each record date that has ended."""
+        for identifier in [each for each, row in self.announced.items() if has_ended(row)]:
             terms = self.announced.pop(identifier).terms
             shares = [(_share(key), row.amount) for key, row in books.rows(Beneficiary) if key[48:] != NOBODY]
             self.lacking[identifier] = Counter(
@@ -52,6 +52,8 @@ class Customers:
         for row, change in task.debts:
             owed[row.creditor, row.asset, row.customer] += change if row.customer else 0
         self.expected.update(got)
+        if task.kind is DueKind.REORGANISE:  # It has books of its own.
+            return
         got.update(owed)
         if task.kind is DueKind.PAY_HOLDERS:
             row = task.after.row(ActionRow, ActionRow.key(task.reference))
@@ -79,7 +81,7 @@ class Customers:
 
     def block(self, block: Block) -> Iterator[str]:
         for key, _, row in block.changed(ActionRow):
-            if row and row.is_for_vote:
+            if row and (row.is_for_vote or row.terms.kind is ActionKind.REORGANISATION):
                 continue
             if row and row.status is ActionStatus.ANNOUNCED and row.terms.kind is not ActionKind.REDEMPTION:
                 self.announced[key[1:33]] = row

@@ -8,7 +8,7 @@ money that it received, plus the debts to it that arose from the action, less it
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from fractions import Fraction
 from math import floor
@@ -22,11 +22,11 @@ from p2pledger.ledger.market.features.settlement.market_claims import LateLeg
 from p2pledger.ledger.market.features.settlement.rows import InstructionRow, LegRow, Settlement
 from p2pledger.ledger.market.holdings.due import DueKind
 from p2pledger.ledger.market.holdings.movement import Cause
+from p2pledger.ledger.tables import Holding
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, Rounding
 from p2pledger.primitives.text.rates import BILLION, NO_RATE
 from tests.ledger.market.market_world import DAY_MS
 from tests.ledger.market.walk.books.records import Block, Task, name
-from tests.ledger.market.walk.ways import Spot
 
 _MAX_WAIT_MS = 35 * DAY_MS
 _MAX_BLOCKS = 20
@@ -72,19 +72,17 @@ class Income:
     actions: dict[bytes, Distribution] = field(default_factory=dict)
 
     def take_registers(
-        self, time_ms: int, books: Books, spots: Mapping[Spot, int], debts: Iterable[Obligation]
+        self, time_ms: int, books: Books, has_ended: Callable[[ActionRow], bool], debts: Iterable[Obligation]
     ) -> None:
-        """Before a block: note the holders for each record date that has ended."""
+        """Note the holders for each record date that has ended."""
         for action in self.actions.values():
             row = action.row
-            if action.holders is not None or row.record_ms > time_ms:
+            if action.holders is not None or not has_ended(row):
                 continue
             action.holders, action.unsettled_ms = Counter(), max(row.pay_ms, time_ms)
             if row.terms.kind is ActionKind.REDEMPTION:  # Its holders are those who surrender units.
                 continue
-            for (asset, who, _, _), units in spots.items():
-                if asset == row.terms.asset:
-                    action.holders[who] += units
+            action.holders.update({key[16:]: each.total for key, each in books.rows(Holding, row.terms.asset)})
             for key, cycle in books.rows(CycleRow):  # An irrevocable cycle counts as paid out.
                 if cycle.phase is Phase.PAYING_OUT:
                     for at, net in books.rows(Net, Net.prefix(key[1:21], row.terms.asset)):
@@ -131,7 +129,7 @@ class Income:
         for key, was, row in block.changed(ActionRow):
             if row is None or row.is_for_vote:  # The books keep a retired one, in case a trade has a claim on it.
                 continue
-            if was is None:
+            if was is None and row.terms.kind is not ActionKind.REORGANISATION:
                 self.actions[key[1:33]] = Distribution(row)
             if row.status is ActionStatus.WITHDRAWN:
                 self.actions.pop(key[1:33], None)
@@ -166,7 +164,7 @@ class Income:
             terms = action.row.terms
             if terms.asset != leg.asset or terms.kind is ActionKind.REDEMPTION:
                 continue
-            if terms.kind is ActionKind.DIVIDEND:
+            if terms.kind in (ActionKind.DIVIDEND, ActionKind.RIGHTS):
                 is_buyers = trade.trade_day < terms.first_ex_day
             else:
                 is_buyers = not is_recorded or trade.settle_day <= terms.record_day

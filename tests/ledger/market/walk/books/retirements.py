@@ -29,13 +29,25 @@ from p2pledger.primitives.market.instructions import Instruct
 from p2pledger.primitives.market.links import Cross
 from p2pledger.primitives.market.money import PayAcross
 from p2pledger.primitives.market.orders import Order
+from p2pledger.primitives.market.reorganisations import AnnounceReorganisation
 from p2pledger.primitives.market.repos import OpenRepo
 from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason
 from p2pledger.primitives.schema.forms import Operation
 from tests.ledger.market.lifetimes import RETIRING, kind_of
 from tests.ledger.market.market_world import DAY_MS
 
-_RECORDED = Instruct | PayAcross | Cross | OpenEscrow | Order | AgreeContract | AnnounceAction | CallVote | OpenRepo
+_RECORDED = (
+    Instruct
+    | PayAcross
+    | Cross
+    | OpenEscrow
+    | Order
+    | AgreeContract
+    | AnnounceAction
+    | AnnounceReorganisation
+    | CallVote
+    | OpenRepo
+)
 _OF_RETENTION = Reason.RETIRED, Reason.BEFORE_WINDOW, Reason.IDENTIFIER_USED
 _COMPARED = Table.HOLDINGS, Table.LOCKS, Table.ENCUMBRANCES, Table.OBLIGATIONS, Table.BENEFICIARIES
 
