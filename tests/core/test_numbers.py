@@ -11,6 +11,7 @@ from p2pledger.ledger.containment import BULK_OPERATIONS
 from p2pledger.ledger.market.conditions.corporate_actions import ClaimDays, Entitled, MarketClaim
 from p2pledger.ledger.market.conditions.markets import MarketRow, Member
 from p2pledger.ledger.market.conditions.permissions import Flagging
+from p2pledger.ledger.market.conditions.reorganisations import Converting, Reorganised
 from p2pledger.ledger.market.conditions.retired import Horizon, RetiredIds
 from p2pledger.ledger.market.features.exchange import order_rules, rows, uncrossing
 from p2pledger.ledger.market.features.netting import cycles
@@ -68,6 +69,8 @@ def rendered() -> str:
         "MOST_NEIGHBOURS": MOST_NEIGHBOURS,
         "SETTLEMENT_RULES": RULES_VERSION,
         "CLAIM_DAYS": ClaimDays.kind,
+        "ACTIONS_CONVERTING": Converting.kind,
+        "ACTIONS_REORGANISED": Reorganised.kind,
     }
     netting = {
         "NETTING_MARKET": MarketRow.kind,

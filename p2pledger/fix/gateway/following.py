@@ -46,6 +46,7 @@ _EXEC_TYPES: Final = {"accepted": NEW, "replaced": REPLACED, "fill": TRADE, "can
 _LIQUIDITY: Final = {"resting": 1, "incoming": 2, "auction": 4}
 _TIMES_IN_FORCE: Final = {kind: text for text, kind in TIMES_IN_FORCE.items() if text != GOOD_TILL_DATE}
 _LAST_MS: Final = int(datetime(9999, 12, 31, tzinfo=UTC).timestamp()) * 1_000
+_CORPORATE_ACTION: Final = 0
 _BY_VENUE: Final = 8
 _BY_OTHERS: Final = 99
 """Values of ExecRestatementReason (378)."""
@@ -124,6 +125,8 @@ class Follower:
         order.text = ""
         if kind == CANCELED and request is None:
             more[Tag.ExecRestatementReason] = _BY_OTHERS if execution.cancelled_by == "owner" else _BY_VENUE
+            if execution.reason == Reason.REGISTER_CLOSED.title:
+                more[Tag.ExecRestatementReason] = _CORPORATE_ACTION
             order.text = wire_text(_why_cancelled(execution))
         order.terms, order.account = packed(terms), account
         _advance(order, execution)

@@ -44,6 +44,7 @@ _CAUSES: Final[Mapping[int, Cause]] = {
     Reason.UNKNOWN_ASSET: Cause.INSTRUMENT,
     Reason.BOOK_CLOSED: Cause.CLOSED,
     Reason.INACTIVE: Cause.CLOSED,
+    Reason.REGISTER_CLOSED: Cause.CLOSED,
     Reason.VENUE_OFF: Cause.CLOSED,
     Reason.INSUFFICIENT_FREE: Cause.LIMIT,
     Reason.OVER_LIMIT: Cause.LIMIT,

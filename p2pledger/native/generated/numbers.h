@@ -58,6 +58,7 @@ enum {
     GATE_EXPELLED_KEEPERS_YIELD = 5,
     GATE_FREE_VOTES = 5,
     GATE_NOVATIONS_STATE_CHANGED_TERMS = 5,
+    GATE_TRADES_FOLLOW_REDEMPTION = 5,
     GATE_OFFERS_KEEP_THEIR_TERMS = 5,
     GATE_RESTRICTED_SHARES = 5,
 };
@@ -455,6 +456,8 @@ enum {
     MOST_NEIGHBOURS = 32,
     SETTLEMENT_RULES = 1,
     CLAIM_DAYS = 6,
+    ACTIONS_CONVERTING = 21,
+    ACTIONS_REORGANISED = 23,
 };
 
 /* The roles of parties by their numbers, as table PARTIES writes them. */

@@ -35,6 +35,28 @@ static int read_kind(const struct p2l_state *state, const uint8_t *asset, uint64
            p2l_read_uint(&reader, kind);
 }
 
+/* Whether a trade date is after the record dates of all reorganisations of a security. */
+static int has_present_units(const struct p2l_state *state, const uint8_t *asset, uint64_t trade_day)
+{
+    uint8_t prefix[1 + 16] = {ACTIONS_REORGANISED};
+    struct p2l_cursor cursor;
+    struct p2l_span key, row;
+    memcpy(prefix + 1, asset, 16);
+    p2l_cursor_open(&cursor, state, CORPORATE_ACTIONS, prefix, sizeof prefix, NULL);
+    while (p2l_cursor_next(&cursor, &key, &row)) {
+        struct p2l_reader reader = p2l_reader_over(row);
+        uint64_t count, record_day;
+        if (!p2l_read_versioned(&reader, 3) || !p2l_read_array(&reader, &count))
+            return 0;
+        for (int field = 0; field < 4; field++) /* by, salt, kind and asset */
+            if (!p2l_skip_value(&reader, 1))
+                return 0;
+        if (!p2l_read_uint(&reader, &record_day) || trade_day <= record_day)
+            return 0;
+    }
+    return 1;
+}
+
 /* The legs of an instruction with the kinds of their assets: their number, or -1 if that is not for this path. */
 static int read_legs(const struct p2l_state *state, const uint8_t id[32], struct p2l_leg legs[P2L_LEGS_MAX],
                      uint64_t kinds[P2L_LEGS_MAX])
@@ -131,6 +153,7 @@ static int take_legs(struct p2l_dealings *dealings, struct p2l_instruction *row,
         if (!p2l_leg_read(&reader, leg) || leg->amount == 0 || memcmp(leg->giver, leg->taker, 32) == 0 ||
             !may_trade(journal->state, leg->giver) || !may_trade(journal->state, leg->taker) ||
             !read_kind(journal->state, leg->asset, &kinds[i]) ||
+            (kinds[i] == KIND_SECURITY && !has_present_units(journal->state, leg->asset, row->trade_day)) ||
             (from_venue && !venue_may(dealings, row->by, leg, kinds[i])) ||
             !p2l_leg_write(journal, row->id, i, leg) || !add_giver(journal, row, leg->giver, from_venue))
             return 0;
@@ -339,6 +362,17 @@ static int strike(struct p2l_journal *journal, const struct p2l_instruction *row
            p2l_matching_strike(journal, row->id, &mine);
 }
 
+/* Whether an asset of the instruction may be in the middle of its conversion. */
+static int may_be_converting(const struct p2l_state *state, const uint8_t id[32])
+{
+    static const uint8_t KEY[81] = {ACTIONS_CONVERTING};
+    struct p2l_leg legs[P2L_LEGS_MAX];
+    uint64_t kinds[P2L_LEGS_MAX];
+    struct p2l_span row;
+    return p2l_state_width(state, CORPORATE_ACTIONS) == sizeof KEY && p2l_state_get(state, CORPORATE_ACTIONS, KEY, &row) &&
+           read_legs(state, id, legs, kinds) < 0;
+}
+
 int p2l_affirm(struct p2l_dealings *dealings, const struct p2l_affirm *operation)
 {
     struct p2l_journal *journal = &dealings->journal;
@@ -362,7 +396,8 @@ int p2l_affirm(struct p2l_dealings *dealings, const struct p2l_affirm *operation
         return 0;
     if (said.affirmed)
         return 1;
-    if ((row.matched != MATCHED && !may_trade(journal->state, row.by)) || p2l_names_defaulter(dealings, &row))
+    if ((row.matched != MATCHED && !may_trade(journal->state, row.by)) || p2l_names_defaulter(dealings, &row) ||
+        may_be_converting(journal->state, row.id))
         return 0;
     said.affirmed = 1;
     row.affirmed++;

@@ -93,6 +93,7 @@ class Gate(Enum):
     EXPELLED_KEEPERS_YIELD = 5, "An expelled keeper can neither end a link nor open a closed network."
     FREE_VOTES = 5, "A voter that cannot pay the fee proposes, votes and withdraws a proposal without one."
     NOVATIONS_STATE_CHANGED_TERMS = 5, "A repo whose terms have changed is novated only with stated terms."
+    TRADES_FOLLOW_REDEMPTION = 5, "An unsettled trade in a redeemed bond delivers the redemption money."
     OFFERS_KEEP_THEIR_TERMS = 5, "An ended offer's identifier takes no other terms on that UTC day or the next."
     RESTRICTED_SHARES = 5, "A company may restrict its shares, which then change hands only by a sale or a drag-along."
 

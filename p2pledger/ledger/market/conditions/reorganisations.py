@@ -16,6 +16,7 @@ One asset converts at a time. ``features/corporate_actions/reorganising.py`` has
 
 from __future__ import annotations
 
+from collections import Counter
 from fractions import Fraction
 from hashlib import sha256
 from typing import ClassVar, Final, NamedTuple
@@ -147,6 +148,11 @@ class Change:
         return self.terms.kind in (ReorganisationKind.SPLIT, ReorganisationKind.STOCK_DIVIDEND)
 
     @property
+    def title(self) -> str:
+        """Its name in reasons, such as ``split of US0378331005@CSDC``."""
+        return f"{self.terms.kind.name.lower().replace('_', ' ')} of {asset_text(self.asset)}"
+
+    @property
     def is_mandatory(self) -> bool:
         return self.terms.is_mandatory
 
@@ -167,10 +173,10 @@ class Change:
                 credits.append(Credit(self.terms.money, int(fraction * price), fraction, outturn))
         return credits
 
-    def outturn(self, units: int) -> dict[bytes, int]:
+    def outturn(self, units: int, called: int | None = None) -> dict[bytes, int]:
         """Return what replaces a claim to so many units, by asset, the asset itself first. Zeros are left out."""
         found: dict[bytes, int] = {}
-        for asset, amount, *_ in self.credits(units):
+        for asset, amount, *_ in self.credits(units, called):
             if amount:
                 found[asset] = found.get(asset, 0) + amount
         return found
@@ -196,6 +202,23 @@ def changes_since(books: Books, asset: bytes, time_ms: int = 0) -> list[Change]:
     """Return the mandatory reorganisations of an asset whose record dates ended after a time, oldest first."""
     rows = books.rows(Reorganised, Reorganised.prefix(asset), Reorganised.key(asset, time_ms.to_bytes(8, "big")))
     return [Change(books, row.terms, row.circulating) for _, row in rows]
+
+
+def outturn_since(books: Books, asset: bytes, units: int, time_ms: int) -> Counter[bytes]:
+    """Return what a claim to so many units at a past time has become, by asset."""
+    amounts, waiting = Counter[bytes](), {(time_ms, asset): units}
+    while waiting:
+        time_ms, asset = min(waiting)
+        units = waiting.pop((time_ms, asset))
+        require_asset(books, asset)
+        after = Reorganised.key(asset, time_ms.to_bytes(8, "big"))
+        if (found := next(books.rows(Reorganised, Reorganised.prefix(asset), after), None)) is None:
+            amounts[asset] += units
+            continue
+        record_ms = int.from_bytes(found[0][17:25], "big")
+        for each, amount in Change(books, found[1].terms, found[1].circulating).outturn(units).items():
+            waiting[record_ms, each] = waiting.get((record_ms, each), 0) + amount
+    return amounts
 
 
 def converting_asset(books: Books) -> bytes:

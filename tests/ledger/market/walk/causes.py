@@ -29,7 +29,6 @@ MONEY_ONLY = {
     "penalty",
     "coupon",
     "dividend",
-    "market_claim",
     "interbank_payment",
     "repo_income",
 }

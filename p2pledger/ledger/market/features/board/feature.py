@@ -8,6 +8,7 @@ from p2pledger.ledger.market.conditions.postings import Listed, Negotiation, Pos
 from p2pledger.ledger.market.feature import Feature, NotApplicable, View
 from p2pledger.ledger.market.features.board import views
 from p2pledger.ledger.market.features.board.invariants import check_board
+from p2pledger.ledger.market.features.board.reorganisation import FOLLOWERS
 from p2pledger.ledger.market.features.board.rules import RULES, expire_posting
 from p2pledger.ledger.market.features.offers.causes import CAUSES
 from p2pledger.ledger.market.holdings.due import DueKind
@@ -34,4 +35,5 @@ BOARD: Final = Feature(
     exposure=_UNTIL_ACCEPTED,
     cash_ladder=_UNTIL_ACCEPTED,
     retention=NotApplicable("a posting is deleted when it is filled, declined, withdrawn or expired"),
+    reorganisation=FOLLOWERS,
 )

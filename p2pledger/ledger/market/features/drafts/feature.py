@@ -10,6 +10,7 @@ from p2pledger.ledger.market.feature import (
     View,
 )
 from p2pledger.ledger.market.features.drafts import rules, views
+from p2pledger.ledger.market.features.drafts.reorganisation import FOLLOWERS
 from p2pledger.ledger.market.holdings.due import DueKind
 from p2pledger.ledger.market.lookup import must_sign
 from p2pledger.ledger.market.reading.readers import Tells
@@ -37,4 +38,5 @@ DRAFTS: Final = Feature(
     exposure=_NO_UNITS,
     cash_ladder=_NO_UNITS,
     retention=NotApplicable("a draft deletes itself a week after its deadline"),
+    reorganisation=FOLLOWERS,
 )

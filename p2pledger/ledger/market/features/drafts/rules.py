@@ -18,6 +18,7 @@ from typing import Any, ClassVar, Final
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions import permissions
 from p2pledger.ledger.market.conditions.parties import holder_of, require_party
+from p2pledger.ledger.market.conditions.reorganisations import converting_asset, register_closed
 from p2pledger.ledger.market.holdings.due import DueKind, schedule, unschedule
 from p2pledger.ledger.rule import BlockContext, Refused, Rule, require_account
 from p2pledger.ledger.tables import PartRow, Table
@@ -34,6 +35,8 @@ from p2pledger.primitives.market.drafts import (
     SignDraft,
     encoded,
 )
+from p2pledger.primitives.market.links import AgreeLink
+from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import Operation
 from p2pledger.primitives.text.dates import DAY_MS
@@ -143,8 +146,8 @@ class PostDraftRule:
     needs       a deadline within 30 days; well-formed operations in force, of at most 32,768 bytes together, none of
                 them about drafts; 1 to 16 accounts that must sign them; fewer than 256 open drafts of the party
     changes     a new draft without signatures; its expiry is scheduled
-    refuses     not_permitted, unknown_party, identifier_used, bad_draft, unknown_account, and any refusal that arises
-                in determining the operations' signers
+    refuses     not_permitted, unknown_party, identifier_used, bad_draft, unknown_account, register_closed, and any
+                refusal that arises in determining the operations' signers
     """
 
     def __init__(self, must_sign: _MustSign) -> None:
@@ -170,6 +173,8 @@ class PostDraftRule:
             raise Refused(Reason.BAD_DRAFT, f"a draft asks 1 to {_MOST_ASKED} accounts")
         party, codes = holder_of(books, by), tuple([each.code for each in operations])
         row = DraftRow(by, party, operation.salt, operation.operations, codes, expires_ms, asked, (0,) * len(asked))
+        if (converting := converting_asset(books)) and names_asset(row, converting):
+            raise register_closed(converting)
         _count(books, party, 1)
         for account in row.concerned:
             require_account(books, account)
@@ -267,6 +272,20 @@ def expire_draft(books: Books, place: BlockContext, reference: bytes) -> int:
     for account in row.concerned:
         books.put(AccountDraft, AccountDraft.key(account, reference), None)
     return 1
+
+
+def names_asset(row: DraftRow, asset: bytes) -> bool:
+    """Return whether an open draft names an asset, in a field, in a contract's terms or in a link from its register."""
+    names = asset, asset_text(asset).encode()
+    return any(
+        any(name in data for name in names) or (code == AgreeLink.code and asset[:12] in data and asset[12:] in data)
+        for data, code in zip(row.operations, row.codes, strict=False)
+    )
+
+
+def void_draft(books: Books, place: BlockContext, identifier: bytes, row: DraftRow, reason: str) -> None:
+    """Let an open draft expire at once."""
+    _end(books, place, identifier, replace(row, status=DraftStatus.EXPIRED, reason=f"void after the {reason}"))
 
 
 def _require(books: Books, identifier: bytes) -> DraftRow:

@@ -11,6 +11,7 @@ from p2pledger.ledger.market.features.exchange.invariants import check_books, ch
 from p2pledger.ledger.market.features.exchange.matching import expire_order, withdraw_for_order
 from p2pledger.ledger.market.features.exchange.order_rules import CancelTradingOrderRule, EnterTradingOrderRule
 from p2pledger.ledger.market.features.exchange.phases import delist_books, follow_timetable
+from p2pledger.ledger.market.features.exchange.reorganisation import FOLLOWERS
 from p2pledger.ledger.market.features.exchange.uncrossing import uncross_book
 from p2pledger.ledger.market.features.exchange.venue_rules import (
     AdmitTraderRule,
@@ -89,4 +90,5 @@ EXCHANGE: Final = Feature(
     exposure=NotApplicable("both legs of a fill move at once, so nobody is ever owed anything"),
     cash_ladder=NotApplicable("an open order promises no payment on any date, and a bid's reserve is not free money"),
     retention=NotApplicable("a finished order is deleted after the next UTC day, and a delisted book after 31 days"),
+    reorganisation=FOLLOWERS,
 )

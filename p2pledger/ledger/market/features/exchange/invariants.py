@@ -25,7 +25,7 @@ from p2pledger.ledger.market.features.exchange.rows import (
     ticker_of,
 )
 from p2pledger.ledger.market.holdings.buckets import Bucket, Spot, amount_in
-from p2pledger.ledger.market.holdings.due import Due, DueKind, Parked, is_scheduled
+from p2pledger.ledger.market.holdings.due import Due, DueKind, Parked, Postponed, is_scheduled
 from p2pledger.primitives.market.trading import BookPhase, Side, TimeInForce
 
 
@@ -66,7 +66,10 @@ def check_orders(state: Readable) -> Iterator[str]:
 def check_books(state: Readable) -> Iterator[str]:
     """Check that a book's work is scheduled, and that a book without work needs none."""
     books = Books(state)
-    tasks = [*(key for key, _ in books.rows(Due)), *(key[1:42] for key, _ in books.rows(Parked))]
+    tasks = [
+        *(key for key, _ in books.rows(Due)),
+        *(key[1:42] for kind in (Parked, Postponed) for key, _ in books.rows(kind)),
+    ]
     waiting = {key[9:] for key in tasks if key[8] == DueKind.UNCROSS_BOOK}
     for key, row in books.rows(BookRow):
         identifier, name, is_delisted = key[1:33], f"book {row.symbol}", row.phase is BookPhase.DELISTED

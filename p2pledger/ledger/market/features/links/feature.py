@@ -10,6 +10,7 @@ from p2pledger.ledger.market.feature import (
 )
 from p2pledger.ledger.market.features.links import indexes
 from p2pledger.ledger.market.features.links.causes import CAUSES
+from p2pledger.ledger.market.features.links.reorganisation import FOLLOWERS
 from p2pledger.ledger.market.features.links.retention import RETENTIONS
 from p2pledger.ledger.market.features.links.rules import RULES, Crossing, Link, RetiredCrossings, check_registers
 from p2pledger.ledger.tables import Flow
@@ -30,4 +31,5 @@ LINKS: Final = Feature(
     exposure=_IMMEDIATE,
     cash_ladder=_IMMEDIATE,
     retention=RETENTIONS,
+    reorganisation=FOLLOWERS,
 )

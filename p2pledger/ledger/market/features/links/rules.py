@@ -18,17 +18,19 @@ and that each outflow has exactly one inflow.
 
 from __future__ import annotations
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping
+from fractions import Fraction
 from itertools import chain
 from types import MappingProxyType
-from typing import Any, ClassVar, Final
+from typing import Annotated, Any, ClassVar, Final
 
 from p2pledger.ledger.books import Books, Readable
 from p2pledger.ledger.market.conditions import permissions
 from p2pledger.ledger.market.conditions.instruments import holds_until, is_mirror
 from p2pledger.ledger.market.conditions.membership import require_unexpelled
 from p2pledger.ledger.market.conditions.parties import holder_of
+from p2pledger.ledger.market.conditions.reorganisations import changes_since
 from p2pledger.ledger.market.conditions.retired import require_not_retired
 from p2pledger.ledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.ledger.market.holdings.movement import Cause, Movement
@@ -41,9 +43,10 @@ from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.links import AgreeLink, Cross, EndLink
+from p2pledger.primitives.market.reorganisations import ReorganisationKind
 from p2pledger.primitives.names import isin_is_valid
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.forms import Operation, since
 
 __all__ = [
     "RULES",
@@ -71,6 +74,14 @@ class Link(TableRow):
     until_ms: int
     is_open: bool
     crossed: int = 0
+    crossed_before: Annotated[int, since(5)] = 0
+    restated: Annotated[int, since(5)] = 0
+    """``crossed_before`` had crossed up to the source's last split, and these are so many of the present units."""
+
+    @property
+    def used(self) -> int:
+        """All that has crossed, in the present units."""
+        return self.restated + self.crossed - self.crossed_before
 
 
 @dataclass(frozen=True, slots=True)
@@ -142,9 +153,9 @@ class AgreeLinkRule:
             actor = _depository(books, register)
             permissions.require(books, place, actor, operation.code, register=register, amount=operation.limit)
         key = link_key(source, target, instrument)
-        present = books.row(Link, key)
-        crossed = 0 if present is None else present.crossed
-        books.put(Link, key, Link(operation.limit, operation.until_ms, True, crossed))
+        books.asset(instrument + source)  # The limit is in its units, so its register must be open.
+        present = books.row(Link, key) or Link(0, 0, False)
+        books.put(Link, key, replace(present, limit=operation.limit, until_ms=operation.until_ms, is_open=True))
 
 
 class EndLinkRule:
@@ -180,8 +191,8 @@ class CrossRule:
 
     who may     the owner, under a standing link for this instrument and direction
     signed by   account
-    needs       the asset in both registers, with the same precision and issuer, and a mirror in neither; an active link
-                with room under its limit; enough free units
+    needs       the asset in both registers, with the same precision, issuer, splits and spin-offs, and a mirror in
+                neither; an active link with room under its limit; enough free units
     changes     the free units move between the registers; the outgoing total of one and the incoming total of the other
                 increase; the transfer is recorded
     refuses     zero_amount, unknown_asset, no_link, is_mirror, above_link_limit, identifier_used, not_permitted,
@@ -202,14 +213,16 @@ class CrossRule:
             raise Refused(Reason.NO_LINK, _link_text(source_register, target_register))
         if (here.kind, here.decimals) != (there.kind, there.decimals):
             raise Refused(Reason.NO_LINK, "the registers count in different units")
+        if _unit_of(books, asset) != _unit_of(books, target):
+            raise Refused(Reason.NO_LINK, "a reorganisation has reached only one of the registers")
         if holder_of(books, here.issuer) != holder_of(books, there.issuer):
             # Else who issues in the one register would make units of another's instrument in the other one.
             raise Refused(Reason.NO_LINK, "the registers name different issuers")
         if is_mirror(books, asset) or is_mirror(books, target):
             raise Refused(Reason.IS_MIRROR, f"a mirror of {asset[:12].decode('ascii', 'replace')}")
         back = books.row(Link, link_key(target_register, source_register, instrument))
-        came_back = 0 if back is None else back.crossed
-        if link.crossed + amount > min(U64_MAX, link.limit + came_back):
+        came_back = 0 if back is None else back.used
+        if link.crossed + amount > U64_MAX or link.used + amount > link.limit + came_back:
             raise Refused(Reason.ABOVE_LINK_LIMIT, _link_text(source_register, target_register))
         if books.row(Crossing, operation.id) is not None:
             raise Refused(Reason.IDENTIFIER_USED)
@@ -222,6 +235,17 @@ class CrossRule:
         books.put(Link, key, replace(link, crossed=link.crossed + amount))
         crossing = Crossing(account, asset, target, amount, place.height, place.time_ms)
         books.put(Crossing, operation.id, crossing)
+
+
+def _unit_of(books: Books, asset: bytes) -> tuple[Fraction, Counter[bytes]]:
+    """Return how many units an original one has become in a register, and the instruments spun off from it."""
+    size, spun_off = Fraction(1), Counter[bytes]()
+    for change in changes_since(books, asset):
+        if change.is_rescaling:
+            size *= change.kept
+        elif change.terms.kind is ReorganisationKind.SPIN_OFF:
+            spun_off.update(part.asset[:12] for part in change.parts)
+    return size, spun_off
 
 
 def _link_text(source: bytes, target: bytes) -> str:

@@ -171,7 +171,7 @@ def _settles_committed(cycle: Cycle, trade: Trade) -> bool:
 def _is_stopped_by_a_side(cycle: Cycle, judged: BlockContext, trade: Trade) -> bool:
     """Whether a guaranteed trade is in order, except that a member holds it back or is under an order."""
     books, row = cycle.books, trade.row
-    if not is_guaranteed(books, cycle.market, trade.legs):
+    if not is_guaranteed(books, cycle.market, trade):
         return False
     givers = dict.fromkeys(leg.giver for leg in trade.legs)
     said = [books.row(AffirmationRow, affirmation_key(trade.identifier, giver)) for giver in givers]

@@ -28,6 +28,7 @@ from p2pledger.ledger.market.conditions.calendars import require_calendar
 from p2pledger.ledger.market.conditions.corporate_actions import RecordDay, require_action
 from p2pledger.ledger.market.conditions.markets import MarketRow, market_key_of, market_of, next_cycle_ms
 from p2pledger.ledger.market.conditions.omnibus import in_proportion
+from p2pledger.ledger.market.conditions.reorganisations import Converting
 from p2pledger.ledger.market.features.netting.admission import as_locked, gather, settle_against_cap, withdraw_promises
 from p2pledger.ledger.market.features.netting.cover import Prices, add_debt, debt_of, share_cover
 from p2pledger.ledger.market.features.netting.cycles import Cycle, CycleRow, Entry, Net, Phase, cycle_id
@@ -97,6 +98,9 @@ def close_out_member(books: Books, place: BlockContext, reference: bytes) -> int
     default = require_default(books, reference)
     market = market_of(books, default.market)
     assert market is not None, "the state is broken: a default has no market"
+    if books.row(Converting, Converting.key()) is not None:  # The queue lacks the trades that are postponed.
+        schedule(books, place.time_ms + 1_000, DueKind.DEFAULT, reference)
+        return 1
     cycle = Cycle(books, place, market)
     if not cycle.is_closing and cycle.net(market.money + default.account).net:
         if cycle.is_held():

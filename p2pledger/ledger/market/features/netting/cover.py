@@ -21,11 +21,12 @@ from p2pledger.ledger.market.conditions.omnibus import in_proportion
 from p2pledger.ledger.market.conditions.orders import OrderRow, attachments_of
 from p2pledger.ledger.market.conditions.parties import holder_of
 from p2pledger.ledger.market.conditions.published import Published
+from p2pledger.ledger.market.conditions.reorganisations import converting_asset
 from p2pledger.ledger.market.conditions.valuation import Valuation
 from p2pledger.ledger.market.holdings.buckets import FREE_SPOT, amount_in
 from p2pledger.ledger.market.holdings.movement import Cause, Movement
 from p2pledger.ledger.market.move import move
-from p2pledger.ledger.rule import BlockContext, Refused
+from p2pledger.ledger.rule import BlockContext, Refused, require_asset
 from p2pledger.ledger.tables import PartRow, Table
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
@@ -67,6 +68,16 @@ class Debt(PartRow):
         return max(0, self.balance)
 
 
+@dataclass(frozen=True, slots=True)
+class CoverOutturn(PartRow):
+    """Under a market and an asset that a reorganisation has put into its cover. No more of it can be posted."""
+
+    table: ClassVar[Table] = Table.SHARED
+    kind: ClassVar[int] = 202
+
+    haircut: int
+
+
 def debt_of(books: Books, market: MarketRow, debtor: bytes, creditor: bytes) -> Debt:
     return books.row(Debt, Debt.key(market.id, debtor, creditor)) or Debt()
 
@@ -89,10 +100,20 @@ def add_debt(
     books.put(Debt, key, Debt(*[min(each, U64_MAX) for each in (*sums, row.carried, row.carried_gain)]))
 
 
+def haircuts_of(books: Books, market: MarketRow) -> dict[bytes, int]:
+    """Return the haircut of each asset that counts as cover, the money first."""
+    haircuts = {market.money: NO_RATE, **{each.asset: each.haircut for each in market.eligible}}
+    for key, row in books.rows(CoverOutturn, CoverOutturn.prefix(market.id)):
+        haircuts.setdefault(key[17:33], row.haircut)
+    return haircuts
+
+
 def cover_of(books: Books, market: MarketRow, account: bytes) -> list[tuple[bytes, int, int]]:
     """(asset, units, haircut) of what an account has pledged, the money first."""
-    spot = market.cover_spot
-    listed = [(market.money, NO_RATE), *[(each.asset, each.haircut) for each in market.eligible]]
+    spot, haircuts = market.cover_spot, haircuts_of(books, market)
+    if (converting := converting_asset(books)) in haircuts:
+        require_asset(books, converting)  # The spot may hold none of it, and outturns that are not listed yet.
+    listed = haircuts.items()
     return [(asset, units, haircut) for asset, haircut in listed if (units := amount_in(books, asset, account, spot))]
 
 

@@ -13,11 +13,12 @@ from p2pledger.ledger.market.feature import (
 from p2pledger.ledger.market.features.netting import reports, views
 from p2pledger.ledger.market.features.netting.causes import CAUSES
 from p2pledger.ledger.market.features.netting.closing import close_cycle, close_out_member, settle_or_net
-from p2pledger.ledger.market.features.netting.cover import Debt
+from p2pledger.ledger.market.features.netting.cover import CoverOutturn, Debt
 from p2pledger.ledger.market.features.netting.cycles import Brings, CycleRow, Entry, Gives, Net, Short
 from p2pledger.ledger.market.features.netting.defaults import DefaultRow
 from p2pledger.ledger.market.features.netting.guarantees import Guarantee, GuaranteeSum, review_guarantee
 from p2pledger.ledger.market.features.netting.invariants import check_netting
+from p2pledger.ledger.market.features.netting.reorganisation import FOLLOWERS
 from p2pledger.ledger.market.features.netting.retention import RETENTIONS, CycleRemains
 from p2pledger.ledger.market.features.netting.rules import RULES
 from p2pledger.ledger.market.holdings.due import DueKind
@@ -49,6 +50,7 @@ NETTING: Final = Feature(
         Gives,
         Brings,
         Debt,
+        CoverOutturn,
         DefaultRow,
         Guarantee,
         GuaranteeSum,
@@ -84,4 +86,5 @@ NETTING: Final = Feature(
     exposure=reports.exposure,
     cash_ladder=reports.cash_flows,
     retention=RETENTIONS,
+    reorganisation=FOLLOWERS,
 )

@@ -122,7 +122,7 @@ def novate_within_caps(
     Without a published price, a venue's trade counts at its own price. Two members could agree on any price, so their
     own trade is then not guaranteed.
     """
-    if not is_guaranteed(books, market, trade.legs):
+    if not is_guaranteed(books, market, trade):
         return {}
     if not place.has(Gate.GUARANTEE_WITHIN_CAP):
         return novate(books, market, trade)

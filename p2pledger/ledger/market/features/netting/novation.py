@@ -7,7 +7,7 @@ are ordinary instructions: each settles, fails and is recycled independently.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from functools import partial
 from typing import Final, NamedTuple
 
@@ -17,6 +17,7 @@ from p2pledger.ledger.market.conditions.parties import holder_of
 from p2pledger.ledger.market.features.settlement.agreement import close, with_participant
 from p2pledger.ledger.market.features.settlement.credit.usage import pass_credit
 from p2pledger.ledger.market.features.settlement.fails.parts import pass_consent
+from p2pledger.ledger.market.features.settlement.former_legs import FormerLeg, former_legs, put_former_legs
 from p2pledger.ledger.market.features.settlement.rows import (
     AffirmationRow,
     InstructionRow,
@@ -57,11 +58,13 @@ def is_among_members(books: Books, market: MarketRow, legs: Sequence[LegRow]) ->
     return all(leg.giver == market.central_counterparty or member_of(books, market, leg.giver) for leg in legs)
 
 
-def is_guaranteed(books: Books, market: MarketRow, legs: Sequence[LegRow]) -> bool:
+def is_guaranteed(books: Books, market: MarketRow, trade: Trade) -> bool:
     """Whether the central counterparty stands between the sides: members trade securities in the market's money."""
-    central = market.central_counterparty
+    central, legs = market.central_counterparty, trade.legs
     if not central or len(legs) > MOST_NETTED_LEGS or any(central in (leg.giver, leg.taker) for leg in legs):
         return False
+    # A transformation neither ends a guarantee nor gives one.
+    legs = [each.leg for each in former_legs(books, trade.identifier, trade.row) if not each.from_ms] or legs
     kinds = [require_asset(books, leg.asset).kind for leg in legs if leg.asset != market.money]
     return 0 < len(kinds) < len(legs) and AssetKind.MONEY not in kinds and is_among_members(books, market, legs)
 
@@ -69,6 +72,14 @@ def is_guaranteed(books: Books, market: MarketRow, legs: Sequence[LegRow]) -> bo
 def side_id(instruction: bytes, account: bytes) -> bytes:
     """The identifier of the instruction that replaces an account's side of a trade."""
     return object_id(SetNetting.code, account, instruction)
+
+
+def _former_side(former: Sequence[FormerLeg], account: bytes, central: bytes) -> Iterator[FormerLeg]:
+    for each in former:
+        if account == each.leg.giver:
+            yield replace(each, leg=replace(each.leg, taker=central))
+        elif account == each.leg.taker:
+            yield replace(each, leg=replace(each.leg, giver=central))
 
 
 def novate(books: Books, market: MarketRow, trade: Trade, *, own_references: bool = False) -> dict[bytes, Trade]:
@@ -84,6 +95,7 @@ def novate(books: Books, market: MarketRow, trade: Trade, *, own_references: boo
     terms = terms_digest(row.trade_day, row.settle_day, row.calendar)
     pair = books.row(InstructionRow, row.pair) if own_references and row.pair else None
     sides: dict[bytes, Trade] = {}
+    former = former_legs(books, trade.identifier, row)
     for account, legs in legs_by_account.items():
         identifier = side_id(trade.identifier, account)
         said = books.row(AffirmationRow, affirmation_key(trade.identifier, account)) or AffirmationRow()
@@ -115,6 +127,7 @@ def novate(books: Books, market: MarketRow, trade: Trade, *, own_references: boo
         own = [at for at, leg in enumerate(trade.legs) if account in (leg.giver, leg.taker)]
         given = {at: number for number, at in enumerate(own) if legs[number].giver == account}
         pass_credit(books, trade.identifier, row, identifier, given)
+        put_former_legs(books, identifier, _former_side(former, account, central))
         pass_consent(books, trade.identifier, row, account, identifier, account)
         sides[account] = Trade(identifier, side, legs)
     close(books, trade.identifier, row, Processing.CANCELLED, IsoReason.CANS, NOVATED)

@@ -61,7 +61,7 @@ def remove(cycle: Cycle) -> None:
 def _own_side(cycle: Cycle, rank: bytes, account: bytes) -> bytes:
     """The rank of what is removed for an account: of a guaranteed trade only its own side, else the instruction."""
     books, entry = cycle.books, cycle.entry(rank)
-    if not is_guaranteed(books, cycle.market, entry.legs):
+    if not is_guaranteed(books, cycle.market, Trade(rank[8:], require_instruction(books, rank[8:]), entry.legs)):
         return rank
     mark, before = books.mark(), cycle.row
     cycle.return_committed(rank[8:])

@@ -13,12 +13,14 @@ from p2pledger.ledger.market.reading.causes import (
 )
 from p2pledger.primitives.market.business_causes import BusinessCause
 from p2pledger.primitives.market.offers import TakeOffer
+from p2pledger.primitives.market.reorganisations import AnnounceReorganisation
 
 
 def explain(block: ExecutedBlock, movement: Movement, account: bytes) -> Explanation:
     if movement.operation != TakeOffer.code:
         cause = BusinessCause.OFFER_RELEASE if movement.cause is Cause.RETURN else BusinessCause.OFFER_RESERVATION
-        return Explanation(cause, subject=movement.spot.reference)
+        detail = "cancelled for a reorganisation" if movement.operation == AnnounceReorganisation.code else ""
+        return Explanation(cause, detail=detail, subject=movement.spot.reference)
     # Each take is two movements: the price, then the offered units.
     taken = [each for each in block.siblings if each.operation == TakeOffer.code and each.cause is Cause.OWNER]
     at = next(at for at, each in enumerate(taken) if each is movement) // 2 * 2

@@ -13,6 +13,7 @@ from p2pledger.ledger.market.feature import (
 from p2pledger.ledger.market.features.offers.causes import CAUSES
 from p2pledger.ledger.market.features.offers.ended import EndedOffer
 from p2pledger.ledger.market.features.offers.invariants import check_offers
+from p2pledger.ledger.market.features.offers.reorganisation import FOLLOWERS
 from p2pledger.ledger.market.features.offers.rules import RULES, OfferRow, expire_offer, withdraw_for_order
 from p2pledger.ledger.market.holdings.due import DueKind
 from p2pledger.ledger.tables import Table
@@ -37,4 +38,5 @@ OFFERS: Final = Feature(
     exposure=_UNTIL_TAKEN,
     cash_ladder=_UNTIL_TAKEN,
     retention=NotApplicable("an offer is deleted when it is taken, withdrawn or expired, and its terms after a day"),
+    reorganisation=FOLLOWERS,
 )

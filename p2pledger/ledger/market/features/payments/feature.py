@@ -8,6 +8,7 @@ from p2pledger.ledger.market.conditions.money import Attestation, Money
 from p2pledger.ledger.market.feature import (
     Encumbrancer,
     Feature,
+    NotApplicable,
     StatusEvents,
     View,
 )
@@ -39,4 +40,5 @@ PAYMENTS: Final = Feature(
     exposure=reports.exposure,
     cash_ladder=reports.cash_flows,
     retention=RETENTIONS,
+    reorganisation=NotApplicable("money is never reorganised"),
 )

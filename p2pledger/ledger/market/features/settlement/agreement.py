@@ -32,12 +32,14 @@ from p2pledger.ledger.market.conditions.calendars import require_calendar
 from p2pledger.ledger.market.conditions.markets import first_attempt_ms, has_defaulted, market_of
 from p2pledger.ledger.market.conditions.membership import require_unexpelled
 from p2pledger.ledger.market.conditions.parties import holder_of, same_party
+from p2pledger.ledger.market.conditions.reorganisations import changes_since, converting_asset
 from p2pledger.ledger.market.conditions.restrictions import require_deliverable
 from p2pledger.ledger.market.conditions.venues import require_on
 from p2pledger.ledger.market.features.settlement import match_index, matching
 from p2pledger.ledger.market.features.settlement.closures import has_more_time, moved_on
 from p2pledger.ledger.market.features.settlement.credit.usage import free_credit, use_commitments, use_limits
 from p2pledger.ledger.market.features.settlement.fails.outages import extended, note_delay
+from p2pledger.ledger.market.features.settlement.former_legs import forget_former_legs
 from p2pledger.ledger.market.features.settlement.match_index import Search
 from p2pledger.ledger.market.features.settlement.rows import (
     AffirmationRow,
@@ -63,10 +65,12 @@ from p2pledger.ledger.market.holdings.backlog import MIN_PAUSE_MS
 from p2pledger.ledger.market.holdings.due import DueKind, schedule
 from p2pledger.ledger.rule import BlockContext, Refused, require_account, require_asset, shortened
 from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.instructions import Leg, Origin, legs_digest
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.text.dates import DAY_MS
 
 __all__ = [
     "close",
@@ -100,6 +104,8 @@ def take_legs(books: Books, place: BlockContext, identifier: bytes, row: Instruc
                     known.add(account)
             if leg.asset not in kinds:
                 kinds[leg.asset] = require_asset(books, leg.asset).kind
+                if kinds[leg.asset] is AssetKind.SECURITY:
+                    _require_present_units(books, leg.asset, row.trade_day)
                 if from_venue and kinds[leg.asset] is AssetKind.SECURITY:
                     require_on(books, leg.asset, holder_of(books, row.by))
             require_deliverable(books, leg.asset, leg.giver, leg.taker)
@@ -115,6 +121,20 @@ def take_legs(books: Books, place: BlockContext, identifier: bytes, row: Instruc
         _enter(books, place, identifier, row)
     else:
         put_instruction(books, identifier, row)
+
+
+def _require_present_units(books: Books, asset: bytes, trade_day: int) -> None:
+    """Refuse a trade from before a reorganisation: nothing says whether its quantity is old or new."""
+    for change in changes_since(books, asset, min(trade_day * DAY_MS, U64_MAX)):
+        if trade_day <= change.terms.record_day:
+            raise Refused(Reason.BAD_VALUE_DATE, f"traded before the {change.title}")
+
+
+def read_converting_assets(books: Books, identifier: bytes) -> None:
+    """Read an instruction's assets during a conversion, so that no rule counts it half way through."""
+    if converting_asset(books):
+        for leg in legs_of(books, identifier):
+            require_asset(books, leg.asset)
 
 
 def with_participant(
@@ -355,7 +375,9 @@ def close(
     books: Books, identifier: bytes, row: InstructionRow, processing: Processing, reason: IsoReason, rule: str = ""
 ) -> None:
     """Ends an instruction that holds no units: it leaves the queue, and is no longer looked for."""
+    read_converting_assets(books, identifier)
     free_credit(books, identifier, row)
+    forget_former_legs(books, identifier, row)
     if row.processing is Processing.ACCEPTED and row.matched is Matched.UNMATCHED and row.counterparty:
         stop_waiting(books, identifier, row)
     row = with_due(books, identifier, row, None, 0)

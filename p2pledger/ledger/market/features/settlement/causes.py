@@ -87,7 +87,7 @@ def _legs_with_causes(block: ExecutedBlock, identifier: bytes) -> list[tuple[Del
     legs = tuple([Delivery(leg.giver, leg.taker, leg.asset) for leg in legs_of(block.after, identifier)])
     own = block.causes_of(legs, row.by if row.origin is Origin.VENUE else b"")
     original = block.notes.get(identifier) or (block.original(identifier) if row.counterparty else None)
-    if original is None:
+    if original is None or row.transformed_ms:
         return [(leg, own[leg]) for leg in legs]
     inherited = [causes for _, causes in _legs_with_causes(block, original.identifier)]
     return [  # A leg within one party is no longer internal once it passes through a central counterparty.

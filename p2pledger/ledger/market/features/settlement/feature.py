@@ -35,10 +35,12 @@ from p2pledger.ledger.market.features.settlement.fails.retention import RETENTIO
 from p2pledger.ledger.market.features.settlement.fails.retries import retry_funded
 from p2pledger.ledger.market.features.settlement.fails.settings import CategoryRow, FailRulesRow
 from p2pledger.ledger.market.features.settlement.fails.waiting import Waiting
+from p2pledger.ledger.market.features.settlement.former_legs import FormerLeg
 from p2pledger.ledger.market.features.settlement.invariants import check_settlement
 from p2pledger.ledger.market.features.settlement.market_claims import LateLeg, MarketClaim, pay_claims
 from p2pledger.ledger.market.features.settlement.match_index import Search
 from p2pledger.ledger.market.features.settlement.matching import Statement
+from p2pledger.ledger.market.features.settlement.reorganisation import FOLLOWERS
 from p2pledger.ledger.market.features.settlement.rows import AffirmationRow, InstructionRow, LegRow, takers_of
 from p2pledger.ledger.market.holdings.due import DueKind
 from p2pledger.ledger.market.reading.access import PAGE
@@ -61,7 +63,7 @@ _AFTER_KEY: Final = Blob("after", 0, PART_KEY_WIDTH)
 SETTLEMENT: Final = Feature(
     name="settlement",
     rows=(
-        *(InstructionRow, LegRow, AffirmationRow, Statement, Search, MarketClaim, LateLeg),
+        *(InstructionRow, LegRow, AffirmationRow, Statement, Search, MarketClaim, LateLeg, FormerLeg),
         *(LimitRow, CommitmentRow, Position, UseRow),
         *(FailRulesRow, CategoryRow, PartialConsent, Pieces, Penalty, Mandate, Debt, Waiting, Outages, Watch),
     ),
@@ -119,4 +121,5 @@ SETTLEMENT: Final = Feature(
     exposure=reports.exposure,
     cash_ladder=reports.cash_flows,
     retention=RETENTIONS,
+    reorganisation=FOLLOWERS,
 )

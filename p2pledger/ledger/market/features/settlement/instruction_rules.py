@@ -21,6 +21,7 @@ from p2pledger.ledger.market.features.settlement.agreement import (
     match_if_all_agree,
     match_instruction,
     names_defaulter,
+    read_converting_assets,
     stop_waiting,
     take_legs,
     with_participant,
@@ -76,7 +77,8 @@ class InstructRule:
     who may     anybody; with origin venue, only a party with that role, in securities admitted to it
     signed by   by
     needs       an unused salt; a counterparty other than ``by``; a settlement date that has not passed or, from rules
-                version 5 on and between two parties, one of the last 20 business days; legs between existing accounts
+                version 5 on and between two parties, one of the last 20 business days; legs between existing accounts;
+                a trade date after the record date of each security's last reorganisation
     changes     a new instruction with its legs, participants and scheduled task. Once complete, it is accepted and
                 matched with any equal waiting instruction of the counterparty. It is rejected if an account in its legs
                 has defaulted in its market
@@ -203,6 +205,7 @@ class AffirmRule:
             raise Refused(Reason.BAD_LEGS)
         if said.affirmed:
             return
+        read_converting_assets(books, identifier)
         if names_defaulter(books, place, identifier, row):
             raise Refused(Reason.BAD_NETTING, IN_DEFAULT)
         if row.matched is not Matched.MATCHED:

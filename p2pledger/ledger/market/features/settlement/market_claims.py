@@ -36,8 +36,10 @@ from p2pledger.ledger.market.conditions.corporate_actions import (
     require_action,
 )
 from p2pledger.ledger.market.conditions.parties import holder_of
+from p2pledger.ledger.market.conditions.reorganisations import outturn_since
 from p2pledger.ledger.market.features.obligations.income import assign_unpaid, issuer_debt_id
 from p2pledger.ledger.market.features.obligations.rows import DebtCause, obligation, owe
+from p2pledger.ledger.market.features.settlement.former_legs import FormerLeg, forget_former_legs, former_legs
 from p2pledger.ledger.market.features.settlement.rows import EXPIRY_BUSINESS_DAYS, InstructionRow, LegRow
 from p2pledger.ledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.ledger.market.holdings.due import DueKind, schedule
@@ -46,6 +48,7 @@ from p2pledger.ledger.market.move import move
 from p2pledger.ledger.rule import BlockContext, Refused, require_asset
 from p2pledger.ledger.tables import AssetFlag, PartRow, Table
 from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
 
 __all__ = ["MarketClaim", "amount_due", "claims_end_ms", "claims_of", "note_claims", "pay_claims"]
@@ -62,7 +65,8 @@ class LateLeg(PartRow):
     """Under a settled instruction and a leg's number (4 bytes): a leg whose claims on closed actions are being noted.
 
     Their number has no limit, so a task reads them in batches. ``after`` is its position among the ``ActionOf`` rows.
-    ``noted`` lists the actions that were open at settlement, and may have closed since.
+    ``noted`` lists the actions that were open at settlement, and may have closed since. ``from_ms`` and ``until_ms``
+    are those of a ``FormerLeg``.
     """
 
     table: ClassVar[Table] = Table.CORPORATE_ACTIONS
@@ -77,6 +81,8 @@ class LateLeg(PartRow):
     settled_ms: int
     noted: tuple[bytes, ...]
     after: bytes = b""
+    from_ms: int = 0
+    until_ms: int = U64_MAX
 
 
 def note_claims(
@@ -84,7 +90,12 @@ def note_claims(
 ) -> None:
     """Writes down what a trade that settles now makes its sides owe each other."""
     agreed = cache(partial(agreed_parties, books, row, legs))
-    for index, leg in enumerate(legs):
+    former = former_legs(books, instruction, row)
+    forget_former_legs(books, instruction, row)
+    for index, each in enumerate([*(FormerLeg(leg, row.transformed_ms, U64_MAX) for leg in legs), *former]):
+        leg, period = each.leg, (each.from_ms, each.until_ms)
+        if each.redemption:
+            _pass_on_unpaid(books, place, leg, require_action(books, each.redemption))
         if not require_asset(books, leg.asset).flags & AssetFlag.CLAIMS:
             continue
         identifiers = open_actions_of(books, leg.asset)
@@ -92,11 +103,12 @@ def note_claims(
         if past is not None and (row.settle_day < past.due_before or row.trade_day < past.made_before):
             days = row.trade_day, row.settle_day
             late = LateLeg(leg.giver, leg.taker, leg.amount, leg.asset, *days, place.time_ms, tuple(identifiers))
+            late = replace(late, from_ms=each.from_ms, until_ms=each.until_ms)
             books.put(LateLeg, LateLeg.key(instruction, index.to_bytes(4, "big")), late)
             schedule(books, place.time_ms, DueKind.PAY_CLAIMS, instruction)
         for identifier in identifiers:
             action = require_action(books, identifier)
-            if not brings_claim(action, row.trade_day, row.settle_day, place.time_ms):
+            if not _is_in(action, *period) or not brings_claim(action, row.trade_day, row.settle_day, place.time_ms):
                 continue
             is_bought_without = not action.is_recorded_by(place.time_ms)
             if is_bought_without and place.has(Gate.CLAIMS_NEVER_LAPSE) and holder_of(books, leg.taker) not in agreed():
@@ -105,6 +117,17 @@ def note_claims(
             key = MarketClaim.key(instruction, index.to_bytes(4, "big"), identifier)
             books.put(MarketClaim, key, MarketClaim(debtor, creditor, leg.amount))
             schedule(books, max(action.pay_ms, place.time_ms), DueKind.PAY_CLAIMS, instruction)
+
+
+def _is_in(action: ActionRow, from_ms: int, until_ms: int) -> bool:
+    return from_ms < action.record_ms <= until_ms
+
+
+def _pass_on_unpaid(books: Books, place: BlockContext, leg: LegRow, redemption: ActionRow) -> None:
+    """The trade has delivered the part of a redemption that was paid. The claim to the rest follows it."""
+    income, terms = payable(redemption.terms, leg.amount), redemption.terms
+    rest = redemption.unpaid_part(income) - assign_unpaid(books, place, redemption, leg.giver, leg.taker, income)
+    owe(books, place, leg.giver, leg.taker, terms.money, rest, DebtCause.MARKET_CLAIM, terms.id)
 
 
 def agreed_parties(books: Books, row: InstructionRow, legs: Sequence[LegRow]) -> set[bytes]:
@@ -147,6 +170,7 @@ def _note_past_claims(books: Books, place: BlockContext, instruction: bytes) -> 
         for identifier in (each[17:49] for each in batch):
             action = require_action(books, identifier)
             is_closed = action.status is ActionStatus.PAID and identifier not in leg.noted
+            is_closed &= _is_in(action, leg.from_ms, leg.until_ms)
             if is_closed and brings_claim(action, leg.trade_day, leg.settle_day, leg.settled_ms):
                 claim = MarketClaim(leg.deliverer, leg.receiver, leg.units)
                 books.put(MarketClaim, MarketClaim.key(key[1:37], identifier), claim)
@@ -168,7 +192,9 @@ def _owe_claim(books: Books, place: BlockContext, key: bytes, action: ActionRow,
         schedule(books, place.time_ms + 1, DueKind.PAY_CLAIMS, key[1:33])
         return
     income -= assign_unpaid(books, place, action, claim.debtor, claim.creditor, income)
-    owe(books, place, claim.debtor, claim.creditor, action.terms.money, income, DebtCause.MARKET_CLAIM, key[37:69])
+    # Rights may have been split or have lapsed since.
+    for asset, amount in outturn_since(books, action.terms.money, income, action.record_ms).items():
+        owe(books, place, claim.debtor, claim.creditor, asset, amount, DebtCause.MARKET_CLAIM, key[37:69])
     books.put(MarketClaim, key, None)
 
 

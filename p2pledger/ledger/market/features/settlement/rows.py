@@ -235,6 +235,8 @@ class InstructionRow(TableRow):
     rules_version: int = 0
     calendar_version: int = 0
     moved: Annotated[str, since(4)] = ""
+    transformed_ms: Annotated[int, since(5)] = 0
+    """The end of the record date of its last transformation. The core leaves such rows to the rules."""
 
     @property
     def is_open(self) -> bool:

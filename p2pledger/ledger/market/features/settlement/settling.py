@@ -77,6 +77,7 @@ from p2pledger.ledger.market.features.settlement.rows import (
     waiting_reason,
     with_due,
 )
+from p2pledger.ledger.market.features.settlement.transformation import with_redemptions
 from p2pledger.ledger.market.holdings.backlog import backlog_of
 from p2pledger.ledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot, amount_in
 from p2pledger.ledger.market.holdings.due import DueKind
@@ -191,6 +192,7 @@ def lock_instruction(
     """Validate and reserve, or raise Refused. Return the new row, for the caller to write, and its legs."""
     row = moved_on(books, row)
     calendar, day = _require_lockable(books, place, row)
+    row = with_redemptions(books, place, identifier, row)
     legs = legs_of(books, identifier)
     guarded = _judged(books, place, row, legs)
     draw_commitments(books, place, identifier, row, operation)
@@ -389,7 +391,7 @@ def settle_due(books: Books, place: BlockContext, reference: bytes) -> int:
         return 1
     if is_postponed(books, place, reference, row):
         return 1
-    row = moved_on(books, row)
+    row = moved_on(books, with_redemptions(books, place, reference, row))
     refusal = _attempt(books, place, reference, row)
     if refusal is not None:  # Only then, because the core settles without noting delays.
         note_delay(books, place, row.calendar, row.due_ms)

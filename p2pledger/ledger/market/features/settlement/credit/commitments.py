@@ -101,6 +101,13 @@ class Position(PartRow):
             move(books, place, Movement(asset, account, row.spot, account, FREE_SPOT, amount, Cause.RETURN, operation))
 
 
+def new_position(books: Books, place: BlockContext, position: Position) -> CommitmentRow:
+    """Return the first row of a position, for the caller to write."""
+    books.put(Position, Position.key(position.reference), position)
+    request_indexing(books, place, CommitmentRow.table)
+    return CommitmentRow(position.reference)
+
+
 def open_position(
     books: Books, place: BlockContext, position: Position, calendar_name: str, operation: int
 ) -> CommitmentRow:
@@ -108,9 +115,7 @@ def open_position(
     calendar = require_calendar(books, calendar_name)
     row = position.read(books)
     if row is None:
-        row = CommitmentRow(position.reference)
-        books.put(Position, Position.key(row.reference), position)
-        request_indexing(books, place, CommitmentRow.table)
+        row = new_position(books, place, position)
     elif place.time_ms < row.ends_ms:
         return row
     else:  # Scheduled tasks may have a backlog, but yesterday's units must not carry over.
@@ -150,6 +155,11 @@ def return_due(books: Books, place: BlockContext, reference: bytes) -> int:
     """Scheduled task: returns unused units when the day ends, or a trade ends without taking them."""
     return_unused(books, place, *_named(books, reference), 0)
     return 1
+
+
+def end_position(books: Books, place: BlockContext, position: Position, row: CommitmentRow) -> None:
+    """End a position before its day does. Only the units of its open trades stay."""
+    return_unused(books, place, position, _ended(books, row), 0)
 
 
 def end_for_order(books: Books, place: BlockContext, reference: bytes) -> None:

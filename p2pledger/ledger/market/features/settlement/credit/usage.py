@@ -4,6 +4,7 @@
     a venue's trade is entered           its legs use the deliverers' positions at that venue  use_commitments
     it is matched and all have affirmed  its legs use limits                                   use_limits
     it is split or replaced              the new instructions inherit its usage                pass_credit
+    its legs are transformed             each outturn takes over its share of the usage        transform_usage
     just before its units are taken      its committed units become free units                 draw_commitments
     it enters a netting cycle            the same, and the amounts are recorded                draw_for_cycle
     the cycle removes it                 those units are committed again                       recommit
@@ -17,13 +18,13 @@ The core does the same for common trades (``native/market/credit.c``): keep both
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Annotated, ClassVar, Final, TypeVar
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.limits import LimitRow, limit_key, require_within
-from p2pledger.ledger.market.features.settlement.credit.commitments import CommitmentRow, Position
+from p2pledger.ledger.market.features.settlement.credit.commitments import CommitmentRow, Position, new_position
 from p2pledger.ledger.market.features.settlement.rows import (
     AffirmationRow,
     InstructionRow,
@@ -34,7 +35,7 @@ from p2pledger.ledger.market.features.settlement.rows import (
     legs_of,
     require_participant,
 )
-from p2pledger.ledger.market.holdings.buckets import FREE_SPOT
+from p2pledger.ledger.market.holdings.buckets import FREE_SPOT, amount_in
 from p2pledger.ledger.market.holdings.due import DueKind, schedule
 from p2pledger.ledger.market.holdings.movement import Cause, Movement
 from p2pledger.ledger.market.move import move
@@ -164,14 +165,23 @@ def use_limits(books: Books, identifier: bytes, row: InstructionRow) -> None:
 
 
 def _use_limit(
-    books: Books, identifier: bytes, row: InstructionRow, leg: LegRow, kind: LimitKind, committed: int
+    books: Books,
+    identifier: bytes,
+    row: InstructionRow,
+    leg: LegRow,
+    kind: LimitKind,
+    committed: int,
+    outturn: UseRow | None = None,
 ) -> int:
-    key = _key_for(kind, row, leg)
+    """Count a leg against one limit, and return the amount. An ``outturn`` is owed already, and may exceed it."""
+    key = _key_for(kind, row, leg, outturn or _NO_USE)
     limit = books.row(LimitRow, key)
     if limit is None or not limit.is_active or (kind is LimitKind.VENUE and row.origin is not Origin.VENUE):
         return 0
     amount = leg.amount - committed if kind is LimitKind.CREDIT else leg.amount
-    require_within(books, key, limit, amount)
+    if outturn is None:
+        require_within(books, key, limit, amount)
+    amount = min(amount, U64_MAX - limit.used)
     if kind is LimitKind.TRUST and books.row(AffirmationRow, affirmation_key(identifier, leg.taker)) is None:
         return 0  # He has no say in this delivery, so it must not block his own trades.
     books.put(LimitRow, key, _used(limit, amount))
@@ -205,6 +215,70 @@ def pass_credit(books: Books, identifier: bytes, row: InstructionRow, piece: byt
         kept = tuple([amount - part for amount, part in zip(use.limits, passed, strict=True)])
         _put_use(books, piece, taken[index], UseRow(committed, tuple(passed), use.sides(row, leg)))
         _put_use(books, identifier, index, replace(use, committed=use.committed - committed, limits=kept))
+
+
+def transform_usage(
+    books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, successors: Sequence[tuple[int, LegRow]]
+) -> None:
+    """Pass a trade's usage to its new legs, each with the number of the present leg that it replaces."""
+    if books.is_empty(Table.CREDIT):
+        return
+    legs, uses = legs_of(books, identifier), {index: use for index, _, use in _uses(books, identifier)}
+    for index, use in uses.items():
+        _add_usage(books, row, legs[index], use, -1)
+        _put_use(books, identifier, index, _NO_USE)
+        if use.committed and (index, legs[index]) not in successors:
+            reference = _position_for(books, row, legs[index], use)[1].reference
+            schedule(books, place.time_ms, DueKind.RETURN_COMMITTED, reference)
+    for number, (index, leg) in enumerate(successors):
+        old, use = legs[index], uses.get(index, _NO_USE)
+        committed, *limits = (each * leg.amount // old.amount for each in (use.committed, *use.limits))
+        if leg.asset == old.asset:
+            use = _add_usage(books, row, leg, replace(use, committed=committed, limits=tuple(limits)), 1)
+        else:
+            committed = committed and _commit_outturn(
+                books, place, *_position_for(books, row, old, use), leg, committed
+            )
+            is_agreed = row.affirmed == row.participants
+            limits = [
+                _use_limit(books, identifier, row, leg, kind, committed, use) if is_agreed else 0 for kind in _KINDS
+            ]
+            use = replace(use, committed=committed, limits=tuple(limits))
+        _put_use(books, identifier, number, use)
+
+
+def _add_usage(books: Books, row: InstructionRow, leg: LegRow, use: UseRow, sign: int) -> UseRow:
+    """Change only the counters' present usage, as far as it fits. Return what was counted."""
+    committed, limits = use.committed, list(use.limits)
+    if committed:
+        position, commitment = _position_for(books, row, leg, use)
+        committed = committed if sign < 0 else min(committed, U64_MAX - commitment.used)
+        position.write(books, replace(commitment, used=commitment.used + sign * committed))
+    for at, kind in enumerate(_KINDS):
+        if limits[at] and (limit := books.row(LimitRow, key := _key_for(kind, row, leg, use))) is not None:
+            limits[at] = limits[at] if sign < 0 else min(limits[at], U64_MAX - limit.used)
+            books.put(LimitRow, key, replace(limit, used=limit.used + sign * limits[at]))
+    return replace(use, committed=committed, limits=tuple(limits))
+
+
+def _commit_outturn(
+    books: Books, place: BlockContext, source: Position, commitment: CommitmentRow, leg: LegRow, wanted: int
+) -> int:
+    """Move an outturn of committed units to the venue's position in its own asset. Return the amount."""
+    position, account = Position(source.account, leg.asset, source.venue), source.account
+    amount = min(wanted, amount_in(books, leg.asset, account, commitment.spot))
+    if not amount:
+        return 0
+    row = position.read(books) or new_position(books, place, position)
+    position.write(books, row)
+    move(books, place, Movement(leg.asset, account, commitment.spot, account, FREE_SPOT, amount, Cause.RETURN, 0))
+    try:  # By way of the free units, where a regulatory order that waits for them takes them.
+        require_room(row.used, amount)
+        move(books, place, Movement(leg.asset, account, FREE_SPOT, account, row.spot, amount, Cause.SETTLEMENT, 0))
+    except Refused:
+        return 0
+    position.write(books, _used(row, amount))
+    return amount
 
 
 def draw_commitments(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, operation: int) -> None:

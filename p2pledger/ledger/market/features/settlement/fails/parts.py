@@ -18,6 +18,7 @@ from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.custody import allocated
 from p2pledger.ledger.market.conditions.debts import unreserved
 from p2pledger.ledger.market.features.settlement.credit.usage import committed_to, pass_credit
+from p2pledger.ledger.market.features.settlement.former_legs import cut_former_legs
 from p2pledger.ledger.market.features.settlement.rows import (
     AffirmationRow,
     InstructionRow,
@@ -181,11 +182,12 @@ def cut_off_part(books: Books, identifier: bytes, row: InstructionRow, trade: Tr
     legs, rest = trade.cut(quantity)
     before = books.row(Pieces, Pieces.key(identifier)) or Pieces()
     books.put(Pieces, Pieces.key(identifier), Pieces(before.parts + 1, 0, before.settled + quantity))
-    _write(books, identifier, row, rest.legs)
+    write_legs(books, identifier, row, rest.legs)
     if row.pair:
-        _write(books, row.pair, require_instruction(books, row.pair), rest.legs)
+        write_legs(books, row.pair, require_instruction(books, row.pair), rest.legs)
     part = add_piece(books, identifier, row, before.parts + 1, legs)
     pass_credit(books, identifier, row, part, trade.numbers_in_piece(quantity))
+    cut_former_legs(books, identifier, row, part, quantity, trade.delivery.amount, {})
     return part
 
 
@@ -196,13 +198,16 @@ def add_piece(books: Books, identifier: bytes, row: InstructionRow, number: int,
         whole, piece = require_instruction(books, source), part_id(source, number)
         name = (whole.reference or source.hex()[:8]).encode()[: _REFERENCE_BYTES - len(suffix)].decode(errors="ignore")
         pair = whole.pair and part_id(whole.pair, number)
-        _write(books, piece, replace(whole, reference=name + suffix, pair=pair, cancels=0, due_kind=0, due_ms=0), legs)
+        write_legs(
+            books, piece, replace(whole, reference=name + suffix, pair=pair, cancels=0, due_kind=0, due_ms=0), legs
+        )
         for account, said in list(participants_of(books, source)):
             books.put(AffirmationRow, affirmation_key(piece, account), replace(said, cancels=False))
     return part_id(identifier, number)
 
 
-def _write(books: Books, identifier: bytes, row: InstructionRow, legs: Sequence[LegRow]) -> None:
+def write_legs(books: Books, identifier: bytes, row: InstructionRow, legs: Sequence[LegRow]) -> None:
+    """Write one half of an instruction with these legs and their digest."""
     for index, leg in enumerate(legs):
         books.put(LegRow, leg_key(identifier, index), leg)
     terms = terms_digest(row.trade_day, row.settle_day, row.calendar)

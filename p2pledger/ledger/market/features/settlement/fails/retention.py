@@ -16,6 +16,7 @@ from p2pledger.ledger.market.conditions.published import name_digest
 from p2pledger.ledger.market.feature import LONG_AGO_MS, Retention
 from p2pledger.ledger.market.features.settlement.fails.parts import PartialConsent
 from p2pledger.ledger.market.features.settlement.fails.penalty_rows import Penalty, PenaltyStatus
+from p2pledger.ledger.market.features.settlement.former_legs import former_legs
 from p2pledger.ledger.market.features.settlement.market_claims import LateLeg
 from p2pledger.ledger.market.features.settlement.rows import InstructionRow, Settlement, legs_of
 from p2pledger.ledger.rule import BlockContext
@@ -60,7 +61,8 @@ def needs_of_instruction(books: Books, place: BlockContext, key: bytes, row: Ins
     if row.legs_there > _MAX_LEGS or (row.legs_there < row.leg_count and row.is_open):
         yield Need(EVERY_SUBJECT, day)
     else:
-        yield from (Need(leg.asset, day) for leg in legs_of(books, key))
+        legs = [*legs_of(books, key), *(each.leg for each in former_legs(books, key, row))]
+        yield from (Need(leg.asset, day) for leg in legs)
 
 
 def needs_of_late_leg(books: Books, place: BlockContext, key: bytes, row: LateLeg) -> Iterator[Need]:

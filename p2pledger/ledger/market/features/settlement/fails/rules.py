@@ -25,6 +25,7 @@ from p2pledger.ledger.market.features.settlement.fails.parts import (
 )
 from p2pledger.ledger.market.features.settlement.fails.penalty_rows import Mandate, mandate_id
 from p2pledger.ledger.market.features.settlement.fails.settings import CategoryRow, FailRulesRow, fail_rules_of
+from p2pledger.ledger.market.features.settlement.former_legs import cut_former_legs
 from p2pledger.ledger.market.features.settlement.rows import (
     InstructionRow,
     IsoReason,
@@ -224,12 +225,13 @@ class AllocateBlockRule:
         pieces = books.row(Pieces, Pieces.key(identifier)) or Pieces()
         reason = waiting_reason(require_calendar(books, row.calendar), row, place.time_ms)
         for number, allocation in enumerate(operation.allocations, pieces.parts + 1):
-            numbers = rest.numbers_in_piece(allocation.quantity)
+            numbers, whole = rest.numbers_in_piece(allocation.quantity), rest.delivery.amount
             legs, rest = rest.cut(allocation.quantity)
             swap = {operation.account: allocation.account}
             legs = [LegRow(swap.get(x.giver, x.giver), swap.get(x.taker, x.taker), x.asset, x.amount) for x in legs]
             piece = add_piece(books, identifier, row, number, legs)
             pass_credit(books, identifier, row, piece, numbers)
+            cut_former_legs(books, identifier, row, piece, allocation.quantity, whole, swap)
             made = with_participant(books, piece, require_instruction(books, piece), allocation.account, affirmed=True)
             made = with_due(books, piece, made, DueKind.SETTLE, row.due_ms)
             put_instruction(books, piece, replace(made, reason=reason))

@@ -1,0 +1,131 @@
+"""Transformation: an unsettled trade delivers what has replaced its units, as in the T2S corporate action standards.
+
+The instruction keeps its identifier, dates, status, affirmations, holds and all other legs. Each leg in the asset
+becomes what a holder of so many units receives: the first outturn takes the leg's number, and further ones are
+appended. The digest changes, so an affirmation that was signed for the old legs is refused.
+
+``reorganisation.py`` transforms the trades of a reorganised asset. A trade in a redeemed bond is transformed at its
+next attempt, unless the deliverers still have the units, which are themselves the claim to the money.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Mapping, Sequence
+from typing import Final
+
+from p2pledger.ledger.books import Books
+from p2pledger.ledger.market.conditions.calendars import require_calendar
+from p2pledger.ledger.market.conditions.corporate_actions import ActionStatus, payable, redeeming_action
+from p2pledger.ledger.market.conditions.custody import allocated
+from p2pledger.ledger.market.features.settlement.credit.usage import committed_to, transform_usage
+from p2pledger.ledger.market.features.settlement.fails.parts import write_legs
+from p2pledger.ledger.market.features.settlement.fails.penalty_rows import Penalty, PenaltyStatus, day_prefix
+from p2pledger.ledger.market.features.settlement.former_legs import FormerLeg, former_legs, put_former_legs
+from p2pledger.ledger.market.features.settlement.rows import (
+    InstructionRow,
+    LegRow,
+    leg_key,
+    legs_of,
+    require_instruction,
+)
+from p2pledger.ledger.rule import BlockContext
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.instructions import MOST_LEGS
+
+MAX_ALL_LEGS: Final = 8 * MOST_LEGS
+"""The present and former legs of one instruction together."""
+
+Outturns = Mapping[int, Mapping[bytes, int]]
+"""By the number of a leg: the amount of each asset that replaces it."""
+
+
+def obstacle(books: Books, identifier: bytes, row: InstructionRow, outturns: Outturns, *, is_firm: bool) -> str:
+    """Return why an instruction cannot be transformed, or nothing.
+
+    A *firm* trade outlives the loss of a delivery: it is irrevocable or guaranteed, so its buyer bears that loss.
+    """
+    count = row.leg_count + sum(len(each) - 1 for each in outturns.values())
+    if not count or not (is_firm or all(outturns.values())):
+        return "nothing is left to deliver"
+    if any(amount > U64_MAX for each in outturns.values() for amount in each.values()):
+        return "a leg would exceed 64 bits"
+    stored = count + row.leg_count + len(former_legs(books, identifier, row))
+    return "too many legs" if stored > MAX_ALL_LEGS or (count > MOST_LEGS and not row.is_locked) else ""
+
+
+def transform(
+    books: Books,
+    place: BlockContext,
+    identifier: bytes,
+    row: InstructionRow,
+    outturns: Outturns,
+    record_ms: int,
+    redemption: bytes = b"",
+) -> InstructionRow:
+    """Rewrite a matched instruction's legs, and return its row. The old ones count for record dates up to this time."""
+    old, record_ms = legs_of(books, identifier), max(record_ms, row.transformed_ms + 1)
+    groups = [
+        [replace(leg, asset=asset, amount=amount) for asset, amount in outturns[at].items()]
+        if at in outturns
+        else [leg]
+        for at, leg in enumerate(old)
+    ]
+    successors = [(at, group[0]) for at, group in enumerate(groups) if group]
+    successors += [(at, leg) for at, group in enumerate(groups) for leg in group[1:]]
+    transform_usage(books, place, identifier, row, successors)
+    former = [
+        FormerLeg(leg, row.transformed_ms, record_ms, redemption if at in outturns else b"")
+        for at, leg in enumerate(old)
+    ]
+    put_former_legs(books, identifier, [*former_legs(books, identifier, row), *former])
+    _drop_pending_penalties(books, place, identifier, row)
+    halves = {identifier: row} | ({row.pair: require_instruction(books, row.pair)} if row.pair else {})
+    for key, half in halves.items():
+        for at in range(len(successors), half.leg_count):
+            books.put(LegRow, leg_key(key, at), None)
+        write_legs(books, key, replace(half, transformed_ms=record_ms), [leg for _, leg in successors])
+    return require_instruction(books, identifier)
+
+
+def _drop_pending_penalties(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> None:
+    """Before today's cut-off, the next attempt decides who is short of the new legs. Earlier days keep their units."""
+    calendar = require_calendar(books, row.calendar)
+    day = calendar.day_of(place.time_ms)
+    for key, penalty in list(books.rows(Penalty, day_prefix(identifier, day))):
+        if penalty.status is PenaltyStatus.PENDING and place.time_ms <= calendar.cut_off_ms(day):
+            books.put(Penalty, key, None)
+
+
+def with_redemptions(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> InstructionRow:
+    """Replace the redeemed bonds of an agreed, unlocked trade by their money, and return its row."""
+    if not place.has(Gate.TRADES_FOLLOW_REDEMPTION) or row.is_locked or row.affirmed != row.participants:
+        return row
+    for asset in dict.fromkeys(leg.asset for leg in legs_of(books, identifier)):
+        action = redeeming_action(books, asset)
+        if action is None or action.status not in (ActionStatus.PAYING, ActionStatus.PAID):
+            continue
+        legs = legs_of(books, identifier)
+        if _are_held(books, identifier, row, [leg for leg in legs if leg.asset == asset]):
+            continue
+        incomes = {at: payable(action.terms, leg.amount) for at, leg in enumerate(legs) if leg.asset == asset}
+        funded = {at: income - action.unpaid_part(income) for at, income in incomes.items()}
+        outturns = {at: {action.terms.money: amount} if amount else {} for at, amount in funded.items()}
+        if not obstacle(books, identifier, row, outturns, is_firm=False):
+            row = transform(
+                books, place, identifier, row, outturns, place.time_ms, action.terms.id * bool(action.total)
+            )
+    return row
+
+
+def _are_held(books: Books, identifier: bytes, row: InstructionRow, legs: Sequence[LegRow]) -> bool:
+    needed = Counter[tuple[bytes, bytes]]()
+    for leg in legs:
+        needed[leg.giver, leg.asset] += leg.amount
+    needed.subtract(committed_to(books, identifier, row))
+    return all(
+        books.holding(asset, giver).free - allocated(books, giver, asset) >= amount
+        for (giver, asset), amount in needed.items()
+    )
