@@ -9,7 +9,7 @@ from p2pledger._reference.values import UINT64_MAX, MalformedBytes
 # Numbers of the ledger, which this floor must not import. Tests compare the answers with those of the compiled core.
 _ENCUMBRANCES, _OWNERS, _BENEFICIARIES, _VENUES, _AFFIRMATIONS, _CREDIT = 15, 17, 19, 24, 32, 51
 _CREDIT_ROW, _VENUE_ROW, _POSITION_ROW = b"\0", b"\1", b"\4"
-_ORDERED_OR_EXPELLED, _RESTRICTING, _SECURITY = 1 | 8, 1 | 2 | 16 | 32 | 256 | 2048, 0
+_ORDERED_OR_EXPELLED, _RESTRICTING, _SECURITY = 1 | 8, 1 | 2 | 16 | 32 | 256 | 1024 | 2048, 0
 _OK, _HOLDING, _COMMITMENT, _CREDIT_LINE, _VENUE_LIMIT, _RESTRICTED, _NOT_AUTHORISED, _VENUE_OFF, _UNKNOWN = range(9)
 _NOBODY = bytes(32)
 

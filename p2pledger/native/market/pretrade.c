@@ -2,7 +2,10 @@
 
 #include "market/credit.h"
 
-enum { RESTRICTING = ASSET_ORDERED | ASSET_INACTIVE | ASSET_UNAPPROVED | ASSET_QUARANTINED | ASSET_MATURED | ASSET_RESTRICTED };
+enum {
+    RESTRICTING = ASSET_ORDERED | ASSET_INACTIVE | ASSET_UNAPPROVED | ASSET_QUARANTINED | ASSET_MATURED | ASSET_RESTRICTED |
+                  ASSET_CLOSED
+};
 enum { UNREADABLE = -1 };
 
 /* The first `count` numbers of a row of so many fields: 1; 0 without a row, and they are zero; -1 if it cannot be read. */

@@ -30,7 +30,7 @@ from p2pledger.ledger.market.features.netting.cycles import (
 )
 from p2pledger.ledger.market.features.netting.defaults import close_out, waiting_trade
 from p2pledger.ledger.market.features.netting.guarantees import novate_within_caps, renewed
-from p2pledger.ledger.market.features.netting.novation import MOST_NETTED_LEGS, Trade, is_guaranteed
+from p2pledger.ledger.market.features.netting.novation import MOST_NETTED_LEGS, Trade, has_guarantee
 from p2pledger.ledger.market.features.settlement.closures import moved_on
 from p2pledger.ledger.market.features.settlement.credit.usage import committed_to, draw_commitments
 from p2pledger.ledger.market.features.settlement.rows import (
@@ -171,7 +171,7 @@ def _settles_committed(cycle: Cycle, trade: Trade) -> bool:
 def _is_stopped_by_a_side(cycle: Cycle, judged: BlockContext, trade: Trade) -> bool:
     """Whether a guaranteed trade is in order, except that a member holds it back or is under an order."""
     books, row = cycle.books, trade.row
-    if not is_guaranteed(books, cycle.market, trade):
+    if not has_guarantee(books, cycle.market, trade):
         return False
     givers = dict.fromkeys(leg.giver for leg in trade.legs)
     said = [books.row(AffirmationRow, affirmation_key(trade.identifier, giver)) for giver in givers]

@@ -26,7 +26,7 @@ from p2pledger.ledger.market.conditions.markets import MarketRow, has_defaulted,
 from p2pledger.ledger.market.conditions.parties import holder_of
 from p2pledger.ledger.market.features.netting.cover import Prices, add_debt, debt_of, order_on_cover, share_cover
 from p2pledger.ledger.market.features.netting.debts import carry, open_claim
-from p2pledger.ledger.market.features.netting.novation import MOST_NETTED_LEGS, Trade, is_guaranteed, novate
+from p2pledger.ledger.market.features.netting.novation import MOST_NETTED_LEGS, Trade, has_guarantee, novate
 from p2pledger.ledger.market.features.settlement.agreement import close
 from p2pledger.ledger.market.features.settlement.fails.parts import link_piece
 from p2pledger.ledger.market.features.settlement.market_claims import agreed_parties
@@ -122,7 +122,7 @@ def novate_within_caps(
     Without a published price, a venue's trade counts at its own price. Two members could agree on any price, so their
     own trade is then not guaranteed.
     """
-    if not is_guaranteed(books, market, trade):
+    if not has_guarantee(books, market, trade):
         return {}
     if not place.has(Gate.GUARANTEE_WITHIN_CAP):
         return novate(books, market, trade)

@@ -58,15 +58,19 @@ def is_among_members(books: Books, market: MarketRow, legs: Sequence[LegRow]) ->
     return all(leg.giver == market.central_counterparty or member_of(books, market, leg.giver) for leg in legs)
 
 
-def is_guaranteed(books: Books, market: MarketRow, trade: Trade) -> bool:
+def is_guaranteed(books: Books, market: MarketRow, legs: Sequence[LegRow]) -> bool:
     """Whether the central counterparty stands between the sides: members trade securities in the market's money."""
-    central, legs = market.central_counterparty, trade.legs
+    central = market.central_counterparty
     if not central or len(legs) > MOST_NETTED_LEGS or any(central in (leg.giver, leg.taker) for leg in legs):
         return False
-    # A transformation neither ends a guarantee nor gives one.
-    legs = [each.leg for each in former_legs(books, trade.identifier, trade.row) if not each.from_ms] or legs
     kinds = [require_asset(books, leg.asset).kind for leg in legs if leg.asset != market.money]
     return 0 < len(kinds) < len(legs) and AssetKind.MONEY not in kinds and is_among_members(books, market, legs)
+
+
+def has_guarantee(books: Books, market: MarketRow, trade: Trade) -> bool:
+    """As ``is_guaranteed``, by the legs that were agreed: a transformation neither ends a guarantee nor gives one."""
+    agreed = [each.leg for each in former_legs(books, trade.identifier, trade.row) if not each.from_ms]
+    return len(trade.legs) <= MOST_NETTED_LEGS and is_guaranteed(books, market, agreed or trade.legs)
 
 
 def side_id(instruction: bytes, account: bytes) -> bytes:

@@ -23,7 +23,7 @@ from typing import Final
 
 from p2pledger.ledger.market.features.netting.admission import enter, novate_in, withdraw_promises
 from p2pledger.ledger.market.features.netting.cycles import Cycle, Entry, Phase, effect_of, rank_of
-from p2pledger.ledger.market.features.netting.novation import Trade, is_guaranteed
+from p2pledger.ledger.market.features.netting.novation import Trade, has_guarantee
 from p2pledger.ledger.market.features.settlement.credit.usage import committed_to
 from p2pledger.ledger.market.features.settlement.rows import require_instruction
 from p2pledger.primitives.chain.versions import Gate
@@ -61,7 +61,7 @@ def remove(cycle: Cycle) -> None:
 def _own_side(cycle: Cycle, rank: bytes, account: bytes) -> bytes:
     """The rank of what is removed for an account: of a guaranteed trade only its own side, else the instruction."""
     books, entry = cycle.books, cycle.entry(rank)
-    if not is_guaranteed(books, cycle.market, Trade(rank[8:], require_instruction(books, rank[8:]), entry.legs)):
+    if not has_guarantee(books, cycle.market, Trade(rank[8:], require_instruction(books, rank[8:]), entry.legs)):
         return rank
     mark, before = books.mark(), cycle.row
     cycle.return_committed(rank[8:])
