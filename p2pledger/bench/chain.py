@@ -57,10 +57,9 @@ class Chain:
         header = Header(
             self._spec.network_id, 0, height, height, zero, time_ms, self._maker.public_key, zero, zero, zero, zero
         )
+        self.header = replace(header, protocol_version=NEWEST_RULES)
         begun = time.thread_time()
-        outcome = execute_block(
-            self.version, columns, header=replace(header, protocol_version=NEWEST_RULES), spec=self._spec
-        )
+        outcome = execute_block(self.version, columns, header=self.header, spec=self._spec)
         taken = time.thread_time() - begun
         assert not any(outcome.codes), (outcome.receipt(0), outcome.rules)
         self.version = outcome.version

@@ -31,7 +31,7 @@ _NAMES: Final = {"csdc": ("depository", "issuer"), "icbc": ("bank",), "broker": 
 
 @dataclass(frozen=True, slots=True)
 class Phase:
-    """``items`` of something in so many blocks: processor time of the middle and the longest block, and of an item."""
+    """``items`` of something in so many blocks: processor time of the middle and longest block, an item, and all."""
 
     what: str
     items: int
@@ -39,6 +39,7 @@ class Phase:
     median_ms: float
     longest_ms: float
     item_us: float
+    cpu_s: float = 0.0
 
 
 class _Ledger(Chain):
@@ -138,4 +139,5 @@ def measure(holders: int, transfers: int) -> Iterator[Phase]:
 def phase_of(what: str, items: int, seconds: Sequence[float]) -> Phase:
     ordered = sorted(seconds) or [0.0]
     middle = ordered[len(ordered) // 2]
-    return Phase(what, items, len(seconds), 1e3 * middle, 1e3 * ordered[-1], 1e6 * sum(ordered) / max(1, items))
+    cpu_s = sum(ordered)
+    return Phase(what, items, len(seconds), 1e3 * middle, 1e3 * ordered[-1], 1e6 * cpu_s / max(1, items), cpu_s)

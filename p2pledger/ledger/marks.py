@@ -28,6 +28,7 @@ from typing import Final
 from p2pledger import core
 from p2pledger.ledger import proofs
 from p2pledger.ledger.market.catalogue import FEATURES, RETENTIONS
+from p2pledger.ledger.market.conditions.corporate_actions import Entitled
 from p2pledger.ledger.market.conditions.retired import RetiredIds
 from p2pledger.ledger.market.features.contracts.rows import ContractRow
 from p2pledger.ledger.market.features.exchange.rows import BookRow, FinishedOrder, OpenOrder, Trader
@@ -159,6 +160,8 @@ def row_marks(
         if table == Table.CONTRACTS and key[0] == ContractRow.kind and not (before and after):
             reference = ContractRow.decode(before or after or b"").decoded_terms().contractID
             yield reference_mark(reference), int.from_bytes(key[1:4], "big")
+        if table == Table.CORPORATE_ACTIONS and key[0] == Entitled.kind:
+            continue  # These may be millions, and name only accounts.
         if not is_bookkeeping(table, key):
             named.update([key[at : at + 32] for at in range(min(len(key), len(key.rstrip(b"\0")) + 4) - 31)])
             named.update(_IDENTIFIER.findall(before or b""), _IDENTIFIER.findall(after or b""))

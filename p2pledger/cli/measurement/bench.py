@@ -182,22 +182,63 @@ def bench_day(
 @app.command("coupon")
 @command
 def bench_coupon(
-    holders: Annotated[int, typer.Option("--holders", min=1, max=10**9, help="Accounts that hold the bond.")] = 100_000,
+    holders: Annotated[
+        int, typer.Option("--holders", min=1, max=10**9, help="Accounts that hold the security.")
+    ] = 100_000,
     transfers: Annotated[
         int, typer.Option("--transfers", min=1, max=100_000, help="Transfers of the bond in each intervening block.")
     ] = 500,
     as_json: JsonOption = False,
+    actions: Annotated[
+        str,
+        typer.Option(
+            "--actions", metavar="A,A,...", help="Measure these instead of a coupon: dividend, split, reverse-split."
+        ),
+    ] = "",
+    has_index: Annotated[bool, typer.Option("--index", help="Also keep a history index of the actions.")] = False,
+    validators: Annotated[
+        int, typer.Option("--validators", min=0, max=16, help="Run the actions on a cluster, beside other trades.")
+    ] = 0,
+    rate: Annotated[float, typer.Option("--rate", min=1, max=2_000, help="Other trades per second.")] = 100.0,
+    seconds: Annotated[
+        float, typer.Option("--seconds", min=1, max=600, help="How long other trades are measured before each action.")
+    ] = 30.0,
+    restarts: Annotated[
+        bool, typer.Option("--restart", help="Instead of trading, kill all validators in the middle of each action.")
+    ] = False,
+    set_options: SetOption = None,
 ) -> None:
-    """Measure the processor time of a coupon to many holders.
+    """Measure a coupon, a dividend or a split for many holders.
+
+    Without --validators it measures the ledger's processor time. After each of the --actions every holder is recounted;
+    the exit code is 1 if a holding is wrong.
 
     \b
     Example: taskset -c 1 p2pledger bench coupon
+    Example: p2pledger bench coupon --holders 1000000 --actions dividend,split --validators 4
     """
-    from p2pledger.bench.coupon import measure
-    from p2pledger.bench.machine import require_memory
+    from functools import partial
 
-    require_memory("--holders", holders * 500)
-    _print_phases("p2pledger.bench.coupon/1", list(measure(holders, transfers)), as_json)
+    import trio
+
+    from p2pledger.bench import coupon, holders_cluster
+    from p2pledger.bench.holders import measure
+    from p2pledger.bench.machine import require_memory
+    from p2pledger.cli.measurement.bench_actions import print_runs, read_actions
+
+    needs = {"--index": has_index, "--validators": validators}
+    of_cluster = {"--restart": restarts, "--set": set_options, "--rate": rate != 100, "--seconds": seconds != 30}
+    chosen = read_actions(actions, needs, {} if validators else of_cluster)
+    require_memory("--holders", holders * (1_000 * (1 + validators) if chosen else 500))
+    if validators:
+        run = partial(
+            holders_cluster.measure, validators=validators, rate=rate, seconds=seconds, restarts=restarts,
+            has_index=has_index, overrides=read_overrides(set_options),
+        )  # fmt: skip
+        print_runs(trio.run(run, holders, chosen, say), as_json)
+    else:
+        phases = measure(holders, chosen, has_index=has_index) if chosen else coupon.measure(holders, transfers)
+        _print_phases("p2pledger.bench.coupon/1", list(phases), as_json)
 
 
 @app.command("netting")
@@ -235,10 +276,10 @@ def _print_phases(schema: str, phases: list[Phase], as_json: bool) -> None:
         return
     rows = [
         (each.what, f"{each.items:,}", f"{each.blocks:,}", f"{each.median_ms:.1f}", f"{each.longest_ms:.1f}",
-         f"{each.item_us:.1f}")
+         f"{each.item_us:.1f}", f"{each.cpu_s:.1f}")
         for each in phases
     ]  # fmt: skip
-    titles = ("what", "items", "blocks", "ms a block", "longest", "us an item")
+    titles = ("what", "items", "blocks", "ms a block", "longest", "us an item", "CPU s")
     print(table(titles, rows, right=titles[1:]))
 
 

@@ -46,7 +46,7 @@ _FAR_BEHIND: Final = 4
 
 
 @contextmanager
-def _without_collector() -> Iterator[None]:
+def without_collector() -> Iterator[None]:
     """Histories are many tuples and no cycles, which the garbage collector would only traverse again and again."""
     was_enabled = gc.isenabled()
     gc.disable()
@@ -92,7 +92,7 @@ class Follower:
         """Final blocks that are not in the index yet; less than 0 where the node was set back."""
         return self._finals.newest() - self._index.height
 
-    @_without_collector()
+    @without_collector()
     def advance(self) -> set[bytes]:
         """Index some of the next blocks. Return the accounts and the streams of executions that have new entries."""
         if not self._is_of_this_chain():
