@@ -85,6 +85,7 @@ class Gate(Enum):
     BOUNDED_ORDERS = 5, "Standing orders are limited, and so are the locks and encumbrances that an order reads."
     PAGED_SEIZURES = 5, "A scheduled task takes seized units from the customers of a large omnibus account."
     UNITS_ARE_SEIZED_ONCE = 5, "Returning units that an attached order takes are not also caught as a later credit."
+    WEIGHTED_HOLDERS = 5, "A holder costs 2 of `due_per_block` when recorded or deleted, and 4 when paid."
     PAGED_EXPIRY = 5, "A block forgets at most 65,536 expired transactions, and one more for each of its own."
     RANKED_STAKES = 5, "Under dpos the state ranks the candidates, so that an election reads only the first."
     SURCHARGES = 5, "A simple transaction is charged little work, and a surcharge at execution if it meets flags."

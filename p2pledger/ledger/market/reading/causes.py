@@ -6,7 +6,7 @@ Only the index explains movements (``ledger/causes.py``), after it has executed 
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping, Sequence
-from functools import cache, partial
+from functools import cache, lru_cache, partial
 from typing import Any, Final, NamedTuple, Protocol
 
 from p2pledger import core
@@ -168,6 +168,9 @@ def action_text(action: ActionRow | None) -> str:
     """Describe a corporate action, such as ``coupon of CND100000017@CSDC, record date 2026-03-02``."""
     if action is None:
         return ""
-    terms = action.terms
-    kind = INCOME_CAUSES.get(terms.kind, terms.kind.name.lower())
-    return f"{kind} of {asset_text(terms.asset)}, record date {day_text(terms.record_day)}"
+    return _action_text(action.terms.kind, action.terms.asset, action.terms.record_day)
+
+
+@lru_cache(maxsize=64)  # Each payment to a holder asks for it twice.
+def _action_text(kind: ActionKind, asset: bytes, record_day: int) -> str:
+    return f"{INCOME_CAUSES.get(kind, kind.name.lower())} of {asset_text(asset)}, record date {day_text(record_day)}"

@@ -26,7 +26,10 @@ from p2pledger.primitives.text.prices import price_text
 def explain(block: ExecutedBlock, movement: Movement, account: bytes) -> Explanation:
     record, identifier = movement.purpose or (None, movement.spot.reference)
     if isinstance(record, Booking):
-        return _booked(block, movement, record)
+        if block.memo.get(Booking, (None,))[0] is not movement:  # Both of its accounts get the same words.
+            block.memo[Booking] = movement, _booked(block, movement, record)
+        explanation: Explanation = block.memo[Booking][1]
+        return explanation
     action = block.row(ActionRow, ActionRow.key(identifier))
     assert action is not None
     if isinstance(record, Election):

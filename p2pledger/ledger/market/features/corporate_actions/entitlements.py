@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from fractions import Fraction
 from itertools import islice
+from typing import Final
 
 from p2pledger import core
 from p2pledger.ledger.books import Books
@@ -27,9 +28,23 @@ from p2pledger.ledger.market.holdings.bulk_tasks import MovedForHolders, core_ra
 from p2pledger.ledger.market.holdings.movement import Cause, Movement
 from p2pledger.ledger.market.move import debit_for_run, is_unguarded
 from p2pledger.ledger.rule import BlockContext
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.actions import AnnounceAction, Rounding
+
+READING_COST: Final = 2
+MOVING_COST: Final = 4
+"""Of ``due_per_block``, for a holder who is only counted, recorded or deleted, and for one whose units move.
+
+A large action fills every block for a while, and all other transactions wait for that work. By default it is 256
+payments or conversions, which take a validator about as long as the block's consensus does.
+"""
+
+
+def cost_of(place: BlockContext, holders: int, each: int) -> int:
+    """Return the cost of a batch of holders, which never exceeds the budget of a block."""
+    return min(holders * each, place.spec.parameters.due_per_block) if place.has(Gate.WEIGHTED_HOLDERS) else holders
 
 
 def record_next(books: Books, identifier: bytes, row: ActionRow, limit: int) -> tuple[ActionRow, int]:

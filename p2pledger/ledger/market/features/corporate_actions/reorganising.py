@@ -51,6 +51,7 @@ from p2pledger.ledger.market.conditions.reorganisations import (
 )
 from p2pledger.ledger.market.feature import Busy, Follower, NotApplicable, Stage
 from p2pledger.ledger.market.features.corporate_actions.elections import is_frozen, return_election, settle_election
+from p2pledger.ledger.market.features.corporate_actions.entitlements import MOVING_COST, READING_COST, cost_of
 from p2pledger.ledger.market.features.corporate_actions.plain_holdings import PlainHoldings
 from p2pledger.ledger.market.features.corporate_actions.positions import Position, convert, positions_after
 from p2pledger.ledger.market.features.corporate_actions.record_dates import end_record_dates
@@ -281,7 +282,8 @@ def _exchange_positions(books: Books, place: BlockContext, row: Reorganisation) 
 
     count = in_runs(books, limit, in_core, in_python)
     row = _needing(row, counted) if is_counting else replace(row, positions=row.positions + count)
-    return (replace(row, after=after, seen=seen) if count == limit else _next_step(row)), count
+    cost = cost_of(place, count, READING_COST if is_counting else MOVING_COST)
+    return (replace(row, after=after, seen=seen) if count == limit else _next_step(row)), cost
 
 
 def _called(change: Change, seen: int, position: Position) -> int:

@@ -54,6 +54,9 @@ from p2pledger.ledger.market.conditions.restrictions import require_unrestricted
 from p2pledger.ledger.market.conditions.retired import require_not_retired
 from p2pledger.ledger.market.features.contracts.terms import RETRY_MS
 from p2pledger.ledger.market.features.corporate_actions.entitlements import (
+    MOVING_COST,
+    READING_COST,
+    cost_of,
     entitlement,
     forget_next,
     next_entitled,
@@ -375,7 +378,7 @@ def _piece(place: BlockContext) -> int:
 
 
 def record_holders(books: Books, place: BlockContext, reference: bytes) -> int:
-    """Scheduled task: records the next holders as of the end of the record date. The cost is their number."""
+    """Scheduled task: records the next holders as of the end of the record date."""
     row = require_action(books, reference, or_for_vote=True)
     if row.status is not ActionStatus.RECORDING:
         return 1
@@ -384,17 +387,17 @@ def record_holders(books: Books, place: BlockContext, reference: bytes) -> int:
     if count == piece:
         put_action(books, reference, row)
         schedule(books, place.time_ms, DueKind.RECORD_HOLDERS, reference)
-        return piece
+        return cost_of(place, count, READING_COST)
     put_action(books, reference, replace(row, status=ActionStatus.RECORDED, recorded_to=_EVERYBODY))
     if not any(recordings_of(books, asset)):
         set_asset_flag(books, asset, AssetFlag.RECORDED, False)
     following = DueKind.COUNT_VOTERS if row.is_for_vote else DueKind.PAY_HOLDERS
     schedule(books, max(row.pay_ms, place.time_ms), following, reference)
-    return count
+    return cost_of(place, count, READING_COST)
 
 
 def pay_holders(books: Books, place: BlockContext, reference: bytes) -> int:
-    """Scheduled task: pays the next holders; deletes their rows once no claim can arise. The cost is their number."""
+    """Scheduled task: pays the next holders; deletes their rows once no claim can arise."""
     row = require_action(books, reference)
     if row.status is ActionStatus.PAID:
         return _forget_holders(books, place, reference, row)
@@ -420,7 +423,7 @@ def pay_holders(books: Books, place: BlockContext, reference: bytes) -> int:
         schedule(books, place.time_ms, DueKind.PAY_HOLDERS, reference)
     else:
         _end(books, place, reference, replace(row, paid_to=paid_to), ActionStatus.PAID, 0)
-    return count
+    return cost_of(place, count, MOVING_COST)
 
 
 def _count_in(books: Books, identifier: bytes, terms: AnnounceAction, key: bytes, entitled: Entitled) -> int:
@@ -497,7 +500,7 @@ def _forget_holders(books: Books, place: BlockContext, identifier: bytes, row: A
         if place.has(Gate.CLAIMS_NEVER_LAPSE):
             note_closed(books, row.terms)
         _close(books, identifier, row.terms.asset)
-    return count
+    return cost_of(place, count, READING_COST)
 
 
 def _close(books: Books, identifier: bytes, asset: bytes) -> None:

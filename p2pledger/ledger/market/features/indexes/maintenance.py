@@ -38,6 +38,7 @@ from p2pledger.primitives.chain.versions import Gate
 
 BATCH: Final = 512
 """Older rows that one block indexes. Four legs of an instruction count as one more row."""
+_FIRST_PAGE: Final = 16
 _PAGE: Final = 1_000
 
 _Changes: TypeAlias = defaultdict[Index[Any], Counter[bytes]]
@@ -95,11 +96,14 @@ def _changed_rows(parent: core.Version, version: core.Version, table: Table) -> 
     indexes = [index for kinds in _sources()[table].values() for index in kinds]
     inputs = [(kind.prefix(), index.row_prefix) for index in indexes for kind in index.inputs]
     dependants: set[bytes] = set()
-    last = None
-    while page := version.changes(parent, table, last, _PAGE):
+    kinds = {*_sources()[table], *(other for other, _ in inputs)}
+    last, limit = None, _FIRST_PAGE
+    while page := version.changes(parent, table, last, limit):
         yield from page
         dependants.update(own + key[1:] for other, own in inputs for key, _, _ in page if key.startswith(other))
-        last = page[-1][0]
+        last, limit = page[-1][0], _PAGE
+        if kinds.isdisjoint((b"", last[:1])):  # Pass over the other rows of a kind without an index, such as holders.
+            last, limit = last[:1].ljust(len(last), b"\xff"), _FIRST_PAGE
     for key in sorted(dependants):
         if (data := version.get(table, key)) == parent.get(table, key):
             yield key, data, data
