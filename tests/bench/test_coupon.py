@@ -37,23 +37,13 @@ def test_the_recount_finds_one_unit() -> None:
             register.recount(SHARE, found | wrong, bytes(32))
 
 
-@pytest.mark.parametrize(
-    ("options", "error"),
-    [("--actions split,split", "--actions cannot be"), ("--actions merger", "--actions cannot be"),
-     ("--validators 4", "--validators needs --actions"), ("--actions split --restart", "--restart needs --validators")],
-)  # fmt: skip
-def test_options_that_would_do_nothing_are_refused(p2pledger, options, error) -> None:
-    told = p2pledger("bench", "coupon", *options.split())
-    assert (told.returncode, error in told.stderr) == (2, True)
-
-
 @pytest.mark.slow
 def test_a_dividend_and_a_split_survive_a_killed_node() -> None:
-    """After a third of the holders, the others need more than two seconds of blocks."""
-    overrides, actions = {"due_per_block": 4, "block_interval_ms": 40}, [Action.DIVIDEND, Action.REVERSE_SPLIT]
+    """After a third of the holders, the others need two seconds of blocks."""
+    overrides, actions = {"due_per_block": 4, "block_interval_ms": 40}, [Action.DIVIDEND, Action.SPLIT]
     options = {"validators": 1, "rate": 1, "seconds": 1, "restarts": True, "overrides": overrides}
-    runs = trio.run(lambda: holders_cluster.measure(320, actions, print, **options))
-    assert [320 / 3 <= run.killed_after < 320 for run in runs] == [True, True]
+    runs = trio.run(lambda: holders_cluster.measure(300, actions, print, **options))
+    assert [100 <= run.killed_after < 300 for run in runs] == [True, True]
 
 
 @pytest.mark.slow

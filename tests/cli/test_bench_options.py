@@ -48,6 +48,9 @@ def test_gossip_is_measured(p2pledger: Command, tmp_path: Path) -> None:
     ("arguments", "what"),
     [
         (("finality", "--workload", "hot-acount"), "hot-account"),
+        (("coupon", "--actions", "split,merger"), "dividend, split, reverse-split"),
+        (("coupon", "--validators", 4), "--validators needs --actions"),
+        (("coupon", "--actions", "split", "--restart"), "--restart needs --validators"),
         (("finality", "--rates", "often"), "not an arrival pattern"),
         (("finality", "--seconds", 2, "--warmup", 3), "warm-up"),
         (("gossip", "--load", "1000"), "no load"),
