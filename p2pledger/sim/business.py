@@ -2,8 +2,8 @@
 
 Four dealers trade a security over its record date, lend to each other, run out of money and get new money. The calendar
 changes, the whole network goes down over a cut-off, and regulators renew a clawback during a backlog. An order book
-opens with an auction, trades and is delisted. In the end everybody gets enough to pay, so no debt may remain. Any
-transaction after the opening may be refused.
+opens with an auction and trades; its security is split, and it is delisted. In the end everybody gets enough to pay, so
+no debt may remain. Any transaction after the opening may be refused.
 
 The business has its own members and register, so the ordinary orders of ``market.py`` run beside it undisturbed.
 """
@@ -31,6 +31,7 @@ from p2pledger.primitives.market.instruments import SetVenue
 from p2pledger.primitives.market.obligations import PayObligation, SetOffObligations, WriteOffObligation
 from p2pledger.primitives.market.offers import PlaceOffer
 from p2pledger.primitives.market.orders import Order, Power
+from p2pledger.primitives.market.reorganisations import AnnounceReorganisation, Outturn, ReorganisationKind
 from p2pledger.primitives.market.trading import (
     AuctionRule,
     BookPhase,
@@ -87,6 +88,7 @@ class Plan:
         for part in (self._open, self._trades, self._income, self._loans, self._clawback, self._disturb, self._close):
             part()
         self._exchange()
+        self._split()
         self.cues.sort(key=lambda cue: cue.time_ms)
 
     def _at(self, days: int, hour: float) -> int:
@@ -206,6 +208,13 @@ class Plan:
         self._send(self._at(0, 12), *orders(30), SetBookPhase(venue, book.id, BookPhase.CONTINUOUS))
         self._send(self._at(chance.randrange(3), 21.25), *orders(12))
         self._send(self._at(36, 12), SetBookPhase(venue, book.id, BookPhase.DELISTED))
+
+    def _split(self) -> None:
+        """The listed security is split under its resting orders, with cash for fractions."""
+        outturn = Outturn(_LISTED, self._chance.choice((2, 9)) * PRICE_SCALE, 7, 50 * PRICE_SCALE)
+        terms = ReorganisationKind.SPLIT, _LISTED, self._day + 3, (outturn,)
+        split = AnnounceReorganisation(_ISSUER, self._chance.randbytes(16), *terms, money=_BOOK_CASH)
+        self._send(self._at(3, 12), split, Issue(_BOOK_CASH, _ISSUER, 1_000))
 
     def _disturb(self) -> None:
         """An outage over a cut-off, and a day that is closed or made a holiday, perhaps only for a while."""

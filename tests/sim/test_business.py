@@ -66,6 +66,7 @@ def test_one_run_has_every_kind_of_business():
     assert not faults
     assert counts >= Counter(("trades", "penalties", "market claims", "defaults", "payments", "set-offs", "write-offs"))
     assert counts["fills"] > 10
+    assert counts["splits"] == 1
 
 
 def test_the_books_agree_while_finished_records_retire():

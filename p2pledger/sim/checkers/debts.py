@@ -9,6 +9,7 @@ position from the events that do change it:
     a fill of a trading order      by the quantity and the money that the order's row shows, within its limit
     a penalty                      by its amount, if the debtor was at fault
     a record date                  by the income of the holders, and of trades that settle after it
+    a split                        by its ratio, rounded down, and by the cash for the fraction
     a loan                         by the next events of its schedule; at a default, by its balance
 
 A debt that vanishes, income that goes astray and an instalment that is paid twice all leave a position wrong.
@@ -34,6 +35,7 @@ from p2pledger.sim.evidence import BlockChanges, Evidence
 _HOLDINGS, _INSTRUCTIONS, _ACTIONS, _CONTRACTS, _FAILS, _OBLIGATIONS = 3, 30, 47, 48, 52, 62
 _ORDER_BOOKS: Final = 57
 _MARKET_CLAIM, _INCOME, _CONTRACT = 0, 1, 2
+_PAID: Final = 4
 _LATE, _ENDED, _DEFAULTED = 2, 3, 5
 _MINUTE_MS: Final = 60_000
 _DAY_MS: Final = 1_440 * _MINUTE_MS
@@ -109,6 +111,7 @@ class MarketBooks:
         self._announced: list[Any] = []
         self._recorded: list[Any] = []
         self._loans: dict[bytes, _Loan] = {}
+        self._splits: dict[bytes, Any] = {}
         self._listed = b"", b""
         self._filled: dict[bytes, tuple[int, int]] = {}
 
@@ -138,12 +141,19 @@ class MarketBooks:
                 yield from self._fine(self._instructions[key[1:33]], new)
             elif (table, key[0]) == (_CONTRACTS, 1) and old and key[1:33] in self._loans:
                 statuses[key[1:33]] = old[3], new[3]
+            elif (table, key[0]) == (_ACTIONS, 1) and key[1:33] in self._splits and new[5] == _PAID:
+                self._split(self._splits.pop(key[1:33]))
             elif table == _ORDER_BOOKS and key[0] in (0, 1) and new:
                 yield from self._fill(new[1], key[1:33] if key[0] else key[5:37])
         yield from self._service_loans(statuses, block.time_ms // _DAY_MS)
         # Between the record date and the last market claim, the ledger shows income neither as paid nor as owed.
-        is_paying = any(key[0] in (7, 19) or (key[0] == 1 and row[5] < 4) for key, row in self._rows[_ACTIONS].items())
-        yield from self._compare(self._assets - {action[6] for action in self._recorded if is_paying})
+        is_paying = any(
+            key[0] in (7, 19) or (key[0] == 1 and row[5] < _PAID) for key, row in self._rows[_ACTIONS].items()
+        )
+        unsettled = {action[6] for action in self._recorded if is_paying}
+        for split in self._splits.values():
+            unsettled |= {split[4], split[9]} if block.time_ms // _DAY_MS > split[5] else set()
+        yield from self._compare(self._assets - unsettled)
         for _, debtor, creditor, _, cause, *_ in self._of_kind(_OBLIGATIONS, 1):
             # An issuer's debt passes to whoever is entitled to the income.
             if not any(
@@ -160,6 +170,8 @@ class MarketBooks:
             yield f"the loan to {self._names[loan.borrower]} has not ended"
         if 2 * self.counts["trades"] != len(self._instructions):
             yield "a funded trade has not settled"
+        if self._splits:
+            yield "a funded split has not taken effect"
         if self._rows[_ORDER_BOOKS]:
             yield "a delisted book has left rows in the state"
 
@@ -195,6 +207,16 @@ class MarketBooks:
                 self._move(creditor, debtors[obligation], asset, amount)
             case (161, _, _, security, money, *_):
                 self._listed = security, money
+            case (167, by, salt, *_):
+                self._splits[digest(b"p2pl.ob1", bytes([85]), by, salt)] = operation
+
+    def _split(self, terms: Any) -> None:
+        self.counts["splits"] += 1
+        _, issuer, _, _, security, _, ((_, new, old, price, *_),), _, _, money, *_ = terms
+        for (asset, holder), units in list(self._expected.items()):
+            if asset == security:
+                self._expected[asset, holder], rest = divmod(units * new, old * 10**8)
+                self._move(issuer, holder, money, rest * price // (old * 10**16))
 
     def _fill(self, order: Any, identifier: bytes) -> Iterator[str]:
         _, account, is_ask, limit, _, filled, value, *_ = order
