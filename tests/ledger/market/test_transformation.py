@@ -11,23 +11,21 @@ from p2pledger.ledger.market.features.netting.novation import NOVATED
 from p2pledger.ledger.market.features.obligations.rows import Obligation
 from p2pledger.ledger.market.features.settlement.rows import Settlement
 from p2pledger.ledger.market.holdings.buckets import Encumbrance
+from p2pledger.ledger.tables import Holding, Table
 from p2pledger.primitives.chain.transactions import Issue, Transfer
-from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.contracts import PublishValue
 from p2pledger.primitives.market.credit import CommitUnits, LimitKind, SetLimit
 from p2pledger.primitives.market.drafts import PostDraft, encoded
 from p2pledger.primitives.market.fails import AllocateBlock, Allocation, AllowPartial, SettlePart
 from p2pledger.primitives.market.instructions import Cancel, Origin, SetHold
 from p2pledger.primitives.market.links import AgreeLink, Cross
-from p2pledger.primitives.market.netting import CloseCycle, DeclareDefault, LeaveMarket, PostCover
-from p2pledger.primitives.market.orders import Power
+from p2pledger.primitives.market.netting import DeclareDefault, LeaveMarket, PostCover
 from p2pledger.primitives.market.reorganisations import ReorganisationKind as Kind
 from p2pledger.primitives.market.trading import BookPhase, EnterTradingOrder, SetBookPhase, Side, TimeInForce
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.text.rates import read_rate
 from tests.ledger.market import test_fails as fails
-from tests.ledger.market.authority import by_authority
 from tests.ledger.market.market_world import BOND, BOND_ACROSS, CASH, SHARE, account, founded, in_bulk
 from tests.ledger.market.netting import house
 from tests.ledger.market.reorganising import (
@@ -58,6 +56,7 @@ from tests.ledger.market.test_actions_by_trade import (
     sold,
 )
 from tests.ledger.market.trading import TODAY, affirm, at, calendar, instruct, leg, lock, offer, salt, state
+from tests.ledger.small_market import altered
 
 SPLIT = MANDATORY["split"]
 FEN = 10**6
@@ -186,15 +185,14 @@ def test_a_reorganisation_that_lapses_leaves_trades_alone():
     assert (state(world, trade).settlement, gains(world)) == (Settlement.SETTLED, {SHARE: 100, CASH: -3_000})
 
 
-@pytest.mark.parametrize("action", ["reverse_split", "partial_call"])
-@pytest.mark.parametrize(("name", "asset"), [("alice", SHARE), ("bob", CASH)])
-def test_a_locked_trade_from_which_an_order_has_taken_units_releases_the_rest(action, name, asset):
+def test_a_locked_trade_whose_reservation_is_incomplete_releases_all_outturns():
+    """No regulatory order takes settling units today."""
     world = market()
     trade = sold(world)
     world.do(lock(trade, "alice"), "alice")
-    terms = {"account": account(name), "asset": asset, "quantity": world.free(name, asset) + 1, "target": DAVE}
-    world.do(by_authority(power=Power.CLAWBACK, consumes=(Bucket.FREE, Bucket.SETTLING), **terms), "regulator", "court")
-    reorganise(world, MANDATORY[action])
+    world.version = altered(world.version, Table.ENCUMBRANCES, CASH + BOB + trade, None)
+    world.version = altered(world.version, Table.HOLDINGS, CASH + BOB, Holding(50_000).encode())
+    reorganise(world, MANDATORY["reverse_split"])
     assert state(world, trade).rule.endswith("an order took what was reserved")
     assert not any(world.books.rows(Encumbrance))
 
@@ -261,26 +259,19 @@ def test_no_operation_or_task_sees_a_mix(action):
 # Netting
 
 
-def late_calendar(world):
-    """Let the record date end at 10:00 UTC, when the cycle closes."""
-    world.do(calendar("EAST", utc_offset_minutes=14 * 60), "operator")
-    return replace(MANDATORY["reverse_split"], calendar="EAST")
-
-
-@pytest.mark.parametrize("early_ms", [0, 10_000])
-def test_a_cycle_that_meets_a_conversion_settles_in_one_kind_of_units(early_ms):
+@pytest.mark.parametrize("step", [Step.WAIT, Step.CONVERT_POSITIONS, Step.FOLLOW])
+def test_a_cycle_that_meets_a_conversion_settles_in_one_kind_of_units(step):
+    """In the calendar EAST, the record date ends at 10:00 UTC, just as the cycle closes."""
     world = market(due_per_block=1)
-    terms = announce(world, late_calendar(world))
-    world.do([house.traded([leg("alice", "bob", SHARE, 70), SALE[1]]) for _ in range(4)], "sse")
-    if early_ms:
-        world.do(CloseCycle(house.NET, 1), "dealer", at_ms=house.CLOSE_MS - early_ms)
-        for _ in range(2):
-            world.block()
-    while require_reorganisation(world.books, terms.id).step < Step.ENDED:
-        world.block(at_ms=max(house.CLOSE_MS, world.now_ms + 100))
-    assert bool(require_reorganisation(world.books, terms.id).waits) == bool(early_ms)
-    run_to(world, at(TODAY, 15))
+    world.do(calendar("EAST", utc_offset_minutes=14 * 60), "operator")
+    terms = announce(world, replace(MANDATORY["reverse_split"], calendar="" if step else "EAST"))
+    day = TODAY + bool(step)
+    world.do([house.traded([leg("alice", "bob", SHARE, 70), SALE[1]], settle_day=day) for _ in range(4)], "sse")
+    carry_out(world, terms, step)
+    house.run(world, at(day, 10))
+    run_to(world, at(day, 11))
     check(world)
+    assert require_reorganisation(world.books, terms.id).step is Step.ENDED
     assert gains(world) == {SHARE: 40, CASH: -12_000}
 
 
@@ -310,7 +301,7 @@ def test_a_default_during_a_conversion_closes_out_the_new_units_from_the_outturn
     terms = announce(world, terms_of(Kind.MERGER, outturn(NEW_SHARE, 3, 7)))
     carry_out(world, terms, Step.CONVERT_POSITIONS)
     world.do(
-        [DeclareDefault(house.NET, ALICE), PublishValue(account("auditor"), asset_text(NEW_SHARE), TODAY + 1, "1")],
+        [DeclareDefault(ALICE, house.NET), PublishValue(account("auditor"), asset_text(NEW_SHARE), TODAY + 1, "1")],
         "dealer",
         "auditor",
     )
