@@ -1411,7 +1411,7 @@ SCHEMAS: dict[int, tuple[tuple[int, int, tuple[Shape, ...]], ...]] = {
         (5, 0, (
             ("bytes", 32, 32),
             ("bytes", 32, 32),
-            ("bytes", 16, 16),
+            ("bytes or nothing", 16),
             ("number", 0, 18446744073709551615),
         )),
     ),
@@ -1419,7 +1419,7 @@ SCHEMAS: dict[int, tuple[tuple[int, int, tuple[Shape, ...]], ...]] = {
         (5, 0, (
             ("bytes", 32, 32),
             ("bytes", 32, 32),
-            ("bytes", 16, 16),
+            ("bytes or nothing", 16),
             ("number", 0, 18446744073709551615),
         )),
     ),

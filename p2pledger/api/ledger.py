@@ -42,6 +42,7 @@ from p2pledger.api.market import Market
 from p2pledger.api.names import imitated_accounts, named_nodes
 from p2pledger.api.posted import PostedDraft, PostedDrafts
 from p2pledger.api.references import TYPED, completed, identifier_named, record_named, with_accounts
+from p2pledger.api.restrictions import Sale, ShareRestrictions, restrictions_of, sale_named, sale_of, sales_of
 from p2pledger.api.signing import keys_for
 from p2pledger.api.staleness import preparing
 from p2pledger.api.zones import with_offsets
@@ -50,7 +51,7 @@ from p2pledger.primitives.codec import encode
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.escrow import FulfilEscrow
-from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.names import asset_id, asset_text
 from p2pledger.primitives.notation.operations import operation_of
 from p2pledger.primitives.notation.values import Names, field_value
 from p2pledger.primitives.policies import Policy
@@ -314,6 +315,26 @@ class Ledger:
         party = await self._account(who, names) if who else b""
         answer = await self._answered(lambda: ballots_of(self.client, vote, party))
         return [ballot_of(line, names) for line in answer.statement.lines]
+
+    @checked
+    async def restrictions(self, asset: str) -> ShareRestrictions:
+        """Return the transfer restrictions of a share. ``market.restrict_transfers`` sets them."""
+        answer = await self._answered(lambda: self.client.restrictions(asset_id(asset)))
+        return restrictions_of(answer.statement, await self._names_again(fresh=True))
+
+    @checked
+    async def sale(self, sale: str | bytes) -> Sale:
+        """Return a sale of restricted shares, or a drag-along. ``market.offer_sale`` and ``propose_drag`` make them."""
+        answer = await self._answered(lambda: sale_named(self.client, sale))
+        return sale_of(answer.statement, await self._names_again(fresh=True))
+
+    @checked
+    async def sales(self, who: str) -> list[Sale]:
+        """Return the open sales and drag-alongs by a party, to it, or on which it may have a right."""
+        names = await self._names_again(fresh=True)
+        party = await self._account(who, names)
+        answer = await self._answered(lambda: sales_of(self.client, party))
+        return [sale_of(line, names) for line in answer.statement.lines]
 
     @checked
     async def books(self, *, venue: str = "", security: str = "", symbol: str = "") -> list[trading.Book]:

@@ -64,6 +64,7 @@ from p2pledger.primitives.responses.queries import (
 )
 from p2pledger.primitives.responses.reorganisations import Outturns, ReorganisationStatus
 from p2pledger.primitives.responses.repos import Repos
+from p2pledger.primitives.responses.restrictions import Restrictions, SaleLine, Sales
 from p2pledger.primitives.responses.storage import ChunkAnswer, StorageAnswer, TurnsAnswer
 from p2pledger.primitives.responses.trading import (
     BookDepth,
@@ -558,6 +559,21 @@ class Questions(Failover):
     async def voting_rights(self, vote: Reference, party: Account, *, after: bytes = b"") -> Viewed[Ballots]:
         """The votes that a party has as a holder, a customer or a proxy, with their ballots, in pages of about 200."""
         return await self.view(Ballots, "voting_rights", vote, party, after)
+
+    @checked
+    async def restrictions(self, asset: AssetName) -> Viewed[Restrictions]:
+        """The transfer restrictions of a share."""
+        return await self.view(Restrictions, "restrictions", asset)
+
+    @checked
+    async def sale(self, sale: Reference) -> Viewed[SaleLine]:
+        """A sale of restricted shares, or a drag-along."""
+        return await self.view(SaleLine, "sale", sale)
+
+    @checked
+    async def sales(self, party: Account, *, after: bytes = b"") -> Viewed[Sales]:
+        """The open sales by a party, to it, or on which it may have a right, in pages of up to 250."""
+        return await self.view(Sales, "sales", party, after)
 
     @checked
     async def books(

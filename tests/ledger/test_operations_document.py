@@ -49,6 +49,7 @@ SUBJECTS = (
     (104, "Repos and pledges"),
     (116, "Limits, settlement fails, obligations and parked tasks"),
     (170, "The over-the-counter board"),
+    (190, "Transfer restrictions"),
     (200, "Cap tables"),
     (212, "Holders' votes"),
 )

@@ -34,6 +34,8 @@ if TYPE_CHECKING:
 
 __all__ = ["break_table", "breaks", "tasks"]
 
+_OF_SALES = ("accept_sale", "approve_sale", "exercise_first_refusal", "tag_along", "consent_to_drag")
+
 
 @list_command
 def tasks(
@@ -74,6 +76,8 @@ def tasks(
         say("'p2pledger market board quote', 'accept' or 'decline' answers a request or a quote")
     if any(line.what == "elect" for line in lines):
         say("'p2pledger asset action elect' chooses an option; 'asset action show ID' lists them")
+    if any(line.what in _OF_SALES for line in lines):
+        say("'p2pledger company sale show ID' shows a sale, and the commands that answer it")
     if any(line.what == "resume_book" for line in lines):
         say("'p2pledger book resume ID' resumes a book; 'book phase ID delisted' delists it")
     if any(line.what == "check_recovery" for line in lines):

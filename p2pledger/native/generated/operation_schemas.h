@@ -1670,7 +1670,7 @@ static const struct schema SCHEMAS_195[] = {{FIELDS_195_0, 5, 2, 0}, {NULL, 0, 0
 static const struct field FIELDS_196_0[] = {
     {FIELD_BYTES, 0, 32, 32},
     {FIELD_BYTES, 0, 32, 32},
-    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 16},
     {FIELD_NUMBER, 0, 0, 18446744073709551615u},
 };
 static const struct schema SCHEMAS_196[] = {{FIELDS_196_0, 5, 4, 0}, {NULL, 0, 0, 0}};
@@ -1679,7 +1679,7 @@ static const struct schema SCHEMAS_196[] = {{FIELDS_196_0, 5, 4, 0}, {NULL, 0, 0
 static const struct field FIELDS_197_0[] = {
     {FIELD_BYTES, 0, 32, 32},
     {FIELD_BYTES, 0, 32, 32},
-    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 16},
     {FIELD_NUMBER, 0, 0, 18446744073709551615u},
 };
 static const struct schema SCHEMAS_197[] = {{FIELDS_197_0, 5, 4, 0}, {NULL, 0, 0, 0}};

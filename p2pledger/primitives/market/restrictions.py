@@ -13,7 +13,7 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.names import object_id
 from p2pledger.primitives.schema import fields as f
 from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, Price, Rate, Reference, Salt, TimeMs
-from p2pledger.primitives.schema.forms import ASCENDING, Operation, within, zero_is
+from p2pledger.primitives.schema.forms import ASCENDING, OPTIONAL, Operation, within, zero_is
 from p2pledger.primitives.text.rates import NO_RATE
 
 MAX_FOUNDERS: Final = 128
@@ -155,8 +155,9 @@ class ExerciseFirstRefusal(Operation):
     by: Account
     """An account of the company, or an investor's account that holds the share."""
     sale: Reference
-    asset: AssetName
-    quantity: Amount
+    asset: Annotated[AssetName, OPTIONAL] = b""
+    """The share of the sale, which gives the quantity its decimals. Commands fill it in."""
+    quantity: Annotated[int, f.Amount("quantity", zero="all")] = 0
     """The most to buy. An investor who asks for more than its proportion shares in what others leave."""
 
 
@@ -169,7 +170,8 @@ class TagAlong(Operation):
     by: Account
     """An investor's account that holds the share."""
     sale: Reference
-    asset: AssetName
+    asset: Annotated[AssetName, OPTIONAL] = b""
+    """The share of the sale, which gives the quantity its decimals. Commands fill it in."""
     quantity: Annotated[int, f.Amount("quantity", zero="all")] = 0
     """The most to sell. ``all`` sells the investor's whole proportion."""
 

@@ -188,6 +188,7 @@ def test_no_view_tells_a_stranger_of_trades_orders_and_holdings(closed: World) -
     options = replace(company.GRANT, asset=stock, holder=ALICE)
     closed.do([replace(company.COMMON, asset=stock), Issue(stock, ALICE, 1), options], "issuer")
     arguments: dict[str, tuple[Value, ...]] = {
+        "sales": (ALICE, b""),
         "ballots": (vote.id, b""),
         "voting_rights": (vote.id, ALICE, b""),
         "trading_order": (ask.id,),

@@ -177,7 +177,6 @@ def test_invalid_offers_and_answers_are_refused_by_name():
         ("no_such_right", TagAlong(account("broker"), sale, SHARE)),
         ("no_such_right", TagAlong(ISSUER, sale, SHARE)),
         ("bad_sale", TagAlong(CAROL, sale, BOND)),
-        ("zero_amount", ExerciseFirstRefusal(CAROL, sale, SHARE, 0)),
     ]:
         refuse(world, reason, operation)
     assert (run_to(world, sale), shares(world)) == ("completed", (505, 295, 100, 100, 0))

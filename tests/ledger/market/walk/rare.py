@@ -30,6 +30,7 @@ from p2pledger.primitives.market import (
     recovery,
     reorganisations,
     repos,
+    restrictions,
     trading,
 )
 from p2pledger.primitives.market.buckets import Bucket
@@ -128,6 +129,13 @@ def _full_offering(room: Room) -> list[Operation]:
     return [issue, made, offerings.Subscribe(ALICE, made.id, made.quantity)]
 
 
+_OF_SALES = [
+    f"reason {name}"
+    for name in (
+        "transfer_restricted", "bad_restriction", "consent_missing", "locked_up", "below_floor", "bad_sale",
+        "wrong_sale_phase", "no_such_right",
+    )
+]  # fmt: skip
 _DRAWS: dict[str, Draw] = {
     "operation appeal": lambda room: [
         made := _order(room, orders.Power.FREEZE, account=ALICE, appeal_until_ms=room.now_ms + DAY_MS),
@@ -218,6 +226,10 @@ _DRAWS: dict[str, Draw] = {
     "reason subscription_binding": _kinds(offerings.WithdrawSubscription),
     "reason wrong_secret": _kinds(offerings.RevealSecret),
     "reason bad_election": lambda room: [made := _tender(room), reorganisations.Elect(ALICE, made.id, BOND, 1)],
+    "due work sale": _kinds(restrictions.AcceptSale),
+    **dict.fromkeys(_OF_SALES, _kinds(*restrictions.RESTRICTION_OPERATIONS)),
+    "reason not_restricted": lambda room: [restrictions.LiftRestrictions(account("issuer"), BOND, 1)],
+    "reason unknown_sale": lambda room: [restrictions.AcceptSale(ALICE, bytes(32))],
     "reason terms_differ": _other_terms,
     "reason retired": _ended_escrow,
     "reason before_window": lambda room: [replace(_trade(room), trade_day=room.today - 100)],

@@ -28,6 +28,7 @@ from p2pledger.ledger.market.features.obligations.rows import Obligation
 from p2pledger.ledger.market.features.offers.rules import OfferRow
 from p2pledger.ledger.market.features.payments.rules import Payment, PaymentStatus
 from p2pledger.ledger.market.features.repo.rows import DebtRow, RepoRow
+from p2pledger.ledger.market.features.restrictions.rows import SaleRow
 from p2pledger.ledger.market.features.settlement.fails.parts import PartialConsent, Pieces
 from p2pledger.ledger.market.features.settlement.fails.penalty_rows import Penalty, PenaltyStatus
 from p2pledger.ledger.market.features.settlement.rows import AffirmationRow, InstructionRow, legs_of, participants_of
@@ -140,6 +141,7 @@ def open_business(books: Books) -> tuple[set[bytes], set[bytes]]:
         *(each for key, row in books.rows(Obligation) for each in (key[1:33], row.reference) if any(each)),
         *(each for key, _ in books.rows(MarketClaim) for each in (key[1:33], key[37:69])),
         *(key for key, row in actions.items() if row.status < ActionStatus.PAID),
+        *(key[1:33] for key, row in books.rows(SaleRow) if row.phase.name != "ENDED"),
         *(key[1:33] for key, row in books.rows(VoteRow) if not row.ended_ms),
     }
     assets = {leg.asset for key in trades for leg in legs_of(books, key)}

@@ -72,7 +72,17 @@ from p2pledger.primitives.market.governance import PortHolding
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import Allocate
 from p2pledger.primitives.names import asset_text
-from tests.ledger.market.walk import board, exchange, fails, netting, obligations, offerings, reorganisations, repos
+from tests.ledger.market.walk import (
+    board,
+    exchange,
+    fails,
+    netting,
+    obligations,
+    offerings,
+    reorganisations,
+    repos,
+    restrictions,
+)
 
 FREE, LOCKED, SETTLING, ESCROWED, PENDING, PAID_IN, PLEDGED, COMMITTED = Bucket
 Spot = tuple[bytes, bytes, Bucket, bytes]
@@ -199,6 +209,9 @@ class _Walked:
         exchange.add_ways(self.found, self.before, self.after, [act.operation for act in self.acts])
         offerings.add_ways(self.found, self.before, self.after, [act.operation for act in self.acts], due)
         reorganisations.add_ways(self.found, self.before, self.after, [act.operation for act in self.acts])
+        restrictions.add_ways(
+            self.found, self.before, self.after, [act.operation for act in self.acts], due, self.spots
+        )
         for part in fails.new_parts(self.before, self.after):
             self._settlement(part)
         for trade in fails.retried(self.before, self.after):

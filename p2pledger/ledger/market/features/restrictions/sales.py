@@ -91,7 +91,7 @@ def require_open(books: Books, place: BlockContext, operation: Any, *phases: Pha
     require_asset(books, row.asset)  # So that a closed register refuses it.
     if place.time_ms >= row.due_ms:  # Its scheduled task may wait in a backlog.
         raise Refused(Reason.WRONG_SALE_PHASE, "the deadline has passed")
-    if getattr(operation, "asset", row.asset) != row.asset:
+    if getattr(operation, "asset", b"") not in (b"", row.asset):
         raise Refused(Reason.BAD_SALE, "the sale is of another share")
     amount = getattr(operation, "quantity", 0) or row.quantity
     permissions.require(books, place, operation.by, operation.code, asset=row.asset, amount=amount)
@@ -235,19 +235,20 @@ class ExerciseFirstRefusalRule(SignedBy):
     needs       the phase of that right; at most the quantity that the company has left; a buyer who may hold it, and
                 has its price
     changes     the price moves from free to escrowed; after the company, the sale enters its next phase
-    refuses     unknown_sale, wrong_sale_phase, bad_sale, not_permitted, zero_amount, no_such_right, ineligible,
+    refuses     unknown_sale, wrong_sale_phase, bad_sale, not_permitted, no_such_right, zero_amount, ineligible,
                 holder_limit, insufficient_free, the guards
     """
 
     def execute(self, books: Books, operation: ExerciseFirstRefusal, place: BlockContext) -> None:
-        account, sale, quantity = operation.by, operation.sale, operation.quantity
+        account, sale = operation.by, operation.sale
         is_company = holder_of(books, account) == require_sale(books, sale).company
         row = require_open(books, place, operation, Phase.COMPANY_DECIDES if is_company else Phase.INVESTORS_DECIDE)
-        require_amount(quantity)
         if not (row.company_refusal if is_company else row.investor_refusal):
             raise Refused(Reason.NO_SUCH_RIGHT, "no right of first refusal")
-        if quantity > left_by_company(books, sale, row):
+        left = left_by_company(books, sale, row)
+        if (quantity := operation.quantity or left) > left:
             raise Refused(Reason.BAD_SALE, "more shares than are on offer")
+        require_amount(quantity)  # A reverse split may have left nothing.
         weight = 0 if is_company else _investor_weight(books, row, account)
         _require_may_buy(books, place, row, account, quantity)
         rank = FIRST if is_company else rank_of(quantity, weight)

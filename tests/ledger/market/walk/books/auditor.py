@@ -45,6 +45,7 @@ from tests.ledger.market.walk.books.penalties import Penalties
 from tests.ledger.market.walk.books.records import Block, Task, differences
 from tests.ledger.market.walk.books.reorganisations import Reorganisations
 from tests.ledger.market.walk.books.repos import Repos
+from tests.ledger.market.walk.books.restrictions import Restrictions
 
 
 class Auditor:
@@ -62,6 +63,7 @@ class Auditor:
         self._ballots = Ballots(self.counts)
         self._offerings = Offerings(self.counts)
         self._reorganisations, self._must_wait = Reorganisations(self.counts), False
+        self._restrictions = Restrictions(self.counts)
         close_out = SimpleNamespace(must_sign=RULES[CloseOutRepos].must_sign, execute=self._close_out)
         self._rules = {**RULES, CloseOutRepos: close_out}
         self._handlers = {kind: partial(self._run, kind, handler) for kind, handler in agenda.HANDLERS.items()}
@@ -165,6 +167,7 @@ class Auditor:
         self._findings += self._reorganisations.block(block)
         self._findings += self._board.block(block)
         self._findings += self._offerings.block(block)
+        self._findings += self._restrictions.block(block)
         found, self._findings = self._findings, []
         return found if place.rules_version >= 5 else []
 
