@@ -25,6 +25,7 @@ pytestmark = pytest.mark.slow
 
 BOND, CASH = "CND100000017@CSDC", "CNY@ICBC"
 _VOTE = object_id(CallVote.code, account_named("CCDC"), bytes(16)).hex()
+_PRIVATE = "US88160R1014@CSDC"
 ASKED = {
     "holdings": ("broker-1",),
     "account positions": ("broker-1",),
@@ -72,6 +73,9 @@ ASKED = {
     "company ballot list": (BOND,),
     "company ballot show": (_VOTE,),
     "company ballot ballots": (_VOTE,),
+    "company restrictions show": (_PRIVATE,),
+    "company sale list": ("broker-1",),
+    "company sale show": (),  # with the identifier of the one that is made
     "market board list": (BOND,),
     "market board negotiations": ("broker-1",),
 }
@@ -150,7 +154,18 @@ def test_every_command_says_at_a_height_what_it_said_then(p2pledger: Command, cl
     day = datetime.now(UTC).date() + timedelta(days=100)
     dates = {"record_day": str(day), "closes_ms": f"{day + timedelta(days=2)}T12:00Z"}
     ledger.market.call_vote(by="CCDC", salt=bytes(16), question="Extend?", assets=BOND, **dates).check()
-    asked = {**ASKED, "contract status": (deal(ledger),), "book order": (order,)}
+    ledger.market.define(asset=_PRIVATE, kind="security", decimals=0, issuer="broker-7", name="Share").check()
+    ledger.market.issue(asset=_PRIVATE, target="broker-1", amount=9).check()
+    ledger.market.restrict_transfers(by="broker-7", asset=_PRIVATE, money=CASH).check()
+    sale = ledger.market.offer_sale(
+        by="broker-1", buyer="broker-2", asset=_PRIVATE, quantity=1, price=1, expires_ms="1d"
+    )
+    asked = {
+        **ASKED,
+        "company sale show": (sale.check().made,),
+        "contract status": (deal(ledger),),
+        "book order": (order,),
+    }
 
     def ask(name: str, *more: object) -> Done:
         done = p2pledger(*name.split(), *asked[name], *more, "--json", *place)

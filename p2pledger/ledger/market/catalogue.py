@@ -68,10 +68,10 @@ FEATURES: Final[tuple[Feature, ...]] = (
     INDEXES,
     EXCHANGE,
     BOARD,
-    RESTRICTIONS,
     BALLOTS,
     OFFERINGS,
     CAP_TABLE,
+    RESTRICTIONS,
 )
 """All features. Each imports only from those before it. Append new ones."""
 

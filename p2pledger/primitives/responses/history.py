@@ -55,11 +55,8 @@ VIEW_INDEX_KINDS: Final = range(80, 83)
 UNKNOWN_RECORDS: Final = frozenset(
     {
         "retired",
-        *(
-            f"unknown_{kind}"
-            for kind in ("instruction", "contract", "repo", "draft", "proposal", "cycle", "sale", "vote")
-        ),
-        *(f"unknown_{kind}" for kind in ("certificate", "grant", "entry")),
+        *(f"unknown_{kind}" for kind in ("instruction", "contract", "repo", "draft", "proposal", "cycle", "vote")),
+        *(f"unknown_{kind}" for kind in ("certificate", "grant", "entry", "sale")),
     }
 )
 """The codes with which a view says that the state lacks a record of a kind that retires."""

@@ -30,6 +30,7 @@ from p2pledger.primitives.market.escrow import OpenEscrow
 from p2pledger.primitives.market.netting import JoinMarket, NettingMode, SetNetting
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import AccountKind, IssueClaim, RegisterAccount, Tier, TrustIssuer
+from p2pledger.primitives.market.restrictions import OfferSale, RestrictTransfers
 from p2pledger.primitives.market.trading import AdmitTrader
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.responses.trading import VenueStanding
@@ -187,7 +188,10 @@ def test_no_view_tells_a_stranger_of_trades_orders_and_holdings(closed: World) -
     company.define(closed, stock := company.PREFERRED)
     options = replace(company.GRANT, asset=stock, holder=ALICE)
     closed.do([replace(company.COMMON, asset=stock), Issue(stock, ALICE, 1), options], "issuer")
+    sale = OfferSale(ALICE, bytes(16), BOB, stock, 1, 0, closed.now_ms + 60_000)
+    closed.do([RestrictTransfers(company.ISSUER, stock, CASH), sale], "issuer", "csdc", "alice")
     arguments: dict[str, tuple[Value, ...]] = {
+        "sale": (sale.id,),
         "sales": (ALICE, b""),
         "ballots": (vote.id, b""),
         "voting_rights": (vote.id, ALICE, b""),

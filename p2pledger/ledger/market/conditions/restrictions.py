@@ -31,6 +31,7 @@ from p2pledger.ledger.rule import BlockContext, Refused, require_asset, require_
 from p2pledger.ledger.tables import AssetFlag, PartRow, Table
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.cap_table import ExerciseOptions
 from p2pledger.primitives.market.governance import PortHolding
 from p2pledger.primitives.market.reorganisations import AnnounceReorganisation, ReorganisationKind
 from p2pledger.primitives.market.restrictions import ConsentToDrag, OfferSale, RestrictTransfers, TagAlong
@@ -203,7 +204,9 @@ class RestrictionGuard:
             raise restricted(movement.asset, "no other register")
         if movement.source is None:
             row = require_restriction(books, movement.asset)
-            require_no_takeover(books, row)  # Its buyer has paid in for the present shares only.
+            is_exercise = movement.operation == ExerciseOptions.code
+            if not is_exercise or circulating(books, movement.asset) + movement.amount > row.funded:
+                require_no_takeover(books, row)  # Its buyer has paid in for the present shares and options only.
             _require_issuable(books, row, movement)
 
     def moved(self, books: Books, place: BlockContext, movement: Movement) -> None:

@@ -31,6 +31,7 @@ from p2pledger.ledger.market.features.orders.views import may_read_order
 from p2pledger.ledger.market.features.payments.rules import Payment
 from p2pledger.ledger.market.features.repo.rows import RepoRow
 from p2pledger.ledger.market.features.restrictions.rows import SaleRow
+from p2pledger.ledger.market.features.restrictions.views import may_read_sale
 from p2pledger.ledger.market.features.settlement.rows import InstructionRow
 from p2pledger.ledger.market.features.settlement.views import concerns
 from p2pledger.ledger.market.reading.access import NoView, Reading
@@ -83,10 +84,6 @@ def _may_read_posting(read: Reading, identifier: bytes, row: PostingRow) -> bool
     return not row.addressees or read.scope.may_read_any((row.by, *row.addressees))
 
 
-def _may_read_sale(read: Reading, identifier: bytes, row: SaleRow) -> bool:
-    return read.scope.may_read_any(filter(None, (row.seller, row.buyer, row.company)), row.asset)
-
-
 KINDS: Final = {
     "account": Kind(Account, lambda row: (), _may_read_account, is_open_by_name=True),
     "action": Kind(ActionRow, lambda row: (), _is_public),
@@ -105,7 +102,7 @@ KINDS: Final = {
     "posting": Kind(PostingRow, lambda row: (row.by,), _may_read_posting),
     "proposal": Kind(NumberRow, lambda row: (), _is_public),
     "repo": Kind(RepoRow, lambda row: (row.seller, row.buyer)),
-    "sale": Kind(SaleRow, lambda row: (row.seller, row.buyer), _may_read_sale, is_open_by_name=True),
+    "sale": Kind(SaleRow, lambda row: (row.seller, row.buyer), lambda read, _, row: may_read_sale(read, row)),
     "stake": Kind(Stake, lambda row: (row.account,), _is_public),
     "trading_order": Kind(
         OpenOrder, lambda row: (row.order.account,), lambda read, _, row: may_read_trading_order(read, row.order)

@@ -307,6 +307,9 @@ def test_a_closed_network_shows_a_sale_to_those_with_a_part_or_a_right():
     assert [seen_by(each) for each in ("issuer", "bob", "broker")] == [[sale], [sale], []]
     with pytest.raises((NoView, NotEntitled)):
         ask(world, "broker", Sales, "sales", ALICE, b"")
+    assert ask(world, "bob", SaleLine, "sale", sale).seller == ALICE
+    with pytest.raises((NoView, NotEntitled)):
+        ask(world, "broker", SaleLine, "sale", sale)
     founders = [ask(world, each, Restrictions, "restrictions", SHARE).founders for each in ("bob", "broker")]
     assert founders == [(ALICE,), ()]
 

@@ -146,7 +146,7 @@ class RegisterAccountRule:
     changes     the owner; the flag OMNIBUS; the account's holdings count towards the owner's holder limits; regulatory
                 orders over the owner cover the account
     refuses     not_permitted, unknown_account, already_registered, unknown_party, bad_custody, order_stops,
-                transfer_restricted (it holds or issues a restricted share)
+                transfer_restricted (it holds or issues such a share)
     """
 
     def must_sign(self, books: Books, operation: RegisterAccount) -> Iterator[bytes]:

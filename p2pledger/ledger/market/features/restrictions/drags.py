@@ -1,6 +1,6 @@
 """The rules of a drag-along: a funded bid for all shares, which binds every holder once the majority has consented.
 
-The deciding consent announces a merger for cash, with today as its record date (``features/corporate_actions/``). That
+The deciding consent announces a merger for cash (``features/corporate_actions/``). That
 converts every position at one price, in pages and without a signature. The buyer then gets as many new shares
 (``following.py``). Consenting shares are reserved, so that none consents twice.
 """
@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions import holders, permissions
+from p2pledger.ledger.market.conditions.certificates import class_of
 from p2pledger.ledger.market.conditions.held import disposable
 from p2pledger.ledger.market.conditions.instruments import circulating
 from p2pledger.ledger.market.conditions.parties import holder_of
@@ -19,6 +20,7 @@ from p2pledger.ledger.market.conditions.restrictions import (
     require_no_takeover,
     require_restriction,
 )
+from p2pledger.ledger.market.features.cap_table.reorganisation import NOTICE_DAYS
 from p2pledger.ledger.market.features.corporate_actions.reorganisation_rules import announce_reorganisation
 from p2pledger.ledger.market.features.restrictions.rows import (
     FIRST,
@@ -38,7 +40,7 @@ from p2pledger.ledger.market.features.restrictions.sales import SignedBy, requir
 from p2pledger.ledger.market.holdings.buckets import Bucket, Spot
 from p2pledger.ledger.market.holdings.movement import Cause, Movement, Purpose
 from p2pledger.ledger.market.move import move
-from p2pledger.ledger.rule import BlockContext, Refused, require_amount, require_asset
+from p2pledger.ledger.rule import BlockContext, Refused, require_amount, require_asset, require_room
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.reorganisations import AnnounceReorganisation, Outturn, ReorganisationKind
 from p2pledger.primitives.market.restrictions import ConsentToDrag, ProposeDrag
@@ -56,6 +58,11 @@ def shares_needed(books: Books, restriction: RestrictionRow) -> int:
     return -(-shares * (restriction.terms.drag_majority - NO_RATE) // BILLION)
 
 
+def _options(books: Books, asset: bytes) -> int:
+    """Return the outstanding options on a share."""
+    return 0 if (row := class_of(books, asset)) is None else row.options
+
+
 def _require_allowed(books: Books, place: BlockContext, restriction: RestrictionRow, row: SaleRow) -> None:
     """Validate a bid against the present terms."""
     if restriction.terms.drag_majority == NO_RATE:
@@ -66,7 +73,7 @@ def _require_allowed(books: Books, place: BlockContext, restriction: Restriction
     if circulating(books, row.asset) > row.quantity:
         raise Refused(Reason.BAD_SALE, "not funded: shares were issued after the bid")
     buyer = holder_of(books, row.buyer)
-    others = row.quantity - holders.sum_of(books, row.asset, buyer).amount
+    others = circulating(books, row.asset) - holders.sum_of(books, row.asset, buyer).amount
     holders.judge(books, place, row.asset, buyer, others, row.company)
 
 
@@ -76,7 +83,7 @@ class ProposeDragRule(SignedBy):
     who may     any account owner
     signed by   by
     needs       terms with a drag-along; at least the floor price; no lock-up; an expiry within 90 days; a buyer who may
-                hold all shares, and has the price of all, its own and the company's included
+                hold all shares, and has the price of all, including its own, the company's and those under option
     changes     the price moves from free to escrowed; a new drag-along, with its expiry scheduled
     refuses     unknown_asset, not_restricted, not_permitted, zero_amount, identifier_used, wrong_time, bad_sale,
                 no_such_right, below_floor, locked_up, transfer_restricted, ineligible, holder_limit, overflow,
@@ -85,9 +92,10 @@ class ProposeDragRule(SignedBy):
 
     def execute(self, books: Books, operation: ProposeDrag, place: BlockContext) -> None:
         buyer, asset = operation.by, operation.asset
-        restriction, quantity = require_restriction(books, asset), circulating(books, asset)
+        restriction, quantity = require_restriction(books, asset), circulating(books, asset) + _options(books, asset)
         permissions.require(books, place, buyer, operation.code, asset=asset, amount=quantity)
         require_amount(quantity)
+        require_room(0, quantity)
         require_new(books, place, operation)
         terms = restriction.company, asset, restriction.terms.money, quantity, operation.price
         row = SaleRow(holder_of(books, buyer), b"", buyer, *terms, Phase.HOLDERS_CONSENT, operation.expires_ms + 1)
@@ -103,7 +111,8 @@ class ConsentToDragRule(SignedBy):
     signed by   by
     needs       an open drag-along that the present terms allow, and whose money covers all shares; free shares
     changes     these shares move from free to escrowed. With the majority: a merger for cash is announced for today,
-                the buyer's money is paid in for it, and a scheduled task releases the consenting shares
+                or with ten days' notice to the holders of options; the buyer's money is paid in for it; a scheduled
+                task releases the consenting shares
     refuses     unknown_sale, wrong_sale_phase, not_permitted, not_restricted, no_such_right, below_floor, locked_up,
                 transfer_restricted, bad_sale, ineligible, holder_limit, bad_action, the guards
     """
@@ -128,8 +137,9 @@ class ConsentToDragRule(SignedBy):
 def _announce_takeover(
     books: Books, place: BlockContext, identifier: bytes, row: SaleRow, operation: int
 ) -> AnnounceReorganisation:
-    cash, today = (Outturn(row.money, row.price),), place.time_ms // DAY_MS
-    terms = AnnounceReorganisation(row.buyer, identifier[:16], ReorganisationKind.MERGER, row.asset, today, cash)
+    cash = (Outturn(row.money, row.price),)
+    day = place.time_ms // DAY_MS + NOTICE_DAYS * bool(_options(books, row.asset))
+    terms = AnnounceReorganisation(row.buyer, identifier[:16], ReorganisationKind.MERGER, row.asset, day, cash)
     announce_reorganisation(books, place, terms)
     reference, _ = next(participants(books, identifier, Side.BUY))
     route = row.buyer, spot_of(reference), row.buyer, Spot(Bucket.PAID_IN, terms.id)

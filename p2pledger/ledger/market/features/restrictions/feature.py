@@ -58,7 +58,7 @@ RESTRICTIONS: Final = Feature(
     scheduled_tasks={DueKind.SALE: advance_sale},
     views=(
         View("restrictions", views.restrictions, (AssetName("asset"),), Tells.PUBLIC),
-        View("sale", views.sale, (Reference("sale"),), Tells.NAMED),
+        View("sale", views.sale, (Reference("sale"),), Tells.OWN),
         View("sales", views.sales, (Account("party"), Blob("after", 0, 32)), Tells.OWN),
     ),
     indexes=(),

@@ -34,7 +34,7 @@ from p2pledger.ledger.market.features.restrictions.rows import (
 )
 from p2pledger.ledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.ledger.market.holdings.movement import Cause, Movement, Purpose
-from p2pledger.ledger.market.move import restate
+from p2pledger.ledger.market.move import force
 from p2pledger.ledger.rule import BlockContext, Refused, require_asset, require_room
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
@@ -70,7 +70,7 @@ def _follow_terms(books: Books, place: BlockContext, change: Change, key: bytes,
         delete_restriction(books, change.asset)  # The parties to the agreement have all been bought out.
         if change.circulating:
             route, purpose = (None, FREE_SPOT, change.terms.by, FREE_SPOT), Purpose(row, change.id)
-            restate(books, place, Movement(change.asset, *route, change.circulating, Cause.CREATION, 0, purpose))
+            force(books, place, Movement(change.asset, *route, change.circulating, Cause.CREATION, 0, purpose))
 
 
 def _cancel_sale(books: Books, place: BlockContext, change: Change, key: bytes, _: OpenSale) -> bool:

@@ -7,11 +7,12 @@ from itertools import chain, islice
 from typing import Final
 
 from p2pledger.ledger.books import Books
-from p2pledger.ledger.market.conditions.parties import holder_of
+from p2pledger.ledger.market.conditions.parties import accounts_of, holder_of
 from p2pledger.ledger.market.conditions.restrictions import restriction_of, takeover_of
 from p2pledger.ledger.market.features.restrictions.drags import shares_needed
 from p2pledger.ledger.market.features.restrictions.rows import (
     OpenSale,
+    Outcome,
     Phase,
     SaleBy,
     SaleRow,
@@ -45,8 +46,7 @@ def restrictions(read: Reading, fields: Fields) -> Restrictions:
         code = "unknown_asset" if read.books.asset(asset) is None else "not_restricted"
         raise NoView(code, f"there is no restricted share {asset_text(asset)}")
     terms, scope = row.terms, read.scope
-    holdings = (own_shares(read.books, asset, each) for each in scope.parties())
-    knows_all = scope.may_read(row.company, asset) or any(holdings)
+    knows_all = scope.may_read(row.company, asset) or _is_holder(read, asset)
     return Restrictions(
         asset,
         terms.money,
@@ -77,7 +77,24 @@ def sale(read: Reading, fields: Fields) -> SaleLine:
     identifier = fields.binary("sale", 32)
     if (row := sale_of(read.books, identifier)) is None:
         raise NoView("unknown_sale", "there is no such sale")
+    if not may_read_sale(read, row):
+        raise read.scope.refusal("this sale")
     return _line(read, identifier, row)
+
+
+def may_read_sale(read: Reading, row: SaleRow) -> bool:
+    """Return whether the reader is a side or the company, or a holder who has been asked to decide."""
+    if read.scope.may_read_any(filter(None, (row.seller, row.buyer, row.company)), row.asset):
+        return True
+    is_announced = row.phase > Phase.COMPANY_DECIDES and row.outcome is not Outcome.REJECTED
+    has_right = row.is_drag or (is_announced and (row.investor_refusal or row.tag_along))
+    return has_right and _is_holder(read, row.asset)
+
+
+def _is_holder(read: Reading, asset: bytes) -> bool:
+    books = read.scope.books
+    accounts = (each for party in read.scope.parties() for each in [*accounts_of(books, party)] or [party])
+    return any(own_shares(books, asset, each) for each in accounts)
 
 
 def sales(read: Reading, fields: Fields) -> Sales:
