@@ -174,7 +174,6 @@ async def completed(
 ) -> tuple[dict[str, Any], Names]:
     """Return the fields of an operation with whole identifiers, and ``names`` for its accounts."""
     from p2pledger.api.book_names import with_trading_fields
-    from p2pledger.api.restrictions import with_share
     from p2pledger.api.voters import with_voter
     from p2pledger.primitives.notation.operations import list_items
     from p2pledger.primitives.notation.values import operation_kind
@@ -199,8 +198,18 @@ async def completed(
             given["only"] = await _encumbrances_named(client, names, given, list_items(each, given["only"], names))
         if isinstance(each, PublicKey) and is_prefix(given.get(each.name)):
             given[each.name] = names.node_key(given[each.name]).hex()
-    given = await with_share(client, operation_name(operation_kind(operation)), given)
+    given = await _with_share(client, operation_name(operation_kind(operation)), given)
     return await with_voter(client, names, operation_name(operation_kind(operation)), given), names
+
+
+async def _with_share(client: Questions, operation: str, fields: dict[str, Any]) -> dict[str, Any]:
+    """Return the fields of a first refusal or a tag-along with the sale's share, in which the quantity is read."""
+    from p2pledger.primitives.names import asset_text
+
+    if operation not in ("exercise_first_refusal", "tag_along") or fields.get("asset") or not fields.get("sale"):
+        return fields
+    sale = await client.sale(await identifier_named(client, "sale", fields["sale"]))
+    return {**fields, "asset": asset_text(sale.statement.asset)}
 
 
 async def _encumbrances_named(

@@ -1,10 +1,10 @@
-"""Reads transfer restrictions and sales by names and decimal amounts, and completes answers to a sale."""
+"""Reads transfer restrictions and sales by names and decimal amounts."""
 
 from __future__ import annotations
 
 from dataclasses import replace
 from decimal import Decimal
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from p2pledger.api.references import identifier_named
 from p2pledger.primitives.deferred import dataclass
@@ -85,13 +85,6 @@ async def sales_of(client: Questions, party: bytes) -> Viewed[Sales]:
         lines += page.statement.lines
     lines.sort(key=lambda line: line.deadline_ms)
     return replace(page, statement=replace(page.statement, lines=tuple(lines)))
-
-
-async def with_share(client: Questions, operation: str, fields: dict[str, Any]) -> dict[str, Any]:
-    """Return the fields of a first refusal or a tag-along with the sale's share, in which the quantity is read."""
-    if operation not in ("exercise_first_refusal", "tag_along") or fields.get("asset") or not fields.get("sale"):
-        return fields
-    return {**fields, "asset": asset_text((await sale_named(client, fields["sale"])).statement.asset)}
 
 
 def _name(names: Names, account: bytes) -> str:

@@ -49,7 +49,7 @@ def test_a_sale_and_a_takeover_with_each_partys_own_key(p2pledger, tmp_path):
         assert "investors decide" in run("broker-2", "company sale list broker-2")
         run("broker-2", f"company sale tag --by broker-2 --sale {sale}")
         run("broker-3", f"company sale buy --by broker-3 --sale {sale} --quantity 20.5")
-        cluster.advance(timedelta(days=2))
+        cluster.fast_forward(timedelta(days=2))
         assert re.search(r"status +completed", run("broker-1", f"company sale show {sale}"))
         statement = run("broker-2", "statement broker-2 --from 2016-01-01 --to 2100-01-01")
         assert re.search(r"trade sale +broker-3 .* \+256.25", statement), statement
@@ -64,5 +64,5 @@ def test_a_sale_and_a_takeover_with_each_partys_own_key(p2pledger, tmp_path):
             assert (bid.kind, bid.buyer, bid.price) == ("drag_along", "broker-5", Decimal("12.50"))
             own.market.consent_to_drag(by="broker-2", sale=bid.id).check()
             assert own.sale(drag).status == "agreed"
-        cluster.advance(timedelta(days=2))
+        cluster.fast_forward(timedelta(days=2))
         assert re.search(r"broker-5 .*1,000.0", run("broker-8", f"asset holders {SHARE}"))

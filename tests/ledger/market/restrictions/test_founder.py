@@ -11,6 +11,7 @@ from p2pledger.ledger.market.features.restrictions.rows import Phase, require_sa
 from p2pledger.ledger.tables import Holding, Table
 from p2pledger.primitives.chain.transactions import Issue, Lock, Open, Redeem, Transfer
 from p2pledger.primitives.market.actions import ActionKind
+from p2pledger.primitives.market.contracts import SecureContract
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import AccountKind, Allocate, RegisterAccount, Tier
 from p2pledger.primitives.market.restrictions import (
@@ -24,6 +25,7 @@ from p2pledger.primitives.market.restrictions import (
 from p2pledger.primitives.names import account_opened
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.responses.restrictions import SaleLine
+from p2pledger.primitives.text.dates import day_text
 from tests.ledger.market.authority import by_authority
 from tests.ledger.market.market_world import BOND, CASH, SHARE, account
 from tests.ledger.market.reorganising import Kind, announce, carry_out, dated, outturn, price
@@ -50,12 +52,14 @@ from tests.ledger.market.restrictions.company import (
     terms_of,
     unrestricted,
 )
+from tests.ledger.market.test_contracts import agreed, loan, row_of
 from tests.ledger.market.test_servicing import coupon
-from tests.ledger.market.trading import salt
+from tests.ledger.market.trading import TODAY, salt
 from tests.ledger.small_market import key
 
 CSDC = account("csdc")
 FLOOR = "floor price 10 CNY@ICBC"
+NO_COUPONS = {"cycleAnchorDateOfInterestPayment": None, "cycleOfInterestPayment": None}
 HELPERS = ("alice", "issuer", "csdc", "dave")
 """Even the depository and the buyer sign whatever the founder asks."""
 
@@ -164,6 +168,18 @@ def test_a_reverse_split_does_not_lower_the_floor():
     world = restricted()
     carry_out(world, announce(world, reorganisation(Kind.SPLIT, outturn(SHARE, 1, 10, 100))))
     refuse(world, "below_floor", drag(world, "99.99"), "floor price 100 CNY@ICBC")
+
+
+def test_a_side_loan_that_defaults_brings_the_lender_no_shares():
+    world, made = restricted(), agreed("dave", "alice", **loan(maturityDate=day_text(TODAY + 3), **NO_COUPONS))
+    world.do(made, "alice", "dave")
+    world.refuse("transfer_restricted", SecureContract(made.id, ALICE, SHARE, 600), "alice")
+    world.do(Lock(ALICE, SHARE, 600, DAVE), "alice")
+    world.pass_days(2)
+    world.do(Transfer(ALICE, BROKER, CASH, world.free("alice", CASH)), "alice")
+    world.pass_days(10)
+    assert row_of(world, made.id).status.name == "DEFAULTED"
+    assert (world.holding("alice", SHARE).total, world.free("dave", SHARE)) == (600, 0)
 
 
 def test_slices_gain_nothing():

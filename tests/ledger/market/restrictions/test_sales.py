@@ -140,6 +140,16 @@ def test_a_sale_that_ends_early_returns_everything(by, status):
     refuse(world, "wrong_sale_phase", AcceptSale(DAVE, sale), f"status: {status}")
 
 
+def test_silence_during_an_outage_waives_nothing():
+    world = restricted()
+    sale = accepted(world)
+    world.wait_until(world.now_ms + 9 * DAY_MS)
+    assert tasks(world, "bob") == {"tag_along": world.now_ms + DAY_MS - 1}
+    send(world, TagAlong(BOB, sale, SHARE))
+    world.wait_until(world.now_ms + 9 * DAY_MS)
+    assert shares(world) == (534, 266, 100, 100, 0)
+
+
 def test_lock_ups_end_at_their_times():
     world = restricted(locked_until_ms=START_MS + DAY_MS, founders_locked_until_ms=START_MS + 2 * DAY_MS)
     refuse(world, "locked_up", offer(world, seller=BOB), "lock-up of all holders")

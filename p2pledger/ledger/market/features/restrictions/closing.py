@@ -47,6 +47,8 @@ from p2pledger.primitives.text.dates import DAY_MS
 
 PAGE: Final = 16
 """The participants of one run of the task."""
+_OUTAGE_MS: Final = 3_600_000
+"""A deadline that is served later may have passed while nobody could answer. Such silence waives nothing."""
 _RECEIVERS_FAULT: Final = (Reason.INELIGIBLE, Reason.HOLDER_LIMIT, Reason.OVERFLOW)
 
 
@@ -54,6 +56,10 @@ def advance_sale(books: Books, place: BlockContext, reference: bytes) -> int:
     """Scheduled task: ends the phase of a sale, or does the next page of its closing."""
     row = require_sale(books, reference)
     require_asset(books, row.asset)  # So that it waits for a reorganisation.
+    is_waiver = row.phase in (Phase.COMPANY_DECIDES, Phase.INVESTORS_DECIDE)
+    if is_waiver and row.extended is not row.phase and place.time_ms > row.due_ms + _OUTAGE_MS:
+        put_sale(books, reference, replace(row, due_ms=place.time_ms + DAY_MS, extended=row.phase))
+        return 1
     put_sale(books, reference, _STEPS[row.phase](books, place, reference, row))
     return PAGE if row.phase >= Phase.ALLOTTING else 1
 

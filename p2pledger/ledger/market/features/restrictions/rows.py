@@ -69,8 +69,8 @@ class SaleRow(PartRow):
 
     ``holder`` made it. ``due_ms`` is the first moment after its phase, or the time of its end. The rights and the
     seller's holding are copied at acceptance. ``note`` explains an outcome, ``action`` carries out a drag-along, and
-    ``done`` counts the shares sold. The last fields are the state of the allotment (``closing.py``); in a drag-along
-    ``sellers_weight`` counts the consenting shares.
+    ``done`` counts the shares sold. ``extended`` is the last phase that got another day after an outage. The last
+    fields are the state of the allotment (``closing.py``); in a drag-along ``sellers_weight`` counts the consents.
     """
 
     table: ClassVar[Table] = Table.ISSUER_SERVICES
@@ -92,6 +92,7 @@ class SaleRow(PartRow):
     investor_refusal: bool = False
     tag_along: bool = False
     investor_days: int = 0
+    extended: Phase = Phase.OFFERED
     seller_shares: int = 0
     outcome: Outcome = Outcome.OPEN
     note: str = ""
