@@ -59,7 +59,7 @@ from tests.ledger.small_market import key
 
 CSDC = account("csdc")
 FLOOR = "floor price 10 CNY@ICBC"
-NO_COUPONS = {"cycleAnchorDateOfInterestPayment": None, "cycleOfInterestPayment": None}
+NO_COUPONS = {"cycleAnchorDateOfInterestPayment": None, "cycleOfInterestPayment": None, "dayCountConvention": "A365"}
 HELPERS = ("alice", "issuer", "csdc", "dave")
 """Even the depository and the buyer sign whatever the founder asks."""
 
