@@ -42,7 +42,9 @@ class Withdraw(Protocol):
 class PassTitle(Protocol):
     """Records that an amount of the encumbered units now belongs to the target. The caller moves the units."""
 
-    def __call__(self, books: Books, reference: bytes, source: bytes, target: bytes, amount: int, /) -> None: ...
+    def __call__(
+        self, books: Books, reference: bytes, source: bytes, target: bytes, amount: int, asset: bytes, /
+    ) -> None: ...
 
 
 @dataclass(frozen=True, slots=True)
@@ -185,9 +187,9 @@ class Follower(Generic[RowT]):
     """A kind of row that holds quantities or prices of an asset, and so must follow its reorganisation.
 
     ``visit``   (books, place, change, key, row): called once for each row whose key or value contains the asset's 16
-                bytes, in key order. It checks that the row is open and concerns ``change.asset``. It may do a bounded
-                part and return True to be called again. Except in CHECK it must not refuse (see ``move.force``). If it
-                writes rows in new units that would be visited later, it calls ``change.skip``
+                bytes or its name, in key order. It checks that the row is open and concerns ``change.asset``. It may do
+                a bounded part and return True to be called again. Except in CHECK it must not refuse (see
+                ``move.force``). If it writes rows in new units that would be visited later, it calls ``change.skip``
     ``prefix``  the prefix of an asset's rows, if their keys allow it; otherwise all rows of the kind are scanned
     """
 

@@ -266,6 +266,7 @@ enum {
     DUE_OPTION_EXPIRY = 105,
     DUE_COUNT_VOTERS = 107,
     DUE_CLOSE_VOTE = 108,
+    DUE_SPREAD_FREEZE = 112,
 };
 
 /* The kind of the rows of parked tasks. */

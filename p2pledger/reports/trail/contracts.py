@@ -17,6 +17,7 @@ from p2pledger.contracts.moments import moment_text
 from p2pledger.contracts.running import Event, State
 from p2pledger.ledger.books import Books, Readable
 from p2pledger.ledger.market.conditions.published import PublishedValue
+from p2pledger.ledger.market.conditions.reorganisations import Reorganised
 from p2pledger.ledger.market.features.contracts.rows import ContractRow
 from p2pledger.ledger.market.features.contracts.terms import recorded_progress
 from p2pledger.ledger.rule import BlockContext, Refused
@@ -72,6 +73,8 @@ class _DayByDay:
     def scan(
         self, table: int, prefix: bytes = b"", after: bytes | None = None, limit: int = 1
     ) -> list[tuple[bytes, bytes]]:
+        if table == Reorganised.table:  # Only a contract with a ``basis_ms`` depends on reorganisations.
+            return []
         if table != PublishedValue.table or len(prefix) != _SERIES_BYTES or after is None:
             return self._state.scan(table, prefix, after, limit)
         first = int.from_bytes(after[_SERIES_BYTES : _SERIES_BYTES + 4], "big") + 1
@@ -86,7 +89,7 @@ class _DayByDay:
 def executions_of(identifier: bytes, header: Header, before: Readable, after: Books) -> tuple[Execution, ...]:
     """Return the executions of a block. A state that changed otherwise, as by a set-off, has none."""
     row, last = (books.row(ContractRow, ContractRow.key(identifier)) for books in (Books(before), after))
-    if row is None or last is None:
+    if row is None or last is None or row.basis_ms:  # The reorganisations that restate its prices cannot be proved.
         return ()
     place = BlockContext(header.height, header.time_ms, cast(Any, None), header.protocol_version)  # Only for its gates.
     found, end = [], State.decode(last.state).time

@@ -47,7 +47,7 @@ DELETED_WHEN_FINISHED = {
     "ballots": "VoteRecord Proxy VotesFor PendingVote",
     "offerings": "Participant BidLevel QueueEntry OfferingOf LeadAsset",
     "payments": "Waiting",
-    "orders": "OrderOver Seizing",
+    "orders": "OrderOver Seizing Restated",
     "netting": "Short Gives Brings Guarantee GuaranteeSum",
     "contracts": "Pledged MarginRow",
     "corporate actions": "RecordDay OpenAction Entitled Closure Converting Involved Followed Election Postponed",

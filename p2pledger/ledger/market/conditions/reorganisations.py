@@ -17,8 +17,10 @@ One asset converts at a time. ``features/corporate_actions/reorganising.py`` has
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Iterator
 from fractions import Fraction
 from hashlib import sha256
+from itertools import islice
 from typing import ClassVar, Final, NamedTuple
 
 from p2pledger.ledger.books import Books, Row
@@ -181,6 +183,12 @@ class Change:
                 found[asset] = found.get(asset, 0) + amount
         return found
 
+    @property
+    def ratios(self) -> dict[bytes, Fraction]:
+        """What one old unit becomes, by asset and without rounding. Zeros are left out."""
+        ratios = {self.asset: self.kept} | {each.asset: each.ratio * self.called for each in self.parts}
+        return {asset: ratio for asset, ratio in ratios.items() if ratio}
+
     def units(self, units: int) -> int:
         """Return the part of ``outturn`` that is the asset itself."""
         return self.credits(units)[0].amount
@@ -200,8 +208,37 @@ class Change:
 
 def changes_since(books: Books, asset: bytes, time_ms: int = 0) -> list[Change]:
     """Return the mandatory reorganisations of an asset whose record dates ended after a time, oldest first."""
-    rows = books.rows(Reorganised, Reorganised.prefix(asset), Reorganised.key(asset, time_ms.to_bytes(8, "big")))
-    return [Change(books, row.terms, row.circulating) for _, row in rows]
+    return [change for _, change in timed_changes(books, asset, time_ms)]
+
+
+def _history(books: Books, asset: bytes, time_ms: int) -> Iterator[tuple[int, bytes, Reorganised]]:
+    after = Reorganised.key(asset, time_ms.to_bytes(8, "big"))
+    for key, row in books.rows(Reorganised, Reorganised.prefix(asset), after):
+        yield int.from_bytes(key[17:25], "big"), asset, row
+
+
+def timed_changes(books: Books, asset: bytes, time_ms: int) -> list[tuple[int, Change]]:
+    """Return ``changes_since``, each with the end of its record date."""
+    return [(at_ms, Change(books, row.terms, row.circulating)) for at_ms, _, row in _history(books, asset, time_ms)]
+
+
+def lineage(books: Books, asset: bytes, time_ms: int) -> Iterator[Change]:
+    """Yield ``changes_since``, and the later ones of all their outturns, oldest first."""
+    seen_to = {asset: time_ms}
+    while firsts := [each for name, at_ms in seen_to.items() for each in islice(_history(books, name, at_ms), 1)]:
+        at_ms, name, row = min(firsts, key=lambda each: each[:2])
+        change, seen_to[name] = Change(books, row.terms, row.circulating), at_ms
+        for other in change.others:
+            seen_to.setdefault(other, at_ms)
+        yield change
+
+
+def old_units_until_ms(books: Books, asset: bytes, time_ms: int) -> int:
+    """Return the time up to which an asset's record dates have ended. Later ones wait while its register is closed."""
+    if not require_asset(books, asset).flags & AssetFlag.CLOSED:
+        return time_ms
+    closure = books.row(Closure, Closure.key(asset))
+    return time_ms if closure is None else closure.record_ms
 
 
 def outturn_since(books: Books, asset: bytes, units: int, time_ms: int) -> Counter[bytes]:

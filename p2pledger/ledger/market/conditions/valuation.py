@@ -6,19 +6,22 @@ All rounding is against the collateral provider.
 
 from __future__ import annotations
 
+from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 from fractions import Fraction
 from math import ceil
 
 from p2pledger.contracts.decimals import ONE
-from p2pledger.contracts.moments import DAY
 from p2pledger.contracts.observed import Observed
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.corporate_actions import ActionStatus, open_actions_of, require_action
+from p2pledger.ledger.market.conditions.published import Published
+from p2pledger.ledger.market.conditions.reorganisations import Change
 from p2pledger.ledger.rule import require_asset
 from p2pledger.ledger.tables import AssetFlag
 from p2pledger.primitives.market.actions import ActionKind
-from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.market.contracts import Eligible
+from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.text.rates import BILLION, NO_RATE
 
 __all__ = ["Valuation", "is_haircut"]
@@ -29,6 +32,19 @@ def is_haircut(rate: int) -> bool:
     return NO_RATE <= rate < NO_RATE + BILLION
 
 
+def with_outturns(
+    books: Books, change: Change, money: bytes, eligible: Iterable[Eligible], received: tuple[Eligible, ...]
+) -> tuple[Eligible, ...]:
+    """Return ``received`` with the outturns of an accepted asset. Securities inherit its haircut; money has none."""
+    haircuts = {money: NO_RATE} | {each.asset: each.haircut for each in (*received, *eligible)}
+    added = [
+        Eligible(asset, NO_RATE if require_asset(books, asset).kind is AssetKind.MONEY else haircuts[change.asset])
+        for asset in change.others
+        if change.asset in haircuts and asset not in haircuts
+    ]
+    return (*received, *added)
+
+
 @dataclass(frozen=True, slots=True)
 class Valuation:
     """Prices in one money on one day. Every method raises InvalidInput ``not_observed`` where none is young enough."""
@@ -37,6 +53,10 @@ class Valuation:
     told: Observed
     money: bytes
     day: int
+    received: Collection[Eligible] = ()
+    """Outturns of eligible assets. Nobody has agreed to quote them, so money in the same currency counts at par."""
+    is_historic: bool = False
+    """Whether the units are those of ``day``, and not today's."""
 
     def price(self, asset: bytes, haircut: int = NO_RATE) -> Fraction:
         """Smallest units of the money for a smallest unit of the asset, less a haircut (an encoded rate)."""
@@ -44,9 +64,13 @@ class Valuation:
             return Fraction(1)
         if (redeemed_at := self._redeemed_at(asset)) is not None:
             return redeemed_at * (BILLION + NO_RATE - haircut) / BILLION
-        published = max(0, self.told.value(asset_text(asset), self.day * DAY, "collateral"))
+        assert isinstance(self.told, Published), "collateral is valued at the prices of the ledger"
+        if asset[:12] == self.money[:12] and any(each.asset == asset for each in self.received):
+            published = Fraction(ONE)
+        else:
+            published = max(Fraction(0), self.told.price(asset, self.day, is_historic=self.is_historic))
         above, below = (10 ** require_asset(self.books, each).decimals for each in (self.money, asset))
-        return Fraction(published * above * (BILLION + NO_RATE - haircut), ONE * below * BILLION)
+        return published * Fraction(above * (BILLION + NO_RATE - haircut), ONE * below * BILLION)
 
     def _redeemed_at(self, asset: bytes) -> Fraction | None:
         """Nobody quotes a bond that is being redeemed. A unit of it is worth the money that waits for it."""

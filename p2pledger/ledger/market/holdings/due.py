@@ -78,6 +78,7 @@ class DueKind(IntEnum):
     OPTION_EXPIRY = 105
     COUNT_VOTERS = 107
     CLOSE_VOTE = 108
+    SPREAD_FREEZE = 112
 
 
 @dataclass(frozen=True, slots=True)

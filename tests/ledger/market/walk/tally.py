@@ -25,7 +25,14 @@ BEYOND = {
 
 RECEIPTS = tuple(reason for reason in Reason if reason.is_of_receipts)
 _WANTED = tuple(reason.title for reason in RECEIPTS if reason not in BEYOND)
-_PAGED = (DueKind.COUNT_HOLDERS, DueKind.MERGE_HOLDER, DueKind.FLAG_ASSETS, DueKind.SEIZE_SHARES, DueKind.SUM_BUCKETS)
+_PAGED = (
+    DueKind.COUNT_HOLDERS,
+    DueKind.MERGE_HOLDER,
+    DueKind.FLAG_ASSETS,
+    DueKind.SEIZE_SHARES,
+    DueKind.SUM_BUCKETS,
+    DueKind.SPREAD_FREEZE,
+)
 """These need a larger state. ``test_bounded.py`` walks with short pages."""
 operation_name = cache(forms.operation_name)
 

@@ -32,4 +32,5 @@ ACCOUNTS: Final = Feature(
     exposure=_IMMEDIATE,
     cash_ladder=_IMMEDIATE,
     retention=NotApplicable("accounts and assets are standing data, and empty holdings are deleted"),
+    reorganisation=NotApplicable("holdings, locks and encumbrances are the positions that it converts"),
 )

@@ -28,4 +28,5 @@ CALENDARS: Final = Feature(
     exposure=_NO_UNITS,
     cash_ladder=_NO_UNITS,
     retention=NotApplicable("a calendar has two rows at most, and a bounded list of closed days"),
+    reorganisation=NotApplicable("a calendar names no asset"),
 )

@@ -24,6 +24,7 @@ from p2pledger.contracts.decimals import ONE, times
 from p2pledger.contracts.moments import DAY
 from p2pledger.contracts.running import Contract, State
 from p2pledger.ledger.books import Books
+from p2pledger.ledger.market.conditions.reorganisations import changes_since
 from p2pledger.ledger.market.conditions.valuation import Valuation
 from p2pledger.ledger.market.features.contracts.proceeds import with_proceeds
 from p2pledger.ledger.market.features.contracts.rows import (
@@ -84,7 +85,7 @@ def _outstanding(books: Books, row: ContractRow, contract: Contract, today: int,
             size = times(size, contract.observed.value(f"{currency}/{paid_in}", rate_day * DAY, "settlementCurrency"))
         if size:
             found[asset_id(paid_in)] += size // unit_of(books, asset_id(paid_in)) * (1 if amount > 0 else -1)
-    return found
+    return row.in_present_units(books, found)
 
 
 def set_off(books: Books, row: ContractRow, contract: Contract) -> State | None:
@@ -98,6 +99,8 @@ def set_off(books: Books, row: ContractRow, contract: Contract) -> State | None:
         return None
     paid_in = terms.settlementCurrency or terms.currency
     unpaid = -contract.sign * row.owed_to_by()[asset_id(paid_in)] * unit_of(books, asset_id(paid_in))
+    for change in changes_since(books, asset_id(paid_in), row.basis_ms) if row.basis_ms else ():
+        unpaid = unpaid // change.kept if change.kept else 0  # The principal is in the units of the terms.
     if unpaid <= 0 or len(row.owed) > 1:
         return None
     factor = state.notional_factor
@@ -146,8 +149,8 @@ def wind_up(books: Books, place: BlockContext, row: ContractRow, contract: Contr
         debts[key] = each.total - taken[key]
     left = {asset: amount for (account, asset), amount in (pledged - taken).items() if account == defaulter}
     if money := margin.terms.money if margin else _money_among(books, balance):
-        valuation = Valuation(books, contract.observed, money, today)
-        eligible = [each.asset for each in margin.terms.eligible] if margin else []
+        valuation = Valuation(books, contract.observed, money, today, margin.received if margin else ())
+        eligible = [each.asset for each in margin.eligible] if margin else []
         for asset in (*(each for each in eligible if each in left), *(each for each in left if each not in eligible)):
             if (debt := debts[defaulter, money]) <= 0:
                 break

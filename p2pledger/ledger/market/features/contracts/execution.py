@@ -26,6 +26,7 @@ from collections.abc import Sequence
 from p2pledger.contracts.moments import DAY
 from p2pledger.contracts.running import Contract, State
 from p2pledger.ledger.books import Books, Mark
+from p2pledger.ledger.market.conditions.reorganisations import changes_since
 from p2pledger.ledger.market.features.contracts.close_out import set_off, wind_up
 from p2pledger.ledger.market.features.contracts.forfeiture import close_out, default, exposure_of
 from p2pledger.ledger.market.features.contracts.lateness import (
@@ -59,6 +60,7 @@ from p2pledger.ledger.market.features.contracts.terms import (
     RETRY_MS,
     calendar_of,
     cost_of,
+    named_assets,
     next_ms,
     recorded_progress,
     recorded_rules,
@@ -97,6 +99,9 @@ __all__ = [
 def begin(books: Books, agreed: AgreeContract, contract: Contract, place: BlockContext) -> None:
     """Writes a new contract, and puts its first moment into the queue."""
     row = ContractRow(agreed, contract.beginning().encode(), rules_version=recorded_rules(place))
+    existing = [asset for asset in named_assets(contract.terms) if books.asset(asset)]  # None may be converting.
+    if any(changes_since(books, asset) for asset in existing):
+        row = replace(row, basis_ms=place.time_ms)
     if place.has(Gate.EVENTS_HAPPEN_ONCE):
         row = replace(row, progress=recorded_progress(row.contract(books, place), State.decode(row.state)))
     for account in (agreed.by, agreed.other):
@@ -172,7 +177,7 @@ def _stepped(books: Books, place: BlockContext, row: ContractRow, contract: Cont
     # A closed day or a missing price may have held up the previous payment, and this one with it.
     owed_at = max(state.time, row.owed_at, calendar_of(books, contract.terms).day_of(asked_ms) * DAY)
     row = replace(row, state=state.encode(), progress=recorded_progress(contract, state))
-    return replace(row.owing(place, amounts), owed_at=owed_at, rests=tuple(rests))
+    return replace(row.owing(place, row.in_present_units(books, amounts)), owed_at=owed_at, rests=tuple(rests))
 
 
 def _with_clocks(books: Books, place: BlockContext, row: ContractRow, contract: Contract, asked_ms: int) -> ContractRow:

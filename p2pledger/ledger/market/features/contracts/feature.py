@@ -14,6 +14,7 @@ from p2pledger.ledger.market.features.contracts import indexes, margin, reports,
 from p2pledger.ledger.market.features.contracts.causes import CAUSES
 from p2pledger.ledger.market.features.contracts.execution import execute_contract
 from p2pledger.ledger.market.features.contracts.invariants import check_contracts
+from p2pledger.ledger.market.features.contracts.reorganisation import FOLLOWERS
 from p2pledger.ledger.market.features.contracts.retention import RETENTIONS
 from p2pledger.ledger.market.features.contracts.rows import (
     ContractOf,
@@ -51,4 +52,5 @@ CONTRACTS: Final = Feature(
     exposure=reports.exposure,
     cash_ladder=reports.cash_flows,
     retention=RETENTIONS,
+    reorganisation=FOLLOWERS,
 )

@@ -132,12 +132,12 @@ def _adjust(books: Books, place: BlockContext, row: ContractRow, margin: MarginR
     if not calendar.is_business_day(today):
         _wake(books, margin, next_day_ms)
         return
-    valuation = Valuation(books, contract.observed, terms.money, today)
+    valuation = Valuation(books, contract.observed, terms.money, today, margin.received)
     keeps_debts = place.has(Gate.CONTRACT_DEBTS_SURVIVE)
     exposure = (value_of if keeps_debts else exposure_of)(books, row, terms, contract, today)
     debtor = row.terms.other if exposure > 0 else row.terms.by
     _give_back(books, place, terms, row.other(debtor), U64_MAX)
-    missing = max(0, abs(exposure) - terms.threshold) - _cover(valuation, terms, debtor)
+    missing = max(0, abs(exposure) - terms.threshold) - _cover(valuation, margin, debtor)
     if not place.has(Gate.EXACT_CONTRACT_AMOUNTS):
         missing = min(missing, U64_MAX)
     if -missing >= terms.minimum_transfer:
@@ -157,9 +157,10 @@ def _adjust(books: Books, place: BlockContext, row: ContractRow, margin: MarginR
         _wake(books, replace(called, blocked=blocked), place.time_ms + RETRY_MS)
 
 
-def _cover(valuation: Valuation, terms: AgreeMargin, side: bytes) -> int:
+def _cover(valuation: Valuation, margin: MarginRow, side: bytes) -> int:
     """What a side has pledged counts for so much."""
-    haircuts = {terms.money: NO_RATE} | {each.asset: each.haircut for each in terms.eligible}
+    terms = margin.terms
+    haircuts = {terms.money: NO_RATE} | {each.asset: each.haircut for each in margin.eligible}
     return sum(
         valuation.worth(asset, amount, haircuts[asset])
         for account, asset, amount in pledges_of(valuation.books, terms.contract)

@@ -85,7 +85,8 @@ def exposure(read: Reading) -> Iterator[Receivable]:
             # A currency of account that is no asset of the ledger has no register, and counts in whole units.
             asset = asset_id(currency) if "@" in currency else currency.encode()[:12].ljust(12, b"\0")
             amount = abs(state.notional) * 10 ** read.decimals(asset) // ONE
-            yield Receivable(lender, row.other(lender), asset, "loans", amount)
+            lent = row.in_present_units(read.books, {asset: amount}) if read.books.asset(asset) else {asset: amount}
+            yield from (Receivable(lender, row.other(lender), each, "loans", units) for each, units in lent.items())
 
 
 def projected(
@@ -143,7 +144,8 @@ def cash_flows(read: Reading, accounts: set[bytes]) -> Iterator[CashFlow | Unkno
         sign = direction(accounts, row.terms.by, row.terms.other)
         for asset, event in payments:
             amount = (event.payoff * 10 ** read.decimals(asset) + ONE // 2) // ONE
-            yield CashFlow(asset, event.time // DAY, sign * amount, "contract")
+            for each, units in row.in_present_units(books, {asset: amount}).items():
+                yield CashFlow(each, event.time // DAY, sign * units, "contract")
         margin = books.row(MarginRow, MarginRow.key(identifier))
         calls = [(each.payer, each.asset, each.total) for each in margin.call] if margin else []
         yield from (CashFlow(asset, 0, -amount, "margin") for payer, asset, amount in calls if payer in accounts)

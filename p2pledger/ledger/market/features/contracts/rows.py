@@ -10,6 +10,7 @@ from typing import Annotated, ClassVar
 from p2pledger.contracts.running import Contract, State
 from p2pledger.contracts.terms import Terms
 from p2pledger.ledger.books import Books
+from p2pledger.ledger.market.conditions.reorganisations import outturn_since
 from p2pledger.ledger.market.conditions.retired import missing
 from p2pledger.ledger.market.features.contracts.terms import (
     FAULTS,
@@ -27,7 +28,7 @@ from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.buckets import Bucket
-from p2pledger.primitives.market.contracts import AgreeContract, AgreeMargin
+from p2pledger.primitives.market.contracts import AgreeContract, AgreeMargin, Eligible
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import Formed, since
 
@@ -113,11 +114,25 @@ class ContractRow(PartRow):
     """Why its close-out waits: a missing value if the status is untold, else collateral that may not pass."""
     is_continued: Annotated[bool, since(5)] = False
     """Whether a calendar change moved its latest events to a moment whose payments were made before."""
+    basis_ms: Annotated[int, since(5)] = 0
+    """Its terms count units as they were at this time; 0 if no asset that they name was ever reorganised."""
 
     def contract(self, books: Books, place: BlockContext) -> Contract:
         """Return its terms and pending events under today's calendar. InvalidInput if they cannot be computed."""
         state = State.decode(self.state)
-        return resumed(books, place, self.terms, state, self.progress, self.rules_version, self.exercised)
+        return resumed(
+            books, place, self.terms, state, self.progress, self.rules_version, self.exercised, self.basis_ms
+        )
+
+    def in_present_units(self, books: Books, amounts: Mapping[bytes, int]) -> Counter[bytes]:
+        """Convert amounts that its terms compute into the units that exist now."""
+        if not self.basis_ms:
+            return Counter(amounts)
+        found = Counter[bytes]()
+        for asset, amount in amounts.items():
+            for each, units in outturn_since(books, asset, abs(amount), self.basis_ms).items():
+                found[each] += units if amount > 0 else -units
+        return found
 
     def known_progress(self, books: Books, place: BlockContext) -> bytes:
         """Return ``progress`` for a projection. For a row of version 4 it is the one that its next task will record."""
@@ -183,6 +198,12 @@ class MarginRow(PartRow):
     untold: str = ""
     blocked: Annotated[str, since(5)] = ""
     """Why its close-out waits: collateral that may not pass."""
+    received: Annotated[tuple[Eligible, ...], since(5)] = ()
+    """Outturns of eligible assets, which count as collateral too."""
+
+    @property
+    def eligible(self) -> tuple[Eligible, ...]:
+        return (*self.terms.eligible, *self.received)
 
 
 def require_contract(books: Books, identifier: bytes) -> ContractRow:

@@ -22,7 +22,7 @@ from p2pledger.contracts.types import contract_of, lost_events
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.calendars import NO_CALENDAR, CalendarRow, require_calendar
 from p2pledger.ledger.market.conditions.needed import Need, needed
-from p2pledger.ledger.market.conditions.published import Published
+from p2pledger.ledger.market.conditions.published import ASSET_NAME, Published
 from p2pledger.ledger.market.conditions.restrictions import require_unrestricted
 from p2pledger.ledger.market.features.calendars.rows import former_calendar
 from p2pledger.ledger.rule import BlockContext, Refused, require_asset
@@ -73,6 +73,11 @@ def calendar_of(books: Books, terms: Terms) -> CalendarRow:
     return NO_CALENDAR if terms.calendar in ("NC", "MF") else require_calendar(books, terms.calendar)
 
 
+def named_assets(terms: Terms) -> list[bytes]:
+    """Return the assets that terms name anywhere, as currencies or in the names of prices. They need not exist."""
+    return [asset_id(name) for name in sorted(set(ASSET_NAME.findall(repr(terms.written))))]
+
+
 def recorded_rules(place: BlockContext) -> int:
     """Return the ``rules_version`` for the row of a contract or bond that is agreed now; 0 while rows record none."""
     return place.rules_version if place.has(Gate.CONTRACTS_KEEP_THEIR_RULES) else 0
@@ -88,6 +93,7 @@ def running(
     closed_days: int = 0,
     *,
     is_former: bool = False,
+    basis_ms: int = 0,
 ) -> Contract:
     """The contract as the ledger reckons it. InvalidInput where it cannot; ``unknown_calendar``.
 
@@ -100,7 +106,14 @@ def running(
     terms = Terms.decode(agreed.terms, rules_version)
     calendar = calendar_of(books, terms)
     events = (Unplanned(exercised, "XD"),) if exercised else ()
-    told = Published(events=events, books=books, publishers=agreed.publishers, greatest_age=agreed.greatest_age)
+    told = Published(
+        events=events,
+        books=books,
+        publishers=agreed.publishers,
+        greatest_age=agreed.greatest_age,
+        basis_ms=basis_ms,
+        money=terms.currency,
+    )
     if calendar is NO_CALENDAR:
         return contract_of(terms, told, rules_version=rules_version, select=select)
     if is_former:
@@ -121,6 +134,7 @@ def resumed(
     progress: bytes,
     rules_version: int,
     exercised: int = 0,
+    basis_ms: int = 0,
 ) -> Contract:
     """Return ``running`` for a stored state, with exactly the pending events after it (``contracts/progress.py``)."""
     if not place.has(Gate.EVENTS_HAPPEN_ONCE):
@@ -128,9 +142,9 @@ def resumed(
 
     def build(select: Select | None) -> Contract:
         if select is not None:
-            return running(books, agreed, exercised, state.time, rules_version, select)
+            return running(books, agreed, exercised, state.time, rules_version, select, basis_ms=basis_ms)
         # The state is a position in this schedule. Only rows of version 4 record no rules version.
-        schedule = partial(running, books, agreed, exercised, is_former=not rules_version)
+        schedule = partial(running, books, agreed, exercised, is_former=not rules_version, basis_ms=basis_ms)
         if state.rank == -1:  # As it was signed.
             return schedule(0, rules_version)
         return _as_executed(partial(schedule, state.time, rules_version, None), state)

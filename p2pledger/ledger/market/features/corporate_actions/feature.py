@@ -37,6 +37,7 @@ from p2pledger.ledger.market.features.corporate_actions.reorganisation_rows impo
 from p2pledger.ledger.market.features.corporate_actions.reorganisation_rules import AnnounceReorganisationRule
 from p2pledger.ledger.market.features.corporate_actions.reorganising import reorganise
 from p2pledger.ledger.market.features.corporate_actions.retention import RETENTIONS
+from p2pledger.ledger.market.features.corporate_actions.split_bonds import FOLLOWERS
 from p2pledger.ledger.market.holdings.due import DueKind, Postponed
 from p2pledger.ledger.market.reading.budget import CURSOR
 from p2pledger.ledger.market.reading.readers import Tells
@@ -105,4 +106,5 @@ CORPORATE_ACTIONS: Final = Feature(
     exposure=reports.exposure,
     cash_ladder=forecast.cash_flows,
     retention=RETENTIONS,
+    reorganisation=FOLLOWERS,
 )

@@ -9,6 +9,7 @@ from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.custody import Beneficiary, allocated
 from p2pledger.ledger.market.conditions.omnibus import credit_customer, reallocate
 from p2pledger.ledger.market.conditions.reorganisations import Change, Credit
+from p2pledger.ledger.market.features.orders.reorganisation import follow_position
 from p2pledger.ledger.market.holdings.buckets import FREE_SPOT, Bucket, Encumbrance, Spot
 from p2pledger.ledger.market.holdings.movement import Cause, Movement, Purpose
 from p2pledger.ledger.market.move import force, restate
@@ -89,6 +90,7 @@ def convert(books: Books, place: BlockContext, change: Change, position: Positio
     if customer and new > old:
         reallocate(books, account, asset, b"", customer, new - old)
     pay_credits(books, place, change, position, credits)
+    follow_position(books, place, account, position.spot, customer, old, credits)
 
 
 def restatement(change: Change, position: Position, new: int) -> Movement:

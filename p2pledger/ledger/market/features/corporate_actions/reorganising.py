@@ -189,8 +189,9 @@ def _follow(books: Books, place: BlockContext, row: Reorganisation) -> Progress:
     else:
         prefix = kind.prefix() if issubclass(kind, PartRow) else b""
     page, after, spent = books.stored(kind.table, prefix, row.after or None, limit), row.after, 0
+    name = asset_text(asset).encode()
     for key, stored in page:
-        names_asset = follower.prefix is not None or asset in key or asset in stored
+        names_asset = follower.prefix is not None or asset in key or asset in stored or name in stored
         if names_asset and books.row(Followed, followed_key(kind.table, key)) is None:
             spent += 1
             if (found := books.row(kind, key)) is not None and follower.visit(books, place, change, key, found):

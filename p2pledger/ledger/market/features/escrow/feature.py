@@ -13,6 +13,7 @@ from p2pledger.ledger.market.feature import (
 from p2pledger.ledger.market.features.escrow import indexes, reports
 from p2pledger.ledger.market.features.escrow.causes import CAUSES
 from p2pledger.ledger.market.features.escrow.invariants import check_escrows
+from p2pledger.ledger.market.features.escrow.reorganisation import FOLLOWERS
 from p2pledger.ledger.market.features.escrow.retention import RETENTIONS
 from p2pledger.ledger.market.features.escrow.rules import RULES, EscrowRow, expire_escrow, pass_on
 from p2pledger.ledger.market.holdings.due import DueKind
@@ -38,4 +39,5 @@ ESCROW: Final = Feature(
     exposure=_CONDITIONAL,
     cash_ladder=_CONDITIONAL,
     retention=RETENTIONS,
+    reorganisation=FOLLOWERS,
 )

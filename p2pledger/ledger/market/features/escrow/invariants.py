@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from p2pledger.ledger.books import Books, Readable
+from p2pledger.ledger.market.conditions.reorganisations import converting_asset
 from p2pledger.ledger.market.features.escrow.rules import EscrowRow, EscrowStatus
 from p2pledger.ledger.market.holdings.buckets import Encumbrance, Spot
 from p2pledger.ledger.market.lookup import encumbrancer_of
@@ -16,6 +17,7 @@ def check_escrows(version: Readable) -> list[str]:
     account.
     """
     books = Books(version)
+    converting = converting_asset(books)
     findings: list[str] = []
     escrowed: dict[bytes, dict[tuple[bytes, bytes], int]] = {}
     for key, row in books.rows(Encumbrance):
@@ -25,9 +27,11 @@ def check_escrows(version: Readable) -> list[str]:
         elif keeper.table is Table.ESCROWS:
             escrowed.setdefault(key[48:], {})[key[:16], key[16:48]] = row.amount
     for identifier, escrow in books.rows(EscrowRow):
-        parts = {(escrow.asset, account): amount for account, amount in escrow.parts}
+        parts = escrow.contents
+        if any(asset == converting for asset, _ in parts):
+            continue
         if escrowed.get(identifier, {}) != parts or bool(parts) != (escrow.status is EscrowStatus.OPEN):
             findings.append(f"escrow {identifier.hex()} is not what is set aside for it")
-        if parts and sum(parts.values()) != escrow.amount:
+        if parts and sum(amount for _, amount in escrow.parts) != escrow.amount:
             findings.append(f"the parts of escrow {identifier.hex()} do not make it up")
     return findings

@@ -22,5 +22,5 @@ def tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
 
 def accounts_concerned(books: Books, key: bytes, row: EscrowRow) -> Iterator[bytes]:
     yield from (row.account, row.beneficiary, *row.signers)
-    for account, _ in row.parts:
+    for _, account in row.contents:
         yield account

@@ -12,6 +12,8 @@ Until then title, income and votes are the owner's (``buckets.FACTS``). A regula
 of the units while the escrow continues (``pass_on``): its *parts* record the owners, to whom the units would return. An
 order that stops an escrow suspends its deadline: it expires no earlier than a day after the last day on which it was
 stopped.
+
+After a reorganisation an escrow may hold several assets (``reorganisation.py``). They all move together.
 """
 
 from __future__ import annotations
@@ -21,7 +23,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from enum import IntEnum
 from types import MappingProxyType
-from typing import Any, ClassVar, Final
+from typing import Annotated, Any, ClassVar, Final
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions import permissions
@@ -39,7 +41,7 @@ from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.escrow import FulfilEscrow, OpenEscrow, ReturnEscrow
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.forms import Formed, Operation, since
 
 __all__ = ["RULES", "EscrowRow", "EscrowStatus", "expire_escrow", "pass_on"]
 
@@ -51,6 +53,15 @@ class EscrowStatus(IntEnum):
     FULFILLED = 1
     RETURNED = 2
     EXPIRED = 3
+
+
+@dataclass(frozen=True, slots=True)
+class Part(Formed):
+    """An owner's units of one asset in an escrow."""
+
+    asset: bytes
+    owner: bytes
+    amount: int
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,9 +90,26 @@ class EscrowRow(TableRow):
     status: EscrowStatus = EscrowStatus.OPEN
     ended_height: int = 0
     ended_ms: int = 0
+    outturns: Annotated[tuple[Part, ...], since(5)] = ()
+    """The parts in assets other than ``asset``, which reorganisations have added."""
+
+    @property
+    def contents(self) -> dict[tuple[bytes, bytes], int]:
+        """All that it holds, by asset and owner."""
+        own = {(self.asset, owner): amount for owner, amount in self.parts}
+        return own | {(each.asset, each.owner): each.amount for each in self.outturns}
+
+    def holding(self, contents: Mapping[tuple[bytes, bytes], int]) -> EscrowRow:
+        """Return the row with other contents. If none of ``asset`` is left, the first other asset takes its place."""
+        parts = [Part(asset, owner, amount) for (asset, owner), amount in sorted(contents.items()) if amount]
+        assets = [asset for (asset, _), amount in contents.items() if amount]
+        asset = assets[0] if assets and self.asset not in assets else self.asset
+        own = tuple([(each.owner, each.amount) for each in parts if each.asset == asset])
+        outturns = tuple([each for each in parts if each.asset != asset])
+        return replace(self, asset=asset, amount=sum(amount for _, amount in own), parts=own, outturns=outturns)
 
     def ended(self, place: BlockContext, status: EscrowStatus) -> EscrowRow:
-        return replace(self, parts=(), status=status, ended_height=place.height, ended_ms=place.time_ms)
+        return replace(self, parts=(), outturns=(), status=status, ended_height=place.height, ended_ms=place.time_ms)
 
 
 def _expiry_ms(row: EscrowRow) -> int:
@@ -176,8 +204,10 @@ class FulfilEscrowRule:
         permissions.require(books, place, row.beneficiary, operation.code, asset=row.asset, amount=row.amount)
         _require_conditions(row, operation, place)
         spot = Spot(Bucket.ESCROWED, identifier)
-        for owner, amount in row.parts:
-            movement = Movement(row.asset, owner, spot, row.beneficiary, FREE_SPOT, amount, Cause.OWNER, operation.code)
+        for each in row.outturns:
+            permissions.require(books, place, row.beneficiary, operation.code, asset=each.asset, amount=each.amount)
+        for (asset, owner), amount in row.contents.items():
+            movement = Movement(asset, owner, spot, row.beneficiary, FREE_SPOT, amount, Cause.OWNER, operation.code)
             move(books, place, movement)
         books.put(EscrowRow, identifier, row.ended(place, EscrowStatus.FULFILLED))
         unschedule(books, _expiry_ms(row), DueKind.ESCROW_EXPIRY, identifier)
@@ -215,10 +245,10 @@ class ReturnEscrowRule:
         if operation.by != row.beneficiary:
             raise Refused(Reason.NOT_PERMITTED, rule="the beneficiary renounces")
         permissions.require(books, place, operation.by, operation.code, asset=row.asset, amount=row.amount)
-        _give_back(books, place, operation.escrow, row, EscrowStatus.RETURNED, operation.code)
+        give_back(books, place, operation.escrow, row, EscrowStatus.RETURNED, operation.code)
 
 
-def _give_back(
+def give_back(
     books: Books, place: BlockContext, identifier: bytes, row: EscrowRow, status: EscrowStatus, operation: int
 ) -> None:
     """Each part to its owner's free units: nobody can refuse that."""
@@ -226,20 +256,26 @@ def _give_back(
     books.put(EscrowRow, identifier, row.ended(place, status))
     unschedule(books, _expiry_ms(row), DueKind.ESCROW_EXPIRY, identifier)
     spot = Spot(Bucket.ESCROWED, identifier)
-    for owner, amount in row.parts:
-        move(books, place, Movement(row.asset, owner, spot, owner, FREE_SPOT, amount, Cause.RETURN, operation))
+    for (asset, owner), amount in row.contents.items():
+        move(books, place, Movement(asset, owner, spot, owner, FREE_SPOT, amount, Cause.RETURN, operation))
 
 
-def pass_on(books: Books, identifier: bytes, source: bytes, target: bytes, amount: int) -> None:
+def pass_on(books: Books, identifier: bytes, source: bytes, target: bytes, amount: int, asset: bytes = b"") -> None:
     """Writes that a part of an escrow is another's now. Whoever calls moves the units as well."""
     row = books.row(EscrowRow, identifier)
     assert row is not None, "units are escrowed that no escrow knows"
-    parts = dict(row.parts)
-    assert parts.get(source, 0) >= amount, "more of an escrow is passed on than its owner has"
-    parts[source] -= amount
-    parts[target] = parts.get(target, 0) + amount
-    listed = tuple(sorted((owner, part) for owner, part in parts.items() if part))
-    books.put(EscrowRow, identifier, replace(row, parts=listed))
+    asset, parts = asset or row.asset, _settled_contents(books, row)
+    assert parts.get((asset, source), 0) >= amount, "more of an escrow is passed on than its owner has"
+    parts[asset, source] -= amount
+    parts[asset, target] = parts.get((asset, target), 0) + amount
+    books.put(EscrowRow, identifier, row.holding(parts))
+
+
+def _settled_contents(books: Books, row: EscrowRow) -> dict[tuple[bytes, bytes], int]:
+    """Return an escrow's contents. Reading their assets keeps the caller from using them during a conversion."""
+    for asset, _ in row.contents:
+        require_asset(books, asset)
+    return row.contents
 
 
 def expire_escrow(books: Books, place: BlockContext, reference: bytes) -> int:
@@ -247,14 +283,14 @@ def expire_escrow(books: Books, place: BlockContext, reference: bytes) -> int:
     row = books.row(EscrowRow, reference)
     if row is None or row.status is not EscrowStatus.OPEN:
         return 1
-    spot = Spot(Bucket.ESCROWED, reference)
-    if any(held.stay for owner, _ in row.parts for held in holds_on(books, place, row.asset, owner, spot)):
+    spot, contents = Spot(Bucket.ESCROWED, reference), _settled_contents(books, row)
+    if any(held.stay for asset, owner in contents for held in holds_on(books, place, asset, owner, spot)):
         row = replace(row, expires_ms=min(place.time_ms + DAY_MS, U64_MAX))
         books.put(EscrowRow, reference, row)
         schedule(books, _expiry_ms(row), DueKind.ESCROW_EXPIRY, reference)
-        return len(row.parts)
-    _give_back(books, place, reference, row, EscrowStatus.EXPIRED, 0)
-    return len(row.parts)
+        return len(contents)
+    give_back(books, place, reference, row, EscrowStatus.EXPIRED, 0)
+    return len(contents)
 
 
 RULES: Final[Mapping[type[Operation], Rule[Any]]] = MappingProxyType(

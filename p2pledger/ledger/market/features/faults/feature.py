@@ -44,4 +44,5 @@ FAULTS: Final = Feature(
     exposure=_UNCHANGED,
     cash_ladder=_UNCHANGED,
     retention=NotApplicable("a parked task is deleted when it is retried or cancelled"),
+    reorganisation=NotApplicable("a parked task holds no quantity, and reads its rows when it is retried"),
 )

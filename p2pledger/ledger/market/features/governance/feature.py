@@ -57,4 +57,5 @@ GOVERNANCE: Final = Feature(
     exposure=_NO_UNITS,
     cash_ladder=_NO_UNITS,
     retention=RETENTIONS,
+    reorganisation=NotApplicable("no proposal states a quantity of a security"),
 )

@@ -25,4 +25,5 @@ INDEXES: Final = Feature(
     exposure=_DERIVED,
     cash_ladder=_DERIVED,
     retention=NotApplicable("an entry leaves with its row"),
+    reorganisation=NotApplicable("an index follows the rows that it lists"),
 )

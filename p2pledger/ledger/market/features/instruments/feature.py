@@ -14,6 +14,7 @@ from p2pledger.ledger.market.feature import (
     View,
 )
 from p2pledger.ledger.market.features.instruments import holder_rules, listing, mirrors, reports, views
+from p2pledger.ledger.market.features.instruments.reorganisation import FOLLOWERS
 from p2pledger.ledger.market.features.instruments.retention import RETENTIONS
 from p2pledger.ledger.market.holdings.due import DueKind
 from p2pledger.ledger.market.reading.budget import CURSOR
@@ -44,4 +45,5 @@ INSTRUMENTS: Final = Feature(
     exposure=_NO_UNITS,
     cash_ladder=_NO_UNITS,
     retention=RETENTIONS,
+    reorganisation=FOLLOWERS,
 )

@@ -10,6 +10,7 @@ from p2pledger.ledger.market.features.obligations import views
 from p2pledger.ledger.market.features.obligations.causes import CAUSES
 from p2pledger.ledger.market.features.obligations.collection import collect_debts
 from p2pledger.ledger.market.features.obligations.invariants import check_obligations
+from p2pledger.ledger.market.features.obligations.reorganisation import FOLLOWERS
 from p2pledger.ledger.market.features.obligations.rows import Claimable, Obligation, OwedBy, OwedTo
 from p2pledger.ledger.market.features.obligations.rules import RULES
 from p2pledger.ledger.market.holdings.due import DueKind
@@ -31,4 +32,5 @@ OBLIGATIONS: Final = Feature(
     exposure=views.exposure,
     cash_ladder=views.cash_flows,
     retention=NotApplicable("an obligation is deleted when nothing remains of it"),
+    reorganisation=FOLLOWERS,
 )

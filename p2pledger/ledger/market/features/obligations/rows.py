@@ -19,9 +19,10 @@ from p2pledger.ledger.market.conditions.corporate_actions import (
 )
 from p2pledger.ledger.market.conditions.debts import DOMAIN, Collection, Payable, collect_at, collection_id, reserve
 from p2pledger.ledger.market.conditions.parties import same_party
+from p2pledger.ledger.market.conditions.reorganisations import old_units_until_ms
 from p2pledger.ledger.market.holdings.due import DueKind, schedule, unschedule
 from p2pledger.ledger.market.holdings.flags import set_account_flag
-from p2pledger.ledger.rule import BlockContext
+from p2pledger.ledger.rule import BlockContext, require_asset
 from p2pledger.ledger.tables import AccountFlag, PartRow, Table
 from p2pledger.primitives.codec import U64_MAX, big_bytes
 from p2pledger.primitives.deferred import dataclass
@@ -165,6 +166,7 @@ def owe(
     """
     if amount <= 0 or debtor == creditor:
         return
+    require_asset(books, asset)  # It may be converting.
     key = Collection.key(collection_id(debtor, asset))
     queue = books.row(Collection, key) or Collection(debtor, asset)
     identifier = obligation_id(debtor, creditor, asset, cause, reference)
@@ -190,14 +192,14 @@ def claim_income(books: Books, place: BlockContext, identifier: bytes, row: Obli
 
     The creditor would have earned that income. Call this before changing a debt that may be in a security.
     """
-    noted_ms = max(row.since_ms, row.noted_ms)
+    noted_ms, until_ms = max(row.since_ms, row.noted_ms), old_units_until_ms(books, row.asset, place.time_ms)
     for each in open_actions_of(books, row.asset):
         action = require_action(books, each)
-        if action.terms.kind is not ActionKind.REDEMPTION and noted_ms < action.record_ms <= place.time_ms:
+        if action.terms.kind is not ActionKind.REDEMPTION and noted_ms < action.record_ms <= until_ms:
             claim = MarketClaim(row.debtor, row.creditor, min(row.amount, U64_MAX))  # No more units can exist.
             books.put(MarketClaim, MarketClaim.key(identifier, bytes(4), each), claim)
             schedule(books, max(action.pay_ms, place.time_ms), DueKind.PAY_CLAIMS, identifier)
-            row = replace(row, noted_ms=place.time_ms)
+            row = replace(row, noted_ms=until_ms)
             books.put(Obligation, Obligation.key(identifier), row)
     return row
 
@@ -214,6 +216,14 @@ def reduce(books: Books, identifier: bytes, row: Obligation, amount: int) -> Non
     books.put(Collection, Collection.key(reference), replace(queue, count=queue.count - 1) if queue.count > 1 else None)
     if queue.count == 1:
         unschedule(books, queue.due_ms, DueKind.COLLECT_DEBTS, reference)
+
+
+def set_amount(books: Books, identifier: bytes, row: Obligation, amount: int) -> None:
+    """Restate an obligation in new units. It keeps its position in the queue."""
+    if amount > row.amount:
+        _change_amount(books, identifier, row, amount - row.amount)
+    else:
+        reduce(books, identifier, row, row.amount - amount)
 
 
 def end_retention(books: Books, identifier: bytes, row: Obligation) -> Obligation:

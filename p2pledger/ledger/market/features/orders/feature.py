@@ -15,8 +15,9 @@ from p2pledger.ledger.market.feature import (
 from p2pledger.ledger.market.features.orders import indexes, reports, views
 from p2pledger.ledger.market.features.orders.causes import CAUSES
 from p2pledger.ledger.market.features.orders.invariants import check_orders
+from p2pledger.ledger.market.features.orders.reorganisation import FOLLOWERS, Restated
 from p2pledger.ledger.market.features.orders.retention import RETENTIONS
-from p2pledger.ledger.market.features.orders.rules import RULES, expire_order
+from p2pledger.ledger.market.features.orders.rules import RULES, expire_order, spread_freeze
 from p2pledger.ledger.market.features.orders.shares import seize_shares
 from p2pledger.ledger.market.features.orders.sums import check_bucket_sums, sum_buckets
 from p2pledger.ledger.market.holdings.due import DueKind
@@ -40,11 +41,12 @@ _NO_DEBT: Final = NotApplicable("an order stops or takes units by itself, and cr
 
 ORDERS: Final = Feature(
     name="orders",
-    rows=(OrderRow, OrderOver, Seizing, BucketSum, Summed),
+    rows=(OrderRow, OrderOver, Seizing, BucketSum, Summed, Restated),
     rules=RULES,
     scheduled_tasks={
         DueKind.ORDER_EXPIRY: expire_order,
         DueKind.SEIZE_SHARES: seize_shares,
+        DueKind.SPREAD_FREEZE: spread_freeze,
         DueKind.SUM_BUCKETS: sum_buckets,
     },
     views=(
@@ -64,4 +66,5 @@ ORDERS: Final = Feature(
     exposure=_NO_DEBT,
     cash_ladder=_NO_DEBT,
     retention=RETENTIONS,
+    reorganisation=FOLLOWERS,
 )

@@ -28,6 +28,7 @@ from p2pledger.ledger.market.conditions.orders import (
 )
 from p2pledger.ledger.market.conditions.parties import accounts_of, has_role, party_of
 from p2pledger.ledger.market.conditions.powers import TABLE, Outcome
+from p2pledger.ledger.market.conditions.reorganisations import converting_asset
 from p2pledger.ledger.market.conditions.retired import missing, require_not_retired
 from p2pledger.ledger.market.features.orders.limits import OrderLimits
 from p2pledger.ledger.market.features.orders.seizure import holdings_in, subject_of, take_all
@@ -225,8 +226,40 @@ def _freeze(books: Books, place: BlockContext, identifier: bytes, order: OrderRo
         row = OrderOver(all_hold=quantity) if all_accounts else OrderOver(holds=quantity)
         change_over(books, place, identifier, subject, order.asset or EVERY_ASSET, row)
         return
-    spread = 0
-    for asset, accounts in list(holdings_in(books, order)):
+    holdings = dict(holdings_in(books, order))
+    if order.asset or converting_asset(books) not in holdings:
+        _spread(books, place, identifier, order, holdings)
+    elif sum(map(len, holdings.values())) > _MOST_SPREAD:
+        raise Refused(Reason.ORDER_TOO_WIDE)
+    else:  # The balances are a mix of old and new units, so it holds everything until they can be read.
+        row = OrderOver(all_hold=quantity) if all_accounts else OrderOver(holds=quantity)
+        change_over(books, place, identifier, subject, EVERY_ASSET, row)
+        schedule(books, place.time_ms, DueKind.SPREAD_FREEZE, identifier)
+
+
+def spread_freeze(books: Books, place: BlockContext, reference: bytes) -> int:
+    """Scheduled task: limits a freeze that was made during a conversion to the holdings that exist after it."""
+    order = books.row(OrderRow, reference)
+    if order is None or not order.stands_at(place.time_ms):
+        return 1
+    if converting := converting_asset(books):
+        require_asset(books, converting)  # This postpones the task.
+        return 1
+    mark = books.mark()
+    try:
+        change_over(books, place, reference, subject_of(order)[0], EVERY_ASSET, OrderOver())
+        _spread(books, place, reference, order, dict(holdings_in(books, order)))
+    except Refused as refusal:
+        if refusal.reason is Reason.ORDER_TOO_WIDE:  # It goes on holding everything.
+            books.back_to(mark)
+    return _MOST_SPREAD
+
+
+def _spread(
+    books: Books, place: BlockContext, identifier: bytes, order: OrderRow, holdings: Mapping[bytes, list[bytes]]
+) -> None:
+    quantity, spread = order.quantity or EVERYTHING, 0
+    for asset, accounts in holdings.items():
         is_all = quantity == EVERYTHING
         parts = dict.fromkeys(accounts, EVERYTHING) if is_all else parts_to_hold(books, place, order, asset, accounts)
         spread += len(parts)

@@ -51,7 +51,7 @@ from p2pledger.ledger.market.holdings.buckets import FREE_SPOT, Spot, amount_in
 from p2pledger.ledger.market.holdings.movement import Cause, Movement, Purpose
 from p2pledger.ledger.market.lookup import encumbrancer_of
 from p2pledger.ledger.market.move import move
-from p2pledger.ledger.rule import BlockContext, Refused
+from p2pledger.ledger.rule import BlockContext, Refused, require_asset
 from p2pledger.ledger.tables import Asset
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
@@ -102,6 +102,7 @@ def take_all(
     is_exact = place.has(Gate.EXPIRED_ORDERS_YIELD) or place.is_rerun
     named = _named_spots(books, order)
     for asset, accounts in list(holdings_in(books, order)):
+        require_asset(books, asset)  # It may be converting.
         for account in accounts if is_exact else ():
             _end_expired(books, place, asset, account)
         attached = {account: attached_to(books, asset, account) for account in accounts}
@@ -193,7 +194,7 @@ def _reach(
         return amount, None
     if outcome is Outcome.TRANSFERS_SUBJECT_TO_PRIOR_RIGHT:
         if keeper.pass_title is not None:
-            keeper.pass_title(books, spot.reference, account, order.target, amount)
+            keeper.pass_title(books, spot.reference, account, order.target, amount, asset)
         # What lies on the units stays; a controller who gets them himself holds them free.
         kept = FREE_SPOT if spot.reference == order.target else spot
         purpose = Purpose(order, identifier)

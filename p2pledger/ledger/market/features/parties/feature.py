@@ -34,4 +34,7 @@ PARTIES: Final = Feature(
     exposure=_NO_UNITS,
     cash_ladder=_NO_UNITS,
     retention=NotApplicable("parties, their accounts and their claims are standing data"),
+    reorganisation=NotApplicable(
+        "customers' shares are positions, and a permission's amount applies to a class of assets"
+    ),
 )

@@ -34,4 +34,5 @@ RECOVERY: Final = Feature(
     exposure=_NO_UNITS,
     cash_ladder=_NO_UNITS,
     retention=NotApplicable("an account keeps only its latest recovery"),
+    reorganisation=NotApplicable("guardians and recoveries name no asset"),
 )

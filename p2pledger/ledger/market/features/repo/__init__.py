@@ -11,5 +11,6 @@ checks.py      shared preconditions
 opening.py     the rules for agreements, new repos and margin
 events.py      life-cycle events
 close_out.py   close-out netting
+reorganisation.py  follows splits and mergers of the collateral
 views.py       open repos and tasks
 """

@@ -16,6 +16,7 @@ from p2pledger.ledger.market.conditions.valuation import Valuation
 from p2pledger.ledger.market.features.repo.rows import (
     RepoRow,
     debts_under,
+    received_under,
 )
 from p2pledger.ledger.market.holdings.buckets import Bucket, Spot, amount_in
 from p2pledger.ledger.rule import (
@@ -41,8 +42,9 @@ class Prices:
         self.books, self.place, self.terms = books, place, terms
         self.day = require_calendar(books, terms.calendar).day_of(place.time_ms)
         told = Published(books=books, publishers=terms.publishers, greatest_age=terms.greatest_age)
-        self._valuation = Valuation(books, told, terms.money, self.day)
-        self._haircuts = {each.asset: each.haircut for each in terms.eligible} if with_haircuts else {}
+        received = received_under(books, terms.id)
+        self._valuation = Valuation(books, told, terms.money, self.day, received)
+        self._haircuts = {each.asset: each.haircut for each in (*received, *terms.eligible)} if with_haircuts else {}
         self._known: dict[bytes, Fraction] = {}
 
     def of(self, asset: bytes) -> Fraction:
@@ -56,6 +58,10 @@ class Prices:
     def worth(self, asset: bytes, units: int) -> int:
         """Rounded down."""
         return int(units * self.of(asset)) if units else 0
+
+    def worth_of(self, row: RepoRow) -> int:
+        """Return the value of all of a repo's collateral."""
+        return sum(self.worth(asset, units) for asset, units in row.collateral.items())
 
     def _look_up(self, asset: bytes) -> Fraction:
         try:
@@ -79,7 +85,7 @@ def margin_of(books: Books, terms: AgreeRepoTerms) -> list[Pledge]:
     spot = Spot(Bucket.PLEDGED, terms.id)
     return [
         Pledge(account, asset, spot.reference, units)
-        for asset in (terms.money, *(each.asset for each in terms.eligible))
+        for asset in (terms.money, *(each.asset for each in (*terms.eligible, *received_under(books, terms.id))))
         for account in (terms.by, terms.other)
         if (units := amount_in(books, asset, account, spot))
     ]
@@ -88,7 +94,12 @@ def margin_of(books: Books, terms: AgreeRepoTerms) -> list[Pledge]:
 def pledges_of(books: Books, terms: AgreeRepoTerms, repos: Sequence[RepoRow]) -> list[Pledge]:
     """The margin, then the collateral of those repos whose title has stayed."""
     pledged = [row for row in repos if row.is_running and not row.passes_title]
-    return margin_of(books, terms) + [Pledge(row.seller, row.asset, row.pledged_under, row.units) for row in pledged]
+    return margin_of(books, terms) + [
+        Pledge(row.seller, asset, row.pledged_under, units)
+        for row in pledged
+        for asset, units in row.collateral.items()
+        if units
+    ]
 
 
 def net_debt(prices: Prices, repos: Sequence[RepoRow]) -> tuple[bytes, int]:
@@ -96,9 +107,7 @@ def net_debt(prices: Prices, repos: Sequence[RepoRow]) -> tuple[bytes, int]:
     terms, net = prices.terms, 0
     for row in repos:
         if row.is_running:
-            owed = row.amount_due(prices.place, prices.day) - (
-                prices.worth(row.asset, row.units) if row.passes_title else 0
-            )
+            owed = row.amount_due(prices.place, prices.day) - (prices.worth_of(row) if row.passes_title else 0)
             net += owed if row.seller == terms.by else -owed
     for debt in debts_under(prices.books, terms.id):
         if debt.money == terms.money:

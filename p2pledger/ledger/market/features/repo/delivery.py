@@ -55,11 +55,12 @@ class Delivery:
     def change(self, cause: BusinessCause, before: RepoRow, *after: RepoRow) -> None:
         """Adds the collateral that moves when one repo becomes others."""
         self.steps.append((cause, before))
-        for row, units in ((before, -before.units), *((row, row.units) for row in after)):
-            if row.is_running and row.passes_title:
-                self.transfer(row.asset, row.seller, row.buyer, units)
-            elif row.is_running:
-                self.pledge(row.asset, row.seller, row.pledged_under, units)
+        for row, sign in ((before, -1), *((row, 1) for row in after)):
+            for asset, units in row.collateral.items() if row.is_running else ():
+                if row.passes_title:
+                    self.transfer(asset, row.seller, row.buyer, sign * units)
+                else:
+                    self.pledge(asset, row.seller, row.pledged_under, sign * units)
 
     def make(self, books: Books, place: BlockContext) -> None:
         """For a transaction: moves everything, or refuses."""

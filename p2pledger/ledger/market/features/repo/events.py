@@ -97,7 +97,7 @@ def _with_collateral(prices: Prices, place: BlockContext, row: RepoRow, asset: b
     require_room(0, units)
     more = units - row.units if asset == row.asset else units
     require_eligible(prices.books, place, prices.terms, row.seller, asset, max(0, more))
-    return replace(row, asset=asset, units=units)
+    return replace(row, asset=asset, units=units, outturns=())
 
 
 class RepriceRepoRule:
@@ -130,7 +130,7 @@ class RepriceRepoRule:
             )
             return
         require(row.repo_kind is not RepoKind.PLEDGE, "a pledge lends no cash: adjust its collateral")
-        cash = prices.worth(row.asset, row.units)
+        cash = prices.worth_of(row)
         day = max(row.owed_day, prices.day) if row.is_running else row.owed_day
         owed = row.amount_due(place, day) + cash - row.cash
         require(min(cash, owed) > 0, f"{asset_text(row.asset)} is worth nothing")
@@ -283,9 +283,16 @@ class DeliverRepoPartRule:
         require(0 < units < row.units, "a part is more than nothing and less than all")
         require_unused(books, operation.id)
         cash, owed = row.cash * units // row.units, row.total_owed * units // row.units
-        part = replace(row.owing(owed), units=units, cash=cash, paired_with=b"")
+        shares = {each: each.units * units // row.units for each in row.outturns}
+        outturns = tuple([replace(each, units=share) for each, share in shares.items() if share])
+        others = tuple([replace(each, units=each.units - share) for each, share in shares.items()])
+        part = replace(row.owing(owed), units=units, cash=cash, paired_with=b"", outturns=outturns)
         rest = replace(
-            part.owing(row.total_owed - owed), id=operation.id, units=row.units - units, cash=row.cash - cash
+            part.owing(row.total_owed - owed),
+            id=operation.id,
+            units=row.units - units,
+            cash=row.cash - cash,
+            outturns=others,
         )
         delivery = Delivery(operation.code)
         for after in (*step(place, part, today, delivery), rest):
@@ -354,8 +361,11 @@ class NovateRepoRule:
             replace(row, id=first, buyer=operation.ccp, paired_with=second, delay=ON_TIME),
             replace(row, id=second, seller=operation.ccp, paired_with=first, delay=ON_TIME),
         ):
-            terms = require_in_force(books, half.agreement).terms
-            require_eligible(books, place, terms, half.seller, half.asset, 0)
+            agreement = require_in_force(books, half.agreement)
+            terms, received = agreement.terms, {each.asset for each in agreement.received}
+            for asset in half.collateral:
+                if asset not in received and (asset == half.asset or asset != terms.money):
+                    require_eligible(books, place, terms, half.seller, asset, 0)
             for side in (half.seller, half.buyer):
                 require_unordered_side(books, place, terms, side)
             put_repo(books, place, half)

@@ -15,6 +15,7 @@ from p2pledger.ledger.market.features.repo.income import collect_debt
 from p2pledger.ledger.market.features.repo.invariants import check_repos
 from p2pledger.ledger.market.features.repo.legs import settle_repo
 from p2pledger.ledger.market.features.repo.margin import value_agreement
+from p2pledger.ledger.market.features.repo.reorganisation import FOLLOWERS
 from p2pledger.ledger.market.features.repo.retention import RETENTIONS
 from p2pledger.ledger.market.features.repo.rows import AgreementOf, AgreementRow, DebtRow, RepoRow, RepoUnder
 from p2pledger.ledger.market.holdings.due import DueKind
@@ -46,4 +47,5 @@ REPO: Final = Feature(
     exposure=reports.exposure,
     cash_ladder=reports.cash_flows,
     retention=RETENTIONS,
+    reorganisation=FOLLOWERS,
 )

@@ -22,6 +22,7 @@ from p2pledger.ledger.market.conditions.corporate_actions import (
     payable,
     require_action,
 )
+from p2pledger.ledger.market.conditions.reorganisations import old_units_until_ms
 from p2pledger.ledger.market.features.contracts.terms import RETRY_MS
 from p2pledger.ledger.market.features.obligations.income import assign_unpaid, awaits_claim
 from p2pledger.ledger.market.features.obligations.rows import DebtCause, owe
@@ -37,6 +38,7 @@ from p2pledger.ledger.market.features.repo.rows import (
 )
 from p2pledger.ledger.rule import (
     BlockContext,
+    require_asset,
 )
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
@@ -54,33 +56,39 @@ _WHILE_PAYING_MS: Final = 60_000
 
 def actions_on(books: Books, repos: Sequence[RepoRow]) -> dict[bytes, list[ActionRow]]:
     """The open corporate actions of the collateral, by asset."""
-    assets = sorted({row.asset for row in repos})
+    assets = sorted({asset for row in repos for asset in row.collateral})
     return {asset: [require_action(books, each) for each in open_actions_of(books, asset)] for asset in assets}
 
 
-def caught_up(books: Books, place: BlockContext, repos: Sequence[RepoRow]) -> list[RepoRow]:
+def caught_up(books: Books, place: BlockContext, repos: Sequence[RepoRow], converted: bytes = b"") -> list[RepoRow]:
     """Write the debts for record dates that have ended, and return the updated repos.
 
-    The equivalent of a bond that was redeemed in the buyer's hands is its money, which becomes the collateral.
+    The equivalent of a bond that was redeemed in the buyer's hands is its money, which becomes the collateral. A
+    record date that waits for a reorganisation concerns the new units, and counts only for the ``converted`` asset.
     """
     actions, found = actions_on(books, repos), []
+    until_ms = {asset: old_units_until_ms(books, asset, place.time_ms) for asset in actions}
     earned: Counter[tuple[bytes, bytes, bytes, bytes]] = Counter()
     for before in repos:
         row = before
         payer, payee = (row.buyer, row.seller) if row.passes_title else (row.seller, row.buyer)
         is_passed_on = row.is_running and (row.passes_title or row.income is IncomeTo.BUYER)
-        for action in actions[before.asset] if is_passed_on else ():
+        for asset, action in [(each, action) for each in before.collateral for action in actions[each] if is_passed_on]:
+            held, since_ms, last_ms = before.collateral[asset], before.noted_ms, until_ms[asset]
+            if asset == converted:
+                since_ms, last_ms = last_ms, place.time_ms
             if action.terms.kind is ActionKind.REDEMPTION:
                 is_paid = action.status in (ActionStatus.PAYING, ActionStatus.PAID)
                 if row.passes_title and is_paid and not awaits_claim(action, row.buyer):
-                    proceeds = _limited(place, payable(action.terms, before.units))
+                    proceeds = _limited(place, payable(action.terms, held))
                     proceeds -= assign_unpaid(books, place, action, row.buyer, row.seller, proceeds)
-                    units, money = min(proceeds, U64_MAX), action.terms.money
+                    money = action.terms.money
+                    units = min(proceeds, U64_MAX - row.collateral.get(money, 0))
                     # No account holds more money, so the rest cannot be collateral, and is owed at once.
                     owe(books, place, row.buyer, row.seller, money, proceeds - units, DebtCause.REPO, row.id)
-                    row = replace(row, asset=money, units=units, noted_ms=place.time_ms)
-            elif before.noted_ms < action.record_ms <= place.time_ms:
-                earned[row.agreement, payer, payee, action.terms.id] += before.units
+                    row = replace(row.exchanging(asset, {money: units}), noted_ms=place.time_ms)
+            elif since_ms < action.record_ms <= last_ms:
+                earned[row.agreement, payer, payee, action.terms.id] += held
                 row = replace(row, noted_ms=place.time_ms)
         if row is not before:
             books.put(RepoRow, RepoRow.key(row.id), row)
@@ -108,6 +116,7 @@ def collect_debt(books: Books, place: BlockContext, reference: bytes) -> int:
     """Scheduled task: pays a debt from the payer's free money, in full or not at all."""
     debt = books.row(DebtRow, DebtRow.key(reference))
     assert debt is not None, "a debt is due that nobody owes"
+    require_asset(books, debt.money)  # Rights may be converting.
     debt = replace(debt, delay=debt.delay.after_outage(books, place, debt.next_ms))
     if debt.action and (action := require_action(books, debt.action)).status is not ActionStatus.PAID:
         wait_ms = RETRY_MS if action.missing else _WHILE_PAYING_MS

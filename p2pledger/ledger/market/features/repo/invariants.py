@@ -6,7 +6,9 @@ from collections import Counter
 from collections.abc import Iterator
 
 from p2pledger.ledger.books import Books, Readable
+from p2pledger.ledger.market.conditions.reorganisations import converting_asset
 from p2pledger.ledger.market.features.repo.rows import AgreementRow, DebtRow, RepoRow, RepoUnder
+from p2pledger.ledger.market.holdings.buckets import Bucket, Spot, amount_in
 from p2pledger.ledger.market.holdings.due import DueKind, is_scheduled
 
 
@@ -23,6 +25,13 @@ def check_repos(state: Readable) -> Iterator[str]:
     for row in repos:
         if row.due_day and not is_scheduled(books, row.next_ms, DueKind.REPO, row.id):
             yield f"repo {row.id.hex()} lacks its scheduled task"
+    pledged = Counter[tuple[bytes, bytes, bytes]]()
+    for row in repos:
+        if row.is_running and not row.passes_title and converting_asset(books) not in row.collateral:
+            pledged.update({(asset, row.seller, row.pledged_under): units for asset, units in row.collateral.items()})
+    for (asset, seller, reference), units in pledged.items():
+        if amount_in(books, asset, seller, Spot(Bucket.PLEDGED, reference)) != units:
+            yield f"the units pledged under {reference.hex()} differ from the collateral of its repos"
     for _, debt in books.rows(DebtRow):
         if not is_scheduled(books, debt.next_ms, DueKind.REPO_DEBT, debt.id):
             yield f"debt {debt.id.hex()} lacks its scheduled task"

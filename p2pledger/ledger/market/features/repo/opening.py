@@ -87,9 +87,13 @@ class AgreeRepoTermsRule:
         repos = repos_under(books, operation.id)
         pledges = pledges_of(books, before.terms, repos)
         dropped = {each.asset for each in before.terms.eligible} - {each.asset for each in operation.eligible}
-        for asset in [row.asset for row in repos] + [each.asset for each in pledges]:
+        in_use = [asset for row in repos for asset in row.collateral] + [each.asset for each in pledges]
+        for asset in in_use:
+            require_asset(books, asset)  # It may be converting.
             require(asset not in dropped, f"{asset_text(asset)} is in use as collateral")
         require_unordered(books, place, pledges)
+        unlisted = {*in_use} - {each.asset for each in operation.eligible}
+        before = replace(before, received=tuple([each for each in before.received if each.asset in unlisted]))
         put_agreement(
             books,
             replace(before, terms=operation, net_payer=b"", net_sum=0, excess=before.excess if before.called else b""),

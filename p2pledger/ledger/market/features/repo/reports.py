@@ -63,8 +63,8 @@ def exposure(read: Reading) -> Iterator[Receivable]:
         repos = [repo for repo in repos_under(books, terms.id) if repo.is_running]
         for repo in repos:
             yield Receivable(repo.buyer, repo.seller, repo.money, "loans", repo.cash)
-            if repo.passes_title:
-                yield Receivable(repo.seller, repo.buyer, repo.asset, "loans", repo.units)
+            for asset, units in repo.collateral.items() if repo.passes_title else ():
+                yield Receivable(repo.seller, repo.buyer, asset, "loans", units)
         for pledge in pledges_of(books, terms, repos):
             creditor = terms.other if pledge.account == terms.by else terms.by
             yield Receivable(creditor, pledge.account, pledge.asset, "secured", pledge.units)
@@ -124,10 +124,13 @@ def _manufactured_income(
     if not row.is_running or not (row.passes_title or row.income is IncomeTo.BUYER):
         return
     payer, payee = (row.buyer, row.seller) if row.passes_title else (row.seller, row.buyer)
-    announced = [require_action(read.books, each) for each in open_actions_of(read.books, row.asset)]
+    actions = [
+        require_action(read.books, each) for asset in row.collateral for each in open_actions_of(read.books, asset)
+    ]
+    actions += [each for asset in row.collateral for each in unannounced_actions(read, asset)[0]]
     last_day = row.roll_to or row.end_day
-    for action in announced + unannounced_actions(read, row.asset)[0]:
+    for action in actions:
         has_ended = not row.passes_title and last_day and calendar.settlement_ms(last_day) < action.record_ms
         if action.terms.kind is not ActionKind.REDEMPTION and row.noted_ms < action.record_ms and not has_ended:
-            amount = direction(accounts, payee, payer) * payable(action.terms, row.units)
+            amount = direction(accounts, payee, payer) * payable(action.terms, row.collateral[action.terms.asset])
             yield CashFlow(action.terms.money, calendar.day_of(action.pay_ms), amount, "repo")

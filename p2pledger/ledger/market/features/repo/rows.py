@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import hashlib
+from collections import Counter
+from collections.abc import Mapping
 from enum import IntEnum
 from itertools import islice
 from typing import Annotated, ClassVar, Final
@@ -22,6 +24,7 @@ from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX, big_bytes
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.contracts import Eligible
 from p2pledger.primitives.market.repos import (
     AgreeRepoTerms,
     IncomeTo,
@@ -128,6 +131,8 @@ class AgreementRow(PartRow):
     net_sum: int = 0
     excess: Annotated[bytes, since(5)] = b""
     """Of ``called`` or ``net_sum`` (``split``); at most one of them is set."""
+    received: Annotated[tuple[Eligible, ...], since(5)] = ()
+    """Outturns of eligible securities. They count as collateral, but are not eligible for new business."""
 
     @property
     def total(self) -> int:
@@ -137,6 +142,14 @@ class AgreementRow(PartRow):
     def with_call(self, call: Delay, total: int) -> AgreementRow:
         called, excess = split(total)
         return replace(self, call=call, called=called, excess=excess)
+
+
+@dataclass(frozen=True, slots=True)
+class Collateral(Formed):
+    """Units of one asset."""
+
+    asset: bytes
+    units: int
 
 
 @dataclass(frozen=True, slots=True)
@@ -177,6 +190,24 @@ class RepoRow(PartRow):
     next_rate: int = NO_RATE
     successors: tuple[bytes, ...] = ()
     owed_excess: Annotated[bytes, since(5)] = b""
+    outturns: Annotated[tuple[Collateral, ...], since(5)] = ()
+    """Collateral in assets other than ``asset``, which reorganisations have added."""
+
+    @property
+    def collateral(self) -> dict[bytes, int]:
+        """All of its collateral by asset, ``asset`` first."""
+        return {self.asset: self.units} | {each.asset: each.units for each in self.outturns}
+
+    def exchanging(self, asset: bytes, new: Mapping[bytes, int]) -> RepoRow:
+        """Return the repo with other collateral in place of one asset."""
+        merged = Counter[bytes]()
+        for each, units in self.collateral.items():
+            merged.update(new if each == asset else {each: units})
+        first, *others = [Collateral(*each) for each in merged.items() if each[1]] or [
+            Collateral(next(iter(merged), asset), 0)
+        ]
+        return replace(self, asset=first.asset, units=first.units, outturns=tuple(others))
+
     is_amended: Annotated[bool, since(5)] = False
     """One of its ``NovatedTerms`` has changed since it was opened. A successor inherits that."""
 
@@ -306,6 +337,11 @@ def require_repo(books: Books, identifier: bytes) -> RepoRow:
     if row is None:
         raise missing(books, identifier, Reason.UNKNOWN_REPO)
     return row
+
+
+def received_under(books: Books, agreement: bytes) -> tuple[Eligible, ...]:
+    row = books.row(AgreementRow, AgreementRow.key(agreement))
+    return () if row is None else row.received
 
 
 def calendar_under(books: Books, agreement: bytes) -> CalendarRow:

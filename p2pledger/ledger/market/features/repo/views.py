@@ -88,6 +88,9 @@ def repo_line(read: Reading, row: RepoRow) -> RepoLine:
         priced = replace(row.owing(row.amount_due(read.place, row.rate_day)), rate=row.next_rate, owed_day=row.rate_day)
     if (price := priced.amount_due(read.place, day)) > U64_MAX:
         text = f"{text or 'it has ended'}; the repurchase price is {_amount(read, row.money, price)}"
+    if row.outturns:
+        outturns = ", ".join(_amount(read, each.asset, each.units) for each in row.outturns)
+        text = f"{text or 'it has ended'}; the collateral includes {outturns}"
     return RepoLine(
         row.id,
         row.package,

@@ -79,4 +79,5 @@ RETENTION: Final = Feature(
         Retention(RetiredIds, _expired_ms, _forget_expired, is_in_core=True),
         Retention(Sighting, _outdated_ms, _forget_sighting),
     ),
+    reorganisation=NotApplicable("its rows hold identifiers and days"),
 )

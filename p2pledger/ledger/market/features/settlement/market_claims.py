@@ -36,7 +36,7 @@ from p2pledger.ledger.market.conditions.corporate_actions import (
     require_action,
 )
 from p2pledger.ledger.market.conditions.parties import holder_of
-from p2pledger.ledger.market.conditions.reorganisations import outturn_since
+from p2pledger.ledger.market.conditions.reorganisations import changes_since, outturn_since
 from p2pledger.ledger.market.features.obligations.income import assign_unpaid, issuer_debt_id
 from p2pledger.ledger.market.features.obligations.rows import DebtCause, obligation, owe
 from p2pledger.ledger.market.features.settlement.former_legs import FormerLeg, forget_former_legs, former_legs
@@ -191,8 +191,8 @@ def _owe_claim(books: Books, place: BlockContext, key: bytes, action: ActionRow,
         books.put(MarketClaim, key, replace(claim, rounds=claim.rounds + 1))
         schedule(books, place.time_ms + 1, DueKind.PAY_CLAIMS, key[1:33])
         return
-    income -= assign_unpaid(books, place, action, claim.debtor, claim.creditor, income)
-    # Rights may have been split or have lapsed since.
+    if not changes_since(books, action.terms.money, action.record_ms):  # Rights may have been split or have lapsed.
+        income -= assign_unpaid(books, place, action, claim.debtor, claim.creditor, income)
     for asset, amount in outturn_since(books, action.terms.money, income, action.record_ms).items():
         owe(books, place, claim.debtor, claim.creditor, asset, amount, DebtCause.MARKET_CLAIM, key[37:69])
     books.put(MarketClaim, key, None)

@@ -72,4 +72,5 @@ VALIDATORS: Final = Feature(
     exposure=_NO_UNITS,
     cash_ladder=_NO_UNITS,
     retention=NotApplicable("validator sets prove old blocks, and evidence bars a key for good"),
+    reorganisation=NotApplicable("stakes are in native money, which cannot be reorganised"),
 )

@@ -241,4 +241,4 @@ def _price(books: Books, calendar: CalendarRow, penalty: Penalty) -> Fraction:
     rules = fail_rules_of(books, calendar.name)
     assert rules is not None, "a penalty in a market without rules"
     told = Published(books=books, publishers=rules.publishers, greatest_age=rules.greatest_age)
-    return Valuation(books, told, penalty.money, penalty.day).price(penalty.asset)
+    return Valuation(books, told, penalty.money, penalty.day, is_historic=True).price(penalty.asset)
