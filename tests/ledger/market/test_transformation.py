@@ -1,12 +1,13 @@
 """Trades and resting business at the edges of a reorganisation. ``test_actions_by_trade.py`` has the plain cases."""
 
-from dataclasses import replace
+from dataclasses import astuple, replace
 
 import pytest
 
 from p2pledger.ledger.market.features.corporate_actions.reorganisation_rows import Step, require_reorganisation
 from p2pledger.ledger.market.features.exchange.matching import OrderBook
 from p2pledger.ledger.market.features.exchange.rows import Uncrossing, finished_order
+from p2pledger.ledger.market.features.instruments.mirrors import statements_of
 from p2pledger.ledger.market.features.netting.novation import NOVATED
 from p2pledger.ledger.market.features.obligations.rows import Obligation
 from p2pledger.ledger.market.features.settlement.rows import Settlement
@@ -18,7 +19,8 @@ from p2pledger.primitives.market.credit import CommitUnits, LimitKind, SetLimit
 from p2pledger.primitives.market.drafts import PostDraft, encoded
 from p2pledger.primitives.market.fails import AllocateBlock, Allocation, AllowPartial, SettlePart
 from p2pledger.primitives.market.instructions import Cancel, Origin, SetHold
-from p2pledger.primitives.market.links import AgreeLink, Cross
+from p2pledger.primitives.market.instruments import Describe, Nature
+from p2pledger.primitives.market.links import AgreeLink, Cross, Reconcile
 from p2pledger.primitives.market.netting import DeclareDefault, LeaveMarket, PostCover
 from p2pledger.primitives.market.reorganisations import ReorganisationKind as Kind
 from p2pledger.primitives.market.trading import BookPhase, EnterTradingOrder, SetBookPhase, Side, TimeInForce
@@ -42,6 +44,7 @@ from tests.ledger.market.test_actions_by_trade import (
     BOB,
     BOOK,
     CAROL,
+    CSDC,
     DAVE,
     DUE,
     ISSUER,
@@ -349,3 +352,24 @@ def test_units_cross_only_between_registers_with_the_same_splits_and_the_limit_f
     world.do([Cross(ALICE, BOND, b"CCDC", 120, salt()), Cross(ALICE, BOND_ACROSS, b"CSDC", 300, salt())], "alice")
     check(world)
     assert world.free("alice", BOND) == 3_000
+
+
+def test_a_mirror_is_reconciled_in_the_units_of_the_reported_day():
+    world = market()
+    mirror = Describe(CSDC, SHARE, Nature.MIRROR, "ESVUFR", "", "SHARE", "CNY", 0, 1, 0, "CN")
+    world.do(mirror, "csdc", "issuer")
+    reorganise(world, SPLIT)
+    world.do([Reconcile(SHARE, TODAY, 2_000, bytes(32)), Reconcile(SHARE, TODAY + 1, 4_000, bytes(32))], "csdc")
+    assert [astuple(row)[:2] for *_, row in statements_of(world.version)] == [(2_000, 2_000), (4_000, 4_000)]
+
+
+def test_a_transformed_pair_says_so_and_retires():
+    world = market(retention_days=1)
+    halves = [instruct(by, SALE, other, settle_day=TODAY + 4) for by, other in (("bob", "alice"), ("alice", "bob"))]
+    world.do(halves, "alice", "bob")
+    terms = announce(world, MANDATORY["merger"], days=2)
+    carry_out(world, terms)
+    assert {state(world, half.id).rule for half in halves} == {"transformed by the merger of US0378331005@CSDC"}
+    world.pass_days(6)
+    assert gains(world) == bought("merger")
+    assert not any(world.version.count(table) for table in (Table.INSTRUCTIONS, Table.LEGS))

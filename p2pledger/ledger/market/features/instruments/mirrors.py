@@ -16,6 +16,7 @@ from p2pledger.ledger.books import Books, Readable
 from p2pledger.ledger.market.conditions import permissions
 from p2pledger.ledger.market.conditions.instruments import circulating, is_mirror
 from p2pledger.ledger.market.conditions.needed import first_kept_day
+from p2pledger.ledger.market.conditions.reorganisations import changes_since
 from p2pledger.ledger.queries import rows
 from p2pledger.ledger.rule import BlockContext, Refused, Rule, require_asset
 from p2pledger.ledger.tables import Table, TableRow, register_of
@@ -65,7 +66,8 @@ class ReconcileRule:
     who may     the depository whose register holds the mirror
     signed by   the depository
     needs       a mirror; a day (UTC) that has begun and has no report yet
-    changes     the report is recorded together with the ledger's current total
+    changes     the report is recorded together with the ledger's current total, or its last one before a
+                reorganisation whose record date is not before that day
     refuses     (unknown_asset, unknown_register), not_permitted, not_a_mirror, wrong_time, retired
     """
 
@@ -90,7 +92,9 @@ class ReconcileRule:
         key = statement_key(asset, operation.day)
         if books.row(Statement, key) is not None:
             raise Refused(Reason.WRONG_TIME, "a statement about this day is there")
-        row = Statement(operation.total, circulating(books, asset), operation.statement, place.height, place.time_ms)
+        later = [each for each in changes_since(books, asset) if operation.day <= each.terms.record_day]
+        total = later[0].circulating if later else circulating(books, asset)
+        row = Statement(operation.total, total, operation.statement, place.height, place.time_ms)
         books.put(Statement, key, row)
 
 

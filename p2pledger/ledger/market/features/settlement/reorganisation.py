@@ -75,7 +75,9 @@ def _follow_leg(books: Books, place: BlockContext, change: Change, key: bytes, l
     if problem:
         close(books, identifier, row, Processing.CANCELLED, IsoReason.CANS, f"{change.title}: {problem}")
         return
-    row = transform(books, place, identifier, row, outturns, require_action(books, change.id).record_ms)
+    row = transform(
+        books, place, identifier, row, outturns, require_action(books, change.id).record_ms, change.title, {}
+    )
     _scale_parts(books, identifier, row, legs, change)
     if row.settlement is Settlement.FAILING:
         retry_released(books, place, identifier, row)

@@ -16,7 +16,7 @@ from typing import Final
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.calendars import require_calendar
-from p2pledger.ledger.market.conditions.corporate_actions import ActionStatus, payable, redeeming_action
+from p2pledger.ledger.market.conditions.corporate_actions import ActionRow, ActionStatus, payable, redeeming_action
 from p2pledger.ledger.market.conditions.custody import allocated
 from p2pledger.ledger.market.features.settlement.credit.usage import committed_to, transform_usage
 from p2pledger.ledger.market.features.settlement.fails.parts import write_legs
@@ -29,7 +29,7 @@ from p2pledger.ledger.market.features.settlement.rows import (
     legs_of,
     require_instruction,
 )
-from p2pledger.ledger.rule import BlockContext
+from p2pledger.ledger.rule import BlockContext, shortened
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
@@ -63,9 +63,13 @@ def transform(
     row: InstructionRow,
     outturns: Outturns,
     record_ms: int,
-    redemption: bytes = b"",
+    cause: str,
+    underfunded: Mapping[bytes, bytes],
 ) -> InstructionRow:
-    """Rewrite a matched instruction's legs, and return its row. The old ones count for record dates up to this time."""
+    """Rewrite a matched instruction's legs, and return its row.
+
+    The old legs count for record dates up to ``record_ms``. ``underfunded`` gives such redemptions by their bonds.
+    """
     old, record_ms = legs_of(books, identifier), max(record_ms, row.transformed_ms + 1)
     groups = [
         [replace(leg, asset=asset, amount=amount) for asset, amount in outturns[at].items()]
@@ -76,17 +80,15 @@ def transform(
     successors = [(at, group[0]) for at, group in enumerate(groups) if group]
     successors += [(at, leg) for at, group in enumerate(groups) for leg in group[1:]]
     transform_usage(books, place, identifier, row, successors)
-    former = [
-        FormerLeg(leg, row.transformed_ms, record_ms, redemption if at in outturns else b"")
-        for at, leg in enumerate(old)
-    ]
+    former = [FormerLeg(leg, row.transformed_ms, record_ms, underfunded.get(leg.asset, b"")) for leg in old]
     put_former_legs(books, identifier, [*former_legs(books, identifier, row), *former])
     _drop_pending_penalties(books, place, identifier, row)
+    rule = shortened(f"transformed by the {cause}")
     halves = {identifier: row} | ({row.pair: require_instruction(books, row.pair)} if row.pair else {})
     for key, half in halves.items():
         for at in range(len(successors), half.leg_count):
             books.put(LegRow, leg_key(key, at), None)
-        write_legs(books, key, replace(half, transformed_ms=record_ms), [leg for _, leg in successors])
+        write_legs(books, key, replace(half, transformed_ms=record_ms, rule=rule), [leg for _, leg in successors])
     return require_instruction(books, identifier)
 
 
@@ -103,29 +105,34 @@ def with_redemptions(books: Books, place: BlockContext, identifier: bytes, row: 
     """Replace the redeemed bonds of an agreed, unlocked trade by their money, and return its row."""
     if not place.has(Gate.TRADES_FOLLOW_REDEMPTION) or row.is_locked or row.affirmed != row.participants:
         return row
-    for asset in dict.fromkeys(leg.asset for leg in legs_of(books, identifier)):
-        action = redeeming_action(books, asset)
-        if action is None or action.status not in (ActionStatus.PAYING, ActionStatus.PAID):
-            continue
-        legs = legs_of(books, identifier)
-        if _are_held(books, identifier, row, [leg for leg in legs if leg.asset == asset]):
-            continue
-        incomes = {at: payable(action.terms, leg.amount) for at, leg in enumerate(legs) if leg.asset == asset}
-        funded = {at: income - action.unpaid_part(income) for at, income in incomes.items()}
-        outturns = {at: {action.terms.money: amount} if amount else {} for at, amount in funded.items()}
-        if not obstacle(books, identifier, row, outturns, is_firm=False):
-            row = transform(
-                books, place, identifier, row, outturns, place.time_ms, action.terms.id * bool(action.total)
-            )
-    return row
+    legs = legs_of(books, identifier)
+    actions = {
+        asset: action
+        for asset in dict.fromkeys(leg.asset for leg in legs)
+        if (action := redeeming_action(books, asset)) and action.status in (ActionStatus.PAYING, ActionStatus.PAID)
+    }
+    gone = _not_held(books, identifier, row, [leg for leg in legs if leg.asset in actions]) if actions else set()
+    outturns = {at: _funded(actions[leg.asset], leg.amount) for at, leg in enumerate(legs) if leg.asset in gone}
+    if not outturns or obstacle(books, identifier, row, outturns, is_firm=False):
+        return row
+    underfunded = {asset: actions[asset].terms.id for asset in gone if actions[asset].total}
+    return transform(books, place, identifier, row, outturns, place.time_ms, "redemption", underfunded)
 
 
-def _are_held(books: Books, identifier: bytes, row: InstructionRow, legs: Sequence[LegRow]) -> bool:
+def _funded(redemption: ActionRow, units: int) -> dict[bytes, int]:
+    income = payable(redemption.terms, units)
+    amount = income - redemption.unpaid_part(income)
+    return {redemption.terms.money: amount} if amount else {}
+
+
+def _not_held(books: Books, identifier: bytes, row: InstructionRow, legs: Sequence[LegRow]) -> set[bytes]:
+    """Return the assets of which a deliverer has too few units free or committed."""
     needed = Counter[tuple[bytes, bytes]]()
     for leg in legs:
         needed[leg.giver, leg.asset] += leg.amount
-    needed.subtract(committed_to(books, identifier, row))
-    return all(
-        books.holding(asset, giver).free - allocated(books, giver, asset) >= amount
+    committed = committed_to(books, identifier, row)
+    return {
+        asset
         for (giver, asset), amount in needed.items()
-    )
+        if books.holding(asset, giver).free - allocated(books, giver, asset) + committed.get((giver, asset), 0) < amount
+    }
