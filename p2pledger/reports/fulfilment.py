@@ -3,6 +3,9 @@
 An open or cancelled instruction's legs are the amounts that have not moved, and each successor's legs derive from its
 original's by position. So the unsettled amounts are traced back to the legs of the trade, exactly.
 
+A successor that was transformed later has other legs. Its original's amounts are then known only if all of them have
+settled, or none.
+
 A side can retire while its original stays. If that happened before the index begins, the side is *missing*: any amount
 of it may have settled. A status or an amount is then given only if it holds for every outcome of that side.
 """
@@ -100,19 +103,36 @@ def fulfilment_of(instructions: Instructions, trade: Found, height: int, visibil
             larger: dict[int, _Rest] = {}
             for _, positions, side in _shown_sides(instructions, found, height, visibility):
                 is_complete &= side is not None
-                rests = unsettled(side) if side else [_Rest(0, legs[at].amount) for at in positions]
+                if side is None:
+                    rests = [_Rest(0, legs[at].amount) for at in positions]
+                elif side.row.transformed_ms != found.row.transformed_ms:
+                    rests = all_or_none([side], [legs[at] for at in positions])
+                else:
+                    rests = unsettled(side)
                 for at, rest in zip(positions, rests, strict=True):
                     larger[at] = _Rest(*map(max, larger.get(at, _NOTHING), rest))
             # A leg of no shown side counts as unsettled.
             return [larger.get(at, _Rest(leg.amount, leg.amount)) for at, leg in enumerate(legs)]
         if instructions.is_allocated(found):
-            sums = [_NOTHING] * len(legs)
-            for piece, positions in _allocations(instructions, found, height):
+            sums, allocations = [_NOTHING] * len(legs), list(_allocations(instructions, found, height))
+            if any(each.row.transformed_ms != found.row.transformed_ms for each in allocations):
+                return all_or_none(allocations, legs)
+            for piece, positions in zip(allocations, _positions(found, allocations), strict=True):
                 for at, rest in zip(positions, unsettled(piece), strict=True):
                     sums[at] = sums[at].plus(rest)
             return sums
         pieces.append(found)
         return [_NOTHING if found.row.final.height else _Rest(leg.amount, leg.amount) for leg in legs]
+
+    def all_or_none(successors: list[Found], legs: list[LegRow]) -> list[_Rest]:
+        nonlocal has_parts
+        first, had_parts, has_parts = len(pieces), has_parts, False
+        rests = [rest for each in successors for rest in unsettled(each)]
+        is_untouched = is_complete and not has_parts and not any(each.row.final.height for each in pieces[first:])
+        has_parts |= had_parts
+        if all(rest == _NOTHING for rest in rests):
+            return [_NOTHING] * len(legs)
+        return [_Rest(leg.amount * is_untouched, leg.amount) for leg in legs]
 
     trade = instructions.latest(trade.key, trade.height, height) or trade
     rests = list(zip(legs_of(trade.books, trade.key), unsettled(trade), strict=True))
@@ -151,13 +171,18 @@ def _shown_sides(instructions: Instructions, whole: Found, height: int, visibili
     return list(filter(is_shown, sides)) or sides
 
 
-def _allocations(instructions: Instructions, whole: Found, height: int) -> Iterator[tuple[Found, list[int]]]:
-    """Yield each allocation with the positions of its legs in the whole, by repeating the cuts."""
+def _allocations(instructions: Instructions, whole: Found, height: int) -> Iterator[Found]:
     cuts = whole.books.row(Pieces, Pieces.key(whole.key)) or Pieces()
-    rest = trade_of(whole.books, whole.key, whole.row)
     for number in range(cuts.parts, cuts.parts + cuts.allocations):
         piece = instructions.latest(part_id(whole.key, number + 1), whole.height, height)
         assert piece is not None, "an allocation stays as long as its original"
+        yield piece
+
+
+def _positions(whole: Found, allocations: list[Found]) -> Iterator[list[int]]:
+    """Yield the positions of each allocation's legs in the whole, by repeating the cuts."""
+    rest = trade_of(whole.books, whole.key, whole.row)
+    for piece in allocations:
         [quantity] = (leg.amount for leg in agreed_legs(piece.books, piece.key) if leg.asset == rest.delivery.asset)
-        yield piece, list(rest.numbers_in_piece(quantity))
+        yield list(rest.numbers_in_piece(quantity))
         rest = rest.cut(quantity)[1]

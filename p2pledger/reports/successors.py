@@ -6,6 +6,7 @@ from collections import Counter
 from collections.abc import Iterator
 
 from p2pledger.ledger.books import Books
+from p2pledger.ledger.market.conditions.reorganisations import outturn_since
 from p2pledger.ledger.market.features.netting.novation import NOVATED, side_id
 from p2pledger.ledger.market.features.settlement.fails.parts import Pieces
 from p2pledger.ledger.market.features.settlement.rows import InstructionRow, LegRow, legs_of, require_instruction
@@ -29,14 +30,21 @@ def made_from(books: Books, key: bytes, row: InstructionRow) -> list[bytes]:
 
 
 def agreed_legs(books: Books, identifier: bytes) -> list[LegRow]:
-    """The legs of an instruction before any part of it settled."""
+    """The legs of an instruction before any part of it settled. Parts count in the units of its last transformation."""
     cut = books.row(Pieces, Pieces.key(identifier))
     if cut is None:
         return legs_of(books, identifier)
     amounts: Counter[tuple[bytes, bytes, bytes]] = Counter()
+    whole = require_instruction(books, identifier)
     for each in (identifier, *(part_id(identifier, number + 1) for number in range(cut.parts))):
+        part = books.row(InstructionRow, each) or whole
         for leg in legs_of(books, each):
-            amounts[leg.giver, leg.taker, leg.asset] += leg.amount
+            present = Counter({leg.asset: leg.amount})
+            if part.transformed_ms != whole.transformed_ms:
+                since_ms = max(part.transformed_ms, part.entry.time_ms)
+                present = outturn_since(books, leg.asset, leg.amount, since_ms, whole.transformed_ms)
+            for asset, amount in present.items():
+                amounts[leg.giver, leg.taker, asset] += amount
     return [LegRow(*sides, amount) for sides, amount in amounts.items()]
 
 

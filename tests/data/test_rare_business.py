@@ -9,6 +9,7 @@ from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market.fails import AllocateBlock, Allocation, SettlePart, part_id
 from p2pledger.primitives.market.instructions import Cancel, SetHold
 from p2pledger.primitives.market.orders import Power
+from p2pledger.primitives.market.reorganisations import ReorganisationKind as Kind
 from p2pledger.primitives.names import asset_text
 from tests.data.test_business import pick, read
 from tests.data.trading_days import ALICE, BOB, CAROL, DAVE, made, trading_days
@@ -16,6 +17,7 @@ from tests.ledger.market import test_contracts
 from tests.ledger.market.authority import by_authority
 from tests.ledger.market.market_world import BOND, CASH, SHARE, account
 from tests.ledger.market.netting.house import NET
+from tests.ledger.market.reorganising import outturn, terms_of
 from tests.ledger.market.trading import TODAY, at, dvp, leg, state
 from tests.ledger.small_market import key
 
@@ -92,3 +94,30 @@ def test_a_movement_names_its_regulatory_order(days):
         ("regulatory_order", "forced transfer", order.id.hex(), change)
         for order, change in ((now, "3"), (later, "2"), (later, "5"))
     ]
+
+
+@pytest.mark.parametrize("kind", [Kind.SPLIT, Kind.MERGER])
+def test_trades_are_exported_across_a_reorganisation(days, kind):
+    """A part settles before it. A block is allocated before it, and a trade novated, and both settle afterwards."""
+    cut, block, netted = made(0, "CUT", dvp()), made(0, "BLOCK", dvp()), made(0, "NET", dvp(), calendar=NET)
+    new = outturn(BOND, 2) if kind is Kind.SPLIT else outturn(SHARE, 2)
+    terms = replace(terms_of(kind, new, outturn(CASH, 1), asset=BOND), record_day=TODAY)
+    terms = replace(terms, outturns=terms.outturns[: 1 + (kind is Kind.MERGER)])
+    funding = [Issue(SHARE, account("issuer"), 10**9), Issue(CASH, account("issuer"), 10**12)]
+    days.block(at(TODAY, 9), ([cut, block, netted], "sse"), ([terms, *funding], "issuer csdc icbc"))
+    allocation = AllocateBlock(block.id, BOB, BOND, (Allocation(BOB, 3), Allocation(BOB, 7)))
+    days.block(at(TODAY, 9, 10), ([SettlePart(cut.id, ALICE, BOND, 4)], "alice"), ([allocation], "bob"))
+    held = [cut.id, part_id(block.id, 1), part_id(block.id, 2)]
+    days.block(at(TODAY, 9, 20), ([SetHold(each, ALICE, True) for each in (*held, netted.id)], "alice"))
+    finish(days)
+    days.block(at(TODAY + 1))
+    days.block(
+        at(TODAY + 1, 9), ([SetHold(each, ALICE, False) for each in (*held, side_id(netted.id, ALICE))], "alice")
+    )
+    finish(days, TODAY + 1)
+    found = pick(read(days, "trades"), "seller_reference agreed_quantity settled_quantity settled_amount status")
+    assert set(found) == {
+        ("0-CUT", "20", "20", "10.00", "settled"),
+        ("0-BLOCK", "10", "10", "10.00", "settled"),
+        ("0-NET", "10", "10", "10.00", "settled"),
+    }

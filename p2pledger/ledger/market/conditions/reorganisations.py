@@ -27,6 +27,7 @@ from p2pledger.ledger.books import Books, Row
 from p2pledger.ledger.market.holdings.buckets import Spot, amount_in
 from p2pledger.ledger.rule import Refused, require_asset
 from p2pledger.ledger.tables import AssetFlag, PartRow, Table
+from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.reorganisations import AnnounceReorganisation, Outturn, ReorganisationKind
 from p2pledger.primitives.names import asset_text
@@ -241,7 +242,7 @@ def old_units_until_ms(books: Books, asset: bytes, time_ms: int) -> int:
     return time_ms if closure is None else closure.record_ms
 
 
-def outturn_since(books: Books, asset: bytes, units: int, time_ms: int) -> Counter[bytes]:
+def outturn_since(books: Books, asset: bytes, units: int, time_ms: int, until_ms: int = U64_MAX) -> Counter[bytes]:
     """Return what a claim to so many units at a past time has become, by asset."""
     amounts, waiting = Counter[bytes](), {(time_ms, asset): units}
     while waiting:
@@ -249,10 +250,10 @@ def outturn_since(books: Books, asset: bytes, units: int, time_ms: int) -> Count
         units = waiting.pop((time_ms, asset))
         require_asset(books, asset)
         after = Reorganised.key(asset, time_ms.to_bytes(8, "big"))
-        if (found := next(books.rows(Reorganised, Reorganised.prefix(asset), after), None)) is None:
+        found = next(books.rows(Reorganised, Reorganised.prefix(asset), after), None)
+        if found is None or (record_ms := int.from_bytes(found[0][17:25], "big")) > until_ms:
             amounts[asset] += units
             continue
-        record_ms = int.from_bytes(found[0][17:25], "big")
         for each, amount in Change(books, found[1].terms, found[1].circulating).outturn(units).items():
             waiting[record_ms, each] = waiting.get((record_ms, each), 0) + amount
     return amounts
