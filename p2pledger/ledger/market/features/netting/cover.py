@@ -32,6 +32,7 @@ from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.contracts import Eligible
 from p2pledger.primitives.schema.forms import since
 from p2pledger.primitives.text.rates import NO_RATE
 
@@ -142,8 +143,10 @@ class Prices:
 
     def _price(self, asset: bytes, haircut: int, age: int) -> Fraction | None:
         told = Published(books=self._books, publishers=self._market.publishers, greatest_age=age)
+        outturn = self._books.row(CoverOutturn, CoverOutturn.key(self._market.id, asset))
+        received = () if outturn is None else (Eligible(asset, outturn.haircut),)
         try:
-            return Valuation(self._books, told, self._market.money, self._day).price(asset, haircut)
+            return Valuation(self._books, told, self._market.money, self._day, received).price(asset, haircut)
         except InvalidInput:
             return None
 

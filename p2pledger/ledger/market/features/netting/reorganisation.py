@@ -11,6 +11,7 @@ from typing import Final
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.markets import MarketRow, market_key_of
 from p2pledger.ledger.market.conditions.reorganisations import Change
+from p2pledger.ledger.market.conditions.valuation import with_outturns
 from p2pledger.ledger.market.feature import Busy, Follower, Stage
 from p2pledger.ledger.market.features.netting.cover import CoverOutturn, add_debt, haircuts_of
 from p2pledger.ledger.market.features.netting.cycles import Net, cycle_id
@@ -19,6 +20,7 @@ from p2pledger.ledger.market.features.netting.guarantees import Guarantee, revie
 from p2pledger.ledger.market.features.settlement.rows import Processing, legs_of, require_instruction
 from p2pledger.ledger.market.holdings.buckets import Bucket, Encumbrance
 from p2pledger.ledger.rule import BlockContext
+from p2pledger.primitives.market.contracts import Eligible
 
 
 def _is_in_cycle(books: Books, asset: bytes) -> bool:
@@ -27,12 +29,12 @@ def _is_in_cycle(books: Books, asset: bytes) -> bool:
 
 
 def _keep_as_cover(books: Books, place: BlockContext, change: Change, key: bytes, row: Encumbrance) -> None:
-    """The outturns of cover stay cover, at the haircut of the old units."""
+    """The outturns of cover stay cover."""
     market = books.row(MarketRow, market_key_of(key[48:])) if row.bucket is Bucket.PLEDGED else None
-    haircuts = {} if market is None else haircuts_of(books, market)
-    for asset in change.others:
-        if market is not None and change.asset in haircuts and asset not in haircuts:
-            books.put(CoverOutturn, CoverOutturn.key(market.id, asset), CoverOutturn(haircuts[change.asset]))
+    if market is not None:
+        listed = [Eligible(*each) for each in haircuts_of(books, market).items()]
+        for each in with_outturns(books, change, market.money, listed, ()):
+            books.put(CoverOutturn, CoverOutturn.key(market.id, each.asset), CoverOutturn(each.haircut))
 
 
 def _is_cancelled_in(books: Books, side: bytes, asset: bytes) -> bool:
