@@ -18,7 +18,8 @@ NO_LISTS = {
     "they act, and report the result": "cluster up, cluster kill, cluster restart, cluster down, cluster restore, "
     "import, audit check, audit acknowledge, verify, node doctor, "
     "network validators propose, network validators approve, market venue apply, market venue conformance",
-    "they describe one thing": "instruction show, contract show, contract diff, contract status, node status, "
+    "they describe one thing": "company ballot show, "
+    "instruction show, contract show, contract diff, contract status, node status, "
     "network rulebook, network readers show, network capacity, network block show, network fork compare",
 }
 """Commands that print a table, but no list of records."""

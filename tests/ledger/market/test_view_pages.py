@@ -10,6 +10,8 @@ import pytest
 
 from p2pledger.contracts.terms import Terms
 from p2pledger.ledger.books import Books
+from p2pledger.ledger.market.features.ballots import rows as ballots
+from p2pledger.ledger.market.features.ballots import views as ballot_views
 from p2pledger.ledger.market.features.drafts import views as draft_views
 from p2pledger.ledger.market.features.exchange import views as exchange_views
 from p2pledger.ledger.market.features.indexes.maintenance import update_indexes
@@ -38,6 +40,7 @@ from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.responses.pages import joined
 from p2pledger.primitives.responses.views import unpack
 from p2pledger.primitives.text.rates import NO_RATE
+from tests.ledger.market import test_ballots
 from tests.ledger.market.authority import by_authority
 from tests.ledger.market.credit_world import grant
 from tests.ledger.market.exchange import venue
@@ -63,6 +66,7 @@ TWINS = {name: paged for name in VIEWS if (paged := f"{name.removesuffix('_with_
 SINGLE = {
     "one record": "contract contract_with_progress forecast instruction instruction_reasons posted_draft proposal "
     "recovery reorganisation repo book book_terms trading_order",
+    "one vote with its count": "vote",
     "the network's or a market's settings": "capacity fail_rules money_supply netting readers retirement rulebook",
     "at most ten matches": "contracts_named identifiers",
     "the operations in the question": "explain shortages signers",
@@ -81,6 +85,14 @@ def add_rare_rows(books, place, instruction):
         penalty = Penalty(TODAY + number, 0, ALICE, other, BOND, 1, True, NO_RATE, 1, CASH)
         books.put(Penalty, penalty.key_under(instruction), penalty)
         park(books, number)
+
+
+def add_ballots(books, vote):
+    """Write the ballots that Alice has cast as a proxy, which would need the record date to pass."""
+    for voter in (ballots.Voter(account(name)) for name in OTHERS):
+        cast = ballots.Ballot(b"", ALICE, ballots.Capacity.PROXY, 1, 1, 1, (1, 0, 0))
+        books.put(ballots.Ballot, ballots.ballot_key(vote, voter, 0), cast)
+        books.put(ballots.VotesFor, ballots.VotesFor.key(vote[:16], ALICE[:16], voter.key), ballots.VotesFor(b""))
 
 
 def park(books, number):
@@ -123,6 +135,7 @@ def market():
         coupon = AnnounceAction(account("issuer"), salt(), ActionKind.INTEREST, BOND, 1, CASH, 1, *dates)
         world.do(coupon, "issuer", "csdc")
         tender = announce(world, replace(VOLUNTARY["tender"], asset=BOND), days=9)
+        vote = test_ballots.call(world, assets=(BOND,))
         world.do(by_authority(power=Power.FREEZE, account=ALICE, asset=SHARE), "regulator", "court")
         grant(world, LimitKind.COUNTERPARTY, "alice", other, CASH, 5)
         grant(world, LimitKind.COUNTERPARTY, other, "alice", CASH, 5)
@@ -135,12 +148,14 @@ def market():
         )
     world.do([replace(venue.ask("alice", 1, 100), book=terms.id) for _ in OTHERS], "alice")
     write(world, lambda books: add_rare_rows(books, world.place, trades[0]))
+    write(world, lambda books: add_ballots(books, vote.id))
     values = {
         **dict.fromkeys(("party", "subject", "member", "who"), ALICE), "reader": account("regulator"), "account": POOL,
         "venue": SSE, "asset": BOND, "market": NET, "calendar": NET, "cycle": 1, "height": height, "all": True,
         "instruction": trades[0], "limit": 100, "reference": "", "operation": Transfer.code, "number": 1,
         "operations": (encode(Issue(BOND, BOB, 1).values()),), "kind": "repo", "digits": "abcd",
         "action": tender.id,
+        "vote": vote.id,
         "book": terms.id, "symbol": "", "levels": 1, "accounts": (ALICE,), "order": bytes(32),
         **dict.fromkeys(("contract", "repo", "draft"), bytes(32)), **dict.fromkeys(("skip", "amount", "removed"), 0),
     }  # fmt: skip
@@ -191,6 +206,8 @@ def test_the_pages_of_a_view_are_its_whole_list(name, monkeypatch):
     for module, limit in ((budget, "_PAGE_BYTES"), (draft_views, "_PAGE_BYTES"), (netting_views, "_MOST_NETS")):
         monkeypatch.setattr(module, limit, 1)
     monkeypatch.setattr(exchange_views, "BOOKS_PAGE", 1)
+    monkeypatch.setattr(ballot_views, "VOTES_PAGE", 1)
+    monkeypatch.setattr(ballot_views, "BALLOTS_PAGE", 1)
     pages = pages_of(name, limit=1)
     assert 0 < len(lines_of(pages[0])) < len(lines_of(whole))
     assert tuple(line for page in pages for line in lines_of(page)) == lines_of(whole)
