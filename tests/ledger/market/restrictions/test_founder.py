@@ -37,6 +37,7 @@ from tests.ledger.market.restrictions.company import (
     CAROL,
     DAVE,
     ISSUER,
+    RICH,
     TERMS,
     accepted,
     ask,
@@ -89,6 +90,8 @@ def test_a_drag_pays_every_position_alike_and_needs_no_signature_of_the_dragged(
     assert (shares(world), gains(world)) == ((0, 0, 0, 1_000, 0), (7_500, 1_875, 437.5, -12_500, 0))
     assert {world.books.holding(CASH, each) for each in crowd} == {Holding(1_250)}
     assert (allocated(world.books, pool, CASH, CAROL), world.books.lock(CASH, CAROL, BROKER).amount) == (50_000, 31_250)
+    world.do(Transfer(BOB, DAVE, CASH, RICH), "bob")
+    world.refuse("order_stops", Transfer(BOB, DAVE, CASH, 1), "bob")  # The price of his frozen shares.
     assert run_to(world, own_sale.id) == "cancelled"
     assert restriction_of(world.books, SHARE) is None
     world.do(Transfer(DAVE, ALICE, SHARE, 1), "dave")
