@@ -20,13 +20,12 @@ def test_the_walk_meets_all_of_restrictions():
             walker.fill(kinds)
         walker.pause(1)
 
-    for goal, kind in (("takeovers", ConsentToDrag), ("sales with a tag-along", TagAlong)):
-        for _ in range(20):
-            if not walker.tally.others[goal]:
-                play((kind, kind, kind, RestrictTransfers))
-        assert walker.tally.others[goal]
+    for kind in (ConsentToDrag,) * 5 + (TagAlong,) * 5:
+        play((kind, kind, kind, RestrictTransfers))
     for step in range(12):
         play(RESTRICTION_OPERATIONS if step % 4 < 3 else KINDS)
     walker.finish()
     wanted = {*map(operation_name, RESTRICTION_OPERATIONS), "sale", "transfer_restricted"}
     assert not wanted & {line.split()[-1] for line in walker.tally.missing()}
+    assert walker.tally.others["takeovers"]
+    assert walker.tally.others["sales with a tag-along"]
