@@ -238,7 +238,7 @@ class Feature:
     exposure: Callable[[Reading], Iterable[Receivable]] | NotApplicable
     cash_ladder: Callable[[Reading, set[bytes]], Iterable[CashFlow | UnknownFlows]] | NotApplicable
     retention: tuple[Retention, ...] | NotApplicable
-    reorganisation: tuple[Follower[Any] | Busy, ...] | NotApplicable = ()
+    reorganisation: tuple[Follower[Any] | Busy, ...] | NotApplicable
 
 
 def direction(accounts: set[bytes], receiver: bytes, payer: bytes) -> int:

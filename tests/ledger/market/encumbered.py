@@ -11,6 +11,8 @@ from hashlib import sha256
 
 from p2pledger.contracts.terms import Terms
 from p2pledger.ledger.market.conditions.custody import allocated
+from p2pledger.ledger.report import changed_rows
+from p2pledger.ledger.tables import Table
 from p2pledger.primitives.chain.transactions import Issue, Lock, Open, Release, Transfer
 from p2pledger.primitives.market.contracts import AgreeContract, Eligible, EndContract, PublishValue, SecureContract
 from p2pledger.primitives.market.escrow import FulfilEscrow, OpenEscrow, ReturnEscrow
@@ -30,16 +32,30 @@ from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.text.dates import day_text
 from p2pledger.primitives.text.rates import read_rate
 from tests.ledger.market.authority import by_authority, release
-from tests.ledger.market.market_world import BOND, CASH, DAY_MS, SHARE, account, founded
+from tests.ledger.market.market_world import BOND, CASH, DAY_MS, SHARE, World, account, founded
 from tests.ledger.market.reorganising import NEW_SHARE, with_outturns
 from tests.ledger.market.test_obligations import owed
 from tests.ledger.market.trading import TODAY, salt
-from tests.ledger.small_market import key
+from tests.ledger.market.walk.causes import check_causes
+from tests.ledger.small_market import header, key
 
 UNITS, MONEY, LOAN = 305, 200_000, 150_000
 ASSETS = (SHARE, NEW_SHARE, CASH)
 SIDES, REGULATORS = ("broker",), ("regulator", "court")
 AUDITOR = account("auditor")
+
+
+class ExplainedWorld(World):
+    """Checks that statements find a business cause for every movement."""
+
+    checks_causes = False
+
+    def outcome(self, transactions, *, at_ms=None):
+        before, outcome = self.version, super().outcome(transactions, at_ms=at_ms)
+        if self.checks_causes:
+            changed = list(changed_rows(before, self.version, without=(Table.REPLAY, Table.ENGINE)))
+            check_causes(before, outcome, self.batches, header(self.height, self.now_ms), changed)
+        return outcome
 
 
 @dataclass
@@ -278,7 +294,8 @@ def endings(case, outturn):
 
 @cache
 def _encumbered():
-    world, policy, cases = with_outturns(founded()), Policy.of(key("broker").public_key), {}
+    world, policy, cases = ExplainedWorld(), Policy.of(key("broker").public_key), {}
+    vars(world).update(vars(with_outturns(founded())))
     world.checked = world.witnessed = False
     world.do([price(0, "10"), price(0, "10", BOND)], "auditor")
     for name, build in BUILDERS.items():

@@ -10,7 +10,7 @@ from functools import cache
 
 import pytest
 
-from p2pledger.ledger.market.catalogue import check_invariants
+from p2pledger.ledger.market.catalogue import ENCUMBRANCERS, check_invariants
 from p2pledger.ledger.market.conditions.corporate_actions import ActionStatus, require_action
 from p2pledger.ledger.market.conditions.held import disposable
 from p2pledger.ledger.market.conditions.instruments import circulating
@@ -18,6 +18,8 @@ from p2pledger.ledger.market.conditions.orders import OrderRow, OrderStatus
 from p2pledger.ledger.market.conditions.reorganisations import converting_asset
 from p2pledger.ledger.market.features.corporate_actions.reorganisation_rows import Step, require_reorganisation
 from p2pledger.ledger.market.features.obligations.rows import Obligation
+from p2pledger.ledger.market.features.repo.feature import REPO
+from p2pledger.ledger.market.reading.access import Reading
 from p2pledger.ledger.queries import check_conservation
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.market import repos
@@ -29,6 +31,8 @@ from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import Allocate
 from p2pledger.primitives.market.reorganisations import Elect
 from p2pledger.primitives.text.rates import NO_RATE
+from p2pledger.reports.exposure import exposures
+from tests.ledger.market import test_actions_by_trade
 from tests.ledger.market.authority import by_authority
 from tests.ledger.market.encumbered import (
     ASSETS,
@@ -48,6 +52,7 @@ from tests.ledger.market.encumbered import (
 from tests.ledger.market.market_world import CASH, DAY_MS, HOUR_MS, SHARE, account
 from tests.ledger.market.reorganising import MANDATORY, NEW_SHARE, VOLUNTARY, announce, carry_out
 from tests.ledger.market.trading import TODAY, salt
+from tests.ledger.small_market import key
 
 ISSUER, CAROL, DAVE = map(account, ("issuer", "carol", "dave"))
 
@@ -104,7 +109,7 @@ def begin(action):
     world.do(Elect(cases["election"].owner, tender.id, SHARE, UNITS), *SIDES)
     if action in PAYMENTS:
         kind, money, amount = PAYMENTS[action]
-        terms = AnnounceAction(ISSUER, salt(), kind, SHARE, 1, money, amount, TODAY + 1, TODAY + 2)
+        terms = AnnounceAction(ISSUER, bytes(16), kind, SHARE, 1, money, amount, TODAY + 1, TODAY + 2)
         world.do(terms, "issuer", "csdc")
         world.do(FundAction(terms.id, money, amount * circulating(world.books, SHARE)), "issuer")
         return world, cases, terms
@@ -146,12 +151,17 @@ def enforce(world, cases):
 def played(action):
     """Return the cases, the world after the action, and the world after all objects have ended."""
     world, cases, terms = begin(action)
+    world.checks_causes = action in ("reverse_split", "merger", "rights")
     until(world, 2)
     assert require_action(world.books, terms.id).status in (ActionStatus.PAID, ActionStatus.PAYING)
     during = copy(world)
     until(world, 3)
     end_all(world, cases, action)
     return cases, during, world
+
+
+def movable(world, owner):
+    return units(*(disposable(world.books, world.place, asset, owner) for asset in ASSETS))
 
 
 def check_end(world, case, action):
@@ -185,14 +195,10 @@ def test_cell(action, name):
     (cases, during, after), (outturn, income) = played(action), ACTIONS[action]
     case = cases[name]
     if name in FREEZES:
-        # The outturns are held; income and the holder's other money are not. A lasting quantity is rounded up.
-        assert units(*(disposable(during.books, during.place, each, case.owner) for each in ASSETS)) == income + units(
-            cash=MONEY
-        )
+        # The outturns are held; income and the holder's other money are not.
+        assert movable(during, case.owner) == income + units(cash=MONEY)
         assert after.row(OrderRow, case.id).status is OrderStatus.LIFTED
-        assert units(*(disposable(after.books, after.place, each, case.owner) for each in ASSETS)) == balances(
-            after, case.owner
-        )
+        assert movable(after, case.owner) == balances(after, case.owner)
     elif name in ("omnibus_share", "freeze_of_a_customer"):
         customer = account("bob" if name == "omnibus_share" else "dave")
         assert shares(after, case.owner, customer) == outturn + income
@@ -209,6 +215,48 @@ def test_cell(action, name):
 
 def test_every_action_has_its_row():
     assert ACTIONS.keys() == MANDATORY.keys() | VOLUNTARY.keys() | PAYMENTS.keys()
+
+
+COLUMNS = {
+    "controller": "lock",
+    "escrow": "escrow_fulfilled",
+    "election": "election",
+    "repo": "pledged_repo_repaid",
+    "repo margin": "repo_margin",
+    "contract": "contract_collateral_released",
+}
+TRADE_COLUMNS = {
+    "instruction": "locked",
+    "venue": "committed",
+    "offer": "resting",
+    "trading_order": "resting",
+    "cycle": "netted",
+    "market": "cover",
+}
+OUTSIDE_THE_TABLES = {
+    "payment": "holds money only",
+    "corporate action": "ends before a security that it pays is reorganised",
+    "offering": "offerings/test_offerings.py",
+    "campaign": "offerings/test_campaigns.py",
+    "sale": "restrictions/test_sales.py",
+}
+
+
+def test_every_encumbrancer_has_a_column():
+    assert {each.name for each in ENCUMBRANCERS} == COLUMNS.keys() | TRADE_COLUMNS.keys() | OUTSIDE_THE_TABLES.keys()
+    assert set(COLUMNS.values()) <= BUILDERS.keys()
+    assert set(TRADE_COLUMNS.values()) <= {story.__name__ for story in test_actions_by_trade.OBJECTS}
+
+
+@pytest.mark.parametrize("action", ["merger", "rights"])
+def test_reports_count_the_collateral_and_its_income(action):
+    (cases, world, _), (outturn, _) = played(action), ACTIONS[action]
+    read, case = Reading(world.version, world.place, key("broker").public_key), cases["title_transfer"]
+    lent = [each for each in REPO.exposure(read) if (each.creditor, each.debtor) == (case.owner, case.other)]
+    assert {each.asset: each.amount for each in lent} == +outturn
+    assert exposures(read)
+    flows = [each.amount for each in REPO.cash_ladder(read, {case.owner}) if each.asset == CASH]
+    assert flows == [outturn[CASH] - LOAN]
 
 
 # While the conversion is half done

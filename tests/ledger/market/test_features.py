@@ -23,7 +23,7 @@ from p2pledger.primitives.responses.history import DealingKind
 from tests.ledger.market.market_world import founded
 
 FOLDER = Path(features.__file__).parent
-QUESTIONS = ("encumbrancers", "tasks", "statement", "exposure", "cash_ladder", "retention")
+QUESTIONS = ("encumbrancers", "tasks", "statement", "exposure", "cash_ladder", "retention", "reorganisation")
 each_feature = pytest.mark.parametrize("feature", FEATURES, ids=lambda feature: feature.name)
 
 

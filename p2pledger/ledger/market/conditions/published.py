@@ -92,13 +92,14 @@ class Published(Observed):
         if len(names) > 2 or not all(map(ASSET_NAME.fullmatch, names)):
             return number_of(self._newest(code, day, term).value)
         assets = [asset_id(name) for name in names]
-        if not self.basis_ms:
-            return int(self._quote(assets, day, term, 0))
-        worths = [self._basket(asset, day) for asset in assets]
-        if worths[1:] and worths[1] != {assets[1]: 1}:  # The price is counted in the reorganised asset.
-            below = self._worth(worths[1], assets[:1], day, term, is_inverse=True)
+        for asset in assets if self.basis_ms else ():
+            if (basket := self._basket(asset, day)) == {asset: 1}:
+                continue
+            if asset == assets[0]:
+                return int(self._worth(basket, assets[1:], day, term))
+            below = self._worth(basket, assets[:1], day, term, is_inverse=True)  # The price is counted in the asset.
             return int(ONE * ONE / below) if below else 0
-        return int(self._worth(worths[0], assets[1:], day, term))
+        return int(self._quote(assets, day, term, self.basis_ms))
 
     def price(self, asset: bytes, day: int, *, is_historic: bool = False) -> Fraction:
         """Return ``value`` for an asset's units as they are now, or as they were on the day."""

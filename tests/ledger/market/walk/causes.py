@@ -30,7 +30,6 @@ MONEY_ONLY = {
     "coupon",
     "dividend",
     "interbank_payment",
-    "repo_income",
 }
 
 

@@ -10,6 +10,9 @@
     reaches an omnibus customer         reaches the customer's shares in the outturns
     freezes all holders                 stops every reorganisation that pays in another asset or ends the units
 
+An order that catches all later credits also catches those of a security among the outturns, so units that are on their
+way do not escape it. A freeze does so only if the holder had none of that security, which it must leave free.
+
 Orders over all assets need no change. Only the outturns' registers stay open, so their holds are written together with
 each position (``follow_position``). The rows of the asset itself are restated at the end.
 """
@@ -32,13 +35,15 @@ from p2pledger.ledger.market.conditions.orders import (
     over_key,
     rows_over,
 )
+from p2pledger.ledger.market.conditions.parties import accounts_of
 from p2pledger.ledger.market.conditions.reorganisations import Change, Credit
 from p2pledger.ledger.market.feature import Busy, Follower, Stage
 from p2pledger.ledger.market.holdings.buckets import Bucket, Spot
-from p2pledger.ledger.rule import BlockContext, Refused, require_account
+from p2pledger.ledger.rule import BlockContext, Refused, require_asset
 from p2pledger.ledger.tables import NOBODY, AccountFlag, PartRow, Table
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.reasons import Reason
 
 _MAX_ROWS: Final = 512
@@ -114,7 +119,7 @@ def _orders_naming(
     books: Books, place: BlockContext, asset: bytes, account: bytes
 ) -> list[tuple[bytes, bytes, OrderRow, OrderOver]]:
     """Return (identifier, subject, order, row) of the orders over this one asset of an account or of its party."""
-    if not require_account(books, account).flags & AccountFlag.ORDERED.value:
+    if (row := books.account(account)) is None or not row.flags & AccountFlag.ORDERED.value:
         return []
     return [
         (identifier, subject, order, over)
@@ -206,6 +211,24 @@ def _extend_claim(books: Books, place: BlockContext, change: Change, key: bytes,
         change_over(books, place, identifier, subject, asset, row)
 
 
+def _securities(books: Books, change: Change) -> list[bytes]:
+    return [asset for asset in change.others if require_asset(books, asset).kind is not AssetKind.MONEY]
+
+
+def _extend_freeze(books: Books, place: BlockContext, change: Change, key: bytes, over: OrderOver) -> None:
+    subject, identifier = key[:32], key[48:]
+    if key[32:48] != change.asset or not (over.all_hold == EVERYTHING or over.holds == over.base == EVERYTHING):
+        return
+    for asset in _securities(books, change):
+        accounts = accounts_of(books, subject) if over.all_hold else (subject,)
+        if not any(books.holding(asset, account).total for account in accounts):
+            row = _over(books, subject, asset, identifier)
+            row = (
+                replace(row, all_hold=EVERYTHING) if over.all_hold else replace(row, holds=EVERYTHING, base=EVERYTHING)
+            )
+            change_over(books, place, identifier, subject, asset, row)
+
+
 def _restate(books: Books, place: BlockContext, change: Change, key: bytes, over: OrderOver) -> None:
     subject, identifier = key[:32], key[48:]
     if key[32:48] != change.asset:
@@ -225,11 +248,13 @@ def _restate(books: Books, place: BlockContext, change: Change, key: bytes, over
         holds = max(holds, done.new_held)
     all_hold = max(restated(over.all_hold), done.new_held) if over.all_hold else 0
     takes = over.all_take or over.takes
-    outturn = change.outturn(takes) if takes < EVERYTHING else {change.asset: restated(takes)}
+    outturn = change.outturn(takes)
+    if takes == EVERYTHING:
+        outturn = dict.fromkeys(_securities(books, change), EVERYTHING) | {change.asset: restated(takes)}
     takes = outturn.pop(change.asset, 0)
     for asset, amount in outturn.items():
         row = _over(books, subject, asset, identifier)
-        row = _taking(row, over, _added(row.all_take or row.takes, amount))
+        row = _taking(row, over, min((row.all_take or row.takes) + amount, EVERYTHING))
         change_over(books, place, identifier, subject, asset, row)
     row = replace(over, holds=holds, base=base if holds else EVERYTHING, all_hold=all_hold)
     change_over(books, place, identifier, subject, change.asset, _taking(row, over, min(takes, EVERYTHING)))
@@ -247,6 +272,7 @@ FOLLOWERS: Final = (
     Busy(lambda books, asset: any(books.rows(Seizing))),
     Follower(OrderOver, Stage.CHECK, _check, lambda asset: NOBODY + asset),
     Follower(OrderOver, Stage.PREPARE, _extend_claim),
+    Follower(OrderOver, Stage.PREPARE, _extend_freeze),
     Follower(OrderOver, Stage.RESTATE, _restate),
     Follower(Restated, Stage.RESTATE, _forget, lambda asset: Restated.prefix()),
 )
