@@ -11,7 +11,7 @@ from typing import Any, Final, TypeVar
 from p2pledger.ledger import queries
 from p2pledger.ledger.books import Books, Readable, Row, decoded_row
 from p2pledger.ledger.market.conditions.parties import accounts_of, holder_of, party_named, party_of
-from p2pledger.ledger.market.holdings.due import DueItem, DueKind, Parked
+from p2pledger.ledger.market.holdings.due import DueItem, DueKind, Parked, Postponed
 from p2pledger.ledger.market.reading.indexes import COMPLETE, SUBJECT_BYTES, Index, progress_of, stored_entries
 from p2pledger.ledger.market.reading.readers import Reader
 from p2pledger.ledger.rule import BlockContext
@@ -142,9 +142,11 @@ class Reading:
                     yield key, row
 
     def scheduled(self, *kinds: DueKind) -> list[DueItem]:
-        """Return the queued and parked tasks of these kinds, the earliest first. This reads those of all parties."""
+        """Return the queued, parked and postponed tasks of these kinds, the earliest first, of all parties."""
         if self._queue is None:
-            parked = [key[1 : 1 + Table.DUE.key_width] for key, _ in self.books.rows(Parked)]
+            parked = [
+                key[1 : 1 + Table.DUE.key_width] for kind in (Parked, Postponed) for key, _ in self.books.rows(kind)
+            ]
             self._queue = sorted([*parked, *(key for key, _ in queries.rows(self.version, Table.DUE))])
         wanted = frozenset(kinds)
         return [DueItem.of(key) for key in self._queue if key[8] in wanted]
