@@ -445,6 +445,17 @@ def test_two_seizures_share_the_outturns_of_a_lock(world):
     assert abs(world.free("bob", NEW_SHARE) - 0.333 * 428) < 1
 
 
+def test_a_frozen_escrow_stays_frozen_in_its_outturns(world):
+    world.do(Transfer(ALICE, DAVE, CASH, 50_000), "alice")
+    world.do(escrow := OpenEscrow(ALICE, salt(), SHARE, 1_000, BOB, after_ms=1, expires_ms=2**50), "alice")
+    world.do(order := by_authority(power=Power.FREEZE, account=ALICE, asset=SHARE), *REGULATORS)
+    reorganise(world, MANDATORY["cash_merger"])
+    world.refuse("order_stops", FulfilEscrow(escrow.id), "bob")
+    world.do(release(order), *REGULATORS)
+    world.do(FulfilEscrow(escrow.id), "bob")
+    assert free(world, "bob") == (0, 0, 300_000)
+
+
 def test_title_to_one_outturn_of_an_escrow_passes(world):
     world.do(escrow := OpenEscrow(ALICE, salt(), SHARE, 1_000, BOB, after_ms=1, expires_ms=2**50), "alice")
     reorganise(world, MANDATORY["spin_off"])
