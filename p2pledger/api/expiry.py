@@ -6,6 +6,7 @@ import re
 from collections.abc import Mapping
 from typing import Any, Final
 
+_DEADLINES: Final = ("expires_ms", "closes_ms", "withdraw_until_ms")
 _SECONDS: Final = {"s": 1, "m": 60, "h": 3_600, "d": 86_400}
 
 
@@ -16,7 +17,13 @@ def duration_ms(text: str) -> int | None:
 
 
 def with_expiry(fields: Mapping[str, Any], now_ms: int) -> Mapping[str, Any]:
-    """Return the fields of an operation, with a duration in ``expires_ms`` counted from now."""
-    given = fields.get("expires_ms")
-    span_ms = duration_ms(given) if isinstance(given, str) else None
-    return fields if span_ms is None else {**fields, "expires_ms": str(now_ms + span_ms)}
+    """Return the fields of an operation, with the durations in its deadlines and milestones counted from now."""
+
+    def counted(text: str) -> str:
+        span_ms = duration_ms(text)
+        return text if span_ms is None else str(now_ms + span_ms)
+
+    given = {name: counted(text) for name in _DEADLINES if isinstance(text := fields.get(name), str)}
+    if isinstance(milestones := fields.get("milestones"), str):
+        given["milestones"] = re.sub(r"(?<=,)[^,;]+(?=;|$)", lambda last: counted(last[0]), milestones)
+    return {**fields, **given}

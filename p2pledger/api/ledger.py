@@ -27,6 +27,7 @@ from typing import Any, Final, TypeVar
 
 import trio
 
+from p2pledger.api import offerings as offered
 from p2pledger.api import trading
 from p2pledger.api.arguments import checked
 from p2pledger.api.ballots import Ballot, Vote, ballot_of, ballots_of, vote_named, vote_of, votes_of
@@ -296,6 +297,37 @@ class Ledger:
         names = await self._names_again(fresh=True)
         party = await self._account(who, names)
         return postings_of(await self._answered(lambda: negotiations_of(self.client, party)), names)
+
+    @checked
+    async def offerings(self, security: str = "") -> list[offered.Offering]:
+        """Return the offerings and campaigns, the latest close first. ``market.subscribe`` subscribes to one."""
+        answer, names = await self._answered(lambda: offered.offerings_of(self.client, security)), await self.names()
+        return [offered.offering_of(line, names) for line in answer.statement.lines]
+
+    @checked
+    async def offering(self, offering: str | bytes) -> offered.Offering:
+        """Return the terms and results of an offering or a campaign."""
+        answer = await self._answered(lambda: offered.offering_named(self.client, offering))
+        return offered.offering_of(answer.statement, await self.names())
+
+    @checked
+    async def campaign(self, campaign: str | bytes) -> offered.Campaign:
+        """Return a campaign with its money and milestones."""
+        answer = await self._answered(lambda: offered.campaign_named(self.client, campaign))
+        return offered.campaign_of(answer.statement, await self.names())
+
+    @checked
+    async def subscriptions(self, offering: str | bytes = "", who: str = "") -> list[offered.Subscription]:
+        """Return an offering's subscriptions; or a party's, to that offering or to all that are running."""
+        names = await self._names_again(fresh=True)
+        party = (await self._account(who, names)).hex() if who else ""
+        answer = await self._answered(lambda: offered.subscriptions_of(self.client, names, offering, party))
+        return [offered.subscription_of(line, names) for line in answer.statement.lines]
+
+    @checked
+    async def check_draw(self, offering: str | bytes) -> offered.CheckedDraw:
+        """Repeat a finished lottery on this machine, and compare it with the ledger's result."""
+        return await self._answered(lambda: offered.checked_draw(self.client, offering))
 
     @checked
     async def vote(self, vote: str | bytes) -> Vote:

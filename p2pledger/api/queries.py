@@ -29,6 +29,7 @@ from p2pledger.primitives.responses.identifiers import Identifiers
 from p2pledger.primitives.responses.keys import DraftLine, DraftList, Recovery
 from p2pledger.primitives.responses.netting import CycleLegs, CycleNets, Losses, NettingMarket
 from p2pledger.primitives.responses.obligations import Obligations
+from p2pledger.primitives.responses.offerings import Campaign, Draw, OfferingLine, Offerings, Subscriptions
 from p2pledger.primitives.responses.pages import (
     ActionsPage,
     BeneficiariesPage,
@@ -539,6 +540,33 @@ class Questions(Failover):
     async def negotiations(self, party: Account, *, after: bytes = b"") -> Viewed[Postings]:
         """The open indications, requests and quotes by a party or to it, in pages of up to 250."""
         return await self.view(Postings, "negotiations", party, after)
+
+    @checked
+    async def offerings(self, security: AssetName = b"", *, after: bytes = b"") -> Viewed[Offerings]:
+        """The offerings and campaigns, or those of one security, in pages of up to 250."""
+        return await self.view(Offerings, "offerings", security, after)
+
+    @checked
+    async def offering(self, offering: Reference) -> Viewed[OfferingLine]:
+        """The terms and results of an offering or a campaign."""
+        return await self.view(OfferingLine, "offering", offering)
+
+    @checked
+    async def campaign(self, campaign: Reference) -> Viewed[Campaign]:
+        """A campaign with its money, milestones and votes."""
+        return await self.view(Campaign, "campaign", campaign)
+
+    @checked
+    async def subscriptions(
+        self, offering: Reference = b"", party: Account = b"", *, after: bytes = b""
+    ) -> Viewed[Subscriptions]:
+        """An offering's subscriptions; or a party's, to that offering or to all running ones. Pages have up to 250."""
+        return await self.view(Subscriptions, "subscriptions", offering, party, after)
+
+    @checked
+    async def lottery(self, offering: Reference, *, after: int = 0) -> Viewed[Draw]:
+        """The secrets of a finished lottery, and its entries and winners in pages of up to 10,000."""
+        return await self.view(Draw, "draw", offering, after)
 
     @checked
     async def vote(self, vote: Reference) -> Viewed[VoteLine]:

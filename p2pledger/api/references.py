@@ -28,7 +28,19 @@ INSTRUCTION: Final = "instruction"
 """The field by which operations name an instruction."""
 TYPED: Final[ContextVar[object]] = ContextVar("typed", default=())
 """The arguments of the running command. ``all_names`` looks up the account prefixes in them."""
-_RETIRING: Final = ("action", "contract", "crossing", "draft", "escrow", "order", "payment", "repo", "sale", "vote")
+_RETIRING: Final = (
+    "action",
+    "contract",
+    "crossing",
+    "draft",
+    "escrow",
+    "offering",
+    "order",
+    "payment",
+    "repo",
+    "sale",
+    "vote",
+)
 """The kinds of record, other than instructions, that ``record_named`` looks for."""
 _MOST_PAGES: Final = 10
 """Pages of instructions among which a mistyped reference is looked for."""
@@ -174,6 +186,7 @@ async def completed(
 ) -> tuple[dict[str, Any], Names]:
     """Return the fields of an operation with whole identifiers, and ``names`` for its accounts."""
     from p2pledger.api.book_names import with_trading_fields
+    from p2pledger.api.offerings import require_secret_due, with_quantities
     from p2pledger.api.voters import with_voter
     from p2pledger.primitives.notation.operations import list_items
     from p2pledger.primitives.notation.values import operation_kind
@@ -199,6 +212,9 @@ async def completed(
         if isinstance(each, PublicKey) and is_prefix(given.get(each.name)):
             given[each.name] = names.node_key(given[each.name]).hex()
     given = await _with_share(client, operation_name(operation_kind(operation)), given)
+    if operation_name(operation_kind(operation)) == "reveal_secret":
+        await require_secret_due(client, names, given)
+    given = await with_quantities(client, operation, given)
     return await with_voter(client, names, operation_name(operation_kind(operation)), given), names
 
 

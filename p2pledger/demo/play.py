@@ -23,6 +23,7 @@ import trio
 
 from p2pledger.api.book_names import with_trading_fields
 from p2pledger.api.client import Client, RequestFailed
+from p2pledger.api.offerings import with_quantities
 from p2pledger.api.zones import ZONED, with_offsets
 from p2pledger.cluster.consortium import suggestion
 from p2pledger.cluster.keyfiles import development_keypair
@@ -250,6 +251,7 @@ class _Player:
             given, _ = with_offsets(call.operation, self._expanded(call.fields), self._now_ms)
             names = await self._names(client, call.operation, given)
             given = await with_trading_fields(client, names, call.operation, given)
+            given = await with_quantities(client, call.operation, given)
             operations.append(operation_of(call.operation, given, names, self._salt(f"{step.number}.{number}")))
         transaction = await client.draft(operations, self._account(act.by), salt=self._salt(str(step.number)))
         data = transaction.sign(self._keypair(name) for name in act.sign)

@@ -196,7 +196,6 @@ class Reason(IntEnum):
     RELATED_PARTY = 368, "The issuer and its insiders can neither subscribe, vote nor witness."
     WRONG_SECRET = 369, "The secret does not have the hash that the offering states."
     BAD_MILESTONE = 370, "The report or vote does not fit the campaign's present milestone."
-    OFFERING_OPEN = 371, "An offering of the security has not been allotted yet."
     TRANSFER_RESTRICTED = 373, "The share is restricted: it changes hands only by a sale or a drag-along."
     NOT_RESTRICTED = 374, "The asset has no transfer restrictions."
     BAD_RESTRICTION = 375, "The restrictions are inconsistent, replace another version, or cannot begin now."

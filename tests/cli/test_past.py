@@ -70,6 +70,10 @@ ASKED = {
     "book orders": ("broker-1",),
     "book order": (),  # with the identifier of the one that is made
     "book trades": ("BOND",),
+    "company offering list": (),
+    "company offering subscriptions": ("--party", "broker-1"),
+    "company offering show": (),  # as the next: with the identifier of the one that is made
+    "company campaign show": (),
     "company ballot list": (BOND,),
     "company ballot show": (_VOTE,),
     "company ballot ballots": (_VOTE,),
@@ -166,6 +170,12 @@ def test_every_command_says_at_a_height_what_it_said_then(p2pledger: Command, cl
         "contract status": (deal(ledger),),
         "book order": (order,),
     }
+    ledger.market.issue(asset=BOND, target="CCDC", amount=10).check()
+    offered = {"security": BOND, "quantity": 10, "price": 1, "money": CASH, "target": 1, "registration": "C-1"}
+    times = {"withdraw_until_ms": "99d", "closes_ms": "100d", "milestones": "launch,100,200d"}
+    campaign = ledger.market.open_campaign(by="CCDC", upfront_percent=0, **offered, **times).check().made
+    ledger.market.subscribe(investor="broker-1", offering=campaign, quantity=2).check()
+    asked |= {"company offering show": (campaign,), "company campaign show": (campaign,)}
 
     def ask(name: str, *more: object) -> Done:
         done = p2pledger(*name.split(), *asked[name], *more, "--json", *place)

@@ -56,7 +56,7 @@ UNKNOWN_RECORDS: Final = frozenset(
     {
         "retired",
         *(f"unknown_{kind}" for kind in ("instruction", "contract", "repo", "draft", "proposal", "cycle", "vote")),
-        *(f"unknown_{kind}" for kind in ("certificate", "grant", "entry", "sale")),
+        *(f"unknown_{kind}" for kind in ("certificate", "grant", "entry", "sale", "offering", "campaign")),
     }
 )
 """The codes with which a view says that the state lacks a record of a kind that retires."""

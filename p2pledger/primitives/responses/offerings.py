@@ -15,8 +15,8 @@ class OfferingLine:
 
     ``status`` is open; screening, clearing, drawing, ranking, delivering or refunding after the close; funded or
     closing for a campaign; and at last allotted, completed, stopped, failed or cancelled. ``reason`` explains the last
-    three. ``next_ms`` is the time of its next step. ``percent_filled`` is the part that the marginal bids get.
-    Quantities and prices are not restated after a split.
+    three. ``next_ms`` is the time of its next step, and ``secret_due_from`` the account for which a lottery waits.
+    ``percent_filled`` is the part that the marginal bids get. Quantities and prices are not restated after a split.
     """
 
     offering: bytes
@@ -46,6 +46,7 @@ class OfferingLine:
     status: str
     reason: str
     next_ms: int
+    secret_due_from: bytes
     ended_ms: int
     subscribers: int
     demand: str

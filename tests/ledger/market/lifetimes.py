@@ -45,7 +45,7 @@ DELETED_WHEN_FINISHED = {
     "board": "PostingRow Listed PostingOf Negotiation",
     "restrictions": "Participant Queued OpenSale SaleBy SaleTo",
     "ballots": "VoteRecord Proxy VotesFor PendingVote",
-    "offerings": "Participant BidLevel QueueEntry OfferingOf LeadAsset",
+    "offerings": "Participant BidLevel QueueEntry OfferingOf LeadAsset Allotting",
     "payments": "Waiting",
     "orders": "OrderOver Seizing Restated",
     "netting": "Short Gives Brings Guarantee GuaranteeSum",

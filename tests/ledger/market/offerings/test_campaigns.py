@@ -9,6 +9,7 @@ from p2pledger.ledger.market.features.obligations.rows import DebtCause, owe
 from p2pledger.ledger.market.reading.access import Reading
 from p2pledger.ledger.tables import Holding, Party
 from p2pledger.primitives.chain.transactions import Issue, Redeem, Release, Transfer
+from p2pledger.primitives.market.cap_table import SetShareClass
 from p2pledger.primitives.market.offerings import (
     CancelOffering,
     Milestone,
@@ -31,6 +32,7 @@ from tests.ledger.market.offerings.raising import (
     CAROL,
     ISSUER,
     advance,
+    allotted,
     ask,
     campaign,
     crowd,
@@ -39,6 +41,7 @@ from tests.ledger.market.offerings.raising import (
     send,
     tasks,
 )
+from tests.ledger.market.restrictions import company
 
 RELEASE, REJECT, STOP = Verdict.RELEASE, Verdict.REJECT, Verdict.STOP
 DAVE = account("dave")
@@ -305,3 +308,14 @@ def test_unreleased_money_is_a_secured_exposure(world):
         assert [(str(each.loans), str(each.secured)) for each in exposures(read, party=party)] == [
             (x, x) for x in loans
         ]
+
+
+def test_restricted_and_certificated_shares_are_delivered_and_stay_restricted():
+    world = company.unrestricted()
+    world.do(SetShareClass(SHARE, "Common", "CS"), "issuer", "csdc")
+    company.restricted(world)
+    made = funded(world, lead=BOB, lead_quantity=30)
+    assert allotted(world, made) == [60, 30, 10]
+    advance(world, made)  # It checks the invariants of certificates and restrictions.
+    assert world.holding("bob", SHARE) == Holding(330)
+    world.refuse("transfer_restricted", Transfer(BOB, DAVE, SHARE, 1), "bob")

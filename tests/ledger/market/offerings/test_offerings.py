@@ -330,12 +330,18 @@ def test_a_winner_who_is_frozen_after_the_close_forfeits_its_lot_and_changes_no_
     assert ask(world, Draw, "draw", made.id, 0).winners == (frozen, other)
 
 
-def test_a_split_lapses_while_an_offering_is_open(world):
-    made = opened(world, offering(world, closes_ms=world.now_ms + 5 * DAY_MS), bob=10)
-    split = reorganising.announce(world, reorganising.MANDATORY["split"])
-    assert "offering" in reorganising.carry_out(world, split).lapsed
+@pytest.mark.parametrize("after_record_date_ms", [-1, 0, DAY_MS])
+def test_a_split_waits_for_an_allotment_and_cancels_an_open_offering(after_record_date_ms):
+    world = founded(due_per_block=30)
+    made = opened(world, offering(world, closes_ms=(world.now_ms // DAY_MS + 1) * DAY_MS + after_record_date_ms))
+    investors = crowd(world, 40, 100)
+    send(world, [Subscribe(who, made.id, 1) for who in investors])
+    reorganising.reorganise(world, reorganising.MANDATORY["split"])
     advance(world, made)
-    assert world.holding("bob", SHARE) == Holding(10)
+    status, shares, cash = ("allotted", 2, 0) if after_record_date_ms < 0 else ("cancelled", 0, 100)
+    assert (line(world, made).status, world.holding("issuer", SHARE)) == (status, Holding(200 - 40 * shares))
+    held = {(world.books.holding(SHARE, who), world.books.holding(CASH, who)) for who in investors}
+    assert held == {(Holding(shares), Holding(cash))}
 
 
 def test_a_closed_network_shows_a_subscription_to_its_investor_and_the_issuer(world):

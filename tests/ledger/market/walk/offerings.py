@@ -132,6 +132,9 @@ def add_ways(ways, before, after, acts, due):
                         ways.leave(terms.money, each.account, Bucket.PAID_IN, each.funds, act.offering)
                     elif each.account == act.investor:
                         ways.set_aside(terms.money, each.account, Bucket.PAID_IN, each.funds, act.offering)
+        elif isinstance(act, CancelOffering):
+            terms = after.row(OfferingRow, OfferingRow.key(act.offering)).terms
+            ways.leave(terms.security, terms.by, Bucket.PAID_IN, terms.quantity + terms.over_allotment, act.offering)
         elif isinstance(act, VoteInCampaign):
             row = after.row(OfferingRow, OfferingRow.key(act.campaign))
             ways.leave(row.terms.money, row.terms.by, Bucket.PAID_IN, row.raised, act.campaign)

@@ -25,6 +25,7 @@ from p2pledger.ledger.market.features.netting.cycles import CycleRow, Entry
 from p2pledger.ledger.market.features.netting.defaults import DefaultRow
 from p2pledger.ledger.market.features.netting.novation import side_id
 from p2pledger.ledger.market.features.obligations.rows import Obligation
+from p2pledger.ledger.market.features.offerings.rows import OfferingRow
 from p2pledger.ledger.market.features.offers.rules import OfferRow
 from p2pledger.ledger.market.features.payments.rules import Payment, PaymentStatus
 from p2pledger.ledger.market.features.repo.rows import DebtRow, RepoRow
@@ -142,6 +143,7 @@ def open_business(books: Books) -> tuple[set[bytes], set[bytes]]:
         *(each for key, _ in books.rows(MarketClaim) for each in (key[1:33], key[37:69])),
         *(key for key, row in actions.items() if row.status < ActionStatus.PAID),
         *(key[1:33] for key, row in books.rows(SaleRow) if row.phase.name != "ENDED"),
+        *(key[1:33] for key, row in books.rows(OfferingRow) if not row.ended_ms),
         *(key[1:33] for key, row in books.rows(VoteRow) if not row.ended_ms),
     }
     assets = {leg.asset for key in trades for leg in legs_of(books, key)}

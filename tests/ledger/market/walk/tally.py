@@ -19,7 +19,6 @@ BEYOND = {
     Reason.RESTRICTED: "no rule refuses so any more: what flags forbid, guards refuse by reasons of their own",
     Reason.INTERNAL_FAULT: "a fault fails the walk",
     Reason.BLOCK_FULL: "work is not counted on the stages, so only a busy order book gives it",
-    Reason.OFFERING_OPEN: "it makes a reorganisation lapse, which has no receipt",
 }
 """Reasons of receipts that no walk can meet, and why."""
 

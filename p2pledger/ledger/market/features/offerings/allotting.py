@@ -58,13 +58,15 @@ from p2pledger.ledger.market.features.offerings.rules import REVEAL_MS
 from p2pledger.ledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.ledger.market.holdings.movement import Cause, Movement
 from p2pledger.ledger.market.move import move
-from p2pledger.ledger.rule import BlockContext, Refused
+from p2pledger.ledger.rule import BlockContext, Refused, require_asset
+from p2pledger.ledger.tables import AssetFlag
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market import allotment
 from p2pledger.primitives.market.offerings import OpenOffering
 
 _DELIVERY_COST: Final = 4
+_RETRY_MS: Final = 60_000
 
 
 def advance_offering(books: Books, place: BlockContext, reference: bytes) -> int:
@@ -74,6 +76,10 @@ def advance_offering(books: Books, place: BlockContext, reference: bytes) -> int
 
 
 def _close(books: Books, place: BlockContext, identifier: bytes, row: OfferingRow) -> int:
+    if require_asset(books, row.terms.security).flags & AssetFlag.CLOSED:
+        # A reorganisation waits for running allotments, so new ones must not keep it waiting.
+        proceed(books, identifier, row, Status.OPEN, place.time_ms + _RETRY_MS)
+        return 0
     try:
         admission.require_issuer_can_deliver(books, place, identifier, row.terms)
     except Refused as refusal:
@@ -263,7 +269,6 @@ def _refund(books: Books, place: BlockContext, identifier: bytes, row: OfferingR
     if len(page) == PAGE:
         proceed(books, identifier, replace(row, cursor=page[-1][0]), Status.REFUNDING, place.time_ms)
     else:
-        free_all(books, place, terms.security, terms.by, spot_of(identifier))
         finish(books, place, identifier, row)
     return 2 * len(page)
 

@@ -30,6 +30,7 @@ OFFERINGS: Final = Feature(
         rows.OfferingOf,
         rows.CampaignRow,
         rows.LeadAsset,
+        rows.Allotting,
     ),
     rules={
         operations.OpenOffering: rules.OpenOfferingRule(),

@@ -1,7 +1,8 @@
 """Offerings in a reorganisation of their security.
 
-An offering that is not allotted yet makes it lapse: its investors have signed for the old units, and the issuer
-controls both. A funded campaign holds stakes in money, so only the lead investor's lock has to follow.
+Investors have signed for the old units, so an offering that is not allotted yet is cancelled, like a resting order. It
+must not stop the reorganisation: a founder could then block a drag-along by offering one share. An allotment that is
+under way finishes first. A funded campaign holds stakes in money, so only the lead investor's lock has to follow.
 """
 
 from __future__ import annotations
@@ -10,16 +11,28 @@ from typing import Final
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.reorganisations import Change
-from p2pledger.ledger.market.feature import Follower, Stage
+from p2pledger.ledger.market.feature import Busy, Follower, Stage
 from p2pledger.ledger.market.features.offerings.campaigns import note_locked
-from p2pledger.ledger.market.features.offerings.rows import OfferingOf, campaign_of, lead_spot_of, require_offering
-from p2pledger.ledger.rule import BlockContext, Refused
-from p2pledger.primitives.reasons import Reason
+from p2pledger.ledger.market.features.offerings.rows import (
+    Allotting,
+    OfferingOf,
+    Status,
+    campaign_of,
+    lead_spot_of,
+    require_offering,
+    wind_up,
+)
+from p2pledger.ledger.rule import BlockContext
 
 
-def _require_allotted(books: Books, place: BlockContext, change: Change, key: bytes, row: OfferingOf) -> None:
-    if change.is_mandatory and require_offering(books, key[17:49]).status.holds_securities:
-        raise Refused(Reason.OFFERING_OPEN, rule=f"offering {key[17:49].hex()[:16]}")
+def _is_allotting(books: Books, asset: bytes) -> bool:
+    return any(books.rows(Allotting, Allotting.prefix(asset)))
+
+
+def _cancel(books: Books, place: BlockContext, change: Change, key: bytes, row: OfferingOf) -> None:
+    offering = require_offering(books, key[17:49])
+    if offering.status.holds_securities:
+        wind_up(books, place, key[17:49], offering, Status.CANCELLED, "the security is reorganised")
 
 
 def _lock_outturns(books: Books, place: BlockContext, change: Change, key: bytes, row: OfferingOf) -> None:
@@ -30,6 +43,7 @@ def _lock_outturns(books: Books, place: BlockContext, change: Change, key: bytes
 
 
 FOLLOWERS: Final = (
-    Follower(OfferingOf, Stage.CHECK, _require_allotted, OfferingOf.prefix),
+    Busy(_is_allotting),
+    Follower(OfferingOf, Stage.CANCEL, _cancel, OfferingOf.prefix),
     Follower(OfferingOf, Stage.FOLLOW, _lock_outturns, OfferingOf.prefix),
 )

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 
 from p2pledger.ledger.books import Books, Readable
 from p2pledger.ledger.market.features.offerings.rows import (
+    Allotting,
     BidLevel,
     CampaignRow,
     LeadAsset,
@@ -37,7 +38,14 @@ def check_offerings(state: Readable) -> Iterator[str]:
     for identifier, row in offerings.items():
         for finding in _check(books, identifier, row, held[identifier]):
             yield f"offering {identifier.hex()}: {finding}"
-    for kind, start in ((Participant, 33), (OfferingOf, 17), (LeadAsset, 1), (BidLevel, 1), (QueueEntry, 1)):
+    for kind, start in (
+        (Participant, 33),
+        (OfferingOf, 17),
+        (Allotting, 17),
+        (LeadAsset, 1),
+        (BidLevel, 1),
+        (QueueEntry, 1),
+    ):
         for key, _ in books.rows(kind):
             if (found := offerings.get(key[start : start + 32])) is None or found.status.has_ended:
                 yield f"a row {kind.__name__} outlives offering {key[start : start + 32].hex()}"

@@ -41,7 +41,7 @@ def tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
         terms, deadline_ms = row.terms, row.due_ms
         what, sentence = "wait", f"it is {row.status.name.lower()}"
         if row.status is Status.DRAWING:
-            is_due = account == (terms.witness if row.secrets else terms.by)
+            is_due = account == row.secret_due_from
             what = "reveal_secret" if is_due else "wait"
             sentence = "reveal your secret, or it fails" if is_due else "the lottery awaits a secret"
         elif row.status is Status.FUNDED and campaign is not None:

@@ -58,11 +58,15 @@ class Status(IntEnum):
 
     @property
     def holds_securities(self) -> bool:
-        return self < Status.FUNDED
+        return self < Status.REFUNDING
+
+    @property
+    def is_allotting(self) -> bool:
+        return self in (Status.SCREENING, Status.CLEARING, Status.RANKING, Status.DELIVERING)
 
     @property
     def task(self) -> DueKind:
-        return DueKind.OFFERING if self.holds_securities else DueKind.CAMPAIGN
+        return DueKind.OFFERING if self < Status.FUNDED else DueKind.CAMPAIGN
 
 
 class Result(IntEnum):
@@ -128,6 +132,13 @@ class OfferingRow(PartRow):
     outcome: Status = Status.OPEN
     reason: str = ""
     ended_ms: int = 0
+
+    @property
+    def secret_due_from(self) -> bytes:
+        """The account whose secret a lottery awaits; empty if there is none."""
+        if self.status is not Status.DRAWING:
+            return b""
+        return self.terms.witness if self.secrets else self.terms.by
 
 
 @dataclass(frozen=True, slots=True)
@@ -209,6 +220,14 @@ class LeadAsset(PartRow):
 
     table: ClassVar[Table] = Table.ISSUER_SERVICES
     kind: ClassVar[int] = 8
+
+
+@dataclass(frozen=True, slots=True)
+class Allotting(PartRow):
+    """Under a security and an offering whose allotment is under way."""
+
+    table: ClassVar[Table] = Table.ISSUER_SERVICES
+    kind: ClassVar[int] = 9
 
 
 @dataclass(frozen=True, slots=True)
@@ -363,6 +382,9 @@ def take_out(
 
 def put_offering(books: Books, identifier: bytes, row: OfferingRow) -> None:
     books.put(OfferingRow, OfferingRow.key(identifier), row)
+    key = Allotting.key(row.terms.security, identifier)
+    if row.status.is_allotting or books.row(Allotting, key) is not None:
+        books.put(Allotting, key, Allotting() if row.status.is_allotting else None)
 
 
 def proceed(books: Books, identifier: bytes, row: OfferingRow, status: Status, due_ms: int) -> None:
@@ -374,11 +396,19 @@ def proceed(books: Books, identifier: bytes, row: OfferingRow, status: Status, d
 
 
 def wind_up(
-    books: Books, place: BlockContext, identifier: bytes, row: OfferingRow, outcome: Status, reason: str = ""
+    books: Books,
+    place: BlockContext,
+    identifier: bytes,
+    row: OfferingRow,
+    outcome: Status,
+    reason: str = "",
+    operation: int = 0,
 ) -> None:
     """Begin to return all that an offering or a funded campaign holds."""
     status = Status.REFUNDING if row.status.holds_securities else Status.CLOSING
     proceed(books, identifier, replace(row, outcome=outcome, reason=reason), status, place.time_ms)
+    if status is Status.REFUNDING:
+        free_all(books, place, row.terms.security, row.terms.by, spot_of(identifier), operation)
 
 
 def finish(books: Books, place: BlockContext, identifier: bytes, row: OfferingRow) -> None:

@@ -268,7 +268,7 @@ class CancelOfferingRule:
     who may     the account that opened it
     signed by   by
     needs       an offering before its close, or a funded campaign
-    changes     a scheduled task refunds the subscriptions, or shares the unreleased money among the investors
+    changes     the offered units are free; a scheduled task refunds the subscriptions, or shares the unreleased money
     refuses     unknown_offering, not_permitted, offering_closed
     """
 
@@ -284,7 +284,7 @@ class CancelOfferingRule:
             wind_up(books, place, operation.offering, row, Status.STOPPED, "given up by the issuer")
         else:
             _require_open(place, row)
-            wind_up(books, place, operation.offering, row, Status.CANCELLED, "cancelled by the issuer")
+            wind_up(books, place, operation.offering, row, Status.CANCELLED, "cancelled by the issuer", operation.code)
 
 
 class RevealSecretRule:
@@ -308,10 +308,9 @@ class RevealSecretRule:
             raise Refused(Reason.NOT_PERMITTED, rule="only the issuer and the witness have a secret")
         if row.status is not Status.DRAWING or place.time_ms >= row.due_ms:
             raise Refused(Reason.WRONG_TIME, rule="the offering awaits no secret")
-        by, digest = (terms.witness, terms.witness_hash) if row.secrets else (terms.by, terms.issuer_hash)
-        if operation.by != by:
+        if operation.by != row.secret_due_from:
             raise Refused(Reason.WRONG_TIME, rule="the issuer reveals first, then the witness")
-        if sha256(operation.secret).digest() != digest:
+        if sha256(operation.secret).digest() != (terms.witness_hash if row.secrets else terms.issuer_hash):
             raise Refused(Reason.WRONG_SECRET)
         status, delay_ms = (Status.RANKING, 0) if row.secrets else (Status.DRAWING, REVEAL_MS)
         row = replace(row, secrets=(*row.secrets, operation.secret))

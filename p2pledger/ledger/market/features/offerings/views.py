@@ -120,6 +120,7 @@ def line_of(read: Reading, identifier: bytes, row: OfferingRow) -> OfferingLine:
         status=row.status.name.lower(),
         reason=row.reason,
         next_ms=row.due_ms,
+        secret_due_from=row.secret_due_from,
         ended_ms=row.ended_ms,
         subscribers=row.subscribers,
         demand=_plain(row.demand, decimals),
@@ -256,8 +257,8 @@ def draw(read: Reading, fields: Fields) -> Draw:
     """The inputs of a finished lottery, and a page of its entries and winners."""
     identifier, after = fields.binary("offering", 32), fields.integer("after")
     row = _row(read, identifier)
-    if not row.secrets[1:] or not row.status.has_ended:
-        raise NoView("unknown_record", f"offering {identifier.hex()[:16]} is {row.status.name.lower()}, without a draw")
+    if not row.secrets[1:] or not row.status.has_ended or row.status is Status.CANCELLED:
+        raise NoView("no_draw", f"offering {identifier.hex()[:16]} is {row.status.name.lower()}, without a draw")
     terms, page = row.terms, list(islice(subscriptions(read.books, identifier, after), DRAW_PAGE))
     return Draw(
         identifier,

@@ -108,7 +108,7 @@ class Offerings:
         yield from self._moved(block.movements[block.task_movements :])
         for identifier, each in list(self._open.items()):
             row = block.after.row(OfferingRow, OfferingRow.key(identifier))
-            if not each.is_allotted and not row.status.holds_securities:
+            if not each.is_allotted and row.status >= Status.FUNDED:
                 each.is_allotted = True
                 yield from self._allotted(block.after, identifier, each, row)
             if row.status.has_ended:
