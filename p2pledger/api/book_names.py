@@ -21,7 +21,7 @@ from p2pledger.primitives.market.trading import MAX_SYMBOL_BYTES, EnterTradingOr
 from p2pledger.primitives.names import asset_id, asset_text
 from p2pledger.primitives.notation.values import NamedBook, Names, field_value
 from p2pledger.primitives.responses.offerings import Offerings, Subscriptions
-from p2pledger.primitives.responses.trading import BookLine, BookList, TradingOrderLine, TradingOrders
+from p2pledger.primitives.responses.trading import BookLine, BookList, Traders, TradingOrderLine, TradingOrders
 from p2pledger.primitives.schema.fields import Account, Reference, Text
 from p2pledger.primitives.text.amounts import units_of
 

@@ -33,7 +33,6 @@ def test_an_issuer_raises_money_from_investors_with_their_own_keys(p2pledger: Co
             shutil.copy(keys / f"{member}.json", folder / "keys")
             done = p2pledger(*line.split(), "--directory", folder)
             assert done.code == code, done
-            print("$", line, "\n" + done.data + done.talk)
             return done.data + done.talk * bool(code)
 
         hashes = [p2pledger("company", "offering", "secret", tmp_path / each).data.strip() for each in ("one", "two")]
@@ -42,7 +41,8 @@ def test_an_issuer_raises_money_from_investors_with_their_own_keys(p2pledger: Co
         drawn = f"--method lottery --witness CSDC --issuer-hash {hashes[0]} --witness-hash {hashes[1]}"
         draft = tmp_path / "lottery.json"
         run("broker-8", f"company offering open {terms} --quantity 5 --lot 2.5 {drawn} --draft {draft}")
-        run("CSDC", f"draft sign {draft} CSDC")
+        for member in ("broker-8", "CSDC"):
+            run(member, f"draft sign {draft} {member}")
         run("CSDC", f"draft send {draft}")
         lottery = json.loads(run("broker-1", f"company offering list {SHARE} --json"))["lines"][0]["offering"][:8]
         by_rate = "--method yield_auction --term 10 --max-rate 5% --quantity 100 --json"

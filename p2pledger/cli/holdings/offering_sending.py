@@ -80,7 +80,7 @@ def secret(file: _SecretFile, as_json: JsonOption = False) -> None:
         raise InvalidInput(f"{file} exists", hint=hint, code="usage") from None
     digest = hashlib.sha256(value).hexdigest()
     if as_json:
-        emit("offering-secret", {"file": str(file), "hash": digest})
+        emit("p2pledger.secret/1", {"file": str(file), "hash": digest})
     else:
         print(digest)
     say(f"Keep {file} to yourself until the close. Without it the lottery fails")

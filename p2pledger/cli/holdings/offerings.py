@@ -166,8 +166,8 @@ def campaign(
             found.reports,
             (">milestone", lambda line: line.milestone),
             ("status", lambda line: line.status),
-            (">for (voters)", lambda line: f"{_number(line.stake_for)} ({line.voters_for})"),
-            (">against (voters)", lambda line: f"{_number(line.stake_against)} ({line.voters_against})"),
+            (">stake for", lambda line: f"{_number(line.stake_for)} ({line.voters_for})"),
+            (">stake against", lambda line: f"{_number(line.stake_against)} ({line.voters_against})"),
             ("vote ends", lambda line: time_text(line.ends_ms)),
             ("report", lambda line: line.document.hex()),
         )
@@ -233,7 +233,7 @@ def draw(
 
     found, _ = read_view(directory, node, lambda client, _: checked_draw(client, offering), reader)
     if as_json:
-        emit("offering-draw", asdict(found))
+        emit("p2pledger.draw/1", asdict(found))
     else:
         _print_facts({"seed": found.seed, "entries": found.entries, "winners": " ".join(map(str, found.winners))})
     if not found.is_valid:

@@ -52,7 +52,7 @@ def require_sound_offering(books: Books, place: BlockContext, terms: OpenOfferin
         raise Refused(Reason.WRONG_TIME, rule="the cut-off for withdrawals is after the close")
     _require(terms.price, "price")
     _require(terms.lot_units <= bidder_cap(terms.quantity, terms.cap_percent), "the lot exceeds the cap of a party")
-    for insider in terms.insiders:
+    for insider in (terms.by, *terms.insiders):
         require_party(books, insider)
     _require_sound_method(terms)
     if terms.witness:

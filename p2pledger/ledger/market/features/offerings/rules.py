@@ -63,7 +63,7 @@ REVEAL_MS: Final = 3 * DAY_MS
 class OpenOfferingRule:
     """Opens a public offering.
 
-    who may     the issuer of the security, from any account of its party
+    who may     the issuer of the security, if it is a registered party, from any of its accounts
     signed by   by, then the witness of a lottery
     needs       a security and a money; a close within 366 days; exactly the terms of its method; a target that the
                 offer can reach; the quantity and the over-allotment in free units
@@ -82,7 +82,7 @@ class OpenOfferingRule:
 class OpenCampaignRule:
     """Opens a crowdfunding campaign.
 
-    who may     the issuer of the security, from any account of its party
+    who may     the issuer of the security, if it is a registered party, from any of its accounts
     signed by   by
     needs       as *open_offering*; a target; parts that add up to 100; milestones within ten years after the close,
                 more than `voting_days` apart; a lead investor, if any, that is no insider
