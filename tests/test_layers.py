@@ -12,6 +12,7 @@ TYPE_CHECKING count too, since they are dependencies as well.
     venues                 (venues from a file, and their conformance tests)
     load                   (load generation for bench and demo)
     fix                    (the FIX session layer and gateway)
+    ocf                    (cap tables in the Open Cap Table Format, and at past dates)
     importing              (a market from CSV files or workbooks)
     web                    (the explorer and the HTTP API)
     data                   (the index as tables: export, SQL, audit rules)
@@ -84,6 +85,7 @@ MAP["server"] |= {"signers"}
 MAP["cluster"] |= {"signers"}
 MAP["iso20022"] = frozenset({"primitives", "ledger", "storage", "api", "cluster"})
 MAP["importing"] = frozenset({"primitives", "ledger", "api", "cluster"})
+MAP["ocf"] = frozenset({"primitives", "ledger", "storage.files", "api", "cluster", "importing"})
 MAP["fix"] = frozenset({"primitives", "ledger", "storage", "signers", "api", "cluster"})
 MAP["venues"] = frozenset({"primitives", "ledger", "storage", "api", "cluster", "importing", "fix"})
 MAP["web"] |= {"reports", "iso20022"}

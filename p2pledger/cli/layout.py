@@ -410,6 +410,13 @@ _COMPANY: Final = _group(
 _CAPTABLE: Final = _group(
     "captable",
     "Show, import and export a cap table; grant options.",
+    Entry("show", "Show who owns a company, today or at a date.", "holdings.cap_table:show"),
+    Entry("chain", "Show a certificate's predecessors and successors.", "holdings.cap_table:chain"),
+    Entry("grants", "List the open option grants.", "holdings.cap_table:grants"),
+    Entry("vesting", "Show the instalments of a grant.", "holdings.cap_table:vesting"),
+    Entry("history", "List every change of a cap table.", "holdings.cap_table:history"),
+    Entry("import", "Import a company from an OCF package.", "holdings.cap_table:import_package"),
+    Entry("export", "Export a company as an OCF package.", "holdings.cap_table:export_package"),
     Entry("class", "Make a security a share class, or change its terms.", operation="set_share_class"),
     Entry("pool", "Create or resize an option pool.", operation="set_option_pool"),
     Entry("grant", "Grant options.", operation="grant_options"),

@@ -91,7 +91,7 @@ def import_files(
         format=format,
         node=node,
         timeout_s=timeout,
-        progress=_Progress(),
+        progress=Progress(),
         on_problem=(lambda problem: None) if as_json else print,
     )
     if as_json:
@@ -168,7 +168,7 @@ def _print(report: Report) -> None:
         print((compared if report.reconciled else "no holding was compared") + hidden)
 
 
-class _Progress:
+class Progress:
     """Prints a line when a stage begins or ends, and each second in between."""
 
     def __init__(self) -> None:

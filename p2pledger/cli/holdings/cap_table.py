@@ -1,0 +1,389 @@
+"""p2pledger captable: shows a company's cap table, certificates, grants and journal, and imports and exports them."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from dataclasses import asdict
+from decimal import Decimal
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, TypeVar
+
+import typer
+
+from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
+from p2pledger.cli.output import command, counted, emit, list_command, print_list, say, table, wants_csv
+from p2pledger.cli.shared.names import account_named_by, known_names
+from p2pledger.cli.shared.sending import TimeoutOption
+from p2pledger.cli.shared.views import AtOption, LookOption, asked_at, day_text, emit_statement, plain_of, who_text
+from p2pledger.primitives.errors import InvalidInput
+
+if TYPE_CHECKING:
+    from p2pledger.api.cap_table import Viewer
+    from p2pledger.api.client import Client
+    from p2pledger.primitives.notation.operations import Names
+    from p2pledger.primitives.responses.cap_table import CapTable
+
+_T = TypeVar("_T")
+
+CompanyArgument = Annotated[str, typer.Argument(metavar="COMPANY", help="The party that issues the shares.")]
+LabelArgument = Annotated[str, typer.Argument(metavar="LABEL", help="Its label, such as CS-1 or EC-1.")]
+
+
+def _with_client(
+    directory: Path, node: str, reader: str, company: str, work: Callable[[Client, bytes], Awaitable[_T]]
+) -> tuple[_T, Names]:
+    import trio
+
+    from p2pledger.cluster.remote import Remote
+
+    async def run() -> tuple[_T, Names]:
+        remote = Remote(directory)
+        async with remote.connect(reader, node) as client:
+            names = await known_names(client, remote)
+            return await work(client, account_named_by(names, company)), names
+
+    return trio.run(run)
+
+
+def _read(
+    directory: Path, node: str, reader: str, company: str, at: str, ask: Callable[[Viewer, bytes], Awaitable[_T]]
+) -> tuple[_T, Names]:
+    """A date is answered from the journal, which reaches into imported history; else an index answers."""
+    from p2pledger.api.client import RequestFailed
+    from p2pledger.api.index import read_moment
+    from p2pledger.ocf.replay import replayed
+
+    kind, day = read_moment(at) if at else ("", 0)
+
+    async def work(client: Client, account: bytes) -> _T:
+        if kind == "day":
+            try:
+                return await ask(await replayed(client, account, day), account)
+            except RequestFailed as error:
+                if error.code not in ("not_entitled", "pruned"):
+                    raise
+        async with asked_at(client, at) as asked:
+            return await ask(asked, account)
+
+    return _with_client(directory, node, reader, company, work)
+
+
+def _number(text: str | Decimal) -> str:
+    return f"{Decimal(text):,f}" if text != "" else ""
+
+
+def _percent(part: str | Decimal, whole: str) -> str:
+    return f"{100 * Decimal(part) / Decimal(whole):.2f}" if Decimal(whole) else ""
+
+
+@list_command
+def show(
+    company: CompanyArgument,
+    certificates: Annotated[bool, typer.Option("--certificates", help="List each live certificate instead.")] = False,
+    at: AtOption = "",
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    as_json: JsonOption = False,
+    reader: LookOption = "",
+) -> None:
+    """Show who owns a company, outstanding and fully diluted.
+
+    Fully diluted counts options and unused pools, and preferred shares as converted. A date is a UTC day, and may lie
+    in the imported history.
+
+    \b
+    Examples: p2pledger captable show "Acme Holdings Limited"
+              p2pledger captable show "Acme Holdings Limited" --at 2023-01-15 --csv
+    """
+    from p2pledger.api.cap_table import cap_table_of
+
+    answer, names = _read(directory, node, reader, company, at, cap_table_of)
+    if as_json:
+        return emit_statement("cap_table", answer)
+    found = answer.statement
+    classes = {each.asset: each.name for each in found.classes}
+    stakes = [(each.name or who_text(names, each.account), each) for each in found.stakes]
+    stakes.sort(key=lambda each: (-Decimal(each[1].fully_diluted), each[0], classes[each[1].asset]))
+    if certificates:
+        print_list(
+            ((name, stake, each) for name, stake in stakes for each in stake.certificates),
+            ("certificate", lambda line: line[2].label),
+            ("holder", lambda line: line[0]),
+            ("class", lambda line: classes[line[1].asset]),
+            (">shares", lambda line: _number(line[2].quantity)),
+        )
+    else:
+        rows = [(name, each.asset, each.shares, each.options, each.fully_diluted) for name, each in stakes]
+        rows += [
+            (f"available in {each.name}", each.asset, "0", each.available, each.fully_diluted) for each in found.pools
+        ]
+        print_list(
+            rows,
+            ("holder", lambda row: row[0]),
+            ("class", lambda row: classes[row[1]]),
+            (">shares", lambda row: _number(row[2])),
+            (">percent outstanding", lambda row: _percent(row[2], found.outstanding)),
+            (">options", lambda row: _number(row[3])),
+            (">fully diluted", lambda row: _number(row[4])),
+            (">percent diluted", lambda row: _percent(row[4], found.fully_diluted)),
+        )
+        if not wants_csv():
+            print(f"\n{_classes(found)}")
+    totals = f"{_number(found.outstanding)} shares outstanding, {_number(found.fully_diluted)} fully diluted"
+    say(f"{totals} on {day_text(found.day)}" + "; the cap table is not complete yet" * (not found.is_complete))
+    return None
+
+
+def _classes(found: CapTable) -> str:
+    from p2pledger.primitives.names import asset_text
+
+    names, numbers = {each.asset: each.name for each in found.classes}, ("authorised", "outstanding", "options")
+    rows = [
+        (
+            each.name,
+            asset_text(each.asset),
+            *(_number(getattr(each, name)) or "unlimited" for name in numbers),
+            f"{each.ratio} {names[each.converts_to]}" if each.converts_to else "",
+        )
+        for each in found.classes
+    ]
+    return table(("class", "asset", *numbers, "converts to"), rows, right=numbers)
+
+
+@list_command
+def chain(
+    company: CompanyArgument,
+    label: LabelArgument,
+    at: AtOption = "",
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    as_json: JsonOption = False,
+    reader: LookOption = "",
+) -> None:
+    """Show a share certificate with all that it comes from, and all that have come from it.
+
+    \b
+    Example: p2pledger captable chain "Acme Holdings Limited" OA-7
+    """
+    from p2pledger.api.cap_table import chain_of
+
+    answer, names = _read(
+        directory, node, reader, company, at, lambda source, account: chain_of(source, account, label)
+    )
+    if as_json:
+        return emit_statement("certificate_chain", answer)
+    print_list(
+        answer.statement.lines,
+        ("certificate", lambda line: line.label),
+        ("holder", lambda line: who_text(names, line.holder)),
+        (">shares", lambda line: _number(line.quantity)),
+        ("issued", lambda line: day_text(line.day)),
+        ("issued by", lambda line: line.issued_by),
+        ("predecessors", lambda line: " ".join(line.predecessors)),
+        ("ended", lambda line: day_text(line.ended_day) if line.ended_by else ""),
+        ("ended by", lambda line: line.ended_by),
+        ("successors", lambda line: " ".join(line.successors)),
+    )
+    if unread := answer.statement.unread:
+        say(f"the chain goes on with {counted(len(unread), 'certificate')} that it is too long for, or that are hidden")
+    return None
+
+
+@list_command
+def grants(
+    company: CompanyArgument,
+    at: AtOption = "",
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    as_json: JsonOption = False,
+    reader: LookOption = "",
+) -> None:
+    """List a company's open option grants, and how much of each has vested.
+
+    \b
+    Example: p2pledger captable grants "Acme Holdings Limited"
+    """
+    from p2pledger.api.cap_table import grants_of
+    from p2pledger.primitives.names import asset_text
+
+    answer, names = _read(directory, node, reader, company, at, grants_of)
+    if as_json:
+        return emit_statement("option_grants", answer)
+    return print_list(
+        answer.statement.lines,
+        ("grant", lambda line: line.label),
+        ("holder", lambda line: who_text(names, line.holder)),
+        ("asset", lambda line: asset_text(line.asset)),
+        (">price", lambda line: _number(line.price)),
+        ("currency", lambda line: line.money[:3].decode()),
+        (">granted", lambda line: _number(line.quantity)),
+        (">vested", lambda line: _number(line.vested)),
+        (">exercised", lambda line: _number(line.exercised)),
+        (">cancelled", lambda line: _number(line.cancelled)),
+        (">exercisable", lambda line: _number(line.exercisable)),
+        ("expires", lambda line: day_text(line.expiry_day) if line.expiry_day else ""),
+    )
+
+
+@list_command
+def vesting(
+    company: CompanyArgument,
+    label: LabelArgument,
+    at: AtOption = "",
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    as_json: JsonOption = False,
+    reader: LookOption = "",
+) -> None:
+    """Show the past and future instalments of a grant.
+
+    \b
+    Example: p2pledger captable vesting "Acme Holdings Limited" EC-1
+    """
+    from p2pledger.api.cap_table import vesting_of
+
+    answer, _ = _read(directory, node, reader, company, at, lambda source, account: vesting_of(source, account, label))
+    if as_json:
+        return emit_statement("grant_vesting", answer)
+    found, grant = answer.statement, answer.statement.grant
+    print_list(
+        found.instalments,
+        ("date", lambda line: day_text(line.day)),
+        (">quantity", lambda line: _number(line.quantity)),
+        (">total vested", lambda line: _number(line.total)),
+    )
+    counts = {name: getattr(grant, name) for name in ("vested", "exercised", "cancelled", "exercisable")}
+    counts |= {"accelerated": found.accelerated} if found.accelerated != "0" else {}
+    listed = ", ".join(f"{_number(count)} {name}" for name, count in counts.items())
+    say(f"of {_number(grant.quantity)} options on {day_text(found.day)}: {listed}")
+    if found.awaits:
+        say(f"not recorded yet: {', '.join(found.awaits)}")
+    return None
+
+
+@list_command
+def history(
+    company: CompanyArgument,
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    as_json: JsonOption = False,
+    reader: LookOption = "",
+) -> None:
+    """List every change of a company's cap table, imported ones included.
+
+    \b
+    Example: p2pledger captable history "Acme Holdings Limited"
+    """
+    from p2pledger.api.cap_table import journal_of
+
+    lines, names = _with_client(directory, node, reader, company, journal_of)
+    if as_json:
+        return emit("p2pledger.cap_table_journal/1", {"lines": [plain_of(line) for line in lines]})
+    return print_list(
+        lines,
+        (">entry", lambda line: line.number),
+        ("date", lambda line: day_text(line.day)),
+        ("event", lambda line: line.kind.replace("_", " ")),
+        ("subject", lambda line: line.subject or " ".join(line.ended)),
+        (">quantity", lambda line: _number(line.quantity)),
+        (
+            "issued",
+            lambda line: "; ".join(
+                f"{each.label}: {_number(each.quantity)} to {who_text(names, each.holder)}" for each in line.issued
+            ),
+        ),
+        ("note", lambda line: line.note),
+    )
+
+
+def _pairs(option: str, given: list[str] | None) -> dict[str, str]:
+    for text in given or ():
+        if not all(text.partition("=")):
+            raise InvalidInput(f"{option} takes ID=VALUE, not {text!r}", code="usage")
+    return {text.partition("=")[0]: text.partition("=")[2] for text in given or ()}
+
+
+@command
+def import_package(
+    path: Annotated[Path, typer.Argument(help="The package: its folder, its manifest or a zip.")],
+    company: Annotated[str, typer.Option(metavar="NAME", help="The company's party; by default its legal name.")] = "",
+    register: Annotated[str, typer.Option(metavar="CODE", help="The register of the share classes.")] = "",
+    party: Annotated[
+        list[str] | None, typer.Option(metavar="ID=NAME", help="The party of a stakeholder; may be repeated.")
+    ] = None,
+    isin: Annotated[
+        list[str] | None, typer.Option(metavar="ID=ISIN", help="The ISIN of a class; by default one is made up.")
+    ] = None,
+    money: Annotated[
+        list[str] | None, typer.Option(metavar="ASSET", help="The money of exercise prices, if a currency has several.")
+    ] = None,
+    dry_run: Annotated[bool, typer.Option("--dry-run", help="Check everything; send nothing.")] = False,
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    timeout: TimeoutOption = 60.0,
+    as_json: JsonOption = False,
+) -> None:
+    """Import a company with its history from the Open Cap Table Format.
+
+    A history that does not add up is refused before anything is sent (exit code 2). New stakeholders get keys in the
+    directory. After a crash, run the same command again.
+
+    \b
+    Example: p2pledger captable import acme.zip --dry-run
+    """
+    from p2pledger.cli.trading.importing import Progress
+    from p2pledger.ocf import import_package_sync
+
+    report = import_package_sync(
+        path,
+        directory,
+        company=company,
+        register=register,
+        parties=_pairs("--party", party),
+        isins=_pairs("--isin", isin),
+        money=money or (),
+        dry_run=dry_run,
+        node=node,
+        timeout_s=timeout,
+        progress=Progress(),
+    )
+    if as_json:
+        return emit("p2pledger.cap_table_import/1", asdict(report))
+    for prefix, lines in (("warning", report.warnings), ("not kept", report.omitted)):
+        for line in lines:
+            print(f"{prefix}: {line}")
+    print(table(("class", "asset"), report.classes.items()))
+    summary = f"{counted(len(report.parties), 'stakeholder')}; {report.entered:,} of {report.entries:,} entries"
+    if dry_run:
+        print(f"dry run: {report.company} has {summary} to enter; nothing was sent")
+    elif report.is_complete:
+        print(f"{report.company} is on the ledger: {summary} were new")
+    else:
+        print(
+            table(("draft", "has yet to sign"), [(draft, "; ".join(names)) for draft, names in report.drafts.items()])
+        )
+        print("NOT COMPLETE: each signer runs 'p2pledger draft sign ID WHO'. Then import again.")
+    return None
+
+
+@command
+def export_package(
+    company: CompanyArgument,
+    path: Annotated[Path, typer.Argument(help="A new folder, or NAME.zip.")],
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    as_json: JsonOption = False,
+    reader: LookOption = "",
+) -> None:
+    """Export a company with its whole history in the Open Cap Table Format 1.2.
+
+    \b
+    Example: p2pledger captable export "Acme Holdings Limited" acme.zip
+    """
+    from p2pledger import ocf
+
+    done, _ = _with_client(directory, node, reader, company, lambda client, of: ocf.export_package(client, of, path))
+    if as_json:
+        emit("p2pledger.cap_table_export/1", {"path": str(path), **asdict(done)})
+    else:
+        print(f"wrote {path}: {counted(len(done.files), 'file')} from {done.entries:,} entries of the journal")
