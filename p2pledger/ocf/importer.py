@@ -207,7 +207,7 @@ class _Run:
 
     def _money(self, chosen: Sequence[bytes], currency: str) -> bytes:
         market = self._market
-        known = [each for each in market.namesakes(currency) if market.assets[each].kind is AssetKind.MONEY]
+        known = [each for each in market.namesakes(currency) if market.assets[each].kind == AssetKind.MONEY]
         if len(found := [each for each in known if each in chosen] or known) == 1:
             return found[0]
         if found:
@@ -221,7 +221,7 @@ class _Run:
         market, package, sender = self._market, self._package, self._sender
         chosen = [asset_id(each) for each in money]
         for asset in chosen:
-            if asset not in market.assets or market.assets[asset].kind is not AssetKind.MONEY:
+            if asset not in market.assets or market.assets[asset].kind != AssetKind.MONEY:
                 raise InvalidInput(f"there is no money {asset_text(asset)}", code="unknown_asset")
         company = await market.account("company", self._company)
         if not market.keys_of(company):

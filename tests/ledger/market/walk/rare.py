@@ -15,6 +15,7 @@ from p2pledger.primitives.market import (
     actions,
     ballots,
     board,
+    cap_table,
     contracts,
     drafts,
     escrow,
@@ -129,6 +130,10 @@ def _full_offering(room: Room) -> list[Operation]:
     return [issue, made, offerings.Subscribe(ALICE, made.id, made.quantity)]
 
 
+_OF_CAP_TABLES = (
+    "no_share_class", "bad_cap_table_terms", "above_authorised", "unknown_grant", "bad_vesting", "not_exercisable",
+    "options_vested", "bad_history",
+)  # fmt: skip
 _OF_SALES = [
     f"reason {name}"
     for name in (
@@ -226,6 +231,10 @@ _DRAWS: dict[str, Draw] = {
     "reason subscription_binding": _kinds(offerings.WithdrawSubscription),
     "reason wrong_secret": _kinds(offerings.RevealSecret),
     "reason bad_election": lambda room: [made := _tender(room), reorganisations.Elect(ALICE, made.id, BOND, 1)],
+    **dict.fromkeys(
+        ("due work certify_holders", "due work option_expiry", *(f"reason {name}" for name in _OF_CAP_TABLES)),
+        _kinds(*cap_table.CAP_TABLE_OPERATIONS),
+    ),
     "due work sale": _kinds(restrictions.AcceptSale),
     **dict.fromkeys(_OF_SALES, _kinds(*restrictions.RESTRICTION_OPERATIONS)),
     "reason not_restricted": lambda room: [restrictions.LiftRestrictions(account("issuer"), BOND, 1)],

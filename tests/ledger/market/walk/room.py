@@ -68,6 +68,7 @@ from p2pledger.primitives.market.calendars import (
     ReopenDay,
     SetCalendar,
 )
+from p2pledger.primitives.market.cap_table import CAP_TABLE_OPERATIONS
 from p2pledger.primitives.market.credit import CREDIT_OPERATIONS
 from p2pledger.primitives.market.drafts import DRAFT_OPERATIONS
 from p2pledger.primitives.market.fails import FAIL_OPERATIONS
@@ -107,6 +108,7 @@ from tests.ledger.market.trading import calendar
 from tests.ledger.market.walk import (
     ballots,
     board,
+    cap_table,
     exchange,
     fails,
     netting,
@@ -338,6 +340,8 @@ class Room:
             return ballots.draw(self, kind)
         if kind in REORGANISATION_OPERATIONS:
             return reorganisations.draw(self, kind)
+        if kind in CAP_TABLE_OPERATIONS:
+            return cap_table.draw(self, kind)
         if kind in BOARD_OPERATIONS:
             return board.draw(self, kind)
         if kind in TRADING_OPERATIONS:

@@ -74,6 +74,7 @@ from p2pledger.primitives.market.parties import Allocate
 from p2pledger.primitives.names import asset_text
 from tests.ledger.market.walk import (
     board,
+    cap_table,
     exchange,
     fails,
     netting,
@@ -206,6 +207,7 @@ class _Walked:
         repos.add_ways(self.found, self.before, self.after, [act.operation for act in self.acts], due)
         obligations.add_ways(self.found, self.before, self.after, [act.operation for act in self.acts], due)
         board.add_ways(self.found, self.before, self.after, [act.operation for act in self.acts])
+        cap_table.add_ways(self.found, self.before, self.after, [act.operation for act in self.acts])
         exchange.add_ways(self.found, self.before, self.after, [act.operation for act in self.acts])
         offerings.add_ways(self.found, self.before, self.after, [act.operation for act in self.acts], due)
         reorganisations.add_ways(self.found, self.before, self.after, [act.operation for act in self.acts])

@@ -34,6 +34,7 @@ from p2pledger.primitives.market.repos import CloseOutRepos
 from p2pledger.primitives.schema.forms import Operation
 from tests.ledger.market.walk.books.ballots import Ballots
 from tests.ledger.market.walk.books.board import Board
+from tests.ledger.market.walk.books.cap_table import CapTables
 from tests.ledger.market.walk.books.contracts import Contracts
 from tests.ledger.market.walk.books.customers import Customers
 from tests.ledger.market.walk.books.cycles import Cycles
@@ -61,6 +62,7 @@ class Auditor:
         self._customers, self._cycles, self._repos = Customers(self.counts), Cycles(self.counts), Repos(self.counts)
         self._board, self._exchange = Board(self.counts), Exchange(self.counts)
         self._ballots = Ballots(self.counts)
+        self._cap_tables = CapTables(self.counts)
         self._offerings = Offerings(self.counts)
         self._reorganisations, self._must_wait = Reorganisations(self.counts), False
         self._restrictions = Restrictions(self.counts)
@@ -166,6 +168,7 @@ class Auditor:
         self._findings += self._ballots.block(block)
         self._findings += self._reorganisations.block(block)
         self._findings += self._board.block(block)
+        self._findings += self._cap_tables.block(block)
         self._findings += self._offerings.block(block)
         self._findings += self._restrictions.block(block)
         found, self._findings = self._findings, []

@@ -1,0 +1,85 @@
+"""A company on a real cluster: import, commands, retired history from the index, export, and a closed network."""
+
+import csv
+from datetime import timedelta
+
+import pytest
+
+from p2pledger import ocf, sync
+from p2pledger.ledger.market.conditions.certificates import entry_key
+from p2pledger.ocf import importer
+from p2pledger.primitives.errors import InvalidInput
+from tests.cluster.waiting import wait_at_rest
+from tests.ocf.packages import lantern, stock, transaction
+
+COMPANY, CASH = "Lantern Works", "CNY@ICBC"
+MANY = [stock("2024-08-01", f"M-{number}", "alice", 1) for number in range(70)]
+
+
+class Crash(Exception):
+    pass
+
+
+@pytest.mark.slow
+def test_a_company_from_import_to_export(p2pledger, tmp_path):
+    package = lantern(tmp_path / "lantern.zip", *MANY)
+    with sync.Cluster(1, seed=7, index=True, overrides={"retention_days": 1}) as cluster:
+
+        def run(*words, code=0):
+            done = p2pledger("captable", *words, "--directory", cluster.directory)
+            assert done.code == code, done.talk
+            return done
+
+        def rows(*words):
+            return list(csv.reader(run(*words, "--csv").data.lstrip("\ufeff").splitlines()))[1:]
+
+        def crash(stage, done, total):
+            if done:
+                raise Crash
+
+        ledger, money = cluster.ledger(), ("--money", CASH)
+        bad = lantern(tmp_path / "bad", transaction("STOCK_RETRACTION", "2024-08-01", "C-1"))
+        assert "ended twice" in run("import", bad, *money, code=2).talk
+        assert "nothing was sent" in run("import", package, *money, "--dry-run").data
+        assert COMPANY not in ledger.names(fresh=True).accounts
+
+        with pytest.RaisesGroup(Crash, flatten_subgroups=True, allow_unwrapped=True):
+            ocf.import_package_sync(package, cluster.directory, money=[CASH], progress=crash)
+        assert not ledger.cap_table(COMPANY).is_complete
+        report = run("import", package, *money, "--json").values
+        assert report["entered"] == report["entries"] - importer.MAX_IMPORTED
+        assert "not kept: TX_WARRANT_ISSUANCE" in (again := run("import", package, *money).data)
+        assert "; 0 of " in again
+        assert "another history" in run("import", lantern(tmp_path / "other"), *money, code=2).talk
+
+        founding = [["Founder One", "Common", "10000", "100.00", "0", "10000", "83.33"]]
+        assert rows("show", COMPANY, "--at", "2020-06-01")[:1] == founding
+        assert "begins after" in run("show", COMPANY, "--at", "2019-12-31", code=2).talk
+        common = report["classes"]["common"]
+        ledger = cluster.ledger()
+        ledger.transfer("broker-1", "Employee Two", CASH, "50.00").check()
+        run("exercise", "--asset", common, "--grant", "E-1", "--quantity", "30")
+        terms = f"--asset {common} --grant E-9 --holder broker-1 --quantity 48 --price 2 --money {CASH} --pool Plan"
+        run("grant", *terms.split(), "--months", "48", "--cliff-months", "12")
+        assert rows("vesting", COMPANY, "E-9")[0][1:] == ["12", "12"]
+        assert ledger.vesting(COMPANY, "E-1").grant.exercised == "330"
+        chain, history, table = (rows(*words) for words in (("chain", COMPANY, "C-4"), ("history", COMPANY), ("show", COMPANY)))
+        assert [row[0] for row in chain] == ["C-1", "C-3", "C-4", "C-7"]
+        assert [each.label for each in ledger.certificate_chain(COMPANY, "C-2")] == ["C-1", "C-2", "C-2/2"]
+
+        cluster.advance(timedelta(days=5))
+        ledger.transfer("broker-1", "broker-2", CASH, "1.00").check()
+        cluster.portal.call(wait_at_rest, cluster.inner)
+        company = ledger.names(fresh=True).accounts[COMPANY]
+        assert ledger.portal.call(ledger.inner.client.row, 58, entry_key(company, 1)).value is None
+        assert (rows("chain", COMPANY, "C-4"), rows("history", COMPANY)) == (chain, history)
+        assert rows("show", COMPANY, "--at", "2020-06-01")[:1] == founding
+
+        run("export", COMPANY, tmp_path / "export.zip")
+        assert "exists already" in run("export", COMPANY, tmp_path / "export.zip", code=2).talk
+        next((cluster.directory / "keys").glob("*nvestor*")).unlink()
+        with pytest.raises(InvalidInput, match="whose key is not here"):
+            ocf.import_package_sync(tmp_path / "export.zip", cluster.directory, company="Copy", money=[CASH])
+        investor = f"{ledger.names().accounts['Investor Three'].hex()}=Investor Three"
+        run("import", tmp_path / "export.zip", "--company", "Copy", "--party", investor, *money)
+        assert rows("show", "Copy") == table
