@@ -40,7 +40,12 @@ from tests.test_documentation_links import anchor_of
 
 DOCS = Path(__file__).resolve().parent.parent / "docs"
 
-PUBLIC_MODULES: tuple[str, ...] = ("p2pledger.bench.tune", "p2pledger.data.follow", "p2pledger.importing")
+PUBLIC_MODULES: tuple[str, ...] = (
+    "p2pledger.bench.tune",
+    "p2pledger.data.follow",
+    "p2pledger.importing",
+    "p2pledger.ocf",
+)
 """The public modules added after e67925b. To publish one, give it ``__all__`` and list it here; that is permanent."""
 
 OPERATION_COMMANDS = {path: entry for path, entry in entries_below() if entry.operation}

@@ -8,8 +8,8 @@ A package is translated into the events of a company's journal, and an export is
 the ledger's own functions in memory (``replay.py``). See docs/market/cap-table.md.
 """
 
-from p2pledger.ocf.export import export_package
+from p2pledger.ocf.export import Exported, export_package
 from p2pledger.ocf.importer import Report, import_package, import_package_sync
 from p2pledger.ocf.replay import cap_table_at
 
-__all__ = ["Report", "cap_table_at", "export_package", "import_package", "import_package_sync"]
+__all__ = ["Exported", "Report", "cap_table_at", "export_package", "import_package", "import_package_sync"]

@@ -23,6 +23,7 @@ from typing import Any, Final, TypeVar
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.text.dates import day_of_text
 from p2pledger.primitives.text.display import visible
+from p2pledger.primitives.text.parsers import parse_json, unique_names
 from p2pledger.storage.files import read_bounded, read_stream, write_durably
 
 _T = TypeVar("_T")
@@ -279,8 +280,8 @@ def _manifest_among(path: Path, names: Sequence[str]) -> str:
 
 def _parsed(data: bytes, name: str) -> Item:
     try:
-        return Item(json.loads(data, parse_float=str), name)
-    except (ValueError, RecursionError) as error:
+        return Item(parse_json(data, make_object=unique_names, decimal=str), name)
+    except ValueError as error:
         raise InvalidInput("the file is not JSON", where=name, why=str(error), code="bad_ocf") from None
 
 

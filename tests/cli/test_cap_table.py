@@ -63,7 +63,9 @@ def test_a_company_from_import_to_export(p2pledger, tmp_path):
         run("grant", *terms.split(), "--months", "48", "--cliff-months", "12")
         assert rows("vesting", COMPANY, "E-9")[0][1:] == ["12", "12"]
         assert ledger.vesting(COMPANY, "E-1").grant.exercised == "330"
-        chain, history, table = (rows(*words) for words in (("chain", COMPANY, "C-4"), ("history", COMPANY), ("show", COMPANY)))
+        chain, history, table = (
+            rows(*words) for words in (("chain", COMPANY, "C-4"), ("history", COMPANY), ("show", COMPANY))
+        )
         assert [row[0] for row in chain] == ["C-1", "C-3", "C-4", "C-7"]
         assert [each.label for each in ledger.certificate_chain(COMPANY, "C-2")] == ["C-1", "C-2", "C-2/2"]
 

@@ -57,7 +57,8 @@ def conversion(numerator, denominator=1):
 def _class(name, kind, **more):
     return {
         "id": name, "object_type": "STOCK_CLASS", "name": name.title(), "class_type": kind, "seniority": "1",
-        "default_id_prefix": f"{name[0].upper()}-", "initial_shares_authorized": "100000", "votes_per_share": "1", **more,
+        "default_id_prefix": f"{name[0].upper()}-", "initial_shares_authorized": "100000",
+        "votes_per_share": "1", **more,
     }  # fmt: skip
 
 
@@ -77,6 +78,7 @@ _CONDITIONS = [
         "next_condition_ids": [],
     },
 ]
+_VESTINGS = [{"date": "2022-06-01", "amount": "20"}]
 _SPLIT = transaction("STOCK_CLASS_SPLIT", "2024-01-10", stock_class_id="common", split_ratio=ratio(3, 2))
 _ISSUER = {
     "id": "lantern", "object_type": "ISSUER", "legal_name": "Lantern Works", "formation_date": "2020-01-02",
@@ -109,7 +111,9 @@ _ITEMS = {
     ],
     "transactions": [
         # Out of order, also within a day.
-        transaction("STOCK_REPURCHASE", "2021-03-01", "C-3", quantity="1000", price=yuan("2"), balance_security_id="C-4"),
+        transaction(
+            "STOCK_REPURCHASE", "2021-03-01", "C-3", quantity="1000", price=yuan("2"), balance_security_id="C-4"
+        ),
         transaction(
             "STOCK_TRANSFER", "2021-03-01", "C-1", quantity="3000", resulting_security_ids=["C-2"],
             balance_security_id="C-3",
@@ -122,8 +126,10 @@ _ITEMS = {
         grant("2022-01-15", "E-1", "bob", 1_000, vesting_terms_id="terms"),
         transaction("VESTING_START", "2021-11-30", "E-1", vesting_condition_id="start"),
         grant("2022-01-15", "E-2", "bob", 100, expiration_date="2022-12-31"),
-        grant("2022-02-01", "E-3", "bob", 50, compensation_type="RSU", vestings=[{"date": "2022-06-01", "amount": "20"}]),
-        transaction("EQUITY_COMPENSATION_EXERCISE", "2022-07-01", "E-1", quantity="200", resulting_security_ids=["C-5"]),
+        grant("2022-02-01", "E-3", "bob", 50, compensation_type="RSU", vestings=_VESTINGS),
+        transaction(
+            "EQUITY_COMPENSATION_EXERCISE", "2022-07-01", "E-1", quantity="200", resulting_security_ids=["C-5"]
+        ),
         stock("2022-07-01", "C-5", "bob", 200),
         transaction("VESTING_EVENT", "2023-02-01", "E-1", vesting_condition_id="launch"),
         transaction("VESTING_ACCELERATION", "2023-03-01", "E-1", quantity="50", reason_text="A bonus"),

@@ -76,7 +76,10 @@ def test_an_export_validates(export, validate):
 def test_importing_an_export_gives_the_same_cap_table_on_every_day(export):
     world, folder = export
     today, again = table(world), Imported(folder, world.now_ms // DAY_MS)
-    entries, decimals = [(each.day, each.event) for each in journal(world)], {each.asset: each.decimals for each in today.classes}
+    entries, decimals = (
+        [(each.day, each.event) for each in journal(world)],
+        {each.asset: each.decimals for each in today.classes},
+    )
     for day in sorted({day for day, _ in entries}):
         assert summary(again.at(day_text(day))) == summary(replay(entries, decimals, day)), day_text(day)
     replayed = summary(again.at(day_text(today.day)))[0]

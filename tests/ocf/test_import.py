@@ -26,8 +26,14 @@ def certificates(found, names):
 
 def test_acme_has_the_certificates_of_the_coalitions_validator_on_each_day(shared_data):
     imported = Imported(shared_data / "ocf/acme")
-    world, rows = imported.entered(), csv.reader((shared_data / "ocf/acme_certificates.csv").read_text().splitlines()[1:])
-    entries, decimals = [(each.day, each.event) for each in journal(world)], {each.asset: 0 for each in table(world).classes}
+    world, rows = (
+        imported.entered(),
+        csv.reader((shared_data / "ocf/acme_certificates.csv").read_text().splitlines()[1:]),
+    )
+    entries, decimals = (
+        [(each.day, each.event) for each in journal(world)],
+        {each.asset: 0 for each in table(world).classes},
+    )
     days = {date: {tuple(row[1:]) for row in group} for date, group in groupby(rows, lambda row: row[0])}
     assert len(days) == 11
     for date, expected in days.items():
@@ -78,7 +84,9 @@ def test_a_history_gives_the_cap_table_of_each_day(tmp_path):
         ["E-1", "E-2", "E-3"],
         ["E-1", "E-3"],
     ]
-    before, after = (imported.at(date).respond(Vesting, "grant_vesting", ISSUER, "E-1", 0) for date in ("2023-04-01", "2024-01-10"))
+    before, after = (
+        imported.at(date).respond(Vesting, "grant_vesting", ISSUER, "E-1", 0) for date in ("2023-04-01", "2024-01-10")
+    )
     assert [(day_text(each.day), each.total) for each in before.instalments] == [
         ("2022-02-28", "125"),
         ("2022-05-31", "250"),
@@ -97,7 +105,9 @@ def cancel(security, quantity, date="2024-08-01", kind="STOCK", **more):
 
 
 def exercise(security, quantity, *results):
-    return transaction("EQUITY_COMPENSATION_EXERCISE", "2024-08-01", security, quantity=quantity, resulting_security_ids=results)
+    return transaction(
+        "EQUITY_COMPENSATION_EXERCISE", "2024-08-01", security, quantity=quantity, resulting_security_ids=results
+    )
 
 
 TRANSFER = transaction("STOCK_TRANSFER", "2024-08-01", "C-7", quantity="9000", resulting_security_ids=["N"])
@@ -115,7 +125,10 @@ REISSUE = {**transaction("STOCK_REISSUANCE", "2024-08-01", "C-7"), "split_transa
         ("C-1 is issued twice", [stock("2024-08-01", "C-1", "bob", 1)]),
         ("successor N has no stock issuance", [TRANSFER]),
         ("the transfer does not add up", [TRANSFER, stock("2024-08-01", "N", "bob", 9_001)]),
-        ("do not fit the ratio", [SPLIT, {**REISSUE, "resulting_security_ids": ["N"]}, stock("2024-08-01", "N", "alice", 9)]),
+        (
+            "do not fit the ratio",
+            [SPLIT, {**REISSUE, "resulting_security_ids": ["N"]}, stock("2024-08-01", "N", "alice", 9)],
+        ),
         ("E-1 has fewer options", [exercise("E-1", "1051")]),
         ("E-2 has expired", [exercise("E-2", "1")]),
         ("more shares than were exercised", [exercise("E-1", "1", "N"), stock("2024-08-01", "N", "bob", 2)]),
@@ -156,7 +169,10 @@ def test_cancelled_options_stay_out_of_a_pool_that_retires_them(tmp_path):
     def retire(items):
         items["stock_plans"][0]["default_cancellation_behavior"] = "RETIRE"
 
-    balance = cancel("E-3", 25, kind="EQUITY_COMPENSATION", balance_security_id="N"), grant("2024-08-01", "N", "bob", 50)
+    balance = (
+        cancel("E-3", 25, kind="EQUITY_COMPENSATION", balance_security_id="N"),
+        grant("2024-08-01", "N", "bob", 50),
+    )
     returned = transaction("STOCK_PLAN_RETURN_TO_POOL", "2024-09-01", "E-3", stock_plan_id="plan", quantity="5")
     imported = Imported(lantern(tmp_path, *balance, returned, change=retire))
     pools = [summary(imported.at(date))[0].pools[0] for date in ("2024-07-01", "2024-08-01", "2024-09-01")]
@@ -195,6 +211,11 @@ def test_a_missing_or_damaged_package_gives_a_clear_error(tmp_path):
     zipfile.ZipFile(tmp_path / "empty.zip", "w").close()
     data = (damaged := lantern(tmp_path / "damaged.zip")).read_bytes()
     damaged.write_bytes(data[:60] + bytes(40) + data[100:])
-    for name, message in (("", "no Manifest"), ("empty.zip", "no Manifest"), ("none", "cannot be read"), (damaged, "zip")):
+    for name, message in (
+        ("", "no Manifest"),
+        ("empty.zip", "no Manifest"),
+        ("none", "cannot be read"),
+        (damaged, "zip"),
+    ):
         with pytest.raises(InvalidInput, match=message):
             read_package(tmp_path / name)
