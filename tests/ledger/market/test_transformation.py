@@ -245,8 +245,9 @@ def test_no_operation_or_task_sees_a_mix(action):
     seen = set()
     while (step := require_reorganisation(world.books, terms.id).step) < Step.REOPEN:
         is_new = step not in seen or (step is Step.FOLLOW and world.height % 4 == 0)
-        if state(world, later).transformed_ms and action == "merger":
-            break  # Its trades are in another asset now, and so is their business.
+        if step is Step.FOLLOW and action == "merger":
+            seen.add(step)
+            break  # From here on its trades are in another asset, whose business goes on.
         receipts = world.block(*[world.signed(*each) for each in attempts if is_new])
         seen.add(step)
         for receipt, attempt in zip(receipts, attempts, strict=False):
