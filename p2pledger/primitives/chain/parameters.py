@@ -129,8 +129,8 @@ class Parameters:
     difficulty_window: int = 45
     """The number of recent blocks from which pow and pos adjust their difficulty."""
     due_per_block: int = 1_024
-    """The budget of one block for scheduled tasks. A settlement costs its legs, a contract 8 or more, and any other
-    task 1. Remaining tasks carry over.
+    """The budget of one block for scheduled tasks. A settlement costs its legs, a contract 8 or more, a holder in a
+    corporate action up to 4, and any other task 1. Remaining tasks carry over.
     """
     retention_days: Annotated[int, since(5)] = 0
     """Business days for which finished records stay in the state; 0 = for ever."""

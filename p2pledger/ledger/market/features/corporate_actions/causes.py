@@ -45,9 +45,13 @@ def explain(block: ExecutedBlock, movement: Movement, account: bytes) -> Explana
 def _booked(block: ExecutedBlock, movement: Movement, booking: Booking) -> Explanation:
     """Show old units, new units, fraction and price together: holders cannot check cash in lieu otherwise."""
     terms, credit = booking.terms, booking.credit
-    cause, decimals = BusinessCause[terms.kind.name], require_asset(block.after, terms.asset).decimals
+    if (key := (Booking, terms.by, terms.salt)) not in block.memo:  # A block has hundreds of one action.
+        kind = BusinessCause[terms.kind.name]
+        title = f"{kind.replace('_', ' ')} of {asset_text(terms.asset)}"
+        block.memo[key] = terms.id, kind, title, require_asset(block.after, terms.asset).decimals
+    identifier, cause, title, decimals = block.memo[key]
     old, new = (amount_text(each, decimals) for each in (booking.old, booking.new))
-    text = f"{cause.replace('_', ' ')} of {asset_text(terms.asset)}: {old}"
+    text = f"{title}: {old}"
     text += f" units became {new}" if booking.new not in (0, booking.old) else " units"
     if credit is not None and credit.fraction_of:
         outturn, cause = credit.fraction_of, BusinessCause.CASH_IN_LIEU
@@ -55,7 +59,7 @@ def _booked(block: ExecutedBlock, movement: Movement, booking: Booking) -> Expla
         unit = "a unit" if outturn.asset == terms.asset else asset_text(outturn.asset)
         text += f"; {fraction} of {unit} at {price_text(outturn.fraction_price)}"
     has_two_sides = movement.source is not None and movement.target is not None
-    return Explanation(cause, "", text, terms.id, None if has_two_sides else terms.by)
+    return Explanation(cause, "", text, identifier, None if has_two_sides else terms.by)
 
 
 CAUSES: Final = MovementCauses(explain, (ActionRow, Booking, Election))
