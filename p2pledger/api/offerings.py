@@ -1,13 +1,12 @@
-"""Reads offerings and campaigns by names and decimal amounts, repeats lotteries, and completes subscriptions."""
+"""Reads offerings and campaigns by names and decimal amounts, and repeats lotteries."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from dataclasses import replace
 from decimal import Decimal
 from functools import partial
 from hashlib import sha256
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from p2pledger.api.book_names import account_of, all_pages
 from p2pledger.api.references import identifier_named
@@ -15,9 +14,7 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.allotment import draw, draw_seed
 from p2pledger.primitives.names import asset_id, asset_text
-from p2pledger.primitives.notation.values import Names, field_value
-from p2pledger.primitives.schema.fields import Reference
-from p2pledger.primitives.text.amounts import units_of
+from p2pledger.primitives.notation.values import Names
 
 if TYPE_CHECKING:
     from p2pledger.api.queries import Questions, Viewed
@@ -136,45 +133,13 @@ async def subscriptions_of(
 async def checked_draw(client: Questions, offering: str | bytes) -> CheckedDraw:
     """Repeat a finished lottery from its secrets and entries."""
     identifier = await identifier_named(client, "offering", offering)
-    page = (await client.lottery(identifier)).statement
-    entries, awarded = [*page.entries], [*page.winners]
-    while page.next:
-        page = (await client.lottery(identifier, after=page.next)).statement
-        entries += page.entries
-        awarded += page.winners
+    page = (await all_pages(partial(client.lottery, identifier))).statement
+    entries, awarded = [each.number for each in page.lines], [each.number for each in page.lines if each.has_won]
     secrets = page.issuer_secret, page.witness_secret
     seed = draw_seed(identifier, *secrets)
     winners = draw(seed, entries, page.offered, page.lot)
     are_committed = [sha256(each).digest() for each in secrets] == [page.issuer_hash, page.witness_hash]
     return CheckedDraw(seed.hex(), len(entries), tuple(winners), are_committed and winners == awarded)
-
-
-async def with_quantities(client: Questions, operation: str, fields: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the fields of a subscription or bid in smallest units. People write whole units of the security."""
-    given = dict(fields)
-    if operation.replace("-", "_") not in ("subscribe", "bid_rate") or not given.get("offering"):
-        return given
-    for name in ("quantity", "net_long"):
-        if name in given and not str(given[name]).endswith(" units"):
-            line = (await offering_named(client, given["offering"])).statement
-            try:
-                decimals = len(line.quantity.partition(".")[2])
-                given[name] = f"{units_of(str(given[name]), decimals, asset_text(line.security))} units"
-            except InvalidInput as error:
-                error.where = name
-                raise
-    return given
-
-
-async def require_secret_due(client: Questions, names: Names, fields: Mapping[str, Any]) -> None:
-    """Keep back a lottery's secret that the ledger would refuse: a refused transaction is published too."""
-    if fields.get("offering") and fields.get("by"):
-        line = (await client.offering(field_value(Reference("offering"), fields["offering"], names))).statement
-        if line.secret_due_from != account_of(names, fields["by"]):
-            due = line.secret_due_from and (names.name_of(line.secret_due_from) or line.secret_due_from.hex())
-            why = f"{due} reveals next" if due else f"the offering is {line.status}"
-            hint = "'p2pledger party tasks' shows when it is due"
-            raise InvalidInput("the secret is not due, and was not sent", why=why, hint=hint, code="wrong_time")
 
 
 def offering_of(line: lines.OfferingLine, names: Names) -> Offering:

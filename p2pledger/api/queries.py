@@ -564,8 +564,8 @@ class Questions(Failover):
         return await self.view(Subscriptions, "subscriptions", offering, party, after)
 
     @checked
-    async def lottery(self, offering: Reference, *, after: int = 0) -> Viewed[Draw]:
-        """The secrets of a finished lottery, and its entries and winners in pages of up to 10,000."""
+    async def lottery(self, offering: Reference, *, after: bytes = b"") -> Viewed[Draw]:
+        """The secrets of a finished lottery, and its entries and winners in pages of up to 5,000."""
         return await self.view(Draw, "draw", offering, after)
 
     @checked

@@ -186,7 +186,7 @@ async def completed(
 ) -> tuple[dict[str, Any], Names]:
     """Return the fields of an operation with whole identifiers, and ``names`` for its accounts."""
     from p2pledger.api.book_names import with_trading_fields
-    from p2pledger.api.offerings import require_secret_due, with_quantities
+    from p2pledger.api.subscribing import require_secret_due, with_quantities
     from p2pledger.api.voters import with_voter
     from p2pledger.primitives.notation.operations import list_items
     from p2pledger.primitives.notation.values import operation_kind

@@ -23,7 +23,7 @@ import trio
 
 from p2pledger.api.book_names import with_trading_fields
 from p2pledger.api.client import Client, RequestFailed
-from p2pledger.api.offerings import with_quantities
+from p2pledger.api.subscribing import with_quantities
 from p2pledger.api.zones import ZONED, with_offsets
 from p2pledger.cluster.consortium import suggestion
 from p2pledger.cluster.keyfiles import development_keypair

@@ -160,11 +160,18 @@ class Subscriptions:
 
 
 @dataclass(frozen=True, slots=True)
+class EntryLine:
+    """A subscription in a lottery, by its number."""
+
+    number: int
+    has_won: bool
+
+
+@dataclass(frozen=True, slots=True)
 class Draw:
     """The inputs and the result of a lottery, without names. ``offered`` and ``lot`` are smallest units.
 
-    ``entries`` is a page of the subscriptions' numbers, and ``winners`` are those among them that were awarded a lot.
-    ``next`` starts the next page, and is 0 after the last one.
+    ``lines`` is a page of its entries. ``next`` starts the next page, and is empty after the last one.
     """
 
     offering: bytes
@@ -174,6 +181,5 @@ class Draw:
     witness_hash: bytes
     issuer_secret: bytes
     witness_secret: bytes
-    entries: tuple[int, ...]
-    winners: tuple[int, ...]
-    next: int
+    lines: tuple[EntryLine, ...]
+    next: bytes

@@ -47,6 +47,7 @@ from tests.ledger.market.exchange import venue
 from tests.ledger.market.governance import council
 from tests.ledger.market.market_world import BOND, CASH, SHARE, account, opened
 from tests.ledger.market.netting.house import NET, SSE, house, run, trade
+from tests.ledger.market.offerings.raising import with_offerings
 from tests.ledger.market.reorganising import VOLUNTARY, announce
 from tests.ledger.market.test_drafts import posting
 from tests.ledger.market.test_repos import TERMS
@@ -66,6 +67,7 @@ TWINS = {name: paged for name in VIEWS if (paged := f"{name.removesuffix('_with_
 SINGLE = {
     "one record": "contract contract_with_progress forecast instruction instruction_reasons posted_draft proposal "
     "recovery reorganisation repo book book_terms trading_order",
+    "one offering or campaign": "campaign offering",
     "one vote with its count": "vote",
     "the network's or a market's settings": "capacity fail_rules money_supply netting readers retirement rulebook",
     "at most ten matches": "contracts_named identifiers",
@@ -147,6 +149,7 @@ def market():
             [SetVenue(account("csdc"), BOND, SSE, True), terms, AdmitTrader(SSE, account(other), True)], "sse", "csdc"
         )
     world.do([replace(venue.ask("alice", 1, 100), book=terms.id) for _ in OTHERS], "alice")
+    offerings = with_offerings(world, *OTHERS)
     write(world, lambda books: add_rare_rows(books, world.place, trades[0]))
     write(world, lambda books: add_ballots(books, vote.id))
     values = {
@@ -156,6 +159,7 @@ def market():
         "operations": (encode(Issue(BOND, BOB, 1).values()),), "kind": "repo", "digits": "abcd",
         "action": tender.id,
         "vote": vote.id,
+        **offerings,
         "book": terms.id, "symbol": "", "levels": 1, "accounts": (ALICE,), "order": bytes(32),
         **dict.fromkeys(("contract", "repo", "draft"), bytes(32)), **dict.fromkeys(("skip", "amount", "removed"), 0),
     }  # fmt: skip

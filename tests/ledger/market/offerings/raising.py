@@ -10,7 +10,7 @@ from p2pledger.ledger.market.overview import views
 from p2pledger.ledger.market.sweep import next_work_ms
 from p2pledger.ledger.tables import Party
 from p2pledger.primitives.chain.transactions import Issue
-from p2pledger.primitives.market.offerings import Method, Milestone, OpenCampaign, OpenOffering, Subscribe
+from p2pledger.primitives.market.offerings import Method, Milestone, OpenCampaign, OpenOffering, RevealSecret, Subscribe
 from p2pledger.primitives.responses.offerings import OfferingLine, Subscriptions
 from p2pledger.primitives.responses.views import Tasks, unpack
 from tests.ledger.market.market_world import CASH, DAY_MS, SHARE, account
@@ -106,3 +106,13 @@ def allotted(world, made):
 
 def tasks(world, name):
     return [(each.what, each.deadline_ms) for each in ask(world, Tasks, "tasks", account(name)).lines]
+
+
+def with_offerings(world, *names):
+    """Add a finished lottery among these parties, and an open campaign. Return the arguments of their views."""
+    lottery = offering(world, 1, closes_ms=world.now_ms + 3_000, **LOTTERY)
+    opened(world, lottery, **dict.fromkeys(names, 1))
+    advance(world, lottery)
+    secrets = [RevealSecret(by, lottery.id, each) for by, each in zip((ISSUER, WITNESS), SECRETS, strict=True)]
+    world.do(secrets, "issuer", "auditor")
+    return {"offering": lottery.id, "campaign": opened(world, campaign(world)).id}

@@ -299,10 +299,11 @@ def test_a_draw_depends_on_the_secrets_alone_and_anybody_can_repeat_it():
         world.do(witness, "auditor")
         advance(world, made)
         close(world)
-        found = ask(world, Draw, "draw", made.id, 0, reader="dave")
+        found = ask(world, Draw, "draw", made.id, b"", reader="dave")
         seed = allotment.draw_seed(made.id, found.issuer_secret, found.witness_secret)
-        assert list(found.winners) == allotment.draw(seed, found.entries, found.offered, found.lot)
-        assert (len(found.winners), world.holding("issuer", SHARE)) == (2, Holding(5))
+        winners = [each.number for each in found.lines if each.has_won]
+        assert winners == allotment.draw(seed, [each.number for each in found.lines], found.offered, found.lot)
+        assert (len(winners), world.holding("issuer", SHARE)) == (2, Holding(5))
         drawn.append(found)
     assert drawn[0] == drawn[1]
 
@@ -327,7 +328,7 @@ def test_a_winner_who_is_frozen_after_the_close_forfeits_its_lot_and_changes_no_
     advance(world, made)
     assert allotted(world, made) == [10 * (number == other) for number in (1, 2, 3)]
     assert (results(world, made)[who].result, world.books.holding(CASH, who)) == ("forfeited", Holding(50_000))
-    assert ask(world, Draw, "draw", made.id, 0).winners == (frozen, other)
+    assert [each.number for each in ask(world, Draw, "draw", made.id, b"").lines if each.has_won] == [frozen, other]
 
 
 @pytest.mark.parametrize("after_record_date_ms", [-1, 0, DAY_MS])

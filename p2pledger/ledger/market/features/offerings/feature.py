@@ -16,7 +16,7 @@ from p2pledger.ledger.market.reading.readers import Tells
 from p2pledger.ledger.tables import Table
 from p2pledger.primitives.market import offerings as operations
 from p2pledger.primitives.market.buckets import Bucket
-from p2pledger.primitives.schema.fields import Account, AssetName, Number, Reference
+from p2pledger.primitives.schema.fields import Account, AssetName, Reference
 
 OFFERINGS: Final = Feature(
     name="offerings",
@@ -56,10 +56,10 @@ OFFERINGS: Final = Feature(
         View(
             "subscriptions",
             views.subscription_list,
-            (Reference("offering", optional=True), Account("party", optional=True), CURSOR),
+            (Reference("offering", optional=True), Account("investor", optional=True), CURSOR),
             Tells.OWN,
         ),
-        View("draw", views.draw, (Reference("offering"), Number("after")), Tells.PUBLIC),
+        View("draw", views.draw, (Reference("offering"), CURSOR), Tells.PUBLIC),
     ),
     indexes=(),
     invariants=(check_offerings,),

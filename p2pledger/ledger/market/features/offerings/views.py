@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from heapq import merge
-from itertools import islice
 from typing import Final
 
 from p2pledger.ledger.books import Books
@@ -36,6 +35,7 @@ from p2pledger.primitives.responses.offerings import (
     BidLine,
     Campaign,
     Draw,
+    EntryLine,
     MilestoneLine,
     OfferingLine,
     Offerings,
@@ -48,7 +48,7 @@ from p2pledger.primitives.text.prices import PRICE_DECIMALS, PRICE_SCALE, price_
 from p2pledger.primitives.text.rates import NO_RATE, rate_text
 
 PAGE: Final = 250
-DRAW_PAGE: Final = 10_000
+DRAW_PAGE: Final = 5_000
 
 
 def _plain(units: int, decimals: int) -> str:
@@ -203,7 +203,7 @@ def participations(books: Books, accounts: Iterable[bytes], after: bytes = b"") 
 
 def subscription_list(read: Reading, fields: Fields) -> Subscriptions:
     """A page of the subscriptions to an offering; or those of a party, to one offering or to all that are running."""
-    identifier, party, after = optional(fields, "offering"), optional(fields, "party"), cursor_of(fields)
+    identifier, party, after = optional(fields, "offering"), optional(fields, "investor"), cursor_of(fields)
     books = read.books
     found: Iterable[tuple[bytes, int, Subscription]]
     if party:
@@ -255,20 +255,12 @@ def _subscription(read: Reading, identifier: bytes, number: int, row: Subscripti
 
 def draw(read: Reading, fields: Fields) -> Draw:
     """The inputs of a finished lottery, and a page of its entries and winners."""
-    identifier, after = fields.binary("offering", 32), fields.integer("after")
+    identifier, after = fields.binary("offering", 32), cursor_of(fields)
     row = _row(read, identifier)
     if not row.secrets[1:] or not row.status.has_ended or row.status is Status.CANCELLED:
         raise NoView("no_draw", f"offering {identifier.hex()[:16]} is {row.status.name.lower()}, without a draw")
-    terms, page = row.terms, list(islice(subscriptions(read.books, identifier, after), DRAW_PAGE))
-    return Draw(
-        identifier,
-        terms.quantity,
-        terms.lot_units,
-        terms.issuer_hash,
-        terms.witness_hash,
-        row.secrets[0],
-        row.secrets[1],
-        tuple(number for number, each in page if each.result is not Result.EXCLUDED),
-        tuple(number for number, each in page if each.awarded),
-        page[-1][0] if len(page) == DRAW_PAGE else 0,
-    )
+    terms, found = row.terms, subscriptions(read.books, identifier, int.from_bytes(after[:8]))
+    lines = (EntryLine(number, each.awarded > 0) for number, each in found if each.result is not Result.EXCLUDED)
+    page, cursor = page_of(lines, lambda line: number_key(line.number), after, DRAW_PAGE)
+    hashes = terms.issuer_hash, terms.witness_hash
+    return Draw(identifier, terms.quantity, terms.lot_units, *hashes, row.secrets[0], row.secrets[1], page, cursor)
