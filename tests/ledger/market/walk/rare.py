@@ -219,16 +219,24 @@ _DRAWS: dict[str, Draw] = {
     ],
     "due work reorganise": _kinds(reorganisations.AnnounceReorganisation),
     "reason register_closed": _closed_register,
-    **dict.fromkeys(("due work offering", "reason bad_offering"), _kinds(offerings.OpenOffering)),
+    "due work offering": _kinds(offerings.OpenOffering),
+    "reason bad_offering": lambda room: [replace(offering_draws.opening(room, None)[1], price=0)],
+    "reason not_subscribed": lambda room: [
+        *(made := offering_draws.opening(room, None)[:2]),
+        offerings.WithdrawSubscription(ALICE, made[1].id),
+    ],
     **dict.fromkeys(
-        ("due work campaign", "reason bad_milestone", "reason related_party", "reason not_subscribed"),
+        ("due work campaign", "reason bad_milestone", "reason related_party"),
         _kinds(offerings.VoteInCampaign, offerings.ReportMilestone),
     ),
     "reason unknown_offering": lambda room: [offerings.Subscribe(ALICE, bytes(32), 1)],
     "reason offering_closed": lambda room: [*(made := room.drawn(offerings.CancelOffering)), made[-1]],
     "reason bad_subscription": _kinds(offerings.Subscribe),
     "reason offering_full": _full_offering,
-    "reason subscription_binding": _kinds(offerings.WithdrawSubscription),
+    "reason subscription_binding": lambda room: [
+        *(made := offering_draws.opening(room, None, 1_500)),
+        offerings.WithdrawSubscription(ALICE, made[1].id),
+    ],
     "reason wrong_secret": _kinds(offerings.RevealSecret),
     "reason bad_election": lambda room: [made := _tender(room), reorganisations.Elect(ALICE, made.id, BOND, 1)],
     **dict.fromkeys(
