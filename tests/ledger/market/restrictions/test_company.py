@@ -35,14 +35,13 @@ def test_an_offering_delivers_and_its_unsold_shares_stay_issuable():
     assert (shares(world), restriction_of(world.books, SHARE).delivered) == ((600, 300, 140, 0, 60), 40)
 
 
-def test_a_drag_that_an_open_offering_stops_returns_the_money():
+def test_an_open_offering_does_not_block_a_drag():
     world = restricted()
     raising.opened(world, raising.offering(world))
     bid = send(world, drag(world)).id
     send(world, ConsentToDrag(ALICE, bid))
     world.pass_days(2)
-    assert (shares(world), gains(world)) == ((600, 300, 100, 0, 100), (0,) * 5)
-    world.do(Issue(SHARE, ALICE, 1), "issuer")
+    assert (shares(world), gains(world)) == ((0, 0, 0, 1_100, 0), (6_000, 3_000, 1_000, -11_000, 1_000))
 
 
 def test_certificates_follow_a_sale_and_vested_options_join_a_drag():
