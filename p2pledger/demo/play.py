@@ -13,7 +13,8 @@ from __future__ import annotations
 import hashlib
 import re
 import time
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from contextlib import asynccontextmanager
 from dataclasses import MISSING, asdict, dataclass, field, fields
 from datetime import timedelta
 from pathlib import Path
@@ -30,6 +31,7 @@ from p2pledger.cluster.keyfiles import development_keypair
 from p2pledger.cluster.local import Cluster
 from p2pledger.cluster.proofs import fetch_holding_proof
 from p2pledger.cluster.remote import decimals_of
+from p2pledger.demo.company_looks import COMPANY_LOOKS
 from p2pledger.demo.explorer import explored
 from p2pledger.demo.live import View
 from p2pledger.demo.recount import recount
@@ -46,7 +48,7 @@ from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason, rule_named, 
 from p2pledger.primitives.schema.forms import Blob, Field, ListOf, Operation, Salt, Text, operation_name
 from p2pledger.primitives.text.amounts import amount_text, units_of, units_or_amount
 
-__all__ = ["PlayReport", "StepReport", "operation_fields", "play"]
+__all__ = ["PlayReport", "StepReport", "operation_fields", "play", "played"]
 
 _PATIENCE_S: Final = 30.0
 """Longest wait for the outcome of a step."""
@@ -71,6 +73,8 @@ class StepReport:
     rule: str
     sentence: str
     took_ms: float
+    height: int = 0
+    """Of the last transaction or clock change up to this step."""
 
     @property
     def line(self) -> str:
@@ -114,6 +118,7 @@ class PlayReport:
                     "ok": step.ok,
                     "rule": step.rule,
                     "took_ms": round(step.took_ms, 1),
+                    "height": step.height,
                 }
                 for step in self.steps
             ],
@@ -146,6 +151,15 @@ def _may_be_absent(item: Field) -> bool:
 
 async def play(scenario: Scenario, view: View, *, directory: Path | None = None, explorer: bool = False) -> PlayReport:
     """Runs a scenario from a fresh genesis to its report."""
+    async with played(scenario, view, directory=directory, explorer=explorer) as report:
+        return report
+
+
+@asynccontextmanager
+async def played(
+    scenario: Scenario, view: View, *, directory: Path | None = None, explorer: bool = False
+) -> AsyncIterator[PlayReport]:
+    """Like ``play``, but the cluster and its explorer keep running inside the block."""
     began_s = time.monotonic()
     view.say(f"{scenario.title}: {len(scenario.steps)} steps, seed {scenario.seed}")
     view.say(f"starting {scenario.validators} validators")
@@ -161,7 +175,7 @@ async def play(scenario: Scenario, view: View, *, directory: Path | None = None,
         ) as cluster,
         explored(cluster, view, is_wanted=explorer),
     ):
-        return await _Player(scenario, cluster, view).run(began_s)
+        yield await _Player(scenario, cluster, view).run(began_s)
 
 
 @dataclass
@@ -229,7 +243,7 @@ class _Player:
             told = (_expected_of(step.does), f"not possible: {error.what}", 0, False, "", error.hint)
         expected, outcome, code, ok, rule, sentence = told
         took_ms = (time.monotonic() - begun) * 1_000
-        return StepReport(step.number, step.title, step.chapter, expected, outcome, code, ok, rule, sentence, took_ms)
+        return StepReport(step.number, step.title, step.chapter, expected, outcome, code, ok, rule, sentence, took_ms, self.height)
 
     async def _client(self, member: str) -> Client:
         """Return a member's session; members are spread over the nodes. For an unnamed or non-genesis party, return an
@@ -341,9 +355,10 @@ class _Player:
         return time.time_ns() // 1_000_000 + self.ahead_ms
 
     async def _advance(self, advance: Advance) -> tuple[str, str, int, bool, str, str]:
-        """Sets the clocks of all nodes ahead."""
+        """Sets the clocks of all nodes ahead, and waits for the scheduled tasks that fall due."""
         self.ahead_ms += advance.by_ms
-        self.cluster.advance(timedelta(milliseconds=advance.by_ms))
+        await self.cluster.fast_forward(timedelta(milliseconds=advance.by_ms))
+        self.height = max(self.height, (await (await self._client("")).status()).final_height)
         return _ADVANCED, _ADVANCED, 0, True, "", ""
 
     # --- looks --------------------------------------------------------------------------------------------------------
@@ -355,13 +370,14 @@ class _Player:
         until = trio.current_time() + look.within_s
         while True:
             found = await self._seen(look.what, of)
+            is_last = trio.current_time() >= until  # Until then a name may appear, such as that of a new holder.
             for name in wanted:
-                if name not in found and "refused" not in found and "refused" not in wanted:
+                if name not in found and "refused" not in found and "refused" not in wanted and is_last:
                     raise InvalidInput(
                         f"{look.what} shows no {name!r}", hint=suggestion(name, list(found)), code="unknown_name"
                     )
             ok = all(_alike(found.get(name, ""), text) for name, text in wanted.items())
-            if ok or trio.current_time() >= until:
+            if ok or is_last:
                 break
             await trio.sleep(_LOOK_AGAIN_S)
         shown = {name: found.get(name, "") for name in (wanted if ok or "refused" not in found else found)}
@@ -375,6 +391,9 @@ class _Player:
                 break
             await trio.sleep(_LOOK_AGAIN_S)
         try:
+            if what in COMPANY_LOOKS:
+                [(name, text)] = of.items()
+                return await COMPANY_LOOKS[what](client, self._account(text) if name == "company" else _identifier(text))
             return await _LOOKS[what](self, client, of)
         except RequestFailed as error:
             return {"refused": error.code}

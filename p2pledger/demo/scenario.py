@@ -34,8 +34,8 @@ A scenario is a TOML file. People of the market write and read it; nothing in it
 A step of several operations, all or nothing, has ``operations = [{ operation = "...", fields = {...} }, ...]`` instead.
 ``rule = "..."`` beside ``expect`` wants these words in the name of the rule that refuses. ``save = "bond_sale"`` keeps
 the identifier of the object that the (first) operation makes; ``within_s`` lets a look wait until it shows what is
-expected; ``measure = "..."`` keeps the time from sending until final under a name. All advances together make at most a
-day.
+expected; ``measure = "..."`` keeps the time from sending until final under a name. All advances together make at most
+ten years.
 
 Texts may hold expressions in braces:
 
@@ -92,6 +92,7 @@ OK: Final = "ok"
 _UNITS_MS: Final = {"ms": 1, "s": 1_000, "min": 60_000, "h": 3_600_000, "d": 86_400_000}
 _MOST_BROKERS: Final = 1_000
 _MOST_STEPS: Final = 10_000
+_MAX_ADVANCE_MS: Final = 3_653 * _UNITS_MS["d"]
 LOOKS: Final[Mapping[str, tuple[str, ...]]] = {
     "holding": ("account", "asset"),
     "instruction": ("instruction",),
@@ -104,6 +105,12 @@ LOOKS: Final[Mapping[str, tuple[str, ...]]] = {
     "proof": ("account", "asset", "amount"),
     "book": ("book",),
     "trading_order": ("order",),
+    "offering": ("offering",),
+    "campaign": ("campaign",),
+    "sale": ("sale",),
+    "vote": ("vote",),
+    "reorganisation": ("action",),
+    "cap_table": ("company",),
 }
 """Names that each kind of look needs (``of``); asset and amount of a permission may be left out."""
 _MAY_LACK: Final = {("permission", "asset"), ("permission", "amount")}
@@ -373,8 +380,8 @@ class _Reader:
             self.wrong(f"{text!r} is not a duration", f"A number with {', '.join(_UNITS_MS)}, such as 8h")
         by_ms = int(counted[1]) * _UNITS_MS[counted[2]]
         self.advanced_ms += by_ms
-        if self.advanced_ms > _UNITS_MS["d"]:
-            self.wrong("the clock advances add up to more than a day")
+        if self.advanced_ms > _MAX_ADVANCE_MS:
+            self.wrong("the clock advances add up to more than ten years")
         return Advance(by_ms)
 
     def act(self, table: Mapping[str, Any]) -> Act:

@@ -116,7 +116,7 @@ def test_a_scenario_is_read_step_by_step(tmp_path: Path) -> None:
         ('amount = "6"', 'amount = "{alcie}"', "unknown_name", "Did you mean alice?"),
         ('amount = "6"', 'amount = "{now+5x}"', "bad_expression", "now+5s"),
         ('advance = "1min"', 'advance = "soon"', "bad_scenario", "8h"),
-        ('advance = "1min"', 'advance = "25h"', "bad_scenario", ""),
+        ('advance = "1min"', 'advance = "3654d"', "bad_scenario", ""),
         ('advance = "1min"', 'advance = "1min"\nby = "CSDC"', "unknown_key", ""),
         ("validators = 1", 'validators = "one"', "bad_scenario", ""),
         ("validators = 1", "validators = 99", "bad_validators", ""),

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from pathlib import Path
-from typing import Annotated, TypeVar
+from typing import TYPE_CHECKING, Annotated, TypeVar
 
 import typer
 
@@ -13,6 +13,10 @@ from p2pledger.cli.output import command, say
 from p2pledger.cli.shared.overrides import SetOption, read_overrides
 
 __all__ = ["demo"]
+
+if TYPE_CHECKING:
+    from p2pledger.demo.live import View
+    from p2pledger.demo.play import PlayReport
 
 _T = TypeVar("_T")
 
@@ -64,7 +68,7 @@ def demo(
         ),
     ] = None,
     stay: Annotated[
-        bool, typer.Option("--stay", help="After multi_venue_equity, keep its cluster and explorer until Ctrl-C.")
+        bool, typer.Option("--stay", help="After a scenario, keep its cluster and explorer until Ctrl-C.")
     ] = False,
     set_options: SetOption = None,
 ) -> None:
@@ -77,6 +81,7 @@ def demo(
               p2pledger demo --kill
               p2pledger demo --scenario joint_bond_ledger
               p2pledger demo --scenario exchange_day
+              p2pledger demo --scenario crowdfunded_company --stay
               p2pledger demo --scenario multi_venue_equity --stay
               p2pledger demo --seconds 20 --rate 500 --json
               p2pledger demo --rate 1000 --set block_interval_ms=40
@@ -91,15 +96,15 @@ def demo(
         require_installed()
     elif explorer is None:
         explorer = is_installed() and not as_json
-    if stay and scenario != venues.NAME:
-        raise InvalidInput(f"--stay goes only with --scenario {venues.NAME}", code="usage")
+    if stay and not scenario:
+        raise InvalidInput("--stay goes only with --scenario", code="usage")
     if scenario:
         if kill or partition or trades or limit or engine or profile or set_options:
             raise InvalidInput("a scenario defines its own run: only --directory and --json go with it", code="usage")
         if scenario == venues.NAME:
             _play_venues(validators, seed, directory, as_json=as_json, explorer=explorer, stay=stay)
         else:
-            _play(scenario, directory, as_json=as_json, explorer=explorer)
+            _play(scenario, directory, as_json=as_json, explorer=explorer, stay=stay)
         return
 
     import json
@@ -163,19 +168,36 @@ def _run(work: Callable[[], Awaitable[_T]]) -> _T:
     return reports[0]
 
 
-def _play(name: str, directory: Path | None, *, as_json: bool, explorer: bool) -> None:
-    """Plays a scenario, and sets what custody transfer at T+1 takes beside what it measured."""
-    import json
+def _play(name: str, directory: Path | None, *, as_json: bool, explorer: bool, stay: bool) -> None:
     import sys
 
-    from p2pledger.cli.output import counted
+    import trio
+
     from p2pledger.demo.live import PlainView
-    from p2pledger.demo.play import operation_fields, play
+    from p2pledger.demo.play import operation_fields, played
     from p2pledger.demo.scenario import find_scenario, read_scenario
 
     scenario = read_scenario(find_scenario(name), operation_fields())
     view = PlainView(sys.stderr if as_json else sys.stdout)
-    report = _run(lambda: play(scenario, view, directory=directory, explorer=explorer))
+
+    async def play() -> bool:
+        async with played(scenario, view, directory=directory, explorer=explorer) as report:
+            _report(report, view, as_json=as_json)
+            if stay:
+                view.say("The cluster runs until Ctrl-C.")
+                await trio.sleep_forever()
+            return report.passed
+
+    if not _run(play):
+        raise SystemExit(1)
+
+
+def _report(report: PlayReport, view: View, *, as_json: bool) -> None:
+    """Print a scenario's verdict, and what custody transfer at T+1 takes beside what it measured."""
+    import json
+
+    from p2pledger.cli.output import counted
+
     before_s = _world_before_s() if report.measured_ms else 0.0
     for what, took_ms in report.measured_ms.items():
         view.say(f"{what.replace('_', ' ')}: final after {took_ms:.0f} ms")
@@ -192,8 +214,6 @@ def _play(name: str, directory: Path | None, *, as_json: bool, explorer: bool) -
     view.say(f"VERDICT: {'GREEN' if report.passed else 'RED'}")
     if as_json:
         print(json.dumps({**report.values(), "world_before_s": before_s}), flush=True)
-    if not report.passed:
-        raise SystemExit(1)
 
 
 def _play_venues(
