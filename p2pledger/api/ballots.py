@@ -14,7 +14,7 @@ from p2pledger.primitives.names import asset_id, asset_text
 if TYPE_CHECKING:
     from p2pledger.api.queries import Questions, Viewed
     from p2pledger.primitives.notation.values import Names
-    from p2pledger.primitives.responses.ballots import BallotLine, Ballots, ChoiceLine, VoteLine, Votes
+    from p2pledger.primitives.responses.ballots import BallotLine, Ballots, ChoiceLine, HoldersVote, Votes
 
 _Page = TypeVar("_Page", "Ballots", "Votes")
 
@@ -78,7 +78,7 @@ async def _all_pages(ask: Callable[[bytes], Awaitable[Viewed[_Page]]]) -> Viewed
     return replace(page, statement=replace(page.statement, lines=tuple(lines)))
 
 
-async def vote_named(client: Questions, vote: str | bytes) -> Viewed[VoteLine]:
+async def vote_named(client: Questions, vote: str | bytes) -> Viewed[HoldersVote]:
     """Return the vote with this identifier or unique prefix."""
     return await client.vote(await identifier_named(client, "vote", vote))
 
@@ -106,7 +106,7 @@ def _by_choice(choices: Iterable[ChoiceLine], decimals: int) -> dict[str, Decima
     return {each.choice: _decimal(each.amount, decimals) for each in choices}
 
 
-def vote_of(line: VoteLine) -> Vote:
+def vote_of(line: HoldersVote) -> Vote:
     """Return a vote with decimal amounts."""
     classes = tuple(
         ClassCount(

@@ -17,7 +17,7 @@ from p2pledger.primitives.chain.capacity import Capacity
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.codec import Fields, Value
 from p2pledger.primitives.errors import PeerFault
-from p2pledger.primitives.responses.ballots import Ballots, VoteLine, Votes
+from p2pledger.primitives.responses.ballots import Ballots, HoldersVote, Votes
 from p2pledger.primitives.responses.board import Postings
 from p2pledger.primitives.responses.credit import MOST_CHECKS, ChecksAnswer, Limits
 from p2pledger.primitives.responses.evidence import EvidenceList
@@ -569,9 +569,9 @@ class Questions(Failover):
         return await self.view(Draw, "draw", offering, after)
 
     @checked
-    async def vote(self, vote: Reference) -> Viewed[VoteLine]:
+    async def vote(self, vote: Reference) -> Viewed[HoldersVote]:
         """A holders' vote with its terms, its count and its result."""
-        return await self.view(VoteLine, "vote", vote)
+        return await self.view(HoldersVote, "vote", vote)
 
     @checked
     async def votes(self, asset: AssetName, *, after: bytes = b"") -> Viewed[Votes]:

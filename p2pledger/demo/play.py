@@ -243,7 +243,9 @@ class _Player:
             told = (_expected_of(step.does), f"not possible: {error.what}", 0, False, "", error.hint)
         expected, outcome, code, ok, rule, sentence = told
         took_ms = (time.monotonic() - begun) * 1_000
-        return StepReport(step.number, step.title, step.chapter, expected, outcome, code, ok, rule, sentence, took_ms, self.height)
+        return StepReport(
+            step.number, step.title, step.chapter, expected, outcome, code, ok, rule, sentence, took_ms, self.height
+        )
 
     async def _client(self, member: str) -> Client:
         """Return a member's session; members are spread over the nodes. For an unnamed or non-genesis party, return an
@@ -393,7 +395,9 @@ class _Player:
         try:
             if what in COMPANY_LOOKS:
                 [(name, text)] = of.items()
-                return await COMPANY_LOOKS[what](client, self._account(text) if name == "company" else _identifier(text))
+                return await COMPANY_LOOKS[what](
+                    client, self._account(text) if name == "company" else _identifier(text)
+                )
             return await _LOOKS[what](self, client, of)
         except RequestFailed as error:
             return {"refused": error.code}

@@ -7,6 +7,8 @@ import pytest
 
 from p2pledger.primitives.names import account_opened
 from p2pledger.sync import Cluster
+from p2pledger.web.app import RESOURCES
+from p2pledger.web.openapi import described
 from tests.web.conftest import CND, CNY, Web, keypair
 from tests.web.market import FUND
 
@@ -83,3 +85,8 @@ def test_a_long_chinese_name_registers_and_is_found_by_its_part(cluster: Cluster
     [found] = web.get(f"search?text={quote('华泰柏瑞')}")["lines"]
     assert (found["kind"], found["id"], found["title"]) == ("party", account, FUND)
     assert web.get(f"parties/{quote(FUND)}")["account"] == account
+
+
+def test_the_interface_can_be_described() -> None:
+    """Two response classes of one name would keep the explorer from starting."""
+    assert "/api/v1/views/votes" in described(RESOURCES)["paths"]

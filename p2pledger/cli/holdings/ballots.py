@@ -14,7 +14,7 @@ from p2pledger.cli.trading.book_sending import sends
 from p2pledger.primitives.errors import InvalidInput
 
 if TYPE_CHECKING:
-    from p2pledger.primitives.responses.ballots import BallotLine, VoteLine
+    from p2pledger.primitives.responses.ballots import BallotLine, HoldersVote
 
 _VoteArgument = Annotated[str, typer.Argument(metavar="VOTE", help="The vote's identifier, or a unique prefix of it.")]
 
@@ -76,7 +76,7 @@ def votes(
     say(f"{counted(len(answer.statement.lines), 'vote')} at height {answer.height}")
 
 
-def _result_text(line: VoteLine) -> str:
+def _result_text(line: HoldersVote) -> str:
     if line.result not in ("elected", "seats_vacant"):
         return line.result.replace("_", " ")
     text = f"elected {', '.join(line.elected) or 'nobody'}"

@@ -31,7 +31,7 @@ class ClassLine:
 
 
 @dataclass(frozen=True, slots=True)
-class VoteLine:
+class HoldersVote:
     """A vote with its terms and its count. ``status`` is called, recording, open, closed, withdrawn or void.
 
     ``result`` is empty until it has closed, and then passed, rejected, no_quorum, elected or seats_vacant. ``tied``
@@ -64,7 +64,7 @@ class VoteLine:
 class Votes:
     """A page of votes. ``next`` starts the next page, and is empty after the last one."""
 
-    lines: tuple[VoteLine, ...]
+    lines: tuple[HoldersVote, ...]
     next: bytes
 
 

@@ -23,7 +23,7 @@ from p2pledger.primitives.market.orders import Order, Power
 from p2pledger.primitives.market.parties import AccountKind, Allocate, RegisterAccount, Tier
 from p2pledger.primitives.market.repos import RepoKind
 from p2pledger.primitives.names import AssetKind, asset_id
-from p2pledger.primitives.responses.ballots import Ballots, VoteLine, Votes
+from p2pledger.primitives.responses.ballots import Ballots, HoldersVote, Votes
 from p2pledger.primitives.responses.identifiers import Identifiers
 from p2pledger.primitives.responses.views import Actions, Income, Tasks, unpack
 from tests.ledger.market import reorganising, test_repos
@@ -85,7 +85,7 @@ def ask(world, reader, kind, view, *arguments):
 
 
 def shown(world, terms, reader="dave"):
-    return ask(world, reader, VoteLine, "vote", terms.id)
+    return ask(world, reader, HoldersVote, "vote", terms.id)
 
 
 def tally(world, terms):

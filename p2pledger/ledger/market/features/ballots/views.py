@@ -38,7 +38,7 @@ from p2pledger.ledger.market.reading.readers import NODES
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.names import asset_text
-from p2pledger.primitives.responses.ballots import BallotLine, Ballots, ChoiceLine, ClassLine, VoteLine, Votes
+from p2pledger.primitives.responses.ballots import BallotLine, Ballots, ChoiceLine, ClassLine, HoldersVote, Votes
 from p2pledger.primitives.responses.views import TaskLine
 from p2pledger.primitives.text.amounts import amount_text
 
@@ -66,7 +66,7 @@ def _status(read: Reading, row: VoteRow) -> str:
     return row.status.name.lower()
 
 
-def vote(read: Reading, fields: Fields) -> VoteLine:
+def vote(read: Reading, fields: Fields) -> HoldersVote:
     """A holders' vote with its terms, its count and its result."""
     return _vote_line(read, _vote_named(read, fields))
 
@@ -83,7 +83,7 @@ def votes(read: Reading, fields: Fields) -> Votes:
     return Votes(lines, page[-2] if len(page) > VOTES_PAGE else b"")
 
 
-def _vote_line(read: Reading, row: VoteRow) -> VoteLine:
+def _vote_line(read: Reading, row: VoteRow) -> HoldersVote:
     terms, status, tallies = row.terms, _status(read, row), tallies_of(read.books, row.terms.id)
     # Each change of a running count would give a ballot away.
     shows_count = status != "open" or all(read.scope.may_read_asset(one) for each in tallies for one in each.assets)
@@ -103,7 +103,7 @@ def _vote_line(read: Reading, row: VoteRow) -> VoteLine:
                 tuple(map(ChoiceLine, terms.choices, tally.votes)) if shows_count else (),
             )
         )
-    return VoteLine(
+    return HoldersVote(
         terms.id,
         terms.by,
         terms.question,
