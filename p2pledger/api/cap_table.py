@@ -102,4 +102,6 @@ async def chain_of(source: Viewer, company: bytes, label: str) -> Viewed[Chain]:
                     found[other] = depth + step, neighbour.statement
                     queue.append(found[other])
     ordered = sorted(found.values(), key=lambda each: (each[1].day, each[0]))
-    return Viewed(answer.height, answer.state_root, Chain(tuple(line for _, line in ordered), tuple(unread)))
+    return Viewed(
+        answer.height, answer.state_root, Chain(tuple(line for _, line in ordered), tuple(unread)), answer.time_ms
+    )

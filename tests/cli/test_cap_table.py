@@ -1,4 +1,4 @@
-"""A company on a real cluster: import, commands, retired history from the index, export, and a closed network."""
+"""A company on a real cluster: import, commands, retired history from the index, export, and drafts."""
 
 import csv
 from datetime import timedelta
@@ -83,5 +83,12 @@ def test_a_company_from_import_to_export(p2pledger, tmp_path):
         with pytest.raises(InvalidInput, match="whose key is not here"):
             ocf.import_package_sync(tmp_path / "export.zip", cluster.directory, company="Copy", money=[CASH])
         investor = f"{ledger.names().accounts['Investor Three'].hex()}=Investor Three"
-        run("import", tmp_path / "export.zip", "--company", "Copy", "--party", investor, *money)
+        copy = "import", tmp_path / "export.zip", "--company", "Copy", "--party", investor, "--register", "CSDC", *money
+        keeper = (cluster.directory / "keys/CSDC.json").rename(tmp_path / "CSDC.json")
+        waiting = run(*copy, "--json").values
+        assert (waiting["is_complete"], [*waiting["drafts"].values()]) == (False, [["CSDC"]] * 2)
+        keeper.rename(cluster.directory / "keys/CSDC.json")
+        for draft in waiting["drafts"]:
+            assert p2pledger("draft", "sign", draft, "CSDC", "--directory", cluster.directory).code == 0
+        run(*copy)
         assert rows("show", "Copy") == table

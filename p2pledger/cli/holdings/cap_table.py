@@ -56,14 +56,20 @@ def _read(
     kind, day = read_moment(at) if at else ("", 0)
 
     async def work(client: Client, account: bytes) -> _T:
+        unreadable: RequestFailed | None = None
         if kind == "day":
             try:
                 return await ask(await replayed(client, account, day), account)
             except RequestFailed as error:
                 if error.code not in ("not_entitled", "pruned"):
                     raise
+                unreadable = error
         async with asked_at(client, at) as asked:
-            return await ask(asked, account)
+            try:
+                return await ask(asked, account)
+            except RequestFailed as error:
+                # Only the journal has the days before an import.
+                raise unreadable if unreadable and error.code == "unknown_company" else error from None
 
     return _with_client(directory, node, reader, company, work)
 
