@@ -104,3 +104,11 @@ def test_a_split_that_would_overflow_a_grant_lapses():
     world = company()
     world.do([SetShareClass(SHARE, "Common", "CS"), replace(GRANT, quantity=2**63)], "issuer")
     assert carry_out(world, announce(world, MANDATORY["split"])).lapsed == "overflow"
+
+
+def test_a_partial_call_leaves_options_alone():
+    world = with_options()
+    terms = announce(world, MANDATORY["partial_call"])
+    world.do(replace(GRANT, grant="EC-2"), "issuer")
+    assert carry_out(world, terms).lapsed == ""
+    assert table(world).classes[0].options == "940"

@@ -22,6 +22,7 @@ from p2pledger.ledger.market.conditions.certificates import (
     require_class,
 )
 from p2pledger.ledger.market.conditions.corporate_actions import ActionRow, ActionStatus, require_action
+from p2pledger.ledger.market.conditions.instruments import circulating
 from p2pledger.ledger.market.conditions.reorganisations import Change
 from p2pledger.ledger.market.conditions.retired import missing, require_not_retired
 from p2pledger.ledger.market.features.cap_table.classes import PoolRow, journal_for, pool_key, require_pool_covers
@@ -158,8 +159,9 @@ def pending_mergers(books: Books, asset: bytes) -> Iterator[tuple[Reorganisation
     """Yield the announced reorganisations that will leave none of an asset."""
     for identifier in involved_in(books, asset):
         row = books.row(Reorganisation, Reorganisation.key(identifier))
-        if row and row.terms.asset == asset and row.terms.is_mandatory and not Change(books, row.terms, 1).kept:
-            if (action := require_action(books, identifier)).status is ActionStatus.ANNOUNCED:
+        if row and row.terms.asset == asset and row.terms.is_mandatory:
+            action, change = require_action(books, identifier), Change(books, row.terms, circulating(books, asset))
+            if action.status is ActionStatus.ANNOUNCED and not change.kept:
                 yield row, action
 
 
