@@ -83,7 +83,7 @@ class Options:
             recorder.holder(item),
             self._units(item),
             price,
-            recorder.identities.money(currency) if price else b"",
+            recorder.identities.money(currency) if price or currency != NO_CURRENCY else b"",
             recorder.pool(plan).terms.name if plan else "",
             kind,
             item.day("expiration_date") % LAST_DAY if item.has("expiration_date") else 0,  # 9999-12-31 is never.
