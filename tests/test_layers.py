@@ -12,9 +12,9 @@ TYPE_CHECKING count too, since they are dependencies as well.
     venues                 (venues from a file, and their conformance tests)
     load                   (load generation for bench and demo)
     fix                    (the FIX session layer and gateway)
+    web                    (the explorer and the HTTP API)
     ocf                    (cap tables in the Open Cap Table Format, and at past dates)
     importing              (a market from CSV files or workbooks)
-    web                    (the explorer and the HTTP API)
     data                   (the index as tables: export, SQL, audit rules)
     reports   iso20022     (reports and audit trails from a node's files; messages and their exceptions queue)
     cluster
@@ -88,7 +88,7 @@ MAP["importing"] = frozenset({"primitives", "ledger", "api", "cluster"})
 MAP["ocf"] = frozenset({"primitives", "ledger", "storage.files", "api", "cluster", "importing"})
 MAP["fix"] = frozenset({"primitives", "ledger", "storage", "signers", "api", "cluster"})
 MAP["venues"] = frozenset({"primitives", "ledger", "storage", "api", "cluster", "importing", "fix"})
-MAP["web"] |= {"reports", "iso20022"}
+MAP["web"] |= {"reports", "iso20022", "ocf"}
 MAP["load"] |= {"fix"}
 MAP["verification"] = MAP["cluster"] | {"cluster", "data"}
 # On top of everything; the command line also starts measurements, demonstrations and simulations.

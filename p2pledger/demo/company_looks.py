@@ -13,8 +13,6 @@ from p2pledger.api.client import Client
 from p2pledger.primitives.responses.offerings import Campaign, OfferingLine
 from p2pledger.primitives.text.amounts import amount_text
 
-__all__ = ["COMPANY_LOOKS"]
-
 
 def _texts(record: Any) -> dict[str, str]:
     return {name: value for name, value in asdict(record).items() if isinstance(value, str)}

@@ -52,7 +52,9 @@ def test_every_resource_answers_within_its_schema(market: Cluster, explorer: Web
             continue
         known["id"] = objects["draft" if "drafts" in path else "transaction"]
         needed = [one for one in methods["get"]["parameters"] if one.get("required")]
-        if ("/views/" in path or "/records/" in path) and any(one["name"] not in known for one in needed):
+        if ("/views/" in path or "/records/" in path or "/companies/" in path) and any(
+            one["name"] not in known for one in needed
+        ):
             continue  # about something that this market does not have, such as a netting cycle
         inside, query = (
             {one["name"]: known[one["name"]] for one in needed if one["in"] == at} for at in ("path", "query")

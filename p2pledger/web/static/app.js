@@ -26,6 +26,12 @@ const PAGES = {
   transaction: "transaction",
   instrument: "instrument",
   instruments: "instrument",
+  company: "company",
+  decisions: "decisions",
+  offering: "offering",
+  reorganisation: "shareholders",
+  sale: "shareholders",
+  vote: "shareholders",
   contract: "contract",
   record: "record",
   contracts: "contract",
@@ -55,7 +61,10 @@ const MENU = {
   network: ["network", "blocks", "proofs"],
 };
 /** Page -> the list that it belongs to, where that is not its plural. */
-const LISTS = { attention: "overview", statement: "members", trading_order: "books", transaction: "blocks" };
+const LISTS = {
+  attention: "overview", decisions: "members", statement: "members", trading_order: "books", transaction: "blocks",
+  company: "instruments", offering: "instruments", reorganisation: "instruments", sale: "instruments", vote: "instruments",
+};
 
 const main = h("main", { id: "main" });
 let leave = new AbortController();

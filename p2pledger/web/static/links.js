@@ -41,6 +41,7 @@ const PAGES = {
   book: "book", fill: "book", trading_order: "trading_order",
   contract: "contract", controller: "member", instruction: "instruction", instrument: "instrument", market: "clearing", order: "order",
   proposal: "proposal", repo: "repo", "repo margin": "repo", transaction: "transaction", validator: "network",
+  campaign: "offering", offering: "offering",
 };
 
 /** A link to an object, or its label alone if it has no page. */

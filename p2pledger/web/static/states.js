@@ -23,4 +23,14 @@ const ORDER_STATES = { standing: "warn", executed: "good", lifted: "plain", expi
 
 export const orderState = (status) => mark(ORDER_STATES[status] ?? "wait", said("order", status));
 
+const STAGES = {
+  good: ["agreed", "allotted", "approved", "completed", "done", "elected", "funded", "passed", "released"],
+  bad: ["failed", "forfeited", "lapsed", "no_quorum", "rejected", "stopped", "void"],
+  warn: ["seats_vacant"],
+  plain: ["cancelled", "expired", "withdrawn"],
+};
+
+/** The status of an offering, a milestone, a sale, a holders' vote or a reorganisation. */
+export const stage = (status) => mark(Object.keys(STAGES).find((kind) => STAGES[kind].includes(status)) ?? "wait", said("stage", status));
+
 export const outcome = (code) => (code === "ok" ? mark("good", t("outcome.ok")) : mark("bad", said("reason", code)));

@@ -5,10 +5,12 @@ import { get, part } from "../api.js";
 import { h } from "../dom.js";
 import { account, asset, link, sentence, text } from "../links.js";
 import { address } from "../address.js";
-import { block, empty, figures, heading, mark, pages, record, section, table } from "../parts.js";
+import { block, empty, failure, figures, heading, mark, pages, record, section, table } from "../parts.js";
 import { shares } from "../plots.js";
 import { orderState } from "../states.js";
-import { amount, number, said, t, time } from "../words.js";
+import { amount, number, percent, said, t, time } from "../words.js";
+import { offeringTable } from "./offering.js";
+import { reorganisationLink, restrictionTerms, saleTable, voteTable } from "./shareholders.js";
 
 export default async function ({ page, id }) {
   return page === "instruments" || !id ? all() : one(id);
@@ -41,7 +43,8 @@ const instrumentState = (status) => mark(status === "active" ? "good" : "warn", 
 
 async function one(name) {
   const { instrument, description, at } = await get(`instruments/${part(name)}`);
-  const [largest, holders, actions, orders] = await Promise.all([
+  const [{ company, blocks }, largest, holders, actions, orders] = await Promise.all([
+    instrument.kind === "security" ? services(name) : {},
     section(t("concentration"), () => get(`instruments/${part(name)}/concentration`), concentration),
     section(t("instrument.register"), () => pages(`instruments/${part(name)}/holders`, { limit: 50 }), register, { wide: true }),
     section(t("instrument.actions"), () => get("views/actions", { asset: name }), actionTable, { wide: true }),
@@ -52,7 +55,7 @@ async function one(name) {
     title: `${instrument.asset} ${instrument.name}`,
     body: [
       heading(instrument.asset, text(instrument.name), instrumentState(instrument.status), h("small", {}, t("as_of"), " ", time(at.time)),
-        instrument.kind === "security" && h("div", { class: "choices" }, link(address("trades", instrument.asset), t("menu.trades")), link(address("books", instrument.asset), t("menu.books")))),
+        instrument.kind === "security" && h("div", { class: "choices" }, company && link(address("company", company), t("cap")), link(address("trades", instrument.asset), t("menu.trades")), link(address("books", instrument.asset), t("menu.books")))),
       figures([
         [t("outstanding"), number(instrument.outstanding)],
         [t("issued"), number(instrument.issued)],
@@ -74,14 +77,33 @@ async function one(name) {
           [t("decimals"), String(instrument.decimals)],
         ])),
         holders,
+        blocks,
         actions,
         orders),
     ],
   };
 }
 
+/** The company of a share, and a block for each of the issuer's services that the security uses. */
+async function services(name) {
+  const wide = (title, body) => block(title, body, { wide: true });
+  try {
+    const [terms, offerings, votes] = await Promise.all([get(`instruments/${part(name)}/share-terms`), pages("views/offerings", { security: name }), pages("views/votes", { asset: name })]);
+    return {
+      company: terms.company,
+      blocks: [
+        terms.restrictions && wide(t("sale.restrictions"), restrictionTerms(terms.restrictions)),
+        terms.sales.length > 0 && wide(t("sale.all"), saleTable(terms.sales)),
+        (offerings.rows.length > 0 || offerings.more) && wide(t("offering.all"), offeringTable(offerings)),
+        votes.rows.length > 0 && wide(t("vote.all"), voteTable(votes)),
+      ],
+    };
+  } catch (error) {
+    return { blocks: wide("", failure(error)) };
+  }
+}
+
 const held = (line) => Number(line.free) + Number(line.locked);
-const percent = (share) => `${(share * 100).toFixed(share < 0.1 ? 2 : 1)} %`;
 
 function concentration({ largest, holders, held: whole, herfindahl, is_whole }) {
   if (!largest.length) return empty(t("instrument.no_holders"));
@@ -107,12 +129,14 @@ const register = ({ rows, more, answer }) =>
     ],
   }) : empty(t("instrument.no_holders"));
 
+const REORGANISATIONS = new Set(["split", "stock_dividend", "spin_off", "merger", "partial_call", "tender", "conversion", "exercise"]);
+
 const actionTable = ({ lines }) =>
   lines.length ? table({
     caption: t("instrument.actions"),
     rows: lines,
     columns: [
-      { head: t("kind"), cell: (line) => said("action", line.kind), by: (line) => line.kind },
+      { head: t("kind"), cell: (line) => (REORGANISATIONS.has(line.kind) ? reorganisationLink(line) : said("action", line.kind)), by: (line) => line.kind },
       { head: t("record_day"), cell: (line) => line.record_day, by: (line) => line.record_day },
       { head: t("pays_on"), cell: (line) => time(line.pay_at, { seconds: false }), by: (line) => line.pay_at },
       { head: t("pays"), cell: (line) => !Number(line.amount) ? "" : [amount(line.amount, line.money), " ", t("per", { count: number(line.per) }), line.rate && ` × ${line.rate}`] },

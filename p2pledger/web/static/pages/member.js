@@ -60,7 +60,7 @@ async function desk(who, signal) {
     body: [
       heading([t("desk"), party.roles.length > 0 && ` · ${party.roles.map((role) => said("role", role)).join(", ")}`], text(name),
         defaults.map((line) => link(address("clearing", line.market), mark("bad", t("desk.default", { market: line.market })))),
-        h("div", { class: "choices" }, link(address("statement", who), t("statement")), link(address("proofs", "", { account: who }), t("proof.get")))),
+        h("div", { class: "choices" }, link(address("decisions", who), t("decision.all")), link(address("statement", who), t("statement")), link(address("proofs", "", { account: who }), t("proof.get")))),
       following(signal, load, day, today),
       h("div", { class: "sections" }, ahead),
     ],
@@ -92,7 +92,7 @@ function taskTable({ party, lines, time: now }) {
     caption: t("desk.tasks"),
     rows: lines,
     columns: [
-      { head: t("task"), cell: (task) => taskLink(task), by: (task) => task.what },
+      { head: t("task"), cell: (task) => taskLink(task, party), by: (task) => task.what },
       { head: t("about"), cell: (task) => sentence(task.sentence) },
       lines.some((task) => task.account !== party) && { head: t("account"), cell: (task) => account(task), by: (task) => task.account_name ?? "" },
       {
@@ -110,11 +110,18 @@ const OBJECTS = {
   add_legs: "instruction", affirm: "instruction", buy_in: "instruction", cancel: "instruction", cover: "instruction", set_hold: "instruction",
   publish_value: "contract", release_collateral: "contract", secure_contract: "contract", transfer: "contract",
   resume_book: "book", close_out_repos: "repo", cover_repo: "repo", move_repo_margin: "repo",
+  report_milestone: "offering", reveal_secret: "offering",
 };
+/** The tasks that the page of open decisions explains. */
+const DECISIONS = new Set([
+  "accept_sale", "approve_sale", "cast_ballot", "consent_to_drag", "elect", "exercise_first_refusal", "exercise_options", "tag_along",
+  "vote_in_campaign", "withdraw_subscription",
+]);
 
-function taskLink(task) {
+function taskLink(task, party) {
   const label = said("task", task.what);
   if (task.what === "cast_vote") return link(address("proposals"), label);
+  if (DECISIONS.has(task.what)) return link(address("decisions", party), label);
   // The reference of a serviced bond or a mirror is its asset.
   return task.reference.includes("@") ? reference("instrument", task.reference, label) : referenced(OBJECTS[task.what], task, label);
 }
