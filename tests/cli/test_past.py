@@ -33,6 +33,7 @@ ASKED = {
     "party investor": ("broker-1", "--as", "CCDC"),
     "account look-through": ("broker-1", BOND, "--as", "CSDC"),
     "asset action list": (BOND,),
+    "asset action show": (),  # with the identifier of the one that is made
     "party income": ("broker-1",),
     "asset action outturns": ("broker-1",),
     "market obligation list": ("broker-1",),
@@ -170,8 +171,12 @@ def test_every_command_says_at_a_height_what_it_said_then(p2pledger: Command, cl
     sale = ledger.market.offer_sale(
         by="broker-1", buyer="broker-2", asset=_PRIVATE, quantity=1, price=1, expires_ms="1d"
     )
+    tender = ledger.market.announce_reorganisation(
+        by="broker-2", kind="tender", asset=BOND, record_day=str(day), outturns=f"{CASH},101,1", units=5
+    )
     asked = {
         **ASKED,
+        "asset action show": (tender.check().made,),
         "company sale show": (sale.check().made,),
         "contract status": (deal(ledger),),
         "book order": (order,),

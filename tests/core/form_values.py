@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import random
 from collections.abc import Callable
+from dataclasses import replace
 from typing import Any
 
 from p2pledger.primitives.policies import Policy
@@ -67,10 +68,16 @@ def _items(field: ListOf, rng: random.Random) -> tuple[Any, ...]:
     items = [value(field.item, rng) for _ in range(count)]
     if isinstance(field.item, Blob) and count > 1:  # Together they have to fit a transaction.
         items = [item[: max(field.item.least, 256)] for item in items]
+    if isinstance(field.item, Record) and count > 1:
+        items = [replace(item, **_shortened(item, field.item.form)) for item in items]
     if field.ascending:
         chosen = {order(field.item.encode(item)): item for item in items}
         items = [chosen[key] for key in sorted(chosen)]
     return tuple(items)
+
+
+def _shortened(record: Any, form: Form) -> dict[str, bytes]:
+    return {each.name: getattr(record, each.name)[: max(each.least, 256)] for each in form if isinstance(each, Blob)}
 
 
 def order(encoded: Any) -> Any:

@@ -65,9 +65,9 @@ def arguments_of(name, own):
         "instruction": own, "asset": SHARE, "market": NET, "calendar": NET, "limit": 10, "all": True,
         "operation": Transfer.code, "operations": (encode(Transfer(DAVE, ALICE, SHARE, 1).values()),),
         "by": b"", "id": b"", "reference": "", "height": 3, "kind": "instruction", "digits": own.hex()[:4],
-        "security": SHARE, "symbol": "", "accounts": (DAVE,),
+        "security": SHARE, "symbol": "", "accounts": (DAVE,), "label": "CS-1",
     }  # fmt: skip
-    numbers = {"skip", "amount", "cycle", "removed", "number", "levels"}
+    numbers = {"skip", "amount", "cycle", "removed", "number", "levels", "first", "day"}
     if name == "proposals":
         return (0,)
     return tuple(

@@ -12,6 +12,7 @@ from p2pledger.contracts.terms import Terms
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.features.ballots import rows as ballots
 from p2pledger.ledger.market.features.ballots import views as ballot_views
+from p2pledger.ledger.market.features.cap_table import views as cap_table_views
 from p2pledger.ledger.market.features.drafts import views as draft_views
 from p2pledger.ledger.market.features.exchange import views as exchange_views
 from p2pledger.ledger.market.features.indexes.maintenance import update_indexes
@@ -29,12 +30,14 @@ from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction
 from p2pledger.primitives.market.board import PostIndication
+from p2pledger.primitives.market.cap_table import GrantOptions, SetShareClass
 from p2pledger.primitives.market.changes import SetParameter
 from p2pledger.primitives.market.contracts import AgreeContract
 from p2pledger.primitives.market.credit import CommitUnits, LimitKind
 from p2pledger.primitives.market.instruments import SetVenue
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import AccountKind, Allocate, RegisterAccount, Tier
+from p2pledger.primitives.market.restrictions import OfferSale, RestrictTransfers
 from p2pledger.primitives.market.trading import AdmitTrader, Side
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.responses.pages import joined
@@ -42,6 +45,7 @@ from p2pledger.primitives.responses.views import unpack
 from p2pledger.primitives.text.rates import NO_RATE
 from tests.ledger.market import test_ballots
 from tests.ledger.market.authority import by_authority
+from tests.ledger.market.cap_table.company import PREFERRED, define
 from tests.ledger.market.credit_world import grant
 from tests.ledger.market.exchange import venue
 from tests.ledger.market.governance import council
@@ -69,6 +73,8 @@ SINGLE = {
     "recovery reorganisation repo book book_terms trading_order",
     "one offering or campaign": "campaign offering",
     "one vote with its count": "vote",
+    "one grant, certificate or sale, or the terms of one share": "grant_vesting share_certificate sale restrictions",
+    "entries from a number on (cap_table/test_certificates.py)": "cap_table_journal",
     "the network's or a market's settings": "capacity fail_rules money_supply netting readers retirement rulebook",
     "at most ten matches": "contracts_named identifiers",
     "the operations in the question": "explain shortages signers",
@@ -95,6 +101,18 @@ def add_ballots(books, vote):
         cast = ballots.Ballot(b"", ALICE, ballots.Capacity.PROXY, 1, 1, 1, (1, 0, 0))
         books.put(ballots.Ballot, ballots.ballot_key(vote, voter, 0), cast)
         books.put(ballots.VotesFor, ballots.VotesFor.key(vote[:16], ALICE[:16], voter.key), ballots.VotesFor(b""))
+
+
+def add_company(world):
+    """Add a restricted class whose holders have options, and offer Alice a share. Return the views' arguments."""
+    define(world, PREFERRED)
+    world.do(SetShareClass(PREFERRED, "Series A", "PA"), "issuer")
+    for name in OTHERS:
+        world.do([Issue(PREFERRED, account(name), 1), GrantOptions(PREFERRED, name, account(name), 1)], "issuer")
+    world.do(RestrictTransfers(account("issuer"), PREFERRED, CASH), "issuer", "csdc")
+    sales = [OfferSale(account(name), salt(), ALICE, PREFERRED, 1, 10**8, world.now_ms + 86_400_000) for name in OTHERS]
+    world.do(sales, *OTHERS)
+    return {"company": account("issuer"), "label": "bob", "first": 1, "day": 0, "sale": sales[0].id}
 
 
 def park(books, number):
@@ -150,6 +168,7 @@ def market():
         )
     world.do([replace(venue.ask("alice", 1, 100), book=terms.id) for _ in OTHERS], "alice")
     offerings = with_offerings(world, *OTHERS)
+    company = add_company(world)
     write(world, lambda books: add_rare_rows(books, world.place, trades[0]))
     write(world, lambda books: add_ballots(books, vote.id))
     values = {
@@ -160,6 +179,7 @@ def market():
         "action": tender.id,
         "vote": vote.id,
         **offerings,
+        **company,
         "book": terms.id, "symbol": "", "levels": 1, "accounts": (ALICE,), "order": bytes(32),
         **dict.fromkeys(("contract", "repo", "draft"), bytes(32)), **dict.fromkeys(("skip", "amount", "removed"), 0),
     }  # fmt: skip
@@ -174,7 +194,7 @@ def ask(name, world=None, **given):
 
 
 def lines_of(page):
-    return getattr(page, "agreements", page.lines)
+    return next(getattr(page, name) for name in ("agreements", "stakes", "lines") if hasattr(page, name))
 
 
 def pages_of(name, **given):
@@ -209,6 +229,8 @@ def test_the_pages_of_a_view_are_its_whole_list(name, monkeypatch):
             monkeypatch.setattr(module, "PAGE", 2 if module is repo_views else 1)
     for module, limit in ((budget, "_PAGE_BYTES"), (draft_views, "_PAGE_BYTES"), (netting_views, "_MOST_NETS")):
         monkeypatch.setattr(module, limit, 1)
+    monkeypatch.setattr(cap_table_views, "_PAGE_WEIGHT", 1)
+    monkeypatch.setattr(cap_table_views, "_GRANTS_PAGE", 1)
     monkeypatch.setattr(exchange_views, "BOOKS_PAGE", 1)
     monkeypatch.setattr(ballot_views, "VOTES_PAGE", 1)
     monkeypatch.setattr(ballot_views, "BALLOTS_PAGE", 1)
