@@ -1562,4 +1562,55 @@ SCHEMAS: dict[int, tuple[tuple[int, int, tuple[Shape, ...]], ...]] = {
             ("bytes or nothing", 32),
         )),
     ),
+    217: (  # deploy_program
+        (5, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 16, 16),
+            ("text", 1, 64),
+            ("bytes", 1, 49152),
+            ("number", 1, 3000000),
+            ("list", 0, 8, False, ("record", ("bytes", 16, 16), ("number", 0, 18446744073709551615))),
+            ("number", 0, 262144),
+            ("bytes or nothing", 32),
+            ("bytes or nothing", 32),
+            ("text", 0, 64),
+        )),
+    ),
+    218: (  # call_program
+        (5, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+            ("bytes", 0, 16384),
+            ("number", 1, 3000000),
+            ("list", 0, 8, False, ("record", ("bytes", 16, 16), ("number", 0, 18446744073709551615))),
+        )),
+    ),
+    219: (  # publish_program_file
+        (5, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+            ("bytes", 1, 61440),
+        )),
+    ),
+    220: (  # wake_program
+        (5, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+            ("number", 1000000, 3000000),
+        )),
+    ),
+    221: (  # grow_program
+        (5, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+            ("number", 0, 262144),
+        )),
+    ),
+    222: (  # sweep_program
+        (5, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+            ("bytes", 16, 16),
+        )),
+    ),
 }

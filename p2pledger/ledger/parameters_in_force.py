@@ -16,12 +16,13 @@ from collections.abc import Iterator, Mapping
 from dataclasses import asdict, dataclass, fields
 from functools import lru_cache
 from types import MappingProxyType
-from typing import Final, cast
+from typing import Annotated, Final, cast
 
 from p2pledger import core
 from p2pledger.ledger.books import Books, Readable
 from p2pledger.ledger.chainspec import Chainspec
 from p2pledger.ledger.elections.pos import SLOTS_PER_BLOCK
+from p2pledger.ledger.gas import GAS_PER_MS, MIN_BLOCK_GAS
 from p2pledger.ledger.market.features.governance.seats import voters_of
 from p2pledger.ledger.rule import BlockContext, Refused
 from p2pledger.ledger.tables import ParameterRow, Table, parameter_key
@@ -29,7 +30,7 @@ from p2pledger.primitives.chain.parameters import MAX_RETENTION_DAYS, MOST_BLOCK
 from p2pledger.primitives.chain.versions import NEWEST_RULES, Gate
 from p2pledger.primitives.chain.work import DUE_WORK, LEAST_BLOCK_WORK
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import form_of
+from p2pledger.primitives.schema.forms import form_of, since
 
 __all__ = [
     "CHANGEABLE",
@@ -60,6 +61,8 @@ class CapacityTerms:
     latency_objective_ms: int = 0
     latency_band_ms: int = 0
     """The dead band, on either side of the objective."""
+    program_gas: Annotated[int, since(5)] = 0
+    """The gas of one block's programs; 0 = a default that follows the view timeout (``block_gas``)."""
 
 
 KEYS: Final[Mapping[str, bytes]] = MappingProxyType(
@@ -101,6 +104,7 @@ _RANGES: Final[Mapping[str, tuple[int, int]]] = MappingProxyType(
         "retention_days": (0, MAX_RETENTION_DAYS),
         "duplicate_window_days": (0, MAX_RETENTION_DAYS),
         "voted_powers": (0, 1),
+        "program_gas": (0, _LARGEST),
     }
 )
 CHANGEABLE: Final = tuple(_RANGES)
@@ -145,10 +149,22 @@ def spec_in_force(spec: Chainspec, state: Readable, rules_version: int) -> Chain
     return Chainspec(*constants, spec.faults, spec.profile, spec.restarted)
 
 
+def block_gas(spec: Chainspec, terms: CapacityTerms) -> int:
+    """Return the gas of one block, given the chainspec in force. The default stops growing at a view of one second."""
+    return terms.program_gas or max(GAS_PER_MS * min(_view_ms(spec.parameters, spec.engine), 1_000), MIN_BLOCK_GAS)
+
+
+def _view_ms(parameters: Parameters, engine: str) -> int:
+    if engine == "simplex":
+        return parameters.view_timeout_ms
+    return parameters.slot_ms * (SLOTS_PER_BLOCK if engine == "pos" else 1)
+
+
 def settings(books: Books) -> dict[str, int]:
     """Every parameter by name, with what these books have changed."""
     parameters, terms = _decoded(tuple((key, row.encode()) for key, row in books.rows(ParameterRow)))
-    return parameters.stated() | asdict(terms)
+    voted = {name: value for name, value in asdict(terms).items() if value or name != "program_gas"}
+    return parameters.stated() | voted
 
 
 @lru_cache(maxsize=_MAX_CACHED)
@@ -210,9 +226,7 @@ def _objection(name: str, value: int, place: BlockContext) -> str:
 
 def _conditions(new: Parameters, terms: CapacityTerms, spec: Chainspec) -> Iterator[tuple[tuple[str, ...], bool, str]]:
     """What must hold between parameters: whose change could break it, whether it holds, and what to say if not."""
-    batch, view_ms = new.max_batch_bytes, new.view_timeout_ms
-    if spec.engine != "simplex":
-        view_ms = new.slot_ms * (SLOTS_PER_BLOCK if spec.engine == "pos" else 1)
+    batch, view_ms = new.max_batch_bytes, _view_ms(new, spec.engine)
     most_bytes, most_due = view_ms * _BYTES_PER_MS, view_ms * 1_000 // DUE_WORK
     most_work = max(0, view_ms * 1_000 - new.due_per_block * DUE_WORK)
     yield ("block_bytes",), new.block_bytes >= batch, f"block_bytes is below one batch of {batch}"
@@ -234,12 +248,18 @@ def _conditions(new: Parameters, terms: CapacityTerms, spec: Chainspec) -> Itera
         ("elastic_max_bytes", terms.elastic_max_bytes, most_bytes, ()),
         ("due_per_block", new.due_per_block, most_due, ()),
         ("block_work", terms.block_work, most_work, ("due_per_block",)),
+        ("program_gas", terms.program_gas, max(2 * GAS_PER_MS * view_ms, MIN_BLOCK_GAS), ()),
     ):
         yield (name, "view_timeout_ms", *others), value <= most, f"{name} above {most} could outlast a view"
     yield (
         ("block_work",),
         not 0 < terms.block_work < LEAST_BLOCK_WORK,
         f"block_work below {LEAST_BLOCK_WORK} would shut out an operation",
+    )
+    yield (
+        ("program_gas",),
+        not 0 < terms.program_gas < MIN_BLOCK_GAS,
+        f"program_gas below {MIN_BLOCK_GAS} would shut out a call",
     )
     if terms.elastic:
         for name in _OF_ELASTIC:

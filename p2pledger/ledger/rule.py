@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final, Protocol, TypeVar
 from p2pledger._moved import moved_names
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.chainspec import Chainspec
+from p2pledger.ledger.gas import GasBudget
 from p2pledger.ledger.tables import Account, Asset
 from p2pledger.primitives.chain import transactions as tx
 from p2pledger.primitives.chain.activation import FIRST_RULES
@@ -72,6 +73,7 @@ class BlockContext:
     cut_off_ms: int = 0
     """The cut-off past which a backlog has delayed this settlement task; 0 if there is none."""
     matches: MatchBudget = field(default_factory=MatchBudget, compare=False, repr=False)
+    gas: GasBudget = field(default_factory=GasBudget, compare=False, repr=False)
 
     @property
     def as_of_ms(self) -> int:

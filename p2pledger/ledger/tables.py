@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from enum import IntEnum, IntFlag
 from types import MappingProxyType
-from typing import Any, ClassVar, Final, Self
+from typing import Any, ClassVar, Final, Self, TypeAlias
 
 from p2pledger.primitives.chain.validators import Validator, Validators
 from p2pledger.primitives.codec import U64_MAX, Value, decode_own, encode
@@ -167,6 +167,8 @@ class AccountFlag(IntFlag):
     """it is the debtor of an open obligation"""
     MERGING = 32
     """it has just got an owner, and some of its holdings do not count as the owner's yet"""
+    PROGRAM = 64
+    """it is a program's"""
 
 
 class AssetFlag(IntFlag):
@@ -202,6 +204,9 @@ class AssetFlag(IntFlag):
 
 _NAMED_HEAD: Final = b"\x95\x02"
 """How a row of REPLAY with the name of a rule begins."""
+_RUNS_HEAD: Final = b"\x96\x03"
+StoredRun: TypeAlias = tuple[str, int, int, bytes, int, bytes]
+"""The fields of a ``RunReceipt``."""
 
 
 def parameter_key(number: int) -> bytes:
@@ -280,7 +285,7 @@ class TableRow(Formed):
     holds it (``schema/growth.py``). The C core leaves a row version that it does not know to the rules in Python.
 
     Three are written by hand below: the attributes of ``Account`` and ``Asset`` do not stand in the order of their
-    bytes, and both orders are relied on; ``ReplayRow`` has two versions.
+    bytes, and both orders are relied on; ``ReplayRow`` has three versions.
     """
 
     __slots__ = ()
@@ -507,6 +512,7 @@ class ReplayRow:
     """REPLAY: what became of a transaction that executed with authority: at which height, and its receipt.
 
     ``rule`` names what refused it, where a rule of the market did; such a row has version 2, others version 1.
+    A row with the ``runs`` of programs has version 3.
     """
 
     table: ClassVar[Table] = Table.REPLAY
@@ -515,14 +521,19 @@ class ReplayRow:
     code: int
     operation: int
     rule: str = ""
+    runs: tuple[StoredRun, ...] = ()
 
     def encode(self) -> bytes:
+        if self.runs:
+            return encode((3, self.height, self.code, self.operation, self.rule, self.runs))
         if self.rule:
             return encode((2, self.height, self.code, self.operation, self.rule))
         return encode((1, self.height, self.code, self.operation))
 
     @classmethod
     def decode(cls, row: bytes) -> Self:
+        if row[:2] == _RUNS_HEAD:
+            return cls(*fields_of(row, "REPLAY", 5, version=3))
         if row[:2] == _NAMED_HEAD:
             return cls(*fields_of(row, "REPLAY", 4, version=2))
         return cls(*fields_of(row, "REPLAY", 3))

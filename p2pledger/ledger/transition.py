@@ -8,7 +8,7 @@ happen to a transaction is said in ``_execute_one``, rule by rule as in docs/ref
     3. the fee is not above what the payer allows,
     4. everybody has signed who must, here or on a posted draft, checked against the state before it,
        and no expelled member does new business,
-    5. the payer has the fee;                                             up to here a refusal leaves no trace,
+    5. the payer has the fee, and the block has room for its gas;         up to here a refusal leaves no trace,
     6. all of its operations succeed, or none does;                       from here on it is remembered, and paid for.
 
 Before the transactions the engine's own rows are kept (``elections/``), and then what is due is done
@@ -34,7 +34,7 @@ as it was.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import field, replace
 from types import MappingProxyType
 from typing import Final
@@ -53,6 +53,7 @@ from p2pledger.ledger.containment import (
     is_rule_fault,
     require_default_interpreter,
 )
+from p2pledger.ledger.gas import GAS_PER_WORK, GasBudget, Observer
 from p2pledger.ledger.market.agenda import NOTHING_DUE, DueDone, run_due
 from p2pledger.ledger.market.catalogue import RULES
 from p2pledger.ledger.market.conditions.membership import require_may_sign
@@ -62,12 +63,13 @@ from p2pledger.ledger.market.features.exchange.order_rules import forget_finishe
 from p2pledger.ledger.market.features.governance.seats import voters_of
 from p2pledger.ledger.market.features.indexes.maintenance import update_indexes
 from p2pledger.ledger.market.features.offers.ended import forget_ended_offers
+from p2pledger.ledger.market.features.programs.receipts import runs_in, stored
 from p2pledger.ledger.market.features.settlement.fails.waiting import schedule_funded
 from p2pledger.ledger.market.features.validators.elastic import count_block
 from p2pledger.ledger.market.holdings.backlog import note_backdated
 from p2pledger.ledger.market.holdings.due import next_due_ms
 from p2pledger.ledger.market.sweep import next_work_ms
-from p2pledger.ledger.parameters_in_force import capacity_terms, spec_in_force
+from p2pledger.ledger.parameters_in_force import block_gas, capacity_terms, spec_in_force
 from p2pledger.ledger.receipts import Receipt
 from p2pledger.ledger.restarts import execute_restart
 from p2pledger.ledger.rule import BlockContext, Refused, require_account
@@ -85,6 +87,7 @@ from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.drafts import ExecuteDraft
 from p2pledger.primitives.market.governance import CastVote, Propose, WithdrawProposal
+from p2pledger.primitives.market.programs import MAX_GAS, gas_limit_of
 from p2pledger.primitives.names import account_of_key
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason
@@ -185,12 +188,30 @@ def execute_block_in_python(
     return _execute(parent, batches, header, spec, in_bulk=False)
 
 
+def observe_block(
+    parent: core.Version,
+    batches: Sequence[core.Columns],
+    header: Header,
+    spec: Chainspec,
+    observe: Callable[[bytes], Observer | None],
+) -> Outcome:
+    """Execute a block again, and show the steps of its programs to ``observe`` (``GasBudget``)."""
+    return _execute(parent, batches, header, spec, in_bulk=True, observe=observe)
+
+
 def _execute(
-    parent: core.Version, batches: Sequence[core.Columns], header: Header, spec: Chainspec, *, in_bulk: bool
+    parent: core.Version,
+    batches: Sequence[core.Columns],
+    header: Header,
+    spec: Chainspec,
+    *,
+    in_bulk: bool,
+    observe: Callable[[bytes], Observer | None] | None = None,
 ) -> Outcome:
     require_known(header.protocol_version, header.height)
-    spec, most_work = spec_in_force(spec, parent, header.protocol_version), capacity_terms(parent).block_work
-    place = BlockContext(header.height, header.time_ms, spec, header.protocol_version)
+    spec, terms = spec_in_force(spec, parent, header.protocol_version), capacity_terms(parent)
+    gas, most_work = GasBudget(block_gas(spec, terms), len({each.maker for each in batches}), observe), terms.block_work
+    place = BlockContext(header.height, header.time_ms, spec, header.protocol_version, gas=gas)
     if place.has(Gate.FAULTS_ARE_CONTAINED):
         require_default_interpreter()
     parameters = spec.parameters
@@ -221,7 +242,7 @@ def _execute(
             surcharges = Surcharges(branch, batches, block_limits(parent).work, block_work)
         for columns, work in zip(batches, works, strict=True):
             codes = bytearray(4 * columns.count)
-            at = 0
+            at, gas.maker = 0, columns.maker
             if work > most_work or due.defers_transactions:
                 codes, at = bytearray(_BLOCK_FULL * columns.count), columns.count
             while at < columns.count:
@@ -269,6 +290,7 @@ def _execute(
         _pay_proposer(branch, header, parameters, fees + branch.fees_taken)
         # One maker can spend only half of the budget, and that must count as a full block.
         block_work += 2 * surcharges.spent if surcharges else 0
+        block_work += gas.spent // GAS_PER_WORK if most_work else 0
         count_block(parent, branch, place, sum(len(columns.data) for columns in batches), block_work)
         version = branch.commit()
     version, index_faults = update_indexes(parent, version, place, in_bulk=in_bulk)
@@ -321,7 +343,8 @@ def simulate(
     """
     if not isinstance(signed, SignedTransaction):
         signed = SignedTransaction.decode(signed, limit_bytes=spec.parameters.max_transaction_bytes)
-    place = BlockContext(height, time_ms, spec_in_force(spec, version, rules_version), rules_version)
+    spec = spec_in_force(spec, version, rules_version)
+    place = BlockContext(height, time_ms, spec, rules_version, gas=GasBudget(block_gas(spec, capacity_terms(version))))
     # Sooner or later a block has some left for it.
     budget = DueBudget(place.spec.parameters.due_per_block) if capacity_terms(version).block_work else None
     due_ms, faults = next_work_ms(version), _Faults([], core_declines=True)  # A forecast cannot fork the chain.
@@ -397,6 +420,11 @@ def _execute_one(
     money = books.native(transaction.fee_payer) if fee else 0
     if money < fee:
         return refused(Reason.CANNOT_PAY_FEE)
+    if gas := gas_limit_of(transaction.operations):
+        if gas > MAX_GAS:
+            return refused(Reason.PROGRAM_LIMIT, rule=f"a transaction has at most {MAX_GAS} gas")
+        if not place.gas.has_room(gas):
+            return refused(Reason.BLOCK_FULL)
 
     # Rule 6: all or nothing, but for the fee. Whatever comes of it, it is remembered until it expires.
     if fee:
@@ -412,11 +440,14 @@ def _execute_one(
         reason, at, rule = faults.contain(error, signed, place)
     if reason is Reason.BLOCK_FULL or books.is_deferred:
         return refused(Reason.BLOCK_FULL, at)
+    runs = runs_in(books.told, has_failed=reason is not Reason.OK) if gas else ()
     if reason is not Reason.OK:
         books = Books(state)
+        books.told += runs
         if fee:
             books.put_native(transaction.fee_payer, money - fee)
-    books.write(Table.REPLAY, remembered, ReplayRow(place.height, int(reason), at, rule).encode())
+    row = ReplayRow(place.height, int(reason), at, rule, tuple(map(stored, runs)) if runs else ())
+    books.write(Table.REPLAY, remembered, row.encode())
     return Receipt(signed.id, int(reason), at), books, fee, rule
 
 

@@ -220,6 +220,15 @@ class Reason(IntEnum):
     NO_VOTES = 396, "The holder had no voting shares at the record date. The issuer's own shares do not vote."
     BAD_BALLOT = 397, "The ballot names an unknown choice, or spends more votes than the holder has."
     BALLOT_STANDS = 398, "A proxy cannot replace the holder's ballot, and a custodian can replace neither."
+    UNKNOWN_PROGRAM = 410, "There is no such program."
+    BAD_PROGRAM = 411, "The operation does not fit the program, or the program's system call is malformed."
+    PROGRAM_REVERTED = 412, "The program refused the call."
+    OUT_OF_GAS = 413, "The program used up its gas limit."
+    PROGRAM_FAULT = 414, "The program executed an invalid instruction."
+    PROGRAM_LIMIT = 415, "A limit on the gas, code, storage or events of programs is exceeded."
+    PROGRAM_FINISHED = 416, "The program has finished."
+    PROGRAM_ACCOUNT = 417, "The account is a program's, and only its code controls it."
+    ALLOWANCE_EXCEEDED = 418, "The program tried to take more than the call allows."
 
     @property
     def is_of_receipts(self) -> bool:

@@ -52,6 +52,7 @@ SUBJECTS = (
     (190, "Transfer restrictions"),
     (200, "Cap tables"),
     (212, "Holders' votes"),
+    (217, "Programs"),
 )
 """The first code of each subject, and its title."""
 

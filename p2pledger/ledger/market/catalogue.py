@@ -30,6 +30,7 @@ from p2pledger.ledger.market.features.offers.feature import OFFERS
 from p2pledger.ledger.market.features.orders.feature import ORDERS
 from p2pledger.ledger.market.features.parties.feature import PARTIES
 from p2pledger.ledger.market.features.payments.feature import PAYMENTS
+from p2pledger.ledger.market.features.programs.feature import PROGRAMS
 from p2pledger.ledger.market.features.recovery.feature import RECOVERY
 from p2pledger.ledger.market.features.repo.feature import REPO
 from p2pledger.ledger.market.features.restrictions.feature import RESTRICTIONS
@@ -72,6 +73,7 @@ FEATURES: Final[tuple[Feature, ...]] = (
     OFFERINGS,
     CAP_TABLE,
     RESTRICTIONS,
+    PROGRAMS,
 )
 """All features. Each imports only from those before it. Append new ones."""
 

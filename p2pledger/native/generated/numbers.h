@@ -172,6 +172,7 @@ enum {
     ACCOUNT_EXPELLED = 8,
     ACCOUNT_INDEBTED = 16,
     ACCOUNT_MERGING = 32,
+    ACCOUNT_PROGRAM = 64,
 };
 
 /* Kinds of limits. */
@@ -267,6 +268,9 @@ enum {
     DUE_COUNT_VOTERS = 107,
     DUE_CLOSE_VOTE = 108,
     DUE_SPREAD_FREEZE = 112,
+    DUE_RESUME_WAKE_UPS = 114,
+    DUE_WAKE_PROGRAM = 115,
+    DUE_CLEAR_PROGRAM = 116,
 };
 
 /* The kind of the rows of parked tasks. */

@@ -1862,6 +1862,69 @@ static const struct field FIELDS_215_0[] = {
 };
 static const struct schema SCHEMAS_215[] = {{FIELDS_215_0, 5, 5, 0}, {NULL, 0, 0, 0}};
 
+/* deploy_program */
+static const struct field FIELDS_217_0[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_TEXT, 0, 1, 64},
+    {FIELD_BYTES, 0, 1, 49152},
+    {FIELD_NUMBER, 0, 1, 3000000},
+    {FIELD_LIST, 3, 0, 8},
+        {FIELD_RECORD, 0, 0, 2},
+            {FIELD_BYTES, 0, 16, 16},
+            {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_NUMBER, 0, 0, 262144},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 32},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 32},
+    {FIELD_TEXT, 0, 0, 64},
+};
+static const struct schema SCHEMAS_217[] = {{FIELDS_217_0, 5, 10, 0}, {NULL, 0, 0, 0}};
+
+/* call_program */
+static const struct field FIELDS_218_0[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 0, 16384},
+    {FIELD_NUMBER, 0, 1, 3000000},
+    {FIELD_LIST, 3, 0, 8},
+        {FIELD_RECORD, 0, 0, 2},
+            {FIELD_BYTES, 0, 16, 16},
+            {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+};
+static const struct schema SCHEMAS_218[] = {{FIELDS_218_0, 5, 5, 0}, {NULL, 0, 0, 0}};
+
+/* publish_program_file */
+static const struct field FIELDS_219_0[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 1, 61440},
+};
+static const struct schema SCHEMAS_219[] = {{FIELDS_219_0, 5, 3, 0}, {NULL, 0, 0, 0}};
+
+/* wake_program */
+static const struct field FIELDS_220_0[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_NUMBER, 0, 1000000, 3000000},
+};
+static const struct schema SCHEMAS_220[] = {{FIELDS_220_0, 5, 3, 0}, {NULL, 0, 0, 0}};
+
+/* grow_program */
+static const struct field FIELDS_221_0[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_NUMBER, 0, 0, 262144},
+};
+static const struct schema SCHEMAS_221[] = {{FIELDS_221_0, 5, 3, 0}, {NULL, 0, 0, 0}};
+
+/* sweep_program */
+static const struct field FIELDS_222_0[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 16, 16},
+};
+static const struct schema SCHEMAS_222[] = {{FIELDS_222_0, 5, 3, 0}, {NULL, 0, 0, 0}};
+
 static const struct schema *const SCHEMAS[] = {
     [1] = SCHEMAS_1,
     [2] = SCHEMAS_2,
@@ -2026,6 +2089,12 @@ static const struct schema *const SCHEMAS[] = {
     [213] = SCHEMAS_213,
     [214] = SCHEMAS_214,
     [215] = SCHEMAS_215,
+    [217] = SCHEMAS_217,
+    [218] = SCHEMAS_218,
+    [219] = SCHEMAS_219,
+    [220] = SCHEMAS_220,
+    [221] = SCHEMAS_221,
+    [222] = SCHEMAS_222,
 };
 
 #endif

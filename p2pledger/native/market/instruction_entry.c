@@ -10,7 +10,7 @@ enum { PARTICIPANTS_MAX = 2 + P2L_LEGS_MAX };
 
 /* Parts of an instruction --------------------------------------------------------------------------------------- */
 
-/* Whether the account exists, and its party is not expelled. */
+/* Whether the account exists, is no program's, and its party is not expelled. */
 static int may_trade(const struct p2l_state *state, const uint8_t *account)
 {
     struct p2l_span row;
@@ -19,7 +19,8 @@ static int may_trade(const struct p2l_state *state, const uint8_t *account)
     if (!p2l_state_get(state, ACCOUNTS, account, &row))
         return 0;
     reader = p2l_reader_over(row);
-    return p2l_read_versioned(&reader, 3) && p2l_read_uint(&reader, &flags) && !(flags & ACCOUNT_EXPELLED);
+    return p2l_read_versioned(&reader, 3) && p2l_read_uint(&reader, &flags) &&
+           !(flags & (ACCOUNT_EXPELLED | ACCOUNT_PROGRAM));
 }
 
 /* 0 if there is no such asset, or its instructions are for Python. */

@@ -38,6 +38,7 @@ VOTED_ONLY: Final = frozenset(
         "elastic_lower_percent",
         "latency_objective_ms",
         "latency_band_ms",
+        "program_gas",
     }
 )
 """The parameters that no genesis has: the fields of the ledger's ``CapacityTerms``."""

@@ -26,6 +26,7 @@ from p2pledger.primitives.market.offerings import OFFERING_OPERATIONS
 from p2pledger.primitives.market.offers import OFFER_OPERATIONS
 from p2pledger.primitives.market.orders import ORDER_OPERATIONS
 from p2pledger.primitives.market.parties import PARTY_OPERATIONS
+from p2pledger.primitives.market.programs import PROGRAM_OPERATIONS
 from p2pledger.primitives.market.recovery import RECOVERY_OPERATIONS
 from p2pledger.primitives.market.reorganisations import REORGANISATION_OPERATIONS
 from p2pledger.primitives.market.repos import REPO_OPERATIONS
@@ -83,4 +84,6 @@ MARKET_OPERATIONS: Final[tuple[type[Operation], ...]] = (
     *CAP_TABLE_OPERATIONS,
     # Holders' votes, from 212.
     *BALLOT_OPERATIONS,
+    # Programs, from 217.
+    *PROGRAM_OPERATIONS,
 )

@@ -105,3 +105,6 @@ class BusinessCause(StrEnum):
     ALLOTMENT = auto()
     CAMPAIGN_PAYOUT = auto()
     CAMPAIGN_REPAYMENT = auto()
+
+    PROGRAM_DEPOSIT = auto()
+    PROGRAM_PAYOUT = auto()

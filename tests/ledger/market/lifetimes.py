@@ -24,6 +24,7 @@ STANDING = {
     "netting": "MarketRow Member Debt DefaultRow WrittenOff CoverOutturn",
     "corporate actions": "ClaimDays ClosedActions Resumed BondRow Reorganised",
     "cap_table": "CompanyRow ClassRow HolderRow PoolRow",
+    "programs": "ProgramRow Deployment",
     "repo": "AgreementRow AgreementOf",
     "retention": "Horizon Sweep RetiredRoot Needed FirstKept Survey",
     # An invariant holds their entries equal to the rows in the state.
@@ -53,6 +54,7 @@ DELETED_WHEN_FINISHED = {
     "corporate actions": "RecordDay OpenAction Entitled Closure Converting Involved Followed Election Postponed",
     "repo": "DebtRow RepoUnder",
     "cap_table": "GrantOfClass GrantOfHolder",
+    "programs": "FileRow Slot Quota WakeUp Failing Waiting",
     "faults": "Parked ParkedFor Backlog",
 }
 """Their rules delete them, with or without retention."""

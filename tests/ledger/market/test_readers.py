@@ -41,6 +41,7 @@ from tests.ledger.market.cap_table import company
 from tests.ledger.market.closing import close, reopen
 from tests.ledger.market.exchange import venue
 from tests.ledger.market.market_world import BOND, BOND_ACROSS, CASH, DAY_MS, SHARE, World, account, founded
+from tests.ledger.market.programs import assembly
 from tests.ledger.market.trading import affirm, calendar, dvp, instruct, leg, lock
 from tests.ledger.small_market import key
 
@@ -190,7 +191,14 @@ def test_no_view_tells_a_stranger_of_trades_orders_and_holdings(closed: World) -
     closed.do([replace(company.COMMON, asset=stock), Issue(stock, ALICE, 1), options], "issuer")
     sale = OfferSale(ALICE, bytes(16), BOB, stock, 1, 0, closed.now_ms + 60_000)
     closed.do([RestrictTransfers(company.ISSUER, stock, CASH), sale], "issuer", "csdc", "alice")
+    program = assembly.deploy(closed, "STOP")
+    trial = encode(assembly.call(program, "any").values())
     arguments: dict[str, tuple[Value, ...]] = {
+        "programs": (ALICE, b""),
+        "program_storage": (program, b""),
+        "program_read": (program, ALICE, b"", 0),
+        "program_simulation": (trial, 0),
+        "program_trace": (trial, 0, 0),
         "sale": (sale.id,),
         "sales": (ALICE, b""),
         "ballots": (vote.id, b""),
@@ -252,7 +260,7 @@ def test_no_view_tells_a_stranger_of_trades_orders_and_holdings(closed: World) -
         "contracts_named": ("LOAN-1",),
         "identifiers": ("repo", repo.id.hex()[:16]),
     }
-    private = {name for name, tells in views.AUDIENCES.items() if tells is not Tells.PUBLIC}
+    private = {name for name, tells in views.AUDIENCES.items() if tells not in (Tells.PUBLIC, Tells.NAMED)}
     assert set(arguments) == private, "say here how a new view is asked about others"
     place = BlockContext(closed.height, closed.now_ms, closed.spec, closed.rules_version)
     told = {}

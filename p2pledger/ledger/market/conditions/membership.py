@@ -20,6 +20,7 @@ from p2pledger.primitives.market.governance import PortAccount, PortHolding
 from p2pledger.primitives.market.instructions import AuthoriseVenue
 from p2pledger.primitives.market.money import PayAcross
 from p2pledger.primitives.market.parties import Allocate
+from p2pledger.primitives.market.programs import CallProgram
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import Operation, operation_name
 
@@ -54,6 +55,7 @@ WIND_DOWN: Final = frozenset({
     "withdraw_subscription", "cancel_offering", "reveal_secret", "report_milestone", "vote_in_campaign",
     "pay_obligation", "set_off_obligations", "write_off_obligation",
     "approve_sale", "cancel_sale", "tag_along",
+    "publish_program_file", "wake_program", "grow_program", "sweep_program",
     "cancel_trading_order", "halt_book", "set_book_phase",
 })  # fmt: skip
 """The operations that serve or end what was agreed before. ``_winds_down`` knows those that only sometimes do."""
@@ -139,6 +141,8 @@ def _winds_down(books: Books, account: bytes, operation: Operation, transaction:
     match operation:
         case AuthoriseVenue():
             return not operation.on
+        case CallProgram():  # It may collect what a program owes it, but pays nothing in.
+            return not operation.allowances
         case PortHolding():  # It may leave as a customer, but takes no customers in.
             return account == operation.customer
         case PortAccount():

@@ -59,6 +59,12 @@ def series_of(publisher: bytes, name: str) -> bytes:
     return publisher + name_digest(name)
 
 
+def assets_named(name: str) -> list[bytes]:
+    """Return the asset or the pair of which a name is a price; nothing for any other name."""
+    names = name.split("/")
+    return [asset_id(each) for each in names] if len(names) <= 2 and all(map(ASSET_NAME.fullmatch, names)) else []
+
+
 def newest_value(books: Books, series: bytes, day: int) -> PublishedValue | None:
     """Return the newest value of a series up to a day, however old."""
     after = PublishedValue.key(series, _backwards(day + 1))
@@ -88,10 +94,9 @@ class Published(Observed):
 
     def value(self, code: str, moment: int, term: str) -> int:
         """The newest value up to the day of a moment. InvalidInput ``not_observed`` if none is young enough."""
-        day, names = moment // DAY, str(code).split("/")  # Rules version 4 admits terms without a code.
-        if len(names) > 2 or not all(map(ASSET_NAME.fullmatch, names)):
+        day, assets = moment // DAY, assets_named(str(code))  # Rules version 4 admits terms without a code.
+        if not assets:
             return number_of(self._newest(code, day, term).value)
-        assets = [asset_id(name) for name in names]
         for asset in assets if self.basis_ms else ():
             if (basket := self._basket(asset, day)) == {asset: 1}:
                 continue
@@ -104,6 +109,22 @@ class Published(Observed):
     def price(self, asset: bytes, day: int, *, is_historic: bool = False) -> Fraction:
         """Return ``value`` for an asset's units as they are now, or as they were on the day."""
         return self._quote([asset], day, "collateral", int(is_historic))
+
+    def newest(self, name: str, day: int) -> PublishedValue | None:
+        """Return the row from which ``restated`` starts."""
+        try:
+            return self._newest(name, day, "a program")
+        except InvalidInput:
+            return None
+
+    def restated(self, name: str, day: int) -> Fraction | None:
+        """Return the newest value up to a day, for today's units; None if there is none, or it is void."""
+        try:
+            if assets := assets_named(name):
+                return self._quote(assets, day, "a program", 0)
+            return Fraction(number_of(self._newest(name, day, "a program").value))
+        except InvalidInput:
+            return None
 
     @property
     def _books(self) -> Books:

@@ -79,6 +79,9 @@ class DueKind(IntEnum):
     COUNT_VOTERS = 107
     CLOSE_VOTE = 108
     SPREAD_FREEZE = 112
+    RESUME_WAKE_UPS = 114
+    WAKE_PROGRAM = 115
+    CLEAR_PROGRAM = 116
 
 
 @dataclass(frozen=True, slots=True)

@@ -385,7 +385,7 @@ TABLES: Final[Mapping[int, Tells | Keyed]] = MappingProxyType(
         Table.RECOVERY: Tells.ALL,
         Table.ORDER_BOOKS: Tells.ALL,
         Table.ISSUER_SERVICES: Tells.ALL,
-        Table.PROGRAMS: Tells.ALL,
+        Table.PROGRAMS: Keyed((1,)),
         Table.LEDGER_LINKS: Tells.ALL,
         Table.NOTES: Tells.ALL,
         Table.OBLIGATIONS: Tells.ALL,

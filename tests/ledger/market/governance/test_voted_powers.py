@@ -214,6 +214,7 @@ GRANTS_NO_POWER = """
     set_status settle settle_part sign_draft substitute_repo take_offer transfer withdraw_action withdraw_cover
     withdraw_offer withdraw_proposal write_off_obligation
     accept_sale approve_sale cancel_sale exercise_first_refusal lift_restrictions offer_sale tag_along
+    call_program deploy_program grow_program publish_program_file sweep_program wake_program
     appoint_proxy call_vote cast_ballot withdraw_vote
     accept_quote decline_posting post_indication request_quotes send_quote withdraw_posting
     bid_rate cancel_offering open_campaign open_offering report_milestone reveal_secret subscribe vote_in_campaign

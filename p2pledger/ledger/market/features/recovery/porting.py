@@ -37,7 +37,7 @@ class PortAccountRule:
     needs       a custodian and an upper account as for *register_account*
     changes     the account's custodian and policy; unless it is the party's own account, its guardians and their
                 pending recovery end; no unit moves
-    refuses     bad_custody, not_permitted
+    refuses     bad_custody, not_permitted, program_account
     """
 
     def must_sign(self, books: Books, operation: PortAccount) -> Iterator[bytes]:

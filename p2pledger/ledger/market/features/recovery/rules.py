@@ -25,6 +25,7 @@ from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions import permissions
 from p2pledger.ledger.market.conditions.membership import RecoveredRow
 from p2pledger.ledger.market.conditions.parties import has_role, holder_of, party_named
+from p2pledger.ledger.market.conditions.programs import require_no_program
 from p2pledger.ledger.market.features.governance.seats import voter_of
 from p2pledger.ledger.market.features.validators.seats import EPOCHS_AHEAD
 from p2pledger.ledger.market.holdings.due import DueKind, schedule, unschedule
@@ -185,7 +186,7 @@ class OrderRecoveryRule:
     signed by   authority, then approver
     needs       an account that casts no validator's vote, in this epoch or in one whose seats are set
     changes     a pending recovery, which replaces any earlier one; suspended keys stay suspended
-    refuses     not_permitted, unknown_account, second_approver, bad_recovery
+    refuses     not_permitted, unknown_account, second_approver, bad_recovery, program_account
     """
 
     def must_sign(self, books: Books, operation: OrderRecovery) -> Iterator[bytes]:
@@ -262,6 +263,7 @@ def hand_over(books: Books, place: BlockContext, account: bytes, policy: Policy)
 
     An order stays. So do the guardians of a party's own account: there its present keys are asking.
     """
+    require_no_program(books, account)
     if holder_of(books, account) != account:
         _drop_change(books, account)
         books.put(GuardiansRow, GuardiansRow.key(account), None)
@@ -284,6 +286,7 @@ def _start(
     suspend: bool = False,
 ) -> None:
     account, effective_ms = operation.account, place.time_ms + lock_hours * _HOUR_MS
+    require_no_program(books, account)
     earlier = books.row(RecoveryRow, RecoveryRow.key(account))
     number, suspended = (1, ()) if earlier is None else (earlier.number + 1, earlier.suspended)
     if earlier is not None:

@@ -32,6 +32,7 @@ from p2pledger.ledger.market.conditions.calendars import require_calendar
 from p2pledger.ledger.market.conditions.markets import first_attempt_ms, has_defaulted, market_of
 from p2pledger.ledger.market.conditions.membership import require_unexpelled
 from p2pledger.ledger.market.conditions.parties import holder_of, same_party
+from p2pledger.ledger.market.conditions.programs import require_no_program
 from p2pledger.ledger.market.conditions.reorganisations import changes_since, converting_asset
 from p2pledger.ledger.market.conditions.restrictions import require_deliverable
 from p2pledger.ledger.market.conditions.venues import require_on
@@ -101,6 +102,7 @@ def take_legs(books: Books, place: BlockContext, identifier: bytes, row: Instruc
             for account in (leg.giver, leg.taker):
                 if account not in known:
                     require_account(books, account)
+                    require_no_program(books, account)
                     known.add(account)
             if leg.asset not in kinds:
                 kinds[leg.asset] = require_asset(books, leg.asset).kind

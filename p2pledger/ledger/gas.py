@@ -1,0 +1,57 @@
+"""The gas of one block (docs/reference/protocol/programs.md#gas).
+
+A run starts only if its whole limit fits, and is then charged what it used. The budget is not in the state, because a
+transaction that fails has done the work too.
+
+Wake-ups come first, and may use a quarter. As with surcharges, half of the budget serves whoever comes first, and the
+other half is reserved in equal parts for the makers of the block's batches.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from typing import Final
+
+from p2pledger import core
+from p2pledger.primitives.market.programs import MAX_GAS, WAKE_UP_GAS
+
+GAS_PER_MS: Final = 20_000
+"""The default budget for each millisecond of a view. The slowest program spends it in less than half of that time."""
+MIN_BLOCK_GAS: Final = MAX_GAS + WAKE_UP_GAS
+GAS_PER_WORK: Final = 2 * GAS_PER_MS // 1_000
+MAX_EVENT_BYTES_PER_PARTY: Final = 262_144
+"""Once the programs of one party have emitted so much in a block, further calls to them wait for the next block."""
+
+Observer = Callable[[core.evm.Step], None]
+
+
+@dataclass(slots=True)
+class GasBudget:
+    """``makers`` counts the makers of the block's batches, and ``maker`` is the current one.
+
+    ``observe`` is asked before each run, with the program's account, for a function that sees its steps.
+    """
+
+    limit: int = MIN_BLOCK_GAS
+    makers: int = 1
+    observe: Callable[[bytes], Observer | None] | None = None
+    maker: bytes = b""
+    spent: int = 0
+    by_maker: Counter[bytes] = field(default_factory=Counter)
+    event_bytes: Counter[bytes] = field(default_factory=Counter)
+
+    def has_room(self, gas: int) -> bool:
+        """Return whether the current maker's next transaction may have this gas limit."""
+        is_within_share = 2 * self.makers * self.by_maker[self.maker] < self.limit
+        return self.spent + gas <= self.limit and (is_within_share or self.makers == 1 or 2 * self.spent < self.limit)
+
+    def wake_ups_left(self) -> int:
+        """Return how many more wake-ups are sure to fit. Only scheduled tasks may ask."""
+        return max(0, self.limit // 4 - self.spent) // WAKE_UP_GAS
+
+    def charge(self, gas: int) -> None:
+        """Count gas, or give some back if it is negative."""
+        self.spent += gas
+        self.by_maker[self.maker] += gas

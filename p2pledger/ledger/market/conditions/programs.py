@@ -1,0 +1,52 @@
+"""The protection of a program's account.
+
+The account belongs to the deployer's party, so that holder rules and regulatory orders know whose it is. That party
+must not reach its units. No signature satisfies its policy, nothing gives it another policy, and it is no side of a
+trade, from which debts could follow. The guard stops any other rule that lets a party use one of its accounts.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from p2pledger.ledger.books import Books
+from p2pledger.ledger.market.holdings.movement import Movement
+from p2pledger.ledger.rule import BlockContext, Refused
+from p2pledger.ledger.tables import AccountFlag
+from p2pledger.primitives.market.programs import PROGRAM_OPERATIONS
+from p2pledger.primitives.reasons import Reason
+
+_PROGRAM: Final = int(AccountFlag.PROGRAM)
+_OWN_OPERATIONS: Final = frozenset(kind.code for kind in PROGRAM_OPERATIONS)
+
+
+def is_program(books: Books, account: bytes) -> bool:
+    row = books.account(account)
+    return row is not None and bool(row.flags & _PROGRAM)
+
+
+def require_no_program(books: Books, account: bytes) -> None:
+    """Refuse with ``program_account``."""
+    if is_program(books, account):
+        raise Refused(Reason.PROGRAM_ACCOUNT)
+
+
+class ProgramGuard:
+    """Lets only a program's code, and after its end its heir, use the units in its account.
+
+    asks        when units leave a program's account
+    refuses     program_account
+    """
+
+    asset_flags = 0
+    account_flags = _PROGRAM
+
+    def leaving(self, books: Books, place: BlockContext, movement: Movement) -> None:
+        if movement.operation not in _OWN_OPERATIONS and movement.source is not None:
+            require_no_program(books, movement.source)
+
+    def entering(self, books: Books, place: BlockContext, movement: Movement) -> None:
+        pass
+
+    def moved(self, books: Books, place: BlockContext, movement: Movement) -> None:
+        pass

@@ -1,0 +1,102 @@
+"""The scheduled tasks of programs: wake-ups, and the clearing of a finished program."""
+
+from __future__ import annotations
+
+from itertools import islice
+from typing import Final
+
+from p2pledger import core
+from p2pledger.ledger.books import Books
+from p2pledger.ledger.market.features.programs.alarms import set_wake_up, waiting_key, wake_up_of
+from p2pledger.ledger.market.features.programs.host import Host
+from p2pledger.ledger.market.features.programs.rows import (
+    File,
+    FileRow,
+    ProgramRow,
+    Quota,
+    Slot,
+    Waiting,
+    WakeUp,
+    file_key,
+    require_program,
+)
+from p2pledger.ledger.market.features.programs.running import RETURNED, run
+from p2pledger.ledger.market.holdings.due import DueKind, schedule
+from p2pledger.ledger.rule import BlockContext, Refused
+from p2pledger.ledger.tables import NOBODY
+from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.programs import WAKE_UP_GAS, WakeProgram, address_of
+from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.responses.programs import ProgramRun
+from p2pledger.primitives.text.dates import DAY_MS
+
+WAKE_SELECTOR: Final = core.keccak256(b"wake()")[:4]
+FIRST_RETRY_MS: Final = 60_000
+CLEAR_PAGE: Final = 512
+_SLOTS_PER_UNIT: Final = 32
+_RESUME_PAGE: Final = 64
+
+
+def run_wake_up(books: Books, place: BlockContext, program: bytes, row: WakeUp, caller: bytes, gas: int) -> ProgramRun:
+    """Use up a wake-up, and call ``wake()`` from the system address."""
+    set_wake_up(books, program, None)
+    host = Host(books, place, program, row.asked_by, WakeProgram.code, {})
+    message = core.evm.Message(core.evm.SYSTEM_ADDRESS, address_of(program), WAKE_SELECTOR, gas)
+    return run(host, place, "wake_up", caller, message)
+
+
+def wake(books: Books, place: BlockContext, program: bytes) -> int:
+    """Scheduled task: runs a wake-up. One that fails stays, and is tried again after twice the last delay."""
+    row = wake_up_of(books, program)
+    if row is None:
+        return 1
+    if not place.gas.wake_ups_left():
+        books.put(Waiting, waiting_key(program, row), Waiting())
+        schedule(books, place.time_ms + 1, DueKind.RESUME_WAKE_UPS, NOBODY)
+        return 1
+    mark = books.mark()
+    try:
+        report = run_wake_up(books, place, program, row, b"", WAKE_UP_GAS)
+    except Refused as refusal:
+        if refusal.reason is not Reason.BLOCK_FULL:
+            raise  # A register is closed, so the task is postponed.
+        books.back_to(mark)
+        set_wake_up(books, program, replace(row, due_ms=place.time_ms + 1_000))
+        return 1
+    if report.status != RETURNED:
+        delay_ms = min(FIRST_RETRY_MS << min(row.failures, 16), DAY_MS)
+        failed = replace(row, due_ms=place.time_ms + delay_ms, failures=row.failures + 1, failure=report.failure)
+        set_wake_up(books, program, failed)
+    return 1
+
+
+def resume_wake_ups(books: Books, place: BlockContext, reference: bytes) -> int:
+    """Scheduled task: queues the oldest waiting wake-ups at their own times, which puts them before all newer ones."""
+    keys = [key for key, _ in islice(books.rows(Waiting), _RESUME_PAGE + 1)]
+    count = min(place.gas.wake_ups_left(), _RESUME_PAGE)
+    for key in keys[:count]:
+        books.put(Waiting, key, None)
+        schedule(books, int.from_bytes(key[33:41], "big"), DueKind.WAKE_PROGRAM, key[41:73])
+    if len(keys) > count:
+        schedule(books, place.time_ms + (not count), DueKind.RESUME_WAKE_UPS, NOBODY)
+    return 1
+
+
+def clear(books: Books, place: BlockContext, program: bytes) -> int:
+    """Scheduled task: deletes a page of a finished program's storage. At last it frees its files and its quota."""
+    row = require_program(books, program)
+    keys = [key for key, _ in islice(books.rows(Slot, Slot.prefix(program)), CLEAR_PAGE)]
+    for key in keys:
+        books.put(Slot, key, None)
+    row = replace(row, used_slots=row.used_slots - len(keys))
+    if row.used_slots and keys:
+        schedule(books, place.time_ms, DueKind.CLEAR_PROGRAM, program)
+    else:
+        for file in File:
+            books.put(FileRow, file_key(program, file), None)
+        quota = books.row(Quota, Quota.key(row.party)) or Quota()
+        left = Quota(quota.programs - 1, quota.slots - row.slots)
+        books.put(Quota, Quota.key(row.party), left if left.programs else None)
+        row = replace(row, slots=0)
+    books.put(ProgramRow, ProgramRow.key(program), row)
+    return 1 + len(keys) // _SLOTS_PER_UNIT

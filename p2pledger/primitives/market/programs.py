@@ -1,0 +1,165 @@
+"""The operations of programs, and their limits. Specification: docs/reference/protocol/programs.md."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Annotated, ClassVar, Final, TypeAlias
+
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.names import object_id
+from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, Digest, Salt
+from p2pledger.primitives.schema.forms import OPTIONAL, Formed, Operation, within
+
+ADDRESS_BYTES: Final = 20
+MAX_GAS: Final = 3_000_000
+"""The sum of the gas limits in one transaction."""
+DEFAULT_GAS: Final = 1_000_000
+WAKE_UP_GAS: Final = 1_000_000
+MAX_CODE_BYTES: Final = 24_576
+MAX_DATA_BYTES: Final = 16_384
+MAX_FILE_BYTES: Final = 61_440
+MAX_ALLOWANCES: Final = 8
+MAX_PROGRAMS: Final = 256
+"""The unfinished programs of one party."""
+MAX_SLOTS: Final = 262_144
+"""The storage slots that one party may reserve for its programs."""
+
+
+def address_of(account: bytes) -> bytes:
+    """Return the address by which programs know an account or another program."""
+    return account[:ADDRESS_BYTES]
+
+
+@dataclass(frozen=True, slots=True)
+class Allowance(Formed):
+    """The most that a program may take of one asset during one call."""
+
+    asset: AssetName
+    amount: Amount
+
+
+Allowances: TypeAlias = Annotated[tuple[Allowance, ...], within(0, MAX_ALLOWANCES)]
+Slots: TypeAlias = Annotated[int, within(0, MAX_SLOTS)]
+
+
+@dataclass(frozen=True, slots=True)
+class DeployProgram(Operation):
+    """Deploys a program of EVM bytecode. It gets an account of the deployer's party, which only its code controls."""
+
+    code: ClassVar[int] = 217
+    rules_version: ClassVar[int] = 5
+    by: Account
+    """The deployer. The constructor sees it as the caller."""
+    salt: Salt
+    name: Annotated[str, within(1, 64)]
+    """A title for people. It need not be unique."""
+    bytecode: Annotated[bytes, within(1, 2 * MAX_CODE_BYTES)]
+    """The creation code, followed by the constructor's arguments. It returns the program's code."""
+    gas: Annotated[int, within(1, MAX_GAS)] = MAX_GAS
+    """The gas limit."""
+    allowances: Allowances = ()
+    """The most that the constructor may take from the deployer."""
+    slots: Slots = 1_024
+    """The storage slots of 32 bytes that are reserved for the program."""
+    source: Annotated[Digest, OPTIONAL] = b""
+    """The SHA-256 of the source file."""
+    abi: Annotated[Digest, OPTIONAL] = b""
+    """The SHA-256 of the ABI file."""
+    compiler: Annotated[str, within(0, 64)] = ""
+    """The compiler and its version, such as `vyper 0.4.3`."""
+
+    @property
+    def id(self) -> bytes:
+        """The identifier of the program, which is also that of its account."""
+        return object_id(self.code, self.by, self.salt)
+
+
+@dataclass(frozen=True, slots=True)
+class CallProgram(Operation):
+    """Calls a program. It can take from the caller only what the allowances state, and only during this call."""
+
+    code: ClassVar[int] = 218
+    rules_version: ClassVar[int] = 5
+    by: Account
+    """The caller."""
+    program: Account
+    """The program's account."""
+    data: Annotated[bytes, within(0, MAX_DATA_BYTES)] = b""
+    """The function's selector and arguments, in ABI coding."""
+    gas: Annotated[int, within(1, MAX_GAS)] = DEFAULT_GAS
+    """The gas limit."""
+    allowances: Allowances = ()
+    """The most that the program may take from the caller."""
+
+
+@dataclass(frozen=True, slots=True)
+class PublishProgramFile(Operation):
+    """Publishes a program's source or ABI on the ledger. Its deployment has stated the file's hash."""
+
+    code: ClassVar[int] = 219
+    rules_version: ClassVar[int] = 5
+    by: Account
+    """Any account."""
+    program: Account
+    """The program's account."""
+    content: Annotated[bytes, within(1, MAX_FILE_BYTES)]
+    """The file."""
+
+
+@dataclass(frozen=True, slots=True)
+class WakeProgram(Operation):
+    """Runs a failed wake-up again now, instead of waiting for the ledger's next attempt."""
+
+    code: ClassVar[int] = 220
+    rules_version: ClassVar[int] = 5
+    by: Account
+    """Any account. The program does not see it."""
+    program: Account
+    """The program's account."""
+    gas: Annotated[int, within(WAKE_UP_GAS, MAX_GAS)] = MAX_GAS
+    """The gas limit."""
+
+
+@dataclass(frozen=True, slots=True)
+class GrowProgram(Operation):
+    """Reserves more storage for a program. A reservation never shrinks."""
+
+    code: ClassVar[int] = 221
+    rules_version: ClassVar[int] = 5
+    by: Account
+    """An account of the deployer's party."""
+    program: Account
+    """The program's account."""
+    slots: Slots
+    """The new number of reserved slots."""
+
+
+@dataclass(frozen=True, slots=True)
+class SweepProgram(Operation):
+    """Moves a finished program's free units of one asset to the heir that the program has named. Signed by the heir."""
+
+    code: ClassVar[int] = 222
+    rules_version: ClassVar[int] = 5
+    by: Account
+    """The heir."""
+    program: Account
+    """The program's account."""
+    asset: AssetName
+
+
+PROGRAM_OPERATIONS: Final[tuple[type[Operation], ...]] = (
+    DeployProgram,
+    CallProgram,
+    PublishProgramFile,
+    WakeProgram,
+    GrowProgram,
+    SweepProgram,
+)
+RunningOperation: TypeAlias = DeployProgram | CallProgram | WakeProgram
+"""The operations that run code."""
+_RUNNING: Final = DeployProgram, CallProgram, WakeProgram
+
+
+def gas_limit_of(operations: Iterable[Operation]) -> int:
+    """Return the sum of the gas limits of a transaction's operations."""
+    return sum([each.gas for each in operations if isinstance(each, _RUNNING)])
