@@ -106,5 +106,5 @@ class BusinessCause(StrEnum):
     CAMPAIGN_PAYOUT = auto()
     CAMPAIGN_REPAYMENT = auto()
 
-    PROGRAM_DEPOSIT = auto()
+    PROGRAM_PAYMENT = auto()
     PROGRAM_PAYOUT = auto()

@@ -273,6 +273,7 @@ def test_no_view_tells_a_stranger_of_trades_orders_and_holdings(closed: World) -
         assert ALICE not in answer, name
         assert BOB not in answer, name
         of_others = ("investor", "look_through", "book_orders", "traders", "ballots", "cap_table_journal")
+        of_others += ("program_storage", "program_trace")
         if not name.startswith(of_others):
             assert (name, "alice") in told, name
     standings = [unpack(VenueStanding, told["venue_standing", who]) for who in ("carol", "alice")]

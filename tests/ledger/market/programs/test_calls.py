@@ -154,11 +154,13 @@ def test_a_failure_keeps_its_position_and_bounded_data(world):
     assert slot(world, program, 0) == 0
 
 
-def test_a_frozen_payee_or_program_stops_the_payment_by_name(world):
+def test_a_frozen_payee_is_paid_but_no_frozen_units_move(world):
     program = purse(world)
-    world.do(by_authority(power=Power.FREEZE, account=BOB, asset=CASH, incoming=True), "regulator", "court")
-    assert world.refuse("program_reverted", call(program, "send", BOB, 1), "alice").startswith("order_stops: ")
-    world.do(call(program, "send", ALICE, 1), "alice")
+    world.do(by_authority(power=Power.FREEZE, account=BOB, asset=CASH), "regulator", "court")
+    world.do(call(program, "send", BOB, 1), "alice")
+    assert world.free("bob", CASH) == 50_001
+    deposit = call(program, "deposit", 2, by="bob", allowances=allow(2))
+    assert world.refuse("program_reverted", deposit, "bob").startswith("order_stops: ")
     world.do(by_authority(power=Power.FREEZE, party=BROKER), "regulator", "court")
     world.refuse("program_reverted", call(program, "send", ALICE, 1), "alice")
 

@@ -28,6 +28,7 @@ from p2pledger.primitives.market import (
     offerings,
     orders,
     parties,
+    programs,
     recovery,
     reorganisations,
     repos,
@@ -45,6 +46,7 @@ from tests.ledger.market.market_world import BOND, CASH, DAY_MS, SHARE, account
 from tests.ledger.market.reorganising import VOLUNTARY
 from tests.ledger.market.trading import dvp, instruct, offer
 from tests.ledger.market.walk import offerings as offering_draws
+from tests.ledger.market.walk import programs as program_draws
 from tests.ledger.market.walk.room import LOOSE, UNKNOWN_ASSET, Room, SeededDice, opening
 from tests.ledger.market.walk.stage import opened
 from tests.ledger.market.walk.tally import Tally
@@ -247,6 +249,21 @@ _DRAWS: dict[str, Draw] = {
     **dict.fromkeys(_OF_SALES, _kinds(*restrictions.RESTRICTION_OPERATIONS)),
     "reason not_restricted": lambda room: [restrictions.LiftRestrictions(account("issuer"), BOND, 1)],
     "reason unknown_sale": lambda room: [restrictions.AcceptSale(ALICE, bytes(32))],
+    "reason program_account": program_draws.recovery,
+    "reason unknown_program": lambda room: [programs.CallProgram(ALICE, ALICE)],
+    "reason program_finished": lambda room: [
+        made := program_draws.deployment(room),
+        *[program_draws.call(ALICE, made.id, "close")] * 2,
+    ],
+    "reason bad_program": lambda room: [
+        made := program_draws.deployment(room),
+        programs.GrowProgram(made.by, made.id, 1),
+    ],
+    "reason program_limit": lambda room: [replace(program_draws.deployment(room), bytecode=bytes(1))],
+    "reason program_fault": lambda room: [replace(program_draws.deployment(room), bytecode=b"\xfe")],
+    "reason out_of_gas": lambda room: [replace(program_draws.deployment(room), gas=1)],
+    **dict.fromkeys(("reason program_reverted", "due work wake_program"), _kinds(programs.CallProgram)),
+    "due work clear_program": _kinds(programs.SweepProgram),
     "reason terms_differ": _other_terms,
     "reason retired": _ended_escrow,
     "reason before_window": lambda room: [replace(_trade(room), trade_day=room.today - 100)],

@@ -82,6 +82,7 @@ from p2pledger.primitives.market.obligations import OBLIGATION_OPERATIONS
 from p2pledger.primitives.market.offerings import OFFERING_OPERATIONS
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import AccountKind, Effect, RoleNumber, Tier
+from p2pledger.primitives.market.programs import PROGRAM_OPERATIONS
 from p2pledger.primitives.market.recovery import RECOVERY_OPERATIONS
 from p2pledger.primitives.market.reorganisations import REORGANISATION_OPERATIONS
 from p2pledger.primitives.market.repos import REPO_OPERATIONS
@@ -114,6 +115,7 @@ from tests.ledger.market.walk import (
     netting,
     obligations,
     offerings,
+    programs,
     reorganisations,
     repos,
     restrictions,
@@ -336,6 +338,8 @@ class Room:
             return draw_credit(self, kind)
         if kind in OBLIGATION_OPERATIONS:
             return obligations.draw(self, kind)
+        if kind in PROGRAM_OPERATIONS:
+            return programs.draw(self, kind)
         if kind in BALLOT_OPERATIONS:
             return ballots.draw(self, kind)
         if kind in REORGANISATION_OPERATIONS:

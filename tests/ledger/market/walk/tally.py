@@ -18,6 +18,7 @@ from p2pledger.primitives.schema.forms import Operation
 BEYOND = {
     Reason.RESTRICTED: "no rule refuses so any more: what flags forbid, guards refuse by reasons of their own",
     Reason.INTERNAL_FAULT: "a fault fails the walk",
+    Reason.ALLOWANCE_EXCEEDED: "a program sees it as a revert, so receipts have it as their rule",
     Reason.BLOCK_FULL: "work is not counted on the stages, so only a busy order book gives it",
 }
 """Reasons of receipts that no walk can meet, and why."""
@@ -31,6 +32,7 @@ _PAGED = (
     DueKind.SEIZE_SHARES,
     DueKind.SUM_BUCKETS,
     DueKind.SPREAD_FREEZE,
+    DueKind.RESUME_WAKE_UPS,
 )
 """These need a larger state. ``test_bounded.py`` walks with short pages."""
 operation_name = cache(forms.operation_name)

@@ -80,6 +80,7 @@ from tests.ledger.market.walk import (
     netting,
     obligations,
     offerings,
+    programs,
     reorganisations,
     repos,
     restrictions,
@@ -210,6 +211,7 @@ class _Walked:
         cap_table.add_ways(self.found, self.before, self.after, [act.operation for act in self.acts])
         exchange.add_ways(self.found, self.before, self.after, [act.operation for act in self.acts])
         offerings.add_ways(self.found, self.before, self.after, [act.operation for act in self.acts], due)
+        programs.add_ways(self.found, self.before, [act.operation for act in self.acts], due)
         reorganisations.add_ways(self.found, self.before, self.after, [act.operation for act in self.acts])
         restrictions.add_ways(
             self.found, self.before, self.after, [act.operation for act in self.acts], due, self.spots

@@ -154,5 +154,5 @@ def explain(block: ExecutedBlock, movement: Movement, account: bytes) -> Explana
     """Return the cause of a program's movement, with the program's name."""
     assert movement.purpose is not None, "every movement of a program names it"
     identifier = movement.purpose.identifier
-    cause = BusinessCause.PROGRAM_PAYOUT if movement.source == identifier else BusinessCause.PROGRAM_DEPOSIT
+    cause = BusinessCause.PROGRAM_PAYOUT if movement.source == identifier else BusinessCause.PROGRAM_PAYMENT
     return Explanation(cause, detail=deployment_of(block.after, identifier).name, subject=identifier)

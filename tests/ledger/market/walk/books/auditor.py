@@ -43,6 +43,7 @@ from tests.ledger.market.walk.books.exchange import Exchange
 from tests.ledger.market.walk.books.income import Income
 from tests.ledger.market.walk.books.offerings import Offerings
 from tests.ledger.market.walk.books.penalties import Penalties
+from tests.ledger.market.walk.books.programs import Programs
 from tests.ledger.market.walk.books.records import Block, Task, differences
 from tests.ledger.market.walk.books.reorganisations import Reorganisations
 from tests.ledger.market.walk.books.repos import Repos
@@ -62,6 +63,7 @@ class Auditor:
         self._customers, self._cycles, self._repos = Customers(self.counts), Cycles(self.counts), Repos(self.counts)
         self._board, self._exchange = Board(self.counts), Exchange(self.counts)
         self._ballots = Ballots(self.counts)
+        self._programs = Programs(self.counts)
         self._cap_tables = CapTables(self.counts)
         self._offerings = Offerings(self.counts)
         self._reorganisations, self._must_wait = Reorganisations(self.counts), False
@@ -167,6 +169,7 @@ class Auditor:
             self._findings += book.block(block)
         self._findings += self._ballots.block(block)
         self._findings += self._reorganisations.block(block)
+        self._findings += self._programs.block(block)
         self._findings += self._board.block(block)
         self._findings += self._cap_tables.block(block)
         self._findings += self._offerings.block(block)
