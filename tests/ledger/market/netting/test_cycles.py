@@ -151,6 +151,17 @@ def test_a_gridlock_is_resolved_although_older_trades_cannot_settle(hopeless: in
     assert all(is_settled(world, each) for each in ring)
 
 
+def test_a_removed_trade_returns_if_a_later_restoration_funds_it() -> None:
+    """Bob resells what Carol delivers. The search for his supplier sees only twelve hopeless trades."""
+    world = house(carol={BOND: 10}, bob={CASH: 1_000_000}, dave={CASH: 9_000})
+    resale = trade(world, "bob", "dave")
+    world.do([traded(dvp("carol", "bob", 500)) for _ in range(12)], "sse")
+    supply = trade(world, "carol", "bob")
+    assert closed(world).removed == 12
+    assert is_settled(world, supply)
+    assert is_settled(world, resale)
+
+
 def test_a_gridlock_that_cannot_be_resolved_is_named() -> None:
     world = house(**{name: {CASH: 9_000} for name in PEOPLE})
     ring = [trade(world, "alice", "bob", 11), trade(world, "bob", "carol"), trade(world, "carol", "alice")]

@@ -13,7 +13,8 @@ indirectly.
 
 A removal can leave both sides of the next trade in a chain short. The position for which step 1 removed that trade is
 then named, so the penalty passes along the chain as the shortfall did, and each middleman receives one and pays one.
-A later restoration can fund the named position, so a last pass names the side that is still short.
+A later restoration can fund the named position, so a last pass names the side that is still short, or restores the
+instruction if none is.
 """
 
 from __future__ import annotations
@@ -127,7 +128,7 @@ def restore(cycle: Cycle) -> None:
 
 
 def _review(cycle: Cycle, search: _Search) -> bool:
-    """Correct the short side of the next removed instructions, by the final nets. Return whether more may follow."""
+    """Restore the next removed instructions, or correct their short side. Return whether more may follow."""
     page = list(islice(cycle.books.rows(Entry, Entry.prefix(cycle.id), cycle.row.payee or None), cycle.budget))
     cycle.cost += len(page) // _STEPS_PER_COST
     for key, found in page:
@@ -135,7 +136,12 @@ def _review(cycle: Cycle, search: _Search) -> bool:
         if found.is_removed:
             effect, leg = search.effect(rank), found.legs[found.short_leg]
             named = leg.asset + leg.giver
-            if not search.first_short({named: effect[named]}) and (position := search.first_short(effect)):
+            if (position := search.first_short(effect)) is None:
+                _bring_back(cycle, [rank])
+                search = _Search(cycle)
+                if cycle.is_spent:
+                    return True
+            elif not search.first_short({named: effect[named]}):
                 cycle.put_entry(rank, replace(found, short_leg=_leg_from(found, position)))
     return len(page) == cycle.budget
 
