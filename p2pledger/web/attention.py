@@ -14,7 +14,6 @@ from functools import partial
 from itertools import chain, groupby
 from typing import Annotated, Final, TypeAlias
 
-from p2pledger.ledger import queries
 from p2pledger.ledger.market.conditions.corporate_actions import ActionStatus
 from p2pledger.ledger.market.conditions.markets import MarketRow, Member
 from p2pledger.ledger.market.features.contracts.indexes import OPEN_CONTRACTS, WAITING_MARGINS
@@ -175,7 +174,7 @@ def _troubled_instructions(look: Look, own: _Own, *, is_failing: bool) -> _Items
     before they are decoded.
     """
     read = look.read
-    tasks: Iterable[tuple[int, bytes]] = ((key[8], key[9:]) for key, _ in queries.rows(read.version, Table.DUE))
+    tasks: Iterable[tuple[int, bytes]] = ((key[8], key[9:]) for key in read.task_keys())
     if own is not None:
         tasks = ((each.kind, each.reference) for each in queued_instructions(read, own)) if own else ()
 

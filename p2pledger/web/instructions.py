@@ -8,12 +8,10 @@ from dataclasses import dataclass, replace
 from itertools import islice
 from typing import Annotated, Final
 
-from p2pledger.ledger import queries
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.features.settlement.indexes import queued_instructions
 from p2pledger.ledger.market.features.settlement.rows import InstructionRow, Matched, legs_of
 from p2pledger.ledger.market.holdings.due import DueItem, DueKind, due_key
-from p2pledger.ledger.tables import Table
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.responses.views import Forecast, InstructionReasons, MomentLine, ReasonLine, ReasonList
 from p2pledger.primitives.schema.field_types import Account, Reference
@@ -76,7 +74,7 @@ def open_of(look: Look, accounts: Collection[bytes], after: bytes = b"") -> Iter
     """Yield each readable open trade once, with the key of its scheduled task. With ``accounts``, only theirs, as their
     side instructed them. Settled instructions have no task, so they cost nothing."""
     books = look.read.books
-    keys: Iterable[bytes] = (key for key, _ in queries.rows(look.read.version, Table.DUE, after=after or None))
+    keys: Iterable[bytes] = look.read.task_keys(after)
     if accounts and look.read.has_indexes:
         own_keys = (
             due_key(each.time_ms, each.kind, each.reference) for each in queued_instructions(look.read, accounts)

@@ -142,14 +142,18 @@ class Reading:
                     yield key, row
 
     def scheduled(self, *kinds: DueKind) -> list[DueItem]:
-        """Return the queued, parked and postponed tasks of these kinds, the earliest first, of all parties."""
+        """Return the queued, postponed and parked tasks of these kinds, the earliest first, of all parties."""
         if self._queue is None:
-            parked = [
-                key[1 : 1 + Table.DUE.key_width] for kind in (Parked, Postponed) for key, _ in self.books.rows(kind)
-            ]
-            self._queue = sorted([*parked, *(key for key, _ in queries.rows(self.version, Table.DUE))])
+            parked = [key[1 : 1 + Table.DUE.key_width] for key, _ in self.books.rows(Parked)]
+            self._queue = sorted([*parked, *self.task_keys()])
         wanted = frozenset(kinds)
         return [DueItem.of(key) for key in self._queue if key[8] in wanted]
+
+    def task_keys(self, after: bytes = b"") -> Iterator[bytes]:
+        """Yield the keys of the queue in order, with those of the tasks that wait for a reorganisation."""
+        postponed = self.books.rows(Postponed, after=Postponed.key(after) if after else None)
+        queued = queries.rows(self.version, Table.DUE, after=after or None)
+        return merge((key for key, _ in queued), (key[1 : 1 + Table.DUE.key_width] for key, _ in postponed))
 
     def require_account(self, account: bytes) -> None:
         if self.books.account(account) is None:

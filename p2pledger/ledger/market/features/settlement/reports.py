@@ -38,7 +38,7 @@ from p2pledger.ledger.market.features.settlement.rows import (
 )
 from p2pledger.ledger.market.features.settlement.shortfalls import is_funded_net, needed_free
 from p2pledger.ledger.market.features.settlement.views import concerns
-from p2pledger.ledger.market.holdings.due import Due, DueItem, DueKind, Parked, due_key
+from p2pledger.ledger.market.holdings.due import DueItem, DueKind, is_scheduled
 from p2pledger.ledger.market.reading.access import Reading
 from p2pledger.ledger.market.reading.shortfalls import lacks_text, short_line
 from p2pledger.primitives.chain.versions import Gate
@@ -208,8 +208,7 @@ def _own_sides(read: Reading, accounts: set[bytes]) -> Iterator[tuple[bytes, Ins
         row = books.row(InstructionRow, item.reference)
         if row is None or not row.is_open or not row.is_principal:
             continue
-        key = due_key(item.time_ms, item.kind, item.reference)
-        if books.row(Due, key) is None and books.row(Parked, Parked.key(key)) is None:
+        if not is_scheduled(books, item.time_ms, item.kind, item.reference):
             continue  # A closing cycle has taken it, and netting lists the nets.
         own = row.pair if row.pair and row.counterparty in accounts else item.reference
         if legs := [leg for leg in legs_of(books, own) if direction(accounts, leg.taker, leg.giver)]:
