@@ -248,7 +248,7 @@ def clawback(episode: Episode) -> None:
     episode.critical_ms.append(expires_ms)
 
 
-def custody(episode: Episode) -> None:
+def custody(episode: Episode, kind: ReorganisationKind | None = None) -> None:
     """Units in every kind of position, among so many holders that a conversion takes several blocks."""
     room, asset, (one, other, third) = episode.room, episode.asset, episode.parties
     holders = (*episode.parties, POOL, *map(opened, crowd()[: room.pick((0, 45, 90))]))
@@ -269,7 +269,23 @@ def custody(episode: Episode) -> None:
         episode.send(episode.at(0, 0) - MINUTE_MS, replace(order, catches_later=room.one_in(2)))
     episode.critical_ms.append(episode.at(0, 0))
     episode.send(episode.at(0, 17))
-    reorganisation(episode, 0)
+    reorganisation(episode, 0, kind)
+
+
+def rights(episode: Episode) -> None:
+    """Rights are distributed over a late trade, traded themselves, and exercised or left to lapse."""
+    room, day, (seller, buyer, other) = episode.room, episode.day, episode.parties
+    right = replace(episode, asset=_security(f"DE3{room.stage.height:08}"))
+    action = AnnounceAction(ISSUER, room.salt(), ActionKind.RIGHTS, episode.asset, 3, right.asset, 2, day - 1, day)
+    episode.send(0, Define(right.asset, AssetKind.SECURITY, 0, ISSUER, "Rights"))
+    episode.send(0, *(Issue(episode.asset, who, 301) for who in (seller, other, POOL)), Issue(right.asset, ISSUER, 700))
+    episode.send(0, Allocate(POOL, b"", buyer, episode.asset, 14), *([action] * (room.stage.rules_version >= 5)))
+    episode.send(room.pick((0, 0, episode.at(0, 15))), FundAction(action.id, right.asset, room.pick((700, 700, 90))))
+    episode.cues.append((0, lambda: episode.trade(seller, buyer, 100, day + room.pick((0, 0, 2)))))
+    episode.cues.append((episode.at(0, 15), lambda: right.trade(other, buyer, 50, day + room.pick((1, 2)))))
+    episode.critical_ms += [episode.at(0, 0), episode.at(0, 14)]
+    episode.send(episode.at(2, 17))
+    reorganisation(right, 2, room.pick((ReorganisationKind.EXERCISE,) * 3 + (ReorganisationKind.SPLIT,)))
 
 
 # Disturbances
@@ -348,7 +364,7 @@ def outage(episode: Episode) -> None:
     episode.cues.append((start_ms, end_ms - start_ms))
 
 
-BUSINESSES = (loan, loan, forward, income, chain, cycle, repo, clawback, custody)
+BUSINESSES = (loan, loan, forward, income, chain, cycle, repo, clawback, custody, rights)
 DISTURBANCES = (
     closure,
     new_calendar,

@@ -108,6 +108,14 @@ def _votes(room: Room) -> list[Operation]:
     return room.drawn(room.pick((ballots.CastBallot,) * 4 + (ballots.AppointProxy, ballots.CallVote)))
 
 
+def _custodian_after_customer(room: Room) -> list[Operation]:
+    ballot = _votes(room)[-1]
+    if not isinstance(ballot, ballots.CastBallot):
+        return [ballot]
+    own = replace(ballot, by=BOB, asset=BOND, votes=(), holder=b"", omnibus=opened("pool"))
+    return [own, replace(own, by=account("broker"), holder=BOB)]
+
+
 def _tender(room: Room) -> reorganisations.AnnounceReorganisation:
     return replace(VOLUNTARY["tender"], salt=room.salt(), record_day=room.today)
 
@@ -206,6 +214,7 @@ _DRAWS: dict[str, Draw] = {
         ("reason unknown_posting", "reason bad_posting", "reason not_addressed"), _kinds(board.AcceptQuote)
     ),
     **dict.fromkeys(_OF_VOTES, _votes),
+    "reason ballot_stands": _custodian_after_customer,
     "reason unknown_vote": lambda room: [ballots.WithdrawVote(bytes(32))],
     "reason too_many_quotes": _two_accounts_quote,
     **dict.fromkeys(_OF_ORDERS, _kinds(trading.EnterTradingOrder, trading.CancelTradingOrder, trading.SetBookPhase)),

@@ -13,22 +13,23 @@ from p2pledger.ledger.market.features.corporate_actions.reorganisation_rows impo
 from p2pledger.ledger.market.holdings.buckets import Bucket
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.codec import U64_MAX
-from p2pledger.primitives.market.actions import FundAction, WithdrawAction
+from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, FundAction, WithdrawAction
 from p2pledger.primitives.market.orders import Order
 from p2pledger.primitives.market.reorganisations import AnnounceReorganisation, Elect
 from p2pledger.primitives.market.reorganisations import ReorganisationKind as Kind
 from tests.ledger.market.market_world import BOND, BOND_ACROSS, CASH, SHARE, account
 from tests.ledger.market.reorganising import outturn, price
+from tests.ledger.market.walk.restrictions import PRIVATE
 
 ISSUER = account("issuer")
-FOLLOWED = False
-"""Whether open business follows a mandatory reorganisation. Until it does, only voluntary ones are drawn."""
 LASTING = (Kind.SPLIT, Kind.SPLIT, Kind.STOCK_DIVIDEND, Kind.SPIN_OFF, Kind.PARTIAL_CALL, Kind.TENDER, Kind.CONVERSION)
 """The other kinds end their security, and so most of the business of a stage."""
+_PAIRS = ((SHARE, BOND), (SHARE, BOND_ACROSS), (BOND, SHARE), (BOND_ACROSS, SHARE), (PRIVATE, SHARE))
+"""A security, and the one in which its outturns are paid."""
 
 
 def draw(room, kind):
-    """An announcement with its outturns; or an election, funding or withdrawal of an announced reorganisation."""
+    """An announcement or rights, with their outturns; or an election, a funding or a withdrawal."""
     known = [row.terms for _, row in room.books.rows(Reorganisation)]
     announced = [x for x in known if require_action(room.books, x.id).status is ActionStatus.ANNOUNCED]
     elective = [each for each in announced if each.is_elective]
@@ -36,8 +37,12 @@ def draw(room, kind):
         drawn = [election(room, room.pick(elective if elective and not room.one_in(8) else known))]
     elif kind is AnnounceReorganisation and announced and room.one_in(3):
         drawn = [amendment(room, room.pick(announced))]
+    elif kind is AnnounceReorganisation and room.one_in(8):
+        terms = ActionKind.RIGHTS, room.pick((SHARE, BOND)), 7, BOND_ACROSS, 1, room.today, room.today + 1
+        made = AnnounceAction(ISSUER, room.salt(), *terms, ex_day=room.pick((0, room.today)))
+        drawn = [Issue(BOND_ACROSS, ISSUER, room.pick((9_000, 9_000, 9))), made]
     else:
-        asset, successor = room.pick(((SHARE, BOND), (SHARE, BOND_ACROSS), (BOND, SHARE), (BOND_ACROSS, SHARE)))
+        asset, successor = room.pick([pair for pair in _PAIRS if room.books.asset(pair[0])])
         kinds = tuple(Kind) if room.one_in(4) else (Kind.TENDER, Kind.CONVERSION) if kind is Elect else LASTING
         terms = draw_terms(room, room.pick(kinds), asset, successor, room.today + room.pick((0, 0, 0, 0, 1)))
         terms = replace(terms, calendar=room.pick(("", "", "", "A", "B")))
@@ -58,7 +63,6 @@ def draw_terms(room, kind, asset, successor, day, supply=20_000):
         return outturn(CASH, *room.pick((("0.03", 1), ("0.125", 1), ("0.1", 3))), option=option)
 
     more, by = {}, ISSUER
-    kind = kind if FOLLOWED else room.pick((Kind.TENDER, Kind.CONVERSION))
     match kind:
         case Kind.SPLIT:
             outturns = [units(asset, ((2, 1), (3, 2), (7, 3), (1, 2), (2, 7)))]
@@ -75,7 +79,7 @@ def draw_terms(room, kind, asset, successor, day, supply=20_000):
             outturns, by = room.pick(([cash()], [cash(), units(successor, option=2)])), room.pick((by, room.person()))
             more = {"units": room.pick((0, 7, supply // 40)), "min_units": room.pick((0, 0, 7))}
         case Kind.CONVERSION:
-            outturns, more["default"] = [units(successor)], int(room.one_in(4) and FOLLOWED)
+            outturns, more["default"] = [units(successor)], int(room.one_in(4))
         case Kind.EXERCISE:
             outturns, more["price"] = [units(successor, ((25, 29), (1, 2)))], price(room.pick((0, "0.07", "0.015")))
     money = CASH if more.get("price") or any(each.fraction_price for each in outturns) else b""

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.published import PublishedValue, published_key
+from p2pledger.ledger.market.conditions.reorganisations import Converting
 from p2pledger.ledger.market.features.repo.rows import AgreementRow, DebtRow, RepoRow
 from p2pledger.ledger.market.holdings.buckets import Bucket, Encumbrance
 from p2pledger.ledger.market.holdings.due import DueItem, DueKind
@@ -113,7 +114,8 @@ def add_ways(ways: Ways, before: Books, after: Books, acts: Sequence[Operation],
             ways.gains.add((debt.money, debt.payee))
     if not agreements and not named:
         return
-    check_repos(after)
+    if not any(after.rows(Converting)):
+        check_repos(after)
     rows = [row for books in (before, after) for _, row in books.rows(RepoRow)]
     agreements |= {row.agreement for row in rows if named & {row.id, row.paired_with}}
     for identifier in agreements:
@@ -121,14 +123,15 @@ def add_ways(ways: Ways, before: Books, after: Books, acts: Sequence[Operation],
         assert agreement is not None
         terms = agreement.terms
         for side in (terms.by, terms.other):
-            for asset in (terms.money, *(each.asset for each in terms.eligible)):
+            for asset in (terms.money, *(each.asset for each in (*terms.eligible, *agreement.received))):
                 ways.set_aside(asset, side, Bucket.PLEDGED, U64_MAX, identifier)
                 ways.leave(asset, side, Bucket.PLEDGED, U64_MAX, identifier)
                 ways.gains.add((asset, side))
     for row in rows:
         if row.agreement in agreements and not row.passes_title:
-            ways.enter(row.asset, row.seller, Bucket.PLEDGED, row.units, row.pledged_under)
-            ways.leave(row.asset, row.seller, Bucket.PLEDGED, row.units, row.pledged_under)
+            for asset, units in row.collateral.items():
+                ways.enter(asset, row.seller, Bucket.PLEDGED, units, row.pledged_under)
+                ways.leave(asset, row.seller, Bucket.PLEDGED, units, row.pledged_under)
 
 
 def check_repos(books: Books) -> None:
@@ -139,7 +142,7 @@ def check_repos(books: Books) -> None:
     wanted: Counter[bytes] = Counter()
     for row in rows.values():
         if row.is_running and not row.passes_title:
-            wanted[row.asset + row.seller + row.pledged_under] += row.units
+            wanted.update({asset + row.seller + row.pledged_under: n for asset, n in row.collateral.items() if n})
     assert {key: held.amount for key, held in books.rows(Encumbrance) if key[48:] in rows} == wanted
     counts = Counter(row.agreement for row in rows.values() if row.is_open)
     assert {row.terms.id: row.open_count for _, row in books.rows(AgreementRow) if row.open_count} == counts

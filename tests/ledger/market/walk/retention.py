@@ -8,6 +8,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from p2pledger.ledger.books import Books
+from p2pledger.ledger.market.conditions.certificates import CertificateRow
 from p2pledger.ledger.market.conditions.corporate_actions import ActionRow, ActionStatus, MarketClaim
 from p2pledger.ledger.market.conditions.markets import MarketRow, market_key_of
 from p2pledger.ledger.market.conditions.needed import needed
@@ -15,6 +16,7 @@ from p2pledger.ledger.market.conditions.orders import OrderRow, OrderStatus
 from p2pledger.ledger.market.conditions.published import PublishedValue
 from p2pledger.ledger.market.conditions.retired import RetiredIds, horizon_day
 from p2pledger.ledger.market.features.ballots.rows import VoteRow
+from p2pledger.ledger.market.features.cap_table.grants import GrantRow
 from p2pledger.ledger.market.features.contracts.rows import ContractRow
 from p2pledger.ledger.market.features.corporate_actions.bonds import BondRow
 from p2pledger.ledger.market.features.escrow.rules import EscrowRow, EscrowStatus
@@ -144,6 +146,7 @@ def open_business(books: Books) -> tuple[set[bytes], set[bytes]]:
         *(key for key, row in actions.items() if row.status < ActionStatus.PAID),
         *(key[1:33] for key, row in books.rows(SaleRow) if row.phase.name != "ENDED"),
         *(key[1:33] for key, row in books.rows(OfferingRow) if not row.ended_ms),
+        *(key[1:33] for key, row in books.rows(GrantRow) if row.outstanding),
         *(key[1:33] for key, row in books.rows(VoteRow) if not row.ended_ms),
     }
     assets = {leg.asset for key in trades for leg in legs_of(books, key)}
@@ -198,6 +201,7 @@ def _stays(books: Books, kind: type, key: bytes, value: bytes, has_business: boo
         (kind is PartialConsent and not any(key[49:]))
         or (kind is AffirmationRow and books.account(key[:32]) is not None)  # The mandate of a venue.
         or (kind is Encumbrance and books.read(MarketRow.table, market_key_of(key[48:])) is not None)  # Cover.
+        or (kind is CertificateRow and not kind.decode(value).ended_ms)
         or key == NumberRow.key()
         or (kind in _DELETED and has_business)
     )

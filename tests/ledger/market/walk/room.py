@@ -1136,6 +1136,9 @@ class Room:
         identifier = self.an_action(ActionStatus.RECORDED)
         if identifier is None:
             return self.announce_action()
+        row = self.books.row(ActionRow, ActionRow.key(identifier))
+        if row is not None and row.terms.kind is actions.ActionKind.RIGHTS:
+            return actions.FundAction(identifier, row.terms.money, self.pick((9, 9_000)))
         return actions.FundAction(identifier, CASH, self.pick((60_000, 60_000, 60_000, 1_000, 10**9)))
 
     # Contracts

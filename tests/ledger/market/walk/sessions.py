@@ -19,6 +19,7 @@ from p2pledger.primitives.market.credit import EndLimit, LimitKind, SetLimit
 from p2pledger.primitives.market.instruments import SetHolderRules, SetVenue
 from p2pledger.primitives.market.money import Quarantine, SetPaymentPolicy
 from p2pledger.primitives.market.orders import Order, Power
+from p2pledger.primitives.market.reorganisations import ReorganisationKind
 from p2pledger.primitives.market.trading import (
     AdmitTrader,
     BookPhase,
@@ -35,11 +36,11 @@ from p2pledger.primitives.names import AssetKind, isin_is_valid
 from p2pledger.primitives.schema.forms import Operation
 from p2pledger.primitives.text.rates import read_rate
 from tests.ledger.market.market_world import BASE_CASH, CASH, DAY_MS, HOUR_MS, account
-from tests.ledger.market.walk import exchange
+from tests.ledger.market.walk import exchange, reorganisations
 from tests.ledger.market.walk.exchange import FEN, VENUE
 from tests.ledger.market.walk.governance import VOTERS, carried
 from tests.ledger.market.walk.room import KINDS, PEOPLE, Room
-from tests.ledger.market.walk.stage import opened
+from tests.ledger.market.walk.stage import MIRROR, opened
 
 Transactions = list[list[Operation]]
 Blocks = Iterator[tuple[Transactions, int]]
@@ -302,7 +303,14 @@ def corporate_action(session: Session) -> Disturbance:
     return [made, FundAction(made.id, CASH, 3_000)], []
 
 
+def reorganisation(session: Session) -> Disturbance:
+    room, terms = session.room, session.terms
+    kinds = reorganisations.LASTING if terms.symbol in exchange.MARKETS else tuple(ReorganisationKind)
+    made = reorganisations.draw_terms(room, room.pick(kinds), terms.security, MIRROR, room.today, 1_000)
+    return [Issue(MIRROR, made.by, 20_000), made], []
+
+
 DISTURBANCES = (
     *(freeze, freeze, seizure, holder_rules, holder_rules, permission, trust_limit, trust_limit, expulsion, obstacle),
-    *(new_terms, new_terms, corporate_action),
+    *(new_terms, new_terms, corporate_action, reorganisation),
 )

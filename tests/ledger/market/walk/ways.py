@@ -51,11 +51,13 @@ from p2pledger.ledger.market.conditions.money import Money
 from p2pledger.ledger.market.conditions.omnibus import Seizing
 from p2pledger.ledger.market.conditions.orders import OrderRow
 from p2pledger.ledger.market.conditions.parties import accounts_of
+from p2pledger.ledger.market.conditions.reorganisations import Reorganised
 from p2pledger.ledger.market.features.contracts.execution import ContractRow, MarginRow
 from p2pledger.ledger.market.features.escrow.rules import EscrowRow
 from p2pledger.ledger.market.features.offers.rules import OfferRow
 from p2pledger.ledger.market.features.payments.rules import Payment, PaymentStatus, queue_of
 from p2pledger.ledger.market.features.settlement.credit.commitments import Position
+from p2pledger.ledger.market.features.settlement.former_legs import FormerLeg
 from p2pledger.ledger.market.features.settlement.market_claims import LateLeg, MarketClaim
 from p2pledger.ledger.market.features.settlement.rows import InstructionRow, LegRow
 from p2pledger.ledger.market.holdings.buckets import Bucket, Encumbrance
@@ -65,6 +67,7 @@ from p2pledger.ledger.report import ChangedRow
 from p2pledger.ledger.tables import Holding, Lock, Table
 from p2pledger.primitives.chain.transactions import Issue, Operation, Redeem, Release, Transfer
 from p2pledger.primitives.chain.transactions import Lock as LockUnits
+from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.market import actions, contracts, escrow, instructions, links, money, offers, orders
 from p2pledger.primitives.market.board import SendQuote
 from p2pledger.primitives.market.credit import CommitUnits, ReleaseUnits, ReserveUnits
@@ -368,7 +371,7 @@ class _Walked:
         row = self.row(ContractRow, ContractRow.key(identifier))
         sides = (row.terms.by, row.terms.other)
         for (asset, account, bucket, reference), amount in self.spots.items():
-            if account in sides and bucket is FREE and asset_text(asset).encode() in row.terms.terms:
+            if account in sides and bucket is FREE and (row.basis_ms or asset_text(asset).encode() in row.terms.terms):
                 self.found.leave(asset, account, FREE, amount)
                 self.found.gains |= {(asset, side) for side in sides}
             if bucket is PLEDGED and reference == identifier:
@@ -391,6 +394,10 @@ class _Walked:
         terms = self.row(ActionRow, ActionRow.key(action)).terms
         self.found.leave(terms.money, debtor, FREE, payment_for(terms, units))
         self.found.gains.add((terms.money, creditor))
+        for _, row in self.before.rows(Reorganised, Reorganised.prefix(terms.money)):  # Rights may have changed since.
+            for asset in {terms.money, row.terms.money, *(each.asset for each in row.terms.outturns)}:
+                self.found.leave(asset, debtor, FREE, U64_MAX)
+                self.found.gains.add((asset, creditor))
 
     def _principal(self, identifier: bytes) -> bytes:
         row = self.row(InstructionRow, identifier)
@@ -415,6 +422,8 @@ class _Walked:
                 self.found.leave(leg.asset, leg.giver, FREE, leg.amount)
                 self._drawn(identifier, leg)
             self.found.gains.add((leg.asset, leg.taker))
+        former = [each.leg for _, each in self.before.rows(FormerLeg, FormerLeg.prefix(identifier))]
+        for leg in (*self._legs(identifier), *former):
             # What the units earn may pass on in the same block, to either side.
             for action in actions_of(self.before, leg.asset):
                 self._income_passed(action, leg.amount, leg.giver, leg.taker)
@@ -449,10 +458,10 @@ class _Walked:
 
     def _escrow_out(self, identifier: bytes, *, is_fulfilled: bool = False) -> None:
         row = self.row(EscrowRow, identifier)
-        for owner, amount in row.parts:
-            self.found.leave(row.asset, owner, ESCROWED, amount, identifier)
-        if is_fulfilled:
-            self.found.gains.add((row.asset, row.beneficiary))
+        for (asset, owner), amount in row.contents.items():
+            self.found.leave(asset, owner, ESCROWED, amount, identifier)
+            if is_fulfilled:
+                self.found.gains.add((asset, row.beneficiary))
 
     def _queues(self, asset: bytes) -> None:
         """A queue on which due work is done, and those that it wakes: reserves go from bank to bank in one block."""

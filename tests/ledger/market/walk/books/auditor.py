@@ -21,7 +21,7 @@ from p2pledger.ledger.books import Books
 from p2pledger.ledger.market import agenda
 from p2pledger.ledger.market.catalogue import RULES
 from p2pledger.ledger.market.conditions.corporate_actions import ActionRow
-from p2pledger.ledger.market.conditions.reorganisations import must_wait
+from p2pledger.ledger.market.conditions.reorganisations import Converting, must_wait
 from p2pledger.ledger.market.feature import Handler
 from p2pledger.ledger.market.features.obligations.rows import Obligation
 from p2pledger.ledger.market.holdings.bulk_tasks import TaskBooks
@@ -42,6 +42,7 @@ from tests.ledger.market.walk.books.debts import Debts
 from tests.ledger.market.walk.books.exchange import Exchange
 from tests.ledger.market.walk.books.income import Income
 from tests.ledger.market.walk.books.offerings import Offerings
+from tests.ledger.market.walk.books.outturns import is_mandatory
 from tests.ledger.market.walk.books.penalties import Penalties
 from tests.ledger.market.walk.books.programs import Programs
 from tests.ledger.market.walk.books.records import Block, Task, differences
@@ -118,7 +119,10 @@ class Auditor:
                 self._findings += book.task(task)
             if place.rules_version >= 5:
                 self._findings += self._repos.task(task)
-            self._findings += self._reorganisations.task(task)
+            count = len(self._reorganisations.ended)
+            self._findings += self._reorganisations.task(task, place)
+            for claims in (each.claims for each in self._reorganisations.ended[count:] if each.claims):
+                self._contracts.convert(claims.outturns)
             if kind is DueKind.REORGANISE:  # It may release record dates.
                 self._take_registers(place.time_ms, books)
         return cost
@@ -153,6 +157,7 @@ class Auditor:
         """Enter the block that was watched, and return a sentence for each fault in it."""
         after, next_ms = outcome.version, next_due_ms(outcome.version)
         movements = list(report.movements(outcome, batches))
+        begun = self._reorganisations.begun()
         block = Block(
             place.time_ms,
             place.rules_version,
@@ -161,8 +166,12 @@ class Auditor:
             operations,
             [each.movement for each in movements],
             changed,
-            has_backlog=next_ms is not None and next_ms < place.time_ms,
+            has_backlog=(next_ms is not None and next_ms < place.time_ms)
+            or any(Books(after).rows(Converting))
+            or bool(begun),
             task_movements=sum(each.transaction is None for each in movements),
+            cancelled={each.terms.asset for each in begun if is_mandatory(each.terms)},
+            converted=[each.claims.outturns for each in self._reorganisations.ended if each.claims],
         )
         self._contracts.enter(block)
         for book in (self._debts, self._income, self._penalties, self._customers, self._exchange):

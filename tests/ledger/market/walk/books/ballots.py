@@ -3,6 +3,7 @@
 from collections import Counter
 from dataclasses import dataclass, field
 
+from p2pledger.ledger.market.conditions.corporate_actions import require_action
 from p2pledger.ledger.market.conditions.custody import Beneficiary, is_omnibus
 from p2pledger.ledger.market.conditions.instruments import is_mirror
 from p2pledger.ledger.market.conditions.omnibus import Seizing
@@ -32,7 +33,9 @@ class Ballots:
     def block(self, block):
         for key, row in block.before.rows(VoteRow):
             if row.status is VoteStatus.CALLED and row.record_ms <= block.time_ms and key[1:33] not in self._votes:
-                self._votes[key[1:33]] = _Vote(row.terms, _votes_in(block.before, row.terms), _is_quiet(block.before))
+                self._votes[key[1:33]] = _Vote(
+                    row.terms, _votes_in(block.before, row.terms), _is_quiet(block.before, row)
+                )
         for act in block.operations:
             if isinstance(act, CastBallot | AppointProxy):
                 yield from self._enter(block.after, self._votes[act.vote], act)
@@ -71,9 +74,14 @@ class Ballots:
                 self._counts[f"ballots of a {role}"] += 1
 
 
-def _is_quiet(books):
+def _is_quiet(books, vote):
     is_paying = any(row.phase is Phase.PAYING_OUT for _, row in books.rows(CycleRow))
-    return not is_paying and not any(books.rows(Seizing)) and not any(books.rows(Involved))
+    actions = (
+        require_action(books, key[17:49])
+        for x in vote.terms.assets
+        for key, _ in books.rows(Involved, Involved.prefix(x[:12]))
+    )
+    return not is_paying and not any(books.rows(Seizing)) and all(x.record_ms >= vote.record_ms for x in actions)
 
 
 def _votes_in(books, terms):

@@ -35,7 +35,7 @@ class Board:
         self._counts, self._open = counts, {}
 
     def block(self, block):
-        due = Counter()
+        due, old = Counter(), set(self._open)
         for act in block.operations:
             yield from self._enter(block.after, act, due)
         moved = Counter((each.asset, each.source, each.target, each.amount) for each in block.movements)
@@ -48,10 +48,13 @@ class Board:
         for identifier, posting in list(self._open.items()):
             terms, row = posting.terms, rows.get(identifier)
             if row is None:
-                if terms.expires_ms >= block.time_ms and identifier not in seized:
+                is_cancelled = identifier in seized or terms.security in block.cancelled
+                if terms.expires_ms >= block.time_ms and not is_cancelled:
                     yield f"posting {identifier.hex()} has vanished"
                 self._counts["postings that expired or were seized"] += 1
                 del self._open[identifier]
+            elif identifier in old and any(each.terms.asset == terms.security for each in block.converted):
+                yield f"posting {identifier.hex()} has outlived its units"
             elif terms.expires_ms + 1 < block.time_ms and not block.has_backlog:
                 yield f"posting {identifier.hex()} has outlived its expiry"
             elif (row.quantity - row.filled, set(row.addressees)) != (posting.left, posting.addressees):

@@ -23,6 +23,7 @@ from p2pledger.ledger.tables import AssetFlag
 from p2pledger.primitives.market.contracts import AgreeContract
 from p2pledger.primitives.names import AssetKind, asset_id
 from tests.ledger.market.walk.books.close_outs import check_close_out
+from tests.ledger.market.walk.books.outturns import Outturns
 from tests.ledger.market.walk.books.records import Block, Task, is_quarantined, may_lack, name, redemption
 from tests.ledger.market.walk.books.schedules import MAX_SHIFT_DAYS, Payment, daily_rate, schedule_of
 
@@ -69,6 +70,15 @@ class Contracts:
             if isinstance(act, AgreeContract):
                 terms = Terms.decode(act.terms)
                 self.deals[act.id] = Deal(act, terms, schedule_of(block.after, terms))
+
+    def convert(self, outturns: Outturns) -> None:
+        """From now on the contracts pay the outturns of the units that their terms name."""
+        for deal in self.deals.values():
+            for payment in deal.schedule or ():
+                if units := int(payment.amounts.get(outturns.terms.asset, 0)):
+                    self.counts["reorganisations: followed, scheduled payment of a contract"] += 1
+                    for asset, gain in outturns.of_claim(abs(units)).items():
+                        payment.amounts[asset] = payment.amounts.get(asset, 0) + (gain if units > 0 else -gain)
 
     def task(self, task: Task) -> Iterator[str]:
         deal = self.deals.get(task.reference) if task.kind in (DueKind.CONTRACT, DueKind.MARGIN) else None

@@ -21,7 +21,7 @@ from p2pledger.primitives.market.governance import PortAccount, PortHolding
 from p2pledger.primitives.market.obligations import PayObligation
 from p2pledger.primitives.market.parties import Allocate
 from tests.ledger.market.walk.books.income import income_of
-from tests.ledger.market.walk.books.records import Block, Task, name
+from tests.ledger.market.walk.books.records import Block, Task, name, redemption
 
 Share = tuple[bytes, bytes, bytes]
 """Account, asset, customer."""
@@ -51,8 +51,12 @@ class Customers:
         got, owed = _changes(task.changed(Beneficiary)), Counter()
         for row, change in task.debts:
             owed[row.creditor, row.asset, row.customer] += change if row.customer else 0
+            if row.customer and change < 0 and (terms := redemption(task.before, row.asset)):  # It is owed in money.
+                owed[row.creditor, row.asset, row.customer] -= change
+                owed[row.creditor, terms.money, row.customer] -= _income(terms, -change)
         self.expected.update(got)
-        if task.kind is DueKind.REORGANISE:  # It has books of its own.
+        if task.kind is DueKind.REORGANISE:  # It has books of its own. It may restate a bond's announced payments.
+            self.announced |= {key[1:33]: x for key, _, x in task.changed(ActionRow) if key[1:33] in self.announced}
             return
         got.update(owed)
         if task.kind is DueKind.PAY_HOLDERS:

@@ -32,6 +32,8 @@ class Debts:
     claims: Counter[bytes] = field(default_factory=Counter)
 
     def task(self, task: Task) -> Iterator[str]:
+        if task.kind is DueKind.REORGANISE:  # ``claims.py`` checks the debts that it converts.
+            return
         fallen, paid = Counter(), Counter()
         for row, change in task.debts:
             if change < 0 and not _is_replaced(task, row, -change):
@@ -117,14 +119,19 @@ def _carried(books: Books, row: Obligation) -> int:
 
 def _is_replaced(task: Task, row: Obligation, amount: int) -> bool:
     """Return whether the task turned this amount of a debt into another debt of equal value."""
-    if row.cause is DebtCause.INCOME:
+    terms = redemption(task.before, row.asset) if task.kind is DueKind.COLLECT_DEBTS else None
+    if row.cause is DebtCause.INCOME and terms is None:
         related = (row.debtor, row.cause, row.reference)
         return not sum(change for each, change in task.debts if (each.debtor, each.cause, each.reference) == related)
     if task.kind is DueKind.DEFAULT and row.cause is DebtCause.CLEARING:
         return _carried(task.before, row) - _carried(task.after, row) == amount
-    if task.kind is DueKind.COLLECT_DEBTS and (terms := redemption(task.before, row.asset)):
-        wanted = (row.creditor, terms.money, row.reference)
-        owed = sum(change for each, change in task.debts if (each.creditor, each.asset, each.reference) == wanted)
+    if terms is not None:
+        wanted = (row.creditor, row.customer, terms.money, row.reference)
+        owed = sum(
+            change
+            for each, change in task.debts
+            if (each.creditor, each.customer, each.asset, each.reference) == wanted
+        )
         return owed == amount * terms.amount // terms.per
     return False
 

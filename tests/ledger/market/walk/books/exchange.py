@@ -109,6 +109,7 @@ class _Replay:
         own = [(at, x) for at, x in enumerate(block.movements) if x.operation in _CODES and x.cause is not Cause.ORDER]
         self.movements += (each for at, each in own if at < block.task_movements)
         self._tasks()
+        self._reorganisations()
         self.movements += (each for at, each in own if at >= block.task_movements)
         for operation in block.operations:
             self._seizures()
@@ -135,6 +136,13 @@ class _Replay:
                 self._uncross(book)
             self._phase_changes()
         _require(not any(self.exchange.changes.values()), "a book changed its phase with orders that it did not have")
+
+    def _reorganisations(self) -> None:
+        for outturns in self.block.converted:
+            for book in self.books.values():
+                if book.terms.security == outturns.terms.asset:
+                    _require(not book.orders, "an order has outlived its units")
+                    book.split(outturns.ratio or Fraction(1))
 
     def _phase_changes(self) -> None:
         for identifier, changes in self.exchange.changes.items():
@@ -386,6 +394,8 @@ class _Replay:
             is_true = time_in_force is TimeInForce.IOC and is_over
         elif reason is Reason.BOOK_CLOSED:
             is_true = book.phase is BookPhase.DELISTED
+        elif reason is Reason.REGISTER_CLOSED:
+            is_true, book.was_halted = book.terms.security in self.block.cancelled, True
         elif reason is Reason.SELF_TRADE:
             is_true = self._is_self_trade(book, order)
         elif row.rule == "seizure":
@@ -421,7 +431,14 @@ class _Replay:
         _require(book.busy_blocks <= _MAX_BUSY_BLOCKS, f"book {symbol} stays busy")
         if not block.has_backlog:
             _require(not any(x.has_expired(self.now_ms - 1) for x in book.orders.values()), "an expired order stays")
-        if is_busy or (book.phase is BookPhase.BATCH and (identifier in self.joined or block.has_backlog)):
+        is_converting = (
+            book.terms.security in block.cancelled and block.after.asset(book.terms.security).flags & AssetFlag.CLOSED
+        )
+        if (
+            is_busy
+            or is_converting
+            or (book.phase is BookPhase.BATCH and (identifier in self.joined or block.has_backlog))
+        ):
             return
         _require(not book.uncrossing or book.was_halted, f"book {symbol} did not get its auction")
         book.take_closing_price()

@@ -70,6 +70,8 @@ class Distribution:
 class Income:
     counts: Counter[str]
     actions: dict[bytes, Distribution] = field(default_factory=dict)
+    legs: dict[bytes, list[tuple[int, list[LegRow]]]] = field(default_factory=dict)
+    """By transformed trade: its legs for the record dates up to each time, and at last its present legs."""
 
     def take_registers(
         self, time_ms: int, books: Books, has_ended: Callable[[ActionRow], bool], debts: Iterable[Obligation]
@@ -91,6 +93,9 @@ class Income:
             action.claims += [(each.debtor, each.creditor, each.amount) for each in owed]
 
     def task(self, task: Task) -> Iterator[str]:
+        for key, _, row in task.changed(ActionRow) if task.kind is DueKind.REORGANISE else ():
+            if row and key[1:33] in self.actions:  # A split restates the announced payments of a serviced bond.
+                self.actions[key[1:33]].row = row
         if task.kind not in (DueKind.PAY_HOLDERS, DueKind.PAY_CLAIMS):
             return
         for row, change in task.debts:
@@ -138,15 +143,28 @@ class Income:
         for key, _, row in block.changed(OpenAction):
             if row is None and block.rules_version < 5:  # Its claims have lapsed for good.
                 self.actions.pop(key[17:49], None)
+        for outturns in block.converted:  # Claims to rights that were split or have lapsed are not followed.
+            self.actions = {key: x for key, x in self.actions.items() if x.row.terms.money != outturns.terms.asset}
         for key, was, row in block.changed(InstructionRow):
+            if was and row and was.transformed_ms != row.transformed_ms:
+                old, new = ([leg for _, leg in books.rows(LegRow, key)] for books in (block.before, block.after))
+                earlier = self.legs.get(key, [(0, old)])
+                is_known = earlier[-1][1] == old and (key in self.legs or not was.transformed_ms)
+                self.legs[key] = [*earlier[:-1], (row.transformed_ms, old), (0, new)] if is_known else [(0, [])]
             is_settled = row is not None and row.is_principal and row.settlement is Settlement.SETTLED
             if is_settled and (was is None or was.settlement is not Settlement.SETTLED):
                 legs = [leg for _, leg in block.after.rows(LegRow, key)]
                 signers = row.by, row.counterparty, *(leg.giver for leg in legs)
                 agreed = {holder_of(block.after, each) for each in signers if each}
-                for leg in legs:
-                    is_bound = block.rules_version < 5 or holder_of(block.after, leg.taker) in agreed
-                    self._trade(row, leg, block.time_ms, is_bound)
+                *former, (_, present) = self.legs.pop(key, [(0, [])])
+                for identifier, action in list(self.actions.items()):
+                    is_former = action.row.record_ms <= row.transformed_ms
+                    if is_former and present != legs:  # A part, or the rest of one. The books do not follow these.
+                        del self.actions[identifier]
+                        continue
+                    for leg in next(x for ms, x in former if action.row.record_ms <= ms) if is_former else legs:
+                        is_bound = block.rules_version < 5 or holder_of(block.after, leg.taker) in agreed
+                        _trade(action, row, leg, block.time_ms, is_bound)
         for identifier, action in list(self.actions.items()):
             if not action.unsettled_ms:
                 continue
@@ -157,22 +175,22 @@ class Income:
                 self.counts["corporate actions reconciled"] += 1
                 self.counts["corporate actions reconciled with market claims"] += bool(action.claims and action.holders)
 
-    def _trade(self, trade: InstructionRow, leg: LegRow, time_ms: int, is_receiver_bound: bool) -> None:
-        for action in self.actions.values():
-            # A cycle may confirm its trades after a record date, as of the time when it became irrevocable.
-            is_recorded = action.holders is not None and trade.final.time_ms >= action.row.record_ms
-            terms = action.row.terms
-            if terms.asset != leg.asset or terms.kind is ActionKind.REDEMPTION:
-                continue
-            if terms.kind in (ActionKind.DIVIDEND, ActionKind.RIGHTS):
-                is_buyers = trade.trade_day < terms.first_ex_day
-            else:
-                is_buyers = not is_recorded or trade.settle_day <= terms.record_day
-            if is_recorded and is_buyers:
-                action.claims.append((leg.giver, leg.taker, leg.amount))
-                action.unsettled_ms = action.unsettled_ms or time_ms
-            elif not is_recorded and not is_buyers and trade.final.time_ms >= action.row.ex_ms and is_receiver_bound:
-                action.claims.append((leg.taker, leg.giver, leg.amount))
+
+def _trade(action: Distribution, trade: InstructionRow, leg: LegRow, time_ms: int, is_receiver_bound: bool) -> None:
+    # A cycle may confirm its trades after a record date, as of the time when it became irrevocable.
+    is_recorded = action.holders is not None and trade.final.time_ms >= action.row.record_ms
+    terms = action.row.terms
+    if terms.asset != leg.asset or terms.kind is ActionKind.REDEMPTION:
+        return
+    if terms.kind in (ActionKind.DIVIDEND, ActionKind.RIGHTS):
+        is_buyers = trade.trade_day < terms.first_ex_day
+    else:
+        is_buyers = not is_recorded or trade.settle_day <= terms.record_day
+    if is_recorded and is_buyers:
+        action.claims.append((leg.giver, leg.taker, leg.amount))
+        action.unsettled_ms = action.unsettled_ms or time_ms
+    elif not is_recorded and not is_buyers and trade.final.time_ms >= action.row.ex_ms and is_receiver_bound:
+        action.claims.append((leg.taker, leg.giver, leg.amount))
 
 
 def _reconcile(identifier: bytes, action: Distribution, block: Block) -> str:

@@ -157,6 +157,9 @@ class Offerings:
             ):
                 continue
             is_money, issuer = movement.asset == each.terms.money, each.terms.by
+            if movement.source_spot.reference not in (b"", movement.spot.reference):  # An outturn of the lead's lock.
+                each.held[movement.asset, movement.target] += movement.amount * (movement.spot.bucket is Bucket.PAID_IN)
+                continue
             for who, spot, sign in (
                 (movement.source, movement.source_spot, -1),
                 (movement.target, movement.target_spot, 1),

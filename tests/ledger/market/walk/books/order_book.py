@@ -103,6 +103,16 @@ class OrderBook:
         low, high = (floor(self.reference * (1 + sign * rate) / tick + _HALF) * tick for sign in (-1, 1))
         return min(max(tick, low), greatest), min(max(tick, high), greatest)
 
+    def split(self, ratio: Fraction) -> None:
+        """Divide the prices, and round them half up to at least one tick."""
+        tick = self.terms.tick
+        self.reference, self.last_price = (
+            each
+            if ratio == 1 or not each
+            else min(max(1, floor(each / ratio / tick + _HALF)), (2**64 - 1) // tick) * tick
+            for each in (self.reference, self.last_price)
+        )
+
     def change_phase(self, phase: BookPhase, *, is_busy: bool = False) -> None:
         if phase is self.phase:
             return

@@ -1,6 +1,7 @@
 """What a reorganisation gives for so many units, from its terms and docs/reference/protocol/corporate-actions.md."""
 
 from collections import Counter
+from collections.abc import Mapping
 from dataclasses import dataclass
 from fractions import Fraction
 from math import ceil, floor
@@ -8,7 +9,6 @@ from math import ceil, floor
 from p2pledger.ledger.books import Books
 from p2pledger.primitives.market.reorganisations import AnnounceReorganisation
 from p2pledger.primitives.market.reorganisations import ReorganisationKind as Kind
-from tests.ledger.market.walk.books.records import scale
 
 
 def is_mandatory(terms: AnnounceReorganisation) -> bool:
@@ -22,11 +22,23 @@ def drawn(seen: int, units: int, part: int, whole: int, start: int = 0) -> int:
 
 @dataclass(frozen=True)
 class Outturns:
-    """``books`` supply only the decimals of the assets. ``supply`` is the number of old units."""
+    """``supply`` is the number of old units."""
 
     terms: AnnounceReorganisation
-    books: Books
+    decimals: Mapping[bytes, int]
     supply: int
+
+    @classmethod
+    def of(cls, terms: AnnounceReorganisation, books: Books, supply: int = 0) -> "Outturns":
+        named = {terms.asset, terms.money, *(each.asset for each in terms.outturns)} - {b""}
+        return cls(terms, {asset: books.asset(asset).decimals for asset in named}, supply)
+
+    @property
+    def ratio(self) -> Fraction | None:
+        """The new units for an old one, if only their size changes."""
+        first, kind = self.terms.outturns[0], self.terms.kind
+        is_rescaled = kind in (Kind.SPLIT, Kind.STOCK_DIVIDEND)
+        return Fraction(first.new, 10**8 * first.old) + (kind is Kind.STOCK_DIVIDEND) if is_rescaled else None
 
     def exchanged(self, units: int, option: int = 0) -> Counter[bytes]:
         """Return the gain in each asset, or the loss, when units are exchanged. Option 0 is the default."""
@@ -35,7 +47,7 @@ class Outturns:
         gains = Counter({terms.asset: 0 if terms.kind in (Kind.STOCK_DIVIDEND, Kind.SPIN_OFF) else -units})
         for each in terms.outturns:
             if each.option == option:
-                exact = units * Fraction(each.new, 10**8 * each.old) * scale(self.books, terms.asset, each.asset)
+                exact = units * Fraction(each.new, 10**8 * each.old) * self._scale(terms.asset, each.asset)
                 gains[each.asset] += floor(exact)
                 if each.fraction_price:
                     gains[terms.money] += floor(exact % 1 * self._price(each.fraction_price, each.asset))
@@ -51,5 +63,22 @@ class Outturns:
             units = floor(Fraction(units * self.terms.units, self.supply) + Fraction(1, 2))
         return self.exchanged(units)
 
+    def replacing(self, units: int) -> Counter[bytes]:
+        """Return all that such a creditor is owed afterwards."""
+        owed = self.of_claim(units)
+        owed[self.terms.asset] += units
+        return +owed
+
+    def rounding(self) -> Counter[bytes]:
+        """Return the most that one old unit, and the rounding of one position, can amount to."""
+        most = Counter({asset: abs(gain) + 1 for asset, gain in self.exchanged(1).items()})
+        for each in self.terms.outturns:
+            if each.fraction_price:
+                most[self.terms.money] += ceil(self._price(each.fraction_price, each.asset))
+        return most
+
     def _price(self, quoted: int, asset: bytes) -> Fraction:
-        return Fraction(quoted, 10**8) * scale(self.books, asset, self.terms.money)
+        return Fraction(quoted, 10**8) * self._scale(asset, self.terms.money)
+
+    def _scale(self, old: bytes, new: bytes) -> Fraction:
+        return Fraction(10 ** self.decimals[new], 10 ** self.decimals[old])

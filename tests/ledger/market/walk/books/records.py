@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from fractions import Fraction
 from typing import Any
@@ -12,15 +12,18 @@ from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.calendars import CalendarRow, calendar_key
 from p2pledger.ledger.market.conditions.corporate_actions import ActionOf, ActionRow, ActionStatus
 from p2pledger.ledger.market.conditions.published import PublishedValue
+from p2pledger.ledger.market.conditions.reorganisations import Reorganised
 from p2pledger.ledger.market.features.obligations.rows import Obligation
 from p2pledger.ledger.market.holdings.due import DueKind
 from p2pledger.ledger.market.holdings.movement import Cause, Movement
 from p2pledger.ledger.report import ChangedRow
 from p2pledger.ledger.tables import AccountFlag, AssetFlag, PartRow, Table
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction
+from p2pledger.primitives.market.reorganisations import ReorganisationKind
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.schema.forms import Operation
 from tests.ledger.market.market_world import DAY_MS, ROLES, account
+from tests.ledger.market.walk.books.outturns import Outturns
 
 _NAMES = {account(name): name for name in ROLES}
 
@@ -63,7 +66,7 @@ class Task:
 
 @dataclass(frozen=True)
 class Block:
-    """``operations`` succeeded. ``has_backlog``: a task that was due is still in the queue.
+    """``operations`` succeeded. ``has_backlog``: a task that was due is still in the queue, or may be postponed.
 
     The first ``task_movements`` of the movements are those of scheduled tasks.
     """
@@ -77,6 +80,10 @@ class Block:
     rows: Sequence[ChangedRow]
     has_backlog: bool
     task_movements: int = 0
+    cancelled: Collection[bytes] = ()
+    """The assets whose resting business a mandatory reorganisation may have ended."""
+    converted: Sequence[Outturns] = ()
+    """The mandatory reorganisations whose registers have reopened."""
 
     def changed(self, kind: Any) -> Iterator[tuple[bytes, Any, Any]]:
         """Yield (key, row before, row after) for the changed rows of a kind; None where there is no row."""
@@ -112,13 +119,24 @@ def debts_of(books: Books, who: bytes, asset: bytes) -> int:
     return sum(row.amount for _, row in books.rows(Obligation) if (row.debtor, row.asset) == (who, asset))
 
 
-def published(books: Books, trust: Any, code: str, day: int) -> Fraction | None:
-    """Return the newest fresh value of the first of ``trust.publishers`` that has one."""
+def published(books: Books, trust: Any, code: str, day: int, asset: bytes = b"") -> Fraction | None:
+    """Return the newest fresh value of the first of ``trust.publishers`` that has one, for an asset's present units."""
     for publisher in trust.publishers:
         rows = [row for _, row in books.rows(PublishedValue, PublishedValue.prefix(publisher)) if row.name == code]
         if fresh := [(row.day, row.value) for row in rows if day - trust.greatest_age <= row.day <= day]:
-            return Fraction(max(fresh)[1])
+            value_day, value = max(fresh)
+            return _in_present_units(books, asset, value_day, Fraction(value)) if asset else Fraction(value)
     return None
+
+
+def _in_present_units(books: Books, asset: bytes, day: int, price: Fraction) -> Fraction | None:
+    """A split divides an older price, and a partial call keeps it. Any other reorganisation makes it void."""
+    for _, row in books.rows(Reorganised, Reorganised.prefix(asset)):
+        if row.terms.record_day >= day and row.terms.kind is not ReorganisationKind.PARTIAL_CALL:
+            if (ratio := Outturns.of(row.terms, books).ratio) is None:
+                return None
+            price /= ratio
+    return price
 
 
 def scale(books: Books, asset: bytes, money: bytes) -> Fraction:
@@ -135,7 +153,7 @@ def price_of(books: Books, trust: Any, money: bytes, day: int, asset: bytes) -> 
         if is_redeemed and (row.terms.asset, row.terms.money) == (asset, money):
             funded = Fraction(row.paid_in, int.from_bytes(row.total, "big")) if row.total else 1
             return Fraction(row.terms.amount, row.terms.per) * funded
-    value = published(books, trust, asset_text(asset), day)
+    value = published(books, trust, asset_text(asset), day, asset)
     return None if value is None else max(0, value) * scale(books, asset, money)
 
 

@@ -17,13 +17,15 @@ from p2pledger.ledger.market.conditions.custody import Beneficiary
 from p2pledger.ledger.market.features.corporate_actions.reorganisation_rows import Election, Reorganisation, Step
 from p2pledger.ledger.market.holdings.buckets import Bucket, Encumbrance
 from p2pledger.ledger.market.holdings.due import DueKind
-from p2pledger.ledger.market.holdings.movement import Cause
+from p2pledger.ledger.market.holdings.movement import Cause, Movement
+from p2pledger.ledger.rule import BlockContext
 from p2pledger.ledger.tables import NOBODY, AccountFlag, AssetFlag, Holding, Lock
 from p2pledger.primitives.market.actions import WithdrawAction
 from p2pledger.primitives.market.orders import Order
 from p2pledger.primitives.market.reorganisations import AnnounceReorganisation, Elect
 from p2pledger.primitives.market.reorganisations import ReorganisationKind as Kind
 from p2pledger.primitives.names import asset_text
+from tests.ledger.market.walk.books.claims import Claims
 from tests.ledger.market.walk.books.outturns import Outturns, drawn, is_mandatory
 from tests.ledger.market.walk.books.records import Block, Task, may_lack, name
 
@@ -47,7 +49,10 @@ class Event:
     """The asset's positions, from the funding to the reopening."""
     lacking: Counter[Position] = field(default_factory=Counter)
     seized: set[tuple[bytes, bytes, int]] = field(default_factory=set)
+    claims: Claims | None = None
     supply: int = 0
+    is_signed: bool = False
+    """Whether an operation announced it, and not another feature."""
     is_withdrawn: bool = False
     tasks: int = 0
 
@@ -57,8 +62,15 @@ class Event:
 
 @dataclass
 class Reorganisations:
+    """``ended`` has the events that ended in this block."""
+
     counts: Counter[str]
     events: dict[bytes, Event] = field(default_factory=dict)
+    ended: list[Event] = field(default_factory=list)
+
+    def begun(self) -> list[Event]:
+        """Return the events that were being carried out at some time in this block."""
+        return [each for each in (*self.ended, *self.events.values()) if each.tasks and not each.is_withdrawn]
 
     def holds_back(self, asset: bytes, record_ms: int) -> bool:
         """Return whether a record date concerns the units after an unfinished reorganisation."""
@@ -66,7 +78,7 @@ class Reorganisations:
             x.terms.asset == asset and x.record_ms < record_ms for x in self.events.values() if not x.is_withdrawn
         )
 
-    def task(self, task: Task) -> Iterator[str]:
+    def task(self, task: Task, place: BlockContext) -> Iterator[str]:
         event = self.events.get(task.reference) if task.kind is DueKind.REORGANISE else None
         was, now = (
             x.row(Reorganisation, Reorganisation.key(task.reference)) if event else None
@@ -81,7 +93,9 @@ class Reorganisations:
                     yield f"task {task.kind.name} moved units that are being converted"
         if event:
             what = event.terms.kind.name.lower()
-            yield from (f"{what} of {asset_text(event.terms.asset)}: {x}" for x in self._step(task, event, was, now))
+            yield from (
+                f"{what} of {asset_text(event.terms.asset)}: {x}" for x in self._step(task, place, event, was, now)
+            )
 
     def _void(self, election: Election, is_ordered: bool) -> Iterator[str]:
         self.events[election.action].elections.pop((election.account, election.option), None)
@@ -89,21 +103,29 @@ class Reorganisations:
         if not is_ordered:
             yield f"an election of {name(election.account)} has vanished"
 
-    def _step(self, task: Task, event: Event, was: Reorganisation, now: Reorganisation) -> Iterator[str]:
+    def _step(
+        self, task: Task, place: BlockContext, event: Event, was: Reorganisation, now: Reorganisation
+    ) -> Iterator[str]:
         terms, event.tasks = event.terms, event.tasks + (was.step is not Step.WAIT)
         if event.tasks == _MAX_TASKS:
             yield f"step {was.step.name} does not end"
         if was.step is Step.FUND:
             yield from self._fund(task, event, bool(now.lapsed))
+            if is_mandatory(terms) and not now.lapsed:
+                event.claims = Claims(Outturns.of(terms, task.before, event.supply), self.counts)
+                event.claims.begin(task.before, place)
         elif now.lapsed and not was.lapsed:
-            self.counts[f"reorganisations: lapsed, {now.lapsed}"] += 1
+            self.counts[f"reorganisations: stopped in step {was.step.name}"] += 1
+        if event.claims:
+            yield from event.claims.task(task)
+            if was.step is Step.FOLLOW and now.step is not Step.FOLLOW:
+                yield from event.claims.end(task.after, place)
         if was.step in (Step.SETTLE_ELECTIONS, Step.CONVERT_POSITIONS):
             yield from self._convert(task, event, is_done=now.step > Step.CONVERT_POSITIONS)
-        elif was.step not in (Step.RESTATE, Step.FOLLOW):
-            if any(each.source != each.target and each.cause is not Cause.ORDER for each in task.movements):
-                yield f"units changed hands in step {was.step.name}"
+        elif any(each.source != each.target and not _is_excepted(event, each) for each in task.movements):
+            yield f"units changed hands in step {was.step.name}"
         if now.step > Step.REOPEN:
-            del self.events[terms.id]
+            self.ended.append(self.events.pop(terms.id))
             outcome = "withdrawn" if event.is_withdrawn else "lapsed" if now.lapsed else terms.kind.name.lower()
             self.counts[f"reorganisations: {outcome}"] += 1
             if event.register is None and not (event.is_withdrawn or now.lapsed):
@@ -118,7 +140,7 @@ class Reorganisations:
         is_void = sum(event.elections.values()) < terms.min_units
         is_void |= terms.kind is Kind.PARTIAL_CALL and terms.units > event.supply
         if not is_void:
-            event.lacking = _due(event, register, Outturns(terms, books, event.supply))
+            event.lacking = _due(event, register, Outturns.of(terms, books, event.supply))
         is_short = False
         for (asset, *spot), change in event.lacking.items():
             if spot == [terms.by, ENCUMBERED, terms.id]:
@@ -159,14 +181,15 @@ class Reorganisations:
         self.counts["reorganisations: elections that were settled"] += len(event.elections)
 
     def block(self, block: Block) -> Iterator[str]:
+        self.ended.clear()
         for key, was, now in block.changed(Reorganisation):
-            if was is None:  # Other features announce them too.
+            if was is None:
                 self.events[key[1:33]] = Event(
                     now.terms, block.after.row(ActionRow, ActionRow.key(key[1:33])).record_ms
                 )
         for act in block.operations:
-            if isinstance(act, AnnounceReorganisation) and self.events[act.id].terms != act:
-                yield "a reorganisation has other terms than were announced"
+            if isinstance(act, AnnounceReorganisation):
+                self.events[act.id].terms, self.events[act.id].is_signed = act, True
             elif isinstance(act, WithdrawAction) and act.action in self.events:
                 self.events[act.action].is_withdrawn = True
             elif isinstance(act, Elect):
@@ -186,7 +209,7 @@ class Reorganisations:
         terms = event.terms
         for (account, option), units in list(event.elections.items()):
             reference = event.reference(account, option)
-            wanted = {terms.asset: units, terms.money: Outturns(terms, block.after, 0).subscription(units)}
+            wanted = {terms.asset: units, terms.money: Outturns.of(terms, block.after).subscription(units)}
             rows = {asset: block.after.row(Encumbrance, asset + account + reference) for asset in wanted if asset}
             if all((row.amount if row else 0) == wanted[asset] for asset, row in rows.items()):
                 if not units:
@@ -196,6 +219,12 @@ class Reorganisations:
             else:
                 is_taken = any(x.source == account and x.operation == Order.code for x in block.movements)
                 yield from self._void(Election(terms.id, account, option, units, 0), is_taken)
+
+
+def _is_excepted(event: Event, movement: Movement) -> bool:
+    """A regulatory order may take units that become free, and the buyer in a drag-along gets the shares."""
+    is_bought = (movement.asset, movement.source, movement.target) == (event.terms.asset, None, event.terms.by)
+    return movement.cause is Cause.ORDER or (is_bought and not event.is_signed)
 
 
 def _due(event: Event, register: Counter[Position], outturns: Outturns) -> Counter[Position]:

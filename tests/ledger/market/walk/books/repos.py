@@ -58,7 +58,7 @@ class Repos:
                 yield f"{name(was.seller)} owes interest for a delay that it did not cause"
         if is_alone and now.status is RepoStatus.ENDED:
             self.counts["repurchase prices"] += 1
-            due = _repurchase_price(now, today) - now.units * (now.passes_title and now.asset == now.money)
+            due = _repurchase_price(now, today) - now.collateral.get(now.money, 0) * now.passes_title
             if (paid := task.paid(now.seller, now.buyer)[now.money]) != due:
                 yield f"{name(now.seller)} repurchased for {paid} instead of {due}"
 
@@ -89,7 +89,7 @@ class Repos:
         terms, today = now.terms, task.time_ms // DAY_MS
         if now.untold or now.net_payer:
             return
-        haircuts = {each.asset: Fraction(each.haircut - NO_RATE, BILLION) for each in terms.eligible}
+        haircuts = {each.asset: Fraction(each.haircut - NO_RATE, BILLION) for each in (*now.received, *terms.eligible)}
         published = partial(price_of, task.after, terms, terms.money, today)
 
         def price(asset: bytes) -> Fraction:
@@ -101,9 +101,11 @@ class Repos:
         for key, pledge in task.after.rows(Encumbrance):
             if key[48:] in references and key[16:48] == debtor:
                 # The parts of a repo share a pledge, and the value of each is rounded down.
-                spot = key[:16], debtor, key[48:], False
+                spot = debtor, key[48:], False
                 parts = [
-                    row.units for row in repos if (row.asset, row.seller, row.pledged_under, row.passes_title) == spot
+                    row.collateral.get(key[:16], 0)
+                    for row in repos
+                    if (row.seller, row.pledged_under, row.passes_title) == spot
                 ]
                 missing -= sum(floor(units * price(key[:16])) for units in (*parts, pledge.amount - sum(parts)))
         wanted = (missing, (debtor,)) if missing > terms.threshold else (0, ())
@@ -165,12 +167,13 @@ def _deliveries(row: RepoRow, today: int) -> Counter[tuple[bytes, bytes]]:
     """Return what each side delivers at the next step of a repo, by (side, asset)."""
     needs = Counter()
     if not row.is_running:
-        needs[row.seller, row.asset] += row.units
+        needs.update({(row.seller, asset): units for asset, units in row.collateral.items()})
         needs[row.buyer, row.money] += row.cash * (row.repo_kind is not RepoKind.PLEDGE)
     elif not row.rate_day:
         repaid = _repurchase_price(row, today) - row.cash * bool(row.roll_to)
         needs[row.seller if repaid > 0 else row.buyer, row.money] += abs(repaid)
-        needs[row.buyer, row.asset] += row.units * (row.passes_title and not row.roll_to)
+        if row.passes_title and not row.roll_to:
+            needs.update({(row.buyer, asset): units for asset, units in row.collateral.items()})
     return needs
 
 
@@ -183,7 +186,7 @@ def _net_debt(
         is_late = is_close_out and row.delay.short == (row.seller,) and not row.rate_day and day > row.end_day
         late_days = max(0, day - max(row.end_day, row.owed_day)) if is_late else 0
         owes[row.seller] += _repurchase_price(row, day, late_days)
-        owes[row.buyer] += floor(row.units * price(row.asset)) if row.passes_title and row.units else 0
+        owes[row.buyer] += sum(floor(n * price(x)) for x, n in row.collateral.items() if n and row.passes_title)
     for _, debt in books.rows(DebtRow):
         if debt.agreement == terms.id and debt.money == terms.money:
             owes[debt.payer] += _exact(debt.amount, debt.excess)

@@ -14,6 +14,7 @@ from dataclasses import dataclass, field
 from p2pledger import core
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.chainspec import Chainspec
+from p2pledger.ledger.market.features.corporate_actions.reorganisation_rows import Reorganisation, Step
 from p2pledger.ledger.market.features.governance.rows import ProposalRow
 from p2pledger.ledger.parameters_in_force import change_parameters, parameters_in_force
 from p2pledger.ledger.rule import BlockContext
@@ -117,7 +118,7 @@ class Retirements:
         other = execute_block(self.twin, [batch for _, batch in kept], header=at, spec=spec)
         self.twin = other.version
         is_spent = max(outcome.due.cost, other.due.cost) >= parameters_in_force(outcome.version).due_per_block
-        if is_spent and outcome.version.scan(Table.DUE, limit=1) != other.version.scan(Table.DUE, limit=1):
+        if is_spent and _progress(outcome.version) != _progress(other.version):
             self.twin = None
             return
         self.counts["blocks that a twin without retention repeated"] += 1
@@ -127,3 +128,9 @@ class Retirements:
         for table in _COMPARED:
             if other.version.table_root(table) != outcome.version.table_root(table):
                 yield f"{table.name} differs from that of the twin without retention"
+
+
+def _progress(version: core.Version) -> tuple:
+    """Return the next task, and how far each unfinished reorganisation has come."""
+    unfinished = [row for _, row in Books(version).rows(Reorganisation) if row.step is not Step.ENDED]
+    return version.scan(Table.DUE, limit=1), unfinished
