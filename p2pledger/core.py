@@ -28,9 +28,8 @@ from p2pledger._reference import (
     Verdict,
     verify_zip215,
 )
+from p2pledger._reference.evm import opcodes, trace_program
 from p2pledger._reference.evm import values as evm
-from p2pledger._reference.evm.machine import run_program, trace_program
-from p2pledger._reference.keccak import keccak256
 from p2pledger._reference.verify import verify_columns_by
 
 __all__ = [
@@ -61,6 +60,7 @@ __all__ = [
     "merkle_root",
     "merkle_verify",
     "merkle_verify_hash",
+    "opcodes",
     "pow_search",
     "receipts",
     "receipts_root",
@@ -140,6 +140,7 @@ if TYPE_CHECKING:
         encode_batch,
         encode_value,
         has_shape,
+        keccak256,
         level,
         levels,
         merkle_proof,
@@ -149,6 +150,7 @@ if TYPE_CHECKING:
         pow_search,
         receipts,
         receipts_root,
+        run_program,
         scan_batch,
         scan_transactions,
         set_level,
@@ -189,6 +191,7 @@ else:
     encode_batch = _chosen.encode_batch
     encode_value = _chosen.encode_value
     has_shape = _chosen.has_shape
+    keccak256 = _chosen.keccak256
     level = _chosen.level
     levels = _chosen.levels
     merkle_proof = _chosen.merkle_proof
@@ -198,6 +201,7 @@ else:
     pow_search = _chosen.pow_search
     receipts = _chosen.receipts
     receipts_root = _chosen.receipts_root
+    run_program = _chosen.run_program
     scan_batch = _chosen.scan_batch
     scan_transactions = _chosen.scan_transactions
     set_level = _chosen.set_level

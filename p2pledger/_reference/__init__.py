@@ -16,6 +16,7 @@ from p2pledger._reference.arguments import check_batch_arguments
 from p2pledger._reference.codec import decode_value, encode_value, has_shape
 from p2pledger._reference.dispatch import compiler, level, levels, set_level
 from p2pledger._reference.ed25519 import verify_batch, verify_zip215
+from p2pledger._reference.evm import run_program
 from p2pledger._reference.execute import (
     REASON_CANNOT_PAY_FEE,
     REASON_DUPLICATE,
@@ -39,6 +40,7 @@ from p2pledger._reference.execute import (
     TABLE_REPLAY,
 )
 from p2pledger._reference.hashing import pow_search, sha256_many, sha512_many
+from p2pledger._reference.keccak import keccak256
 from p2pledger._reference.merkle import (
     merkle_proof,
     merkle_root,
@@ -127,6 +129,7 @@ __all__ = [
     "encode_batch",
     "encode_value",
     "has_shape",
+    "keccak256",
     "level",
     "levels",
     "merkle_proof",
@@ -136,6 +139,7 @@ __all__ = [
     "pow_search",
     "receipts",
     "receipts_root",
+    "run_program",
     "scan_batch",
     "scan_transactions",
     "set_level",

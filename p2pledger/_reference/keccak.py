@@ -3,6 +3,9 @@
 from struct import Struct
 from typing import Final
 
+from p2pledger._reference.arguments import as_bytes
+from p2pledger._reference.values import Buffer
+
 _MASK: Final = 2**64 - 1
 _RATE: Final = 136
 _BLOCK: Final = Struct("<17Q")
@@ -47,8 +50,9 @@ def keccak_f(lanes: list[int]) -> list[int]:
     return lanes
 
 
-def keccak256(data: bytes) -> bytes:
+def keccak256(data: Buffer) -> bytes:
     """Return the Keccak-256 hash of some bytes."""
+    data = as_bytes(data, "data")
     padded = bytearray(data) + b"\1" + bytes(-(len(data) + 1) % _RATE)
     padded[-1] |= 0x80
     lanes = [0] * 25

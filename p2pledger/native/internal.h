@@ -1,8 +1,8 @@
 /* Declarations that the C files share. The interface to Python is p2l.h.
  *
  * This folder holds the CPU dispatch, the allocator and the MessagePack scan. crypto/ holds hashes and signatures, state/ the
- * state tree with its cache and undo log, market/ the bulk execution of transactions, exchange/ its order books, and generated/
- * the headers written from the Python definitions. Includes name their path from this folder. */
+ * state tree with its cache and undo log, market/ the bulk execution of transactions, exchange/ its order books, evm/ the
+ * interpreter of programs, and generated/ the headers written from the Python definitions. Includes name their path from this folder. */
 
 #ifndef P2L_INTERNAL_H
 #define P2L_INTERNAL_H
@@ -143,6 +143,11 @@ static inline uint64_t p2l_multiply_add(uint64_t a, uint64_t b, uint64_t c, uint
 static inline uint32_t p2l_load32(const uint8_t *bytes)
 {
     return (uint32_t)bytes[0] << 24 | (uint32_t)bytes[1] << 16 | (uint32_t)bytes[2] << 8 | bytes[3];
+}
+
+static inline uint64_t p2l_load64(const uint8_t *bytes)
+{
+    return (uint64_t)p2l_load32(bytes) << 32 | p2l_load32(bytes + 4);
 }
 
 static inline void p2l_store32(uint8_t *bytes, uint32_t value)

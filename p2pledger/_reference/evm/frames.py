@@ -4,6 +4,7 @@ from collections.abc import Hashable
 from functools import lru_cache
 from typing import Any, Final, NamedTuple
 
+from p2pledger._reference.evm.arguments import check_account, check_bytes
 from p2pledger._reference.evm.values import AccountState, Environment, Host, Log, Status
 from p2pledger._reference.keccak import keccak256
 
@@ -71,7 +72,7 @@ class World:
 
     def account(self, address: bytes) -> AccountState:
         if address not in self.accounts:
-            self.accounts[address] = self.host.account(address)
+            self.accounts[address] = check_account(self.host.account(address))
         return self.accounts[address]
 
     def code_hash(self, address: bytes) -> bytes:
@@ -93,7 +94,8 @@ class World:
 
     def original_value(self, slot: tuple[bytes, int]) -> int:
         if slot not in self.original:
-            self.original[slot] = int.from_bytes(self.host.load(slot[0], slot[1].to_bytes(32, "big")), "big")
+            value = self.host.load(slot[0], slot[1].to_bytes(32, "big"))
+            self.original[slot] = int.from_bytes(check_bytes(value, "a storage value", 32), "big")
         return self.original[slot]
 
     def value(self, slot: tuple[bytes, int]) -> int:

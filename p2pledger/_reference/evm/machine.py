@@ -7,34 +7,40 @@ from collections.abc import Callable
 from hashlib import sha256
 from typing import Final
 
+from p2pledger._reference.evm.arguments import check_call, check_system_answer
 from p2pledger._reference.evm.frames import WORD, Call, Frame, Halt, World, words
 from p2pledger._reference.evm.instructions import INSTRUCTIONS
-from p2pledger._reference.evm.values import SYSTEM_ADDRESS, Environment, Host, Message, Result, Status, Step, SystemCall
+from p2pledger._reference.evm.values import (
+    MIN_SYSTEM_GAS,
+    SYSTEM_ADDRESS,
+    Environment,
+    Host,
+    Message,
+    Result,
+    Status,
+    Step,
+    SystemCall,
+)
 
 MAX_DEPTH: Final = 1_024
 MAX_STACK: Final = 1_024
 _PRECOMPILES: Final = {number.to_bytes(20, "big"): number for number in range(1, 11)}
 
 
-def run_program(host: Host, environment: Environment, message: Message) -> Result:
-    """Run a call to its end. The sender must have the message's value."""
-    return trace_program(host, environment, message, None)
-
-
-def trace_program(
-    host: Host, environment: Environment, message: Message, observe: Callable[[Step], None] | None
-) -> Result:
-    """As ``run_program``, and report the machine before each instruction."""
+def run(host: Host, environment: Environment, message: Message, observe: Callable[[Step], None] | None) -> Result:
+    check_call(environment, message)
     sender, target, value = message.sender, message.target, message.value
     world = World(host, environment, sender)
-    warm = (sender, target, environment.coinbase, *_PRECOMPILES, *[SYSTEM_ADDRESS] * environment.has_system)
+    warm = (sender, target, environment.coinbase, *_PRECOMPILES, *[SYSTEM_ADDRESS] * bool(environment.has_system))
     world.warm.update(dict.fromkeys(warm, True))
-    call = Call(sender, target, target, value, bool(value), message.data, message.gas, message.is_static)
+    call = Call(sender, target, target, value, bool(value), message.data, message.gas, bool(message.is_static))
+    if value and value > world.balance(sender):
+        raise ValueError("the sender does not have the message's value")
     frames = [_enter(world, call, message.code)]
     while True:
         frame = frames[-1]
         try:
-            call = _run(frame, len(frames) - 1, observe)
+            call = _interpret(frame, len(frames) - 1, observe)
         except Halt as halt:
             status, output = halt.status, halt.output
         else:
@@ -72,14 +78,14 @@ def _resume(frame: Frame, call: Call, has_succeeded: bool, gas_left: int, output
     frame.stack.append(int(has_succeeded))
 
 
-def _run(frame: Frame, depth: int, observe: Callable[[Step], None] | None) -> Call:
+def _interpret(frame: Frame, depth: int, observe: Callable[[Step], None] | None) -> Call:
     """Run a frame until it makes a call, or raise ``Halt`` when it ends."""
     code, stack = frame.code, frame.stack
     if not code and _is_built_in(frame.world, frame.call.code_address):
         raise _built_in(frame, depth)
     while True:
         pc = frame.pc = frame.next_pc
-        name, inputs, outputs, gas, run = INSTRUCTIONS[code[pc] if pc < len(code) else 0]
+        name, inputs, outputs, gas, execute = INSTRUCTIONS[code[pc] if pc < len(code) else 0]
         if observe is not None:
             observe(Step(depth, frame.call.code_address, pc, name, frame.gas, tuple(stack)))
         if len(stack) < inputs:
@@ -88,7 +94,7 @@ def _run(frame: Frame, depth: int, observe: Callable[[Step], None] | None) -> Ca
             raise Halt(Status.STACK_OVERFLOW)
         frame.charge(gas)
         frame.next_pc = pc + 1
-        result = run(frame, *[stack.pop() for _ in range(inputs)])
+        result = execute(frame, *[stack.pop() for _ in range(inputs)])
         if isinstance(result, Call):
             return result
         if result is not None:
@@ -105,11 +111,14 @@ def _built_in(frame: Frame, depth: int) -> Halt:
         return Halt(Status.RETURNED, call.data)
     if number is not None or call.address != SYSTEM_ADDRESS:
         return Halt(Status.UNAVAILABLE)
-    has_succeeded, gas, output = world.host.system(
-        SystemCall(call.sender, call.data, frame.gas, call.is_static, depth - 1)
+    min_gas = MIN_SYSTEM_GAS + 3 * words(len(call.data))
+    if frame.gas < min_gas:
+        return Halt(Status.OUT_OF_GAS)
+    has_succeeded, gas, output = check_system_answer(
+        world.host.system(SystemCall(call.sender, call.data, frame.gas, call.is_static, depth - 1))
     )
     world.system_calls += has_succeeded
-    frame.charge(gas)
+    frame.charge(max(gas, min_gas))
     return Halt(Status.RETURNED if has_succeeded else Status.REVERTED, output)
 
 

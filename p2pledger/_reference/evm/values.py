@@ -11,6 +11,8 @@ from typing import Final, NamedTuple, Protocol
 
 SYSTEM_ADDRESS: Final = (0x10000).to_bytes(20, "big")
 MAX_GAS: Final = 2**63 - 1
+MIN_SYSTEM_GAS: Final = 1_000
+"""A system call costs at least this, and 3 for each word of its data. With less gas, it does not reach the host."""
 
 
 class Status(IntEnum):
