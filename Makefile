@@ -9,6 +9,7 @@
 #   make bench   measurements of the core beside its peers          BENCH_ARGS='--only hashing'
 #   make forms   generates the schemas, numbers and reason codes for both cores, and builds
 #   make sanitize  the core's tests and its fuzzers under the address and undefined behaviour sanitizers
+#   make sanitize-programs  100,000 seeded programs in both interpreters, under the same sanitizers
 #   make walk    10,000 transactions of all kinds, and how often each was refused why   WALK_ARGS='--seed 7'
 #   make model   every state of a small model of Simplex: some three minutes of one core
 #   make tsan    the core's tests of threads under the thread sanitizer, where it runs
@@ -58,7 +59,7 @@ ifeq ($(P2PLEDGER_REQUIRE_CORE)$(wildcard p2pledger/_core.*.so),1)
 $(INSTALL_STAMP): $(if $(wildcard p2pledger/_core.pyx),again)
 endif
 
-.PHONY: help demo test test-slow test-all test-full lint bench forms sanitize sanitized-core walk model tsan aarch64 lowest clean environment again
+.PHONY: help demo test test-slow test-all test-full lint bench forms sanitize sanitize-programs sanitized-core walk model tsan aarch64 lowest clean environment again
 again:
 
 help:
@@ -117,6 +118,11 @@ sanitize: sanitized-core
 	    tests/ledger/market/test_{credit,indexes,retired_instructions}.py tests/ledger/market/netting/test_{cycles,on_credit}.py \
 	    -p no:cacheprovider $(PARALLEL) -m 'not reference_core and not slow' $(PYTEST_ARGS) && \
 	  $(call PRELOAD,libasan.so) $(CURDIR)/$(BIN)/python -m tests.core.fuzz --seconds $(FUZZ_SECONDS)
+
+# The tests above include the first 500 of these cases.
+sanitize-programs: sanitized-core
+	cd build/sanitize/tree && export ASAN_OPTIONS=detect_leaks=0:allocator_may_return_null=1 UBSAN_OPTIONS=print_stacktrace=1 && \
+	  $(call PRELOAD,libasan.so) $(CURDIR)/$(BIN)/python -m tests.core.evm.fuzz
 
 walk: $(TOOLS_STAMP)
 	@$(BIN)/python -m tests.ledger.market.walk $(WALK_ARGS)

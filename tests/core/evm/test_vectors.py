@@ -2,11 +2,13 @@
 
 import json
 import lzma
+import random
 
 import pytest
 
-from p2pledger import core
+from p2pledger import _reference, core
 from p2pledger.core import evm
+from tests.sizes import FULL_SIZE, sized
 
 
 class Accounts:
@@ -75,9 +77,27 @@ def check(case, run):
     assert host.nonzero() == Accounts(case["post"]).nonzero(), case["name"]
 
 
-@pytest.mark.slow
-def test_all_cases_pass(shared_data):
+@pytest.fixture
+def cases(shared_data):
     with lzma.open(shared_data / "vectors" / "evm-cancun.jsonl.xz", "rt") as lines:
-        for count, line in enumerate(lines, 1):  # noqa: B007
-            check(json.loads(line), core.run_program)
-    assert count == 6_697
+        found = list(lines)
+    assert len(found) == 6_697
+    return found
+
+
+def test_the_compiled_core_passes_all_cases(compiled, cases):
+    for line in cases:
+        check(json.loads(line), compiled.run_program)
+
+
+@pytest.mark.slow
+@pytest.mark.reference_core
+def test_the_reference_passes_and_ends_like_the_core(cases):
+    def run(*arguments):
+        result = _reference.run_program(*arguments)
+        assert result == core.run_program(*arguments)
+        return result
+
+    for case in map(json.loads, random.Random(1).sample(cases, sized(600, full=len(cases)))):
+        if FULL_SIZE or int(case["gasUsed"], 16) < 500_000:
+            check(case, run)
