@@ -36,9 +36,14 @@ _Business = tuple[bytes | None, str] | bytes | str
 _NET: Final = "net_settlement"
 _TYPES: Final = {
     "trade_purchase": "TRAD", "trade_sale": "TRAD", _NET: "NETT", "issue": "ISSU",
-    "internal_transfer": "OWNI", "account_porting": "PORT",
+    "internal_transfer": "OWNI", "account_porting": "PORT", "allotment": "PLAC", "option_exercise": "ISSU",
 }  # fmt: skip
 """The securities transaction type of a business cause, for postings without an instruction."""
+_EVENTS: Final = {
+    "split": "SPLF", "stock_dividend": "DVSE", "spin_off": "SOFF", "merger": "MRGR", "partial_call": "PCAL",
+    "tender": "TEND", "conversion": "CONV", "exercise": "EXRI", "rights": "RHDI",
+}  # fmt: skip
+"""The corporate action event type of a business cause."""
 
 
 async def statement_of_transactions(client: Client, answers: Answers, subject: bytes, first: str, last: str) -> bytes:
@@ -204,8 +209,8 @@ class _Block:
         cause = moved.business_cause or moved.operation or moved.cause
         activity, kind = "SETT", "SctiesTxTp"
         code = to.request.type_element if to.request else {"Cd": "TRAD" if told else _type_of(moved)}
-        if moved.cause == "redemption":
-            activity, kind, code = "CORP", "CorpActnEvtTp", {"Cd": "REDM"}
+        if event := _event_of(moved):
+            activity, kind, code = "CORP", "CorpActnEvtTp", {"Cd": event}
         posting["TxDtls"] = {
             "TxActvty/Cd": activity,
             f"SttlmTxOrCorpActnEvtTp/{kind}": code if all(code.values()) else None,
@@ -270,6 +275,13 @@ def _business(moved: Moved) -> _Business:
     if subject := _trade_of(moved) or moved.cause_id or moved.cause_detail:
         return moved.transaction, subject
     return moved.transaction or moved.reference
+
+
+def _event_of(moved: Moved) -> str:
+    """Return the corporate action event type of a posting; empty if it belongs to none."""
+    if moved.business_cause == "split" and moved.change < 0:
+        return "SPLR"
+    return _EVENTS.get(moved.business_cause, "REDM" if moved.cause == "redemption" else "")
 
 
 def _type_of(moved: Moved) -> str:

@@ -179,7 +179,7 @@ def _given(request: Request) -> dict[str, str]:
 def _written(resource: Resource, answer: Any, look: Look, given: Mapping[str, str], request: Request) -> bytes:
     """Return a response as JSON, with its schema and the state that it describes."""
     told = json_of(answer, look)
-    if "next" in told:
+    if "next" in told and resource.is_paged:
         told["next"] = _next(resource, answer, given, look, quote(request.scope["path"], "/@%"))
     place = {"height": look.height, "block": look.block_id.hex(), "time": moment(look.time_ms)}
     if (mark := _mark_of(request)) is not None:

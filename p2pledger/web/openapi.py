@@ -127,7 +127,7 @@ def _content(one: Resource) -> Schema:
         return {"application/octet-stream": {}}
     answer = schema_of(one.answer)
     properties = dict(answer["properties"])
-    if "next" in properties:
+    if "next" in properties and one.is_paged:
         properties["next"] = {"type": ["string", "null"], "description": "The URL of the next page."}
     schema = {
         "type": "object",

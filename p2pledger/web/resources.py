@@ -61,6 +61,11 @@ class Resource:
         """The name and version of the response."""
         return f"p2pledger.web.{self.name}/1"
 
+    @property
+    def is_paged(self) -> bool:
+        """Whether a field ``next`` of the response is a cursor. Otherwise it describes the next step."""
+        return any(one.name == "after" for one in self.form)
+
     def is_in_path(self, parameter: Field) -> bool:
         return f"{{{parameter.name}}}" in self.path
 

@@ -187,6 +187,10 @@ def test_every_command_says_at_a_height_what_it_said_then(p2pledger: Command, cl
     campaign = ledger.market.open_campaign(by="CCDC", upfront_percent=0, **offered, **times).check().made
     ledger.market.subscribe(investor="broker-1", offering=campaign, quantity=2).check()
     asked |= {"company offering show": (campaign,), "company campaign show": (campaign,)}
+    tender = ledger.market.announce_reorganisation(
+        by="broker-2", kind="tender", asset=BOND, record_day=str(day), outturns=f"{CASH},101,1"
+    )
+    asked["asset action show"] = (tender.check().made,)
 
     def ask(name: str, *more: object) -> Done:
         done = p2pledger(*name.split(), *asked[name], *more, "--json", *place)

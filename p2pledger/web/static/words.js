@@ -34,8 +34,6 @@ export function number(value) {
   return whole.replace(/\B(?=(\d{3})+$)/g, ",") + (fraction ? `.${fraction}` : "");
 }
 
-export const percent = (share) => `${(share * 100).toFixed(share < 0.1 ? 2 : 1)} %`;
-
 /** An amount with its unit beside it. */
 export function amount(value, asset = "") {
   return h("span", { class: "amount" }, number(value), asset && [" ", h("span", { class: "unit" }, asset)]);

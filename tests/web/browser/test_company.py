@@ -1,5 +1,6 @@
 """The scenario ``crowdfunded_company``, played once: its report, and its company in the explorer."""
 
+import csv
 import json
 import re
 import subprocess
@@ -9,15 +10,18 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from typer.testing import CliRunner
 
+from p2pledger.cli.app import app
 from p2pledger.demo.scenario import find_scenario
 from p2pledger.web.launcher import address_in
+from tests.iso20022.official import validated
 from tests.web.browser.conftest import Page, chromium
 from tests.web.conftest import Web
 
 pytestmark = pytest.mark.slow
 
-SHARE = "CNE100000007@CSDC"
+SHARE, MARKUP = "CNE100000007@CSDC", "<img src=x>"
 
 
 @pytest.fixture(scope="module")
@@ -28,7 +32,8 @@ def directory(tmp_path_factory: pytest.TempPathFactory) -> Path:
 @pytest.fixture(scope="module")
 def report(directory: Path) -> Iterator[Any]:
     file = directory.with_name("company.toml")
-    file.write_text(find_scenario("crowdfunded_company").read_text().replace("validators = 4", "validators = 1"))
+    text = find_scenario("crowdfunded_company").read_text().replace("validators = 4", "validators = 1")
+    file.write_text(re.sub('"(Working prototype|Employee plan|Split the shares)', rf'"\1 {MARKUP}', text))
     command = [sys.executable, "-m", "p2pledger", "demo", "--scenario", file, "-d", directory]
     command += ["--json", "--explorer", "--stay"]
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as process:
@@ -69,6 +74,33 @@ def test_the_cap_table_of_an_earlier_day_is_the_one_that_the_ledger_had_then(rep
             assert [{**each, "name": ""} for each in then.get("stakes", [])] == replayed.get("stakes", [])
 
 
+def test_events_sql_and_iso_statements_name_the_business(web: Web, directory: Path) -> None:
+    def run(*words: str) -> str:
+        done = CliRunner().invoke(app, [*words, "--directory", str(directory)])
+        assert done.exit_code == 0, done.output
+        return done.stdout
+
+    events = web.get(f"parties/Ben/events?asset={SHARE}")["lines"]
+    causes = [each["business_cause"] for each in events if each["change"] != "0"]
+    assert causes == ["allotment", "trade_sale", "split", "allotment", "merger"]
+    repaid = (
+        "select party, change::int as amount from postings where business_cause = 'campaign_repayment' and change > 0"
+    )
+    assert dict(list(csv.reader(run("report", "sql", repaid, "--csv").splitlines()))[1:]) == {
+        "Fund": "300000",
+        "Ben": "200000",
+        "Chloe": "100000",
+    }
+    for who, expected in (
+        ("Ben", [("PLAC", 500_000), ("TRAD", 80_000), ("SPLF", 0), ("PLAC", 200_000), ("MRGR", 1_540_000)]),
+        ("Dev", [("ISSU", 20_000), ("SPLF", 0), ("ISSU", 4_000), ("MRGR", 336_000)]),
+    ):
+        statement = validated(run("message", "out", "transactions", who, "--from", "2020-01-01").encode())
+        kind, amount = "{*}SttlmTxOrCorpActnEvtTp/*/{*}Cd", "{*}PstngAmt/{*}Amt"
+        postings = [each.TxDtls for each in statement.FinInstrmDtls.Tx]
+        assert [(each.findtext(kind), float(each.findtext(amount) or 0)) for each in postings] == expected
+
+
 def test_the_pages_show_the_company_and_fit(report: Any, web: Web) -> None:
     offerings = {each["registration"]: each for each in web.get(f"views/offerings?security={SHARE}")["lines"]}
     [vote] = web.get(f"views/votes?asset={SHARE}")["lines"]
@@ -78,8 +110,8 @@ def test_the_pages_show_the_company_and_fit(report: Any, web: Web) -> None:
     sold = web.get(f"companies/Lumen?at={after(report, 'each sold a tenth')}")
     label = next(each for each in sold["stakes"] if each["name"] == "Eve")["certificates"][0]["label"]
     expected = {
-        "?company=Lumen": ["Titan 2,008,000 100.0 %"],
-        f"?company=Lumen&day={sold['day']}": ["Ada 540,000 58.7 % 0 540,000 54.0 %", "48,000 24,000 20,000 4,000"],
+        "?company=Lumen": ["Titan 2,008,000 100.00 %"],
+        f"?company=Lumen&day={sold['day']}": ["Ada 540,000 58.70 % 0 540,000 54.00 %", "48,000 24,000 20,000 4,000"],
         f"?company=Lumen&certificate={label}": ["Chain of title", "Ada 600,000 Issue", "Eve"],
         f"?company=Lumen&grant=ESOP-1&at={bidding}": ["Granted 96,000 Vested 48,000 Exercised 40,000"],
         f"?instrument={SHARE}&at={bidding}": ["Cap table", "Floor price 3.00", "CF-0417", "PO-2231", "Passed", "Split"],
@@ -89,7 +121,7 @@ def test_the_pages_show_the_company_and_fit(report: Any, web: Web) -> None:
         f"?sale={sale['sale']}": ["Completed", "Seller Ada Buyer Eve", "Tag-along"],
         f"?reorganisation={split['action']}": [f"2 {SHARE} for 1", "Done"],
         f"?decisions=Ben&at={after(report, 'Ben subscribes for 100,000')}": ["company offering withdraw Ben"],
-        f"?decisions=Ben&at={after(report, 'Fund votes to release')}": ["1. Working prototype", "For 750,000.00"],
+        f"?decisions=Ben&at={after(report, 'Fund votes to release')}": [f"prototype {MARKUP}", "For 750,000.00"],
         f"?decisions=Ben&at={selling}": ["company sale buy --by Ben", "company sale tag --by Ben", "Price 8.00"],
         f"?decisions=Ben&at={after(report, 'voting opens')}": ["at least 2/3", "company ballot cast Ben"],
         f"?decisions=Ben&at={bidding}": ["1,420,000 of the 1,500,000", "company sale consent --by Ben"],
@@ -106,8 +138,9 @@ def test_the_pages_show_the_company_and_fit(report: Any, web: Web) -> None:
                 page.go(query)
                 page.picture(f"company-{width}-{number:02}")
                 assert not page.run("return document.querySelector('.failure')?.innerText"), query
-                assert not re.search(r"undefined|NaN|null|\[object", page.text("body")), query
+                assert not re.search(r"undefined|NaN|null|\[object|/api/", page.text("body")), query
                 assert not page.run(too_wide), query
+                assert not page.run("return document.querySelector('main img')"), query
                 assert language == "zh" or [each for each in words if each not in page.text()] == [], page.text()
         page.go("?company=Lumen&lang=en")
         choose = "const form = document.querySelector('.filter'); form.day.value = arguments[0]; form.requestSubmit()"

@@ -5,7 +5,7 @@ import { get, part } from "../api.js";
 import { h } from "../dom.js";
 import { account, asset, link, text } from "../links.js";
 import { block, dayChooser, empty, failure, figures, heading, mark, pages, record, section, sortedBy, table } from "../parts.js";
-import { amount, number, percent, said, t } from "../words.js";
+import { amount, number, said, t } from "../words.js";
 
 export default async function ({ id, parameters }) {
   if (parameters.has("certificate")) return chain(id, parameters.get("certificate"));
@@ -59,7 +59,7 @@ async function capTable(company, day) {
 
 function stakeTable(company, { rows, more, answer }) {
   if (!rows.length && !more) return empty(t("cap.no_holders"));
-  const share = (field, of) => (line) => percent(Number(line[field]) / (Number(answer[of]) || 1));
+  const share = (field, of) => (line) => `${(100 * line[field] / (Number(answer[of]) || 1)).toFixed(2)} %`;
   const names = Object.fromEntries(answer.classes.map((line) => [line.asset, line.name]));
   return table({
     caption: t("cap.holders"),
@@ -130,7 +130,7 @@ const historyTable = (company) => ({ rows, more, answer }) =>
     columns: [
       { head: t("day"), cell: (line) => link(here({ day: line.day }), h("time", {}, line.day)) },
       { head: t("cap.event"), cell: (line) => [said("entry", line.kind), line.is_imported && [" ", mark("plain", t("cap.imported"))]] },
-      { head: t("about"), cell: (line) => [text(line.subject), line.quantity && [" ", amount(line.quantity)], line.note && h("span", { class: "why" }, text(line.note))] },
+      { head: t("about"), cell: (line) => [text(line.subject), line.quantity !== "" && [" ", amount(line.quantity)], line.note !== "" && h("span", { class: "why" }, text(line.note))] },
       { head: t("cap.ended"), cell: (line) => spaced(line.ended.map((label) => certificateLink(company, label))) },
       { head: t("issued"), cell: (line) => line.issued.map((each) => h("div", {}, certificateLink(company, each.label), " ", amount(each.quantity), " ", account(each, "holder"))) },
     ],
@@ -140,7 +140,7 @@ async function chain(company, label) {
   const { lines, unread } = await get(`companies/${part(company)}/chain`, { label });
   const own = lines.find((line) => line.label === label);
   const labels = (field) => (line) => spaced(line[field].map((each) => (unread.includes(each) ? text(each) : certificateLink(company, each))));
-  const state = (line) => (line.ended_by ? [mark("plain", said("entry", line.ended_by)), " ", h("time", {}, line.ended_day)] : mark("good", t("cap.live")));
+  const state = (line) => (line.ended_by ? [mark("plain", t("cap.ended_by", { how: said("entry", line.ended_by) })), " ", h("time", {}, line.ended_day)] : mark("good", t("cap.live")));
   return {
     title: `${t("cap.certificate")} ${label}`,
     body: [
@@ -180,7 +180,7 @@ async function vesting(company, label) {
       heading(t("cap.grant"), text(label), h("div", { class: "choices" }, link(address("company", company), t("cap")))),
       figures([[t("cap.granted"), number(grant.quantity)], [t("cap.vested"), number(grant.vested)], [t("cap.exercised"), number(grant.exercised)], [t("cap.cancelled"), number(grant.cancelled)]]),
       h("div", { class: "sections" },
-        block(t("book.terms"), record([
+        block(t("terms"), record([
           ...grantTerms(grant),
           [t("day"), grant.day],
           [t("cap.pool"), text(grant.pool)],

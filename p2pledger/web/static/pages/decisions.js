@@ -18,6 +18,7 @@ export default async function ({ id, parameters, signal }) {
   const [party, first] = await Promise.all([get(path), load()]);
   const name = party.name || id;
   const view = ({ lines, time: now, next }) => [
+    lines.length > 0 && h("p", { class: "why how" }, t("decision.how")),
     lines.length ? h("div", { class: "sections" }, lines.map((line) => decision(line, now, party))) : block("", empty(t("decision.none"))),
     next && h("p", {}, link(address("decisions", id, { after: new URL(next, location.href).searchParams.get("after") }), t("table.more"))),
   ];
@@ -42,7 +43,7 @@ function subject({ sale, offering, campaign, vote, reorganisation, grant }) {
   return [
     [t("offering.campaign"), offeringLink(campaign.offering)],
     [t("offering.milestone"), [`${milestone.number}. `, text(milestone.title)]],
-    [t("amount"), amount(milestone.payout, money)],
+    [t("offering.payout"), amount(milestone.payout, money)],
     [t("answer.for"), stakes(report, "for", money)],
     [t("answer.against"), stakes(report, "against", money)],
   ];
@@ -60,12 +61,12 @@ function decision(line, now, party) {
         ...subject(line),
         [t("decision.silence"), said("silence", task.what)],
       ]),
-      h("div", {}, answers.map(answer), h("p", { class: "why" }, t("decision.how")))),
+      h("div", {}, answers.map(answer))),
   ], { wide: true });
 }
 
 function answer({ choice, command }) {
-  const code = h("code", {}, command);
+  const code = h("code", {}, command.split(" ").map((word, place) => [place > 0 && " ", word.startsWith("--") ? h("span", {}, word) : word]));
   const copy = async ({ currentTarget: button }) => {
     getSelection().selectAllChildren(code); // Without HTTPS there is no clipboard, and the reader copies the selection.
     await navigator.clipboard?.writeText(command).then(() => { button.textContent = t("decision.copied"); }, () => {});

@@ -8,7 +8,7 @@ import { address } from "../address.js";
 import { block, empty, failure, figures, heading, mark, pages, record, section, table } from "../parts.js";
 import { shares } from "../plots.js";
 import { orderState } from "../states.js";
-import { amount, number, percent, said, t, time } from "../words.js";
+import { amount, number, said, t, time } from "../words.js";
 import { offeringTable } from "./offering.js";
 import { reorganisationLink, restrictionTerms, saleTable, voteTable } from "./shareholders.js";
 
@@ -104,6 +104,7 @@ async function services(name) {
 }
 
 const held = (line) => Number(line.free) + Number(line.locked);
+const percent = (share) => `${(share * 100).toFixed(share < 0.1 ? 2 : 1)} %`;
 
 function concentration({ largest, holders, held: whole, herfindahl, is_whole }) {
   if (!largest.length) return empty(t("instrument.no_holders"));
@@ -139,8 +140,8 @@ const actionTable = ({ lines }) =>
       { head: t("kind"), cell: (line) => (REORGANISATIONS.has(line.kind) ? reorganisationLink(line) : said("action", line.kind)), by: (line) => line.kind },
       { head: t("record_day"), cell: (line) => line.record_day, by: (line) => line.record_day },
       { head: t("pays_on"), cell: (line) => time(line.pay_at, { seconds: false }), by: (line) => line.pay_at },
-      { head: t("pays"), cell: (line) => !Number(line.amount) ? "" : [amount(line.amount, line.money), " ", t("per", { count: number(line.per) }), line.rate && ` × ${line.rate}`] },
-      { head: t("state"), cell: (line) => [said("action", line.status), h("span", { class: "why" }, sentence(line.next))] },
+      { head: t("pays"), cell: (line) => !Number(line.amount) ? null : [amount(line.amount, line.money), " ", t("per", { count: number(line.per) }), line.rate && ` × ${line.rate}`] },
+      { head: t("state"), cell: (line) => [REORGANISATIONS.has(line.kind) && line.status === "paid" ? said("stage", "done") : said("action", line.status), h("span", { class: "why" }, sentence(line.next))] },
     ],
   }) : empty(t("instrument.no_actions"));
 

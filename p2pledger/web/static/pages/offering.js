@@ -39,7 +39,7 @@ export default async function ({ id }) {
           : [[t("offering.sold"), number(line.sold)], [t("offering.demand"), number(line.demand)], [t("offering.subscribers"), number(line.subscribers)]]),
       ]),
       h("div", { class: "sections" },
-        block(t("book.terms"), record([[t("issuer"), account(line, "by")], ...offeringTerms(line), [t("offering.withdraw_until"), minute(line.withdraw_until_at)]])),
+        block(t("terms"), record([[t("issuer"), account(line, "by")], ...offeringTerms(line), [t("offering.withdraw_until"), minute(line.withdraw_until_at)]])),
         block(t("offering.conditions"), record([
           [t("book.lot"), amount(line.lot)],
           [t("offering.cap"), `${line.cap_percent} %`],
@@ -69,7 +69,7 @@ const milestoneTable = ({ milestones, offering }) =>
     columns: [
       { head: t("offering.milestone"), cell: (line) => [`${line.number}. `, text(line.title)] },
       { head: t("share"), cell: (line) => `${line.percent} %`, number: true },
-      { head: t("amount"), cell: (line) => line.payout && amount(line.payout, offering.money), number: true },
+      { head: t("offering.payout"), cell: (line) => line.payout && amount(line.payout, offering.money), number: true },
       { head: t("until"), cell: (line) => minute(line.due_at) },
       { head: t("state"), cell: (line) => stage(line.status) },
     ],
@@ -86,7 +86,7 @@ const reportTable = ({ reports, offering }) =>
       { head: t("document"), cell: (line) => short(line.document) },
       { head: t("answer.for"), cell: (line) => stakes(line, "for", offering.money), number: true },
       { head: t("answer.against"), cell: (line) => stakes(line, "against", offering.money), number: true },
-      { head: t("until"), cell: (line) => minute(line.ends_at) },
+      { head: t("offering.closes"), cell: (line) => minute(line.ends_at) },
       { head: t("state"), cell: (line) => stage(line.status) },
     ],
   });

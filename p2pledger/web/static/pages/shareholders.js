@@ -16,7 +16,7 @@ export default async function ({ page, id }) {
     title: `${kind} ${title}`,
     body: [
       heading(kind, text(title), state),
-      h("div", { class: "sections" }, block(t("book.terms"), record([...terms, [t("identifier"), h("code", {}, id)]])), beside),
+      h("div", { class: "sections" }, block(t("terms"), record([...terms, [t("identifier"), h("code", {}, id)]])), beside),
     ],
   };
 }
@@ -80,7 +80,7 @@ export const saleLink = (line) => link(address("sale", line.sale), said("sale", 
 export const saleTerms = (line) => [
   [t("sale.seller"), line.seller && account(line, "seller")],
   [t("sale.buyer"), account(line, "buyer")],
-  [t("cap.shares"), [amount(line.quantity), " ", asset(line.asset)]],
+  [t("cap.shares"), [amount(line.quantity), " ", asset(line.asset), line.kind === "drag_along" && h("span", { class: "why" }, t("sale.with_options"))]],
   [t("board.price"), amount(line.price, line.money)],
   [t("sale.consenting"), Number(line.needed) ? t("sale.of_needed", { count: number(line.consenting), needed: number(line.needed) }) : null],
 ];
@@ -104,7 +104,7 @@ export const saleTable = (rows) =>
     rows,
     columns: [
       { head: t("kind"), cell: saleLink },
-      { head: t("sale.seller"), cell: (line) => line.seller && account(line, "seller") },
+      { head: t("sale.seller"), cell: (line) => account(line, "seller") },
       { head: t("sale.buyer"), cell: (line) => account(line, "buyer") },
       { head: t("cap.shares"), cell: (line) => amount(line.quantity), number: true },
       { head: t("board.price"), cell: (line) => amount(line.price, line.money), number: true },
