@@ -188,6 +188,8 @@ class _Player:
     clock: Clock = field(default_factory=lambda: Clock(time.time_ns() // 1_000_000))
     height: int = 0
     """Of the last step: nothing is looked at in an older state."""
+    advanced_height: int = 0
+    """After the last clock change. Unlike a transaction's, its state may stay uncertified while the ledger is idle."""
     ahead_ms: int = 0
     """How far the clocks of the nodes were set ahead."""
     saved: dict[str, str] = field(default_factory=dict)
@@ -244,7 +246,17 @@ class _Player:
         expected, outcome, code, ok, rule, sentence = told
         took_ms = (time.monotonic() - begun) * 1_000
         return StepReport(
-            step.number, step.title, step.chapter, expected, outcome, code, ok, rule, sentence, took_ms, self.height
+            step.number,
+            step.title,
+            step.chapter,
+            expected,
+            outcome,
+            code,
+            ok,
+            rule,
+            sentence,
+            took_ms,
+            max(self.height, self.advanced_height),
         )
 
     async def _client(self, member: str) -> Client:
@@ -360,7 +372,7 @@ class _Player:
         """Sets the clocks of all nodes ahead, and waits for the scheduled tasks that fall due."""
         self.ahead_ms += advance.by_ms
         await self.cluster.fast_forward(timedelta(milliseconds=advance.by_ms))
-        self.height = max(self.height, (await (await self._client("")).status()).final_height)
+        self.advanced_height = (await (await self._client("")).status()).final_height
         return _ADVANCED, _ADVANCED, 0, True, "", ""
 
     # --- looks --------------------------------------------------------------------------------------------------------
