@@ -20,7 +20,14 @@ from p2pledger.ledger.market.features.cap_table.grants import open_grant
 from p2pledger.ocf.package import files_of, write_files
 from p2pledger.ocf.replay import Replay
 from p2pledger.ocf.stock import OCCASIONS, QUANTITY_FIELDS
-from p2pledger.ocf.terms import DECIMALS_COMMENT, NO_CURRENCY, monetary, written_condition
+from p2pledger.ocf.terms import (
+    DECIMALS_COMMENT,
+    NO_CURRENCY,
+    RECORDED_COMMENT,
+    UNCOUNTED_COMMENT,
+    monetary,
+    written_condition,
+)
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market import cap_table as operations
@@ -139,6 +146,8 @@ class _Export:
                 self.issuer.update(
                     legal_name=event.name, formation_date=event.formed, country_of_formation=event.country
                 )
+                if event.has_uncounted_rights:
+                    self.issuer.setdefault("comments", [UNCOUNTED_COMMENT + day_text(line.day)])
             case events.Certificates():
                 self._change(event)
             case events.Split():
@@ -305,4 +314,7 @@ class _Export:
             add("TX_VESTING_ACCELERATION", quantity=text(event.accelerated), reason_text="")
         else:
             is_start = any(each.name == event.condition and each.trigger is Trigger.START for each in terms.conditions)
-            add("TX_VESTING_START" if is_start else "TX_VESTING_EVENT", event.day, vesting_condition_id=event.condition)
+            kind = "TX_VESTING_START" if is_start else "TX_VESTING_EVENT"
+            fields = add(kind, event.day, vesting_condition_id=event.condition)
+            if is_start or event.day != self._replay.day:
+                fields["comments"] = [RECORDED_COMMENT + day_text(self._replay.day)]

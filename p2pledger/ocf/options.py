@@ -39,6 +39,7 @@ class Options:
         self._terms = self._package.by_id("vesting_terms")
         self.labels: dict[str, str] = {}
         self.starts: dict[str, Item] = {}
+        self.started_later: set[str] = set()
         self.used_terms: set[str] = set()
         self._expiries: list[tuple[int, str]] = []
         self._expired: set[str] = set()
@@ -67,7 +68,7 @@ class Options:
             self.used_terms.add((terms := referenced(item, "vesting_terms_id", self._terms)).id)
             allocation, conditions = read_terms(terms, decimals)
         start, has_start = self.starts.get(security), any(each.trigger is Trigger.START for each in conditions)
-        if has_start != bool(start):
+        if has_start != bool(start or security in self.started_later):
             what = (
                 "nothing vests, because no vesting start is recorded for" if has_start else "a vesting start is unused"
             )
@@ -98,7 +99,7 @@ class Options:
 
     def vest(self, item: Item) -> list[str]:
         terms = self._row(item.text("security_id")).terms
-        if item.type == "TX_VESTING_EVENT":
+        if item.type != "TX_VESTING_ACCELERATION":
             condition = condition_name(item.text("vesting_condition_id"))
             event = RecordVesting(terms.asset, terms.grant, condition, item.day("date"))
         else:

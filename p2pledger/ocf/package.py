@@ -235,6 +235,16 @@ class Package:
         self.omitted.add(what or item.type, item.id)
         item.skip()
 
+    def commented_day(self, item: Item, start: str) -> int:
+        """Return the date that an export has written after these words in a comment, or 0."""
+        day = 0
+        for comment in item.texts("comments"):
+            if comment.startswith(start):
+                day = Item({"comments": comment.removeprefix(start)}, item.file, item).day("comments")
+            else:
+                self.omitted.add(f"comments of {item.type}", item.id)
+        return day
+
     def note_unread(self) -> None:
         for item in (self.issuer, *(item for items in self.items.values() for item in items)):
             for name in item.unread():

@@ -18,6 +18,10 @@ NO_CURRENCY: Final = "XXX"
 """ISO 4217's code for no currency, with which an export fills the required prices that the ledger does not know."""
 DECIMALS_COMMENT: Final = "decimals: "
 """Begins the comment in which an export states the decimals of a class."""
+RECORDED_COMMENT: Final = "recorded on: "
+"""Begins the comment of a vesting start that was recorded after its grant, or of a backdated vesting event."""
+UNCOUNTED_COMMENT: Final = "warrants, convertibles or appreciation rights are left out since: "
+"""Begins the issuer's comment, if its import did not keep all rights to shares."""
 _TRIGGERS: Final = {
     Trigger.START: "VESTING_START_DATE",
     Trigger.DATE: "VESTING_SCHEDULE_ABSOLUTE",

@@ -18,17 +18,19 @@ from p2pledger.ocf.options import Options, is_grant
 from p2pledger.ocf.package import Item, Package
 from p2pledger.ocf.recorder import Identities, Recorder, not_adding_up, referenced
 from p2pledger.ocf.stock import OCCASIONS, Stock
-from p2pledger.ocf.terms import clipped, units_of
+from p2pledger.ocf.terms import RECORDED_COMMENT, UNCOUNTED_COMMENT, clipped, units_of
+from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.cap_table import PastEntry
 from p2pledger.primitives.market.cap_table_events import Company, Split
 from p2pledger.primitives.text.dates import day_of_text, day_text
 
 _EXERCISES: Final = ("TX_EQUITY_COMPENSATION_EXERCISE", "TX_EQUITY_COMPENSATION_RELEASE")
 _ENDINGS: Final = tuple(f"TX_EQUITY_COMPENSATION_{each}" for each in ("CANCELLATION", "RETRACTION", "TRANSFER"))
-_VESTING: Final = ("TX_VESTING_EVENT", "TX_VESTING_ACCELERATION")
+_VESTING: Final = ("TX_VESTING_START", "TX_VESTING_EVENT", "TX_VESTING_ACCELERATION")
 _OF_GRANTS: Final = (*_EXERCISES, *_ENDINGS, *_VESTING)
 _OF_CLASSES: Final = ("TX_STOCK_CLASS_AUTHORIZED_SHARES_ADJUSTMENT", "TX_STOCK_CLASS_CONVERSION_RATIO_ADJUSTMENT")
 _OF_POOLS: Final = ("TX_STOCK_PLAN_POOL_ADJUSTMENT", "TX_STOCK_PLAN_RETURN_TO_POOL")
+_RIGHTS: Final = ("TX_WARRANT_ISSUANCE", "TX_CONVERTIBLE_ISSUANCE")
 _SPLIT: Final = "TX_STOCK_CLASS_SPLIT"
 
 
@@ -71,7 +73,7 @@ class _Translation:
     def _days(self) -> dict[int, list[Item]]:
         days = defaultdict[int, list[Item]](list)
         for item in self._package.items["transactions"]:
-            if item.type in (*_OF_GRANTS, "TX_VESTING_START", "TX_EQUITY_COMPENSATION_ISSUANCE"):
+            if item.type in (*_OF_GRANTS, "TX_EQUITY_COMPENSATION_ISSUANCE"):
                 if not self._is_represented(item):
                     kind = self._recorder.issuances[item.text("security_id")]
                     self._package.omit(item, f"{item.type} of {kind.text('compensation_type', 'stock or a warrant')}")
@@ -80,7 +82,11 @@ class _Translation:
                 self._package.omit(item)
                 continue
             day = item.day("date")
-            if item.type == "TX_VESTING_START":
+            recorded = self._package.commented_day(item, RECORDED_COMMENT) if item.type in _VESTING else 0
+            if item.type == "TX_VESTING_START" and recorded:
+                self._options.started_later.add(item.text("security_id"))
+            day = recorded or day
+            if item.type == "TX_VESTING_START" and not recorded:
                 item.skip("vesting_condition_id")
                 if self._options.starts.setdefault(item.text("security_id"), item) is not item:
                     raise not_adding_up(item, "the grant has two vesting starts")
@@ -103,6 +109,8 @@ class _Translation:
         for item in reversed([*recorder.classes.values(), *recorder.plans.values()]):
             approved = item.day("board_approval_date") if item.has("board_approval_date") else first
             days[min(max(first, approved), self._today)].insert(0, item)
+        if since := self._uncounted_since(first):
+            days[min(max(first, since), self._today)].insert(0, issuer)
         recorder.replay.day = first
         recorder.record(issuer, company)
         for day, items in sorted(days.items()):
@@ -120,6 +128,18 @@ class _Translation:
             for item in package.items[kind]:
                 package.omit(item)
         return Plan(tuple(recorder.entries), stated, tuple(recorder.holders), recorder.decimals)
+
+    def _uncounted_since(self, first: int) -> int:
+        """Return the first day with a right to shares that the ledger does not keep, or 0."""
+        days = [self._package.commented_day(self._package.issuer, UNCOUNTED_COMMENT)]
+        for item in self._package.items["transactions"]:
+            is_compensation = item.type == "TX_EQUITY_COMPENSATION_ISSUANCE"
+            if item.type in _RIGHTS or (is_compensation and item.text("compensation_type") == "SSAR"):
+                try:
+                    days.append(item.day("date"))
+                except InvalidInput:  # A flaw in what is left out refuses nothing.
+                    days.append(first)
+        return min(filter(None, days), default=0)
 
     def _run_day(self, items: Sequence[Item]) -> None:
         splits = {item.id for item in items if item.type == _SPLIT}
@@ -168,7 +188,9 @@ class _Translation:
             return self._options.exercise(item, is_shared=is_shared)
         if item.type in _OF_GRANTS:
             return self._options.end(item) if item.type in _ENDINGS else self._options.vest(item)
-        if item.type in _OF_CLASSES:
+        if item is self._package.issuer:
+            recorder.record(item, replace(_company(item), has_uncounted_rights=True))
+        elif item.type in _OF_CLASSES:
             self._adjust_class(item)
         elif item.type in _OF_POOLS:
             self._adjust_pool(item)

@@ -13,6 +13,7 @@ from p2pledger.primitives.market.cap_table import (
     SetOptionPool,
     SetShareClass,
 )
+from p2pledger.primitives.market.vesting import monthly
 from p2pledger.primitives.text.dates import day_text
 from tests.ledger.market.cap_table.company import (
     ALICE,
@@ -41,15 +42,17 @@ def made_on_the_ledger(*, is_merged=False):
     unplanned = replace(GRANT, months=0, cliff_months=0)
     world.do(replace(unplanned, grant="EC-2", conditions=MILESTONES, start_day=TODAY - 20), "issuer")
     world.do(replace(unplanned, grant="EC-3", price=0, money=b"", kind=GrantKind.RSU, expiry_day=TODAY + 2), "issuer")
+    world.do(replace(unplanned, grant="EC-4", conditions=monthly(48, 0, 1)), "issuer")
     world.do([Transfer(ALICE, BOB, SHARE, 3)] * 9 + [Transfer(BOB, CAROL, SHARE, 10)], "alice", "bob")
     world.pass_days(1)
     world.do([ExerciseOptions(SHARE, "EC-1", 100), ExerciseOptions(SHARE, "EC-3", 7)], "bob")
-    world.do([RecordVesting(SHARE, "EC-2", "launch"), RecordVesting(SHARE, "EC-1", accelerated=9)], "issuer")
+    world.do([RecordVesting(SHARE, "EC-2", "launch", TODAY), RecordVesting(SHARE, "EC-1", accelerated=9)], "issuer")
+    world.do(RecordVesting(SHARE, "EC-4", "start", TODAY - 100), "issuer")  # Both are backdated.
     world.do([Redeem(SHARE, CAROL, 1_005), CancelOptions(SHARE, "EC-1", 11)], "issuer", "carol")
     reorganise(world, MANDATORY["split"])
     world.do([SetOptionPool(SHARE, "Later", 33), replace(COMMON, authorised=0)], "issuer")
     world.do(ExerciseOptions(SHARE, "EC-1", 21), "bob")
-    reorganise(world, MANDATORY["reverse_split"])
+    assert not carry_out(world, announce(world, MANDATORY["reverse_split"], days=10)).lapsed
     world.pass_days(1)
     if is_merged:
         world.do(SetShareClass(NEW_SHARE, "New", "NS"), "issuer")

@@ -100,6 +100,13 @@ def test_a_history_gives_the_cap_table_of_each_day(tmp_path):
     assert table(imported.entered()).stakes[0].unissued == "0"
 
 
+def test_fully_diluted_is_flagged_from_the_first_right_that_an_import_does_not_keep(tmp_path):
+    imported = Imported(lantern(tmp_path))
+    tables = [summary(imported.at(each))[0] for each in ("2024-06-30", "2024-07-01")]
+    assert [each.has_uncounted_rights for each in tables] == [False, True]
+    assert table(imported.entered()).has_uncounted_rights
+
+
 def cancel(security, quantity, date="2024-08-01", kind="STOCK", **more):
     return transaction(f"{kind}_CANCELLATION", date, security, quantity=str(quantity), reason_text="", **more)
 

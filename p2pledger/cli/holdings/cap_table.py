@@ -137,6 +137,8 @@ def show(
             print(f"\n{_classes(found)}")
     totals = f"{_number(found.outstanding)} shares outstanding, {_number(found.fully_diluted)} fully diluted"
     say(f"{totals} on {day_text(found.day)}" + "; the cap table is not complete yet" * (not found.is_complete))
+    if found.has_uncounted_rights:
+        say("fully diluted leaves out warrants, convertibles and appreciation rights, which the import did not keep")
     return None
 
 

@@ -57,6 +57,8 @@ class Company(Operation):
     country: Annotated[str, within(2, 2)]
     formed: Annotated[str, within(10, 10)]
     """An ISO date, which may be before 1970."""
+    has_uncounted_rights: bool = False
+    """Whether it has issued rights to shares that the ledger does not keep, such as warrants."""
 
 
 @dataclass(frozen=True, slots=True)

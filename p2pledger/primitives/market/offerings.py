@@ -174,8 +174,7 @@ class OpenCampaign(Operation):
     registration: Annotated[str, within(1, 64)]
     """The reference under which the campaign is registered with its supervisor."""
     upfront_percent: Annotated[int, within(0, 99)]
-    """The part of the proceeds that is released at the close. Investors keep their securities if they stop the
-    campaign, so this part is the only price that the issuer is sure to get."""
+    """The part of the proceeds that is released at the close."""
     milestones: Annotated[tuple[Milestone, ...], within(1, 16)]
     """The stages in order. With `upfront_percent` their parts add up to 100."""
     voting_days: Annotated[int, within(1, 90)] = 7

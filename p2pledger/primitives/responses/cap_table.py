@@ -65,7 +65,8 @@ class CapTable:
     """A company's totals, and a page of the stakes that the reader may see, by class and account.
 
     ``is_complete`` is false while an import runs, or while the holders of a new class get their first certificates.
-    The journal has ``entries``, of which the first are ``imported``, with this ``digest``.
+    The journal has ``entries``, of which the first are ``imported``, with this ``digest``. With
+    ``has_uncounted_rights``, fully diluted figures leave out imported warrants, convertibles or appreciation rights.
     """
 
     company: bytes
@@ -82,6 +83,7 @@ class CapTable:
     pools: tuple[PoolLine, ...]
     stakes: tuple[StakeLine, ...]
     next: bytes
+    has_uncounted_rights: bool
 
 
 @dataclass(frozen=True, slots=True)

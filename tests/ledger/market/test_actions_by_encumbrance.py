@@ -107,19 +107,29 @@ def begin(action):
     # A tender that will lapse. It outlasts the action, unless that changes the units.
     tender = announce(world, replace(VOLUNTARY["tender"], min_units=500), 0 if action in MANDATORY else 2)
     world.do(Elect(cases["election"].owner, tender.id, SHARE, UNITS), *SIDES)
+    return world, cases, announced(world, action)
+
+
+def terms_of(world, action):
     if action in PAYMENTS:
         kind, money, amount = PAYMENTS[action]
-        terms = AnnounceAction(ISSUER, bytes(16), kind, SHARE, 1, money, amount, TODAY + 1, TODAY + 2)
-        world.do(terms, "issuer", "csdc")
-        world.do(FundAction(terms.id, money, amount * circulating(world.books, SHARE)), "issuer")
-        return world, cases, terms
+        return AnnounceAction(ISSUER, bytes(16), kind, SHARE, 1, money, amount, TODAY + 1, TODAY + 2)
     terms = (MANDATORY | VOLUNTARY)[action]
     if action == "partial_call":  # A fifth divides every position; ``test_reorganised_business.py`` has an odd share.
         terms = replace(terms, units=circulating(world.books, SHARE) // 5)
+    return terms
+
+
+def announced(world, action):
+    terms = terms_of(world, action)
+    if action in PAYMENTS:
+        world.do(terms, "issuer", "csdc")
+        world.do(FundAction(terms.id, terms.money, terms.amount * circulating(world.books, SHARE)), "issuer")
+        return terms
     terms = announce(world, terms, 1)
     if action in VOLUNTARY:
         world.do(Elect(CAROL, terms.id, SHARE, 600), "carol")
-    return world, cases, terms
+    return terms
 
 
 def until(world, day):
@@ -233,17 +243,16 @@ TRADE_COLUMNS = {
     "cycle": "netted",
     "market": "cover",
 }
+COMPANY_COLUMNS = {"offering", "campaign", "sale"}
+"""``test_actions_by_company.py`` has a test for each."""
 OUTSIDE_THE_TABLES = {
     "payment": "holds money only",
     "corporate action": "ends before a security that it pays is reorganised",
-    "offering": "offerings/test_offerings.py",
-    "campaign": "offerings/test_campaigns.py",
-    "sale": "restrictions/test_sales.py",
 }
 
 
 def test_every_encumbrancer_has_a_column():
-    assert {each.name for each in ENCUMBRANCERS} == COLUMNS.keys() | TRADE_COLUMNS.keys() | OUTSIDE_THE_TABLES.keys()
+    assert {each.name for each in ENCUMBRANCERS} == {*COLUMNS, *TRADE_COLUMNS, *COMPANY_COLUMNS, *OUTSIDE_THE_TABLES}
     assert set(COLUMNS.values()) <= BUILDERS.keys()
     assert set(TRADE_COLUMNS.values()) <= {story.__name__ for story in test_actions_by_trade.OBJECTS}
 

@@ -440,3 +440,18 @@ def test_a_record_date_during_a_split_sees_only_new_shares(world):
     assert world.books.asset(SHARE).flags & AssetFlag.CLOSED
     until(world, terms)
     assert votes_of(world, terms, "alice", "bob", "carol", "dave", "broker") == [800, 400, 2_000, 200, 500]
+
+
+def test_a_page_of_hidden_ballots_ends_at_a_cursor_that_names_no_customer(world, monkeypatch):
+    monkeypatch.setattr(ballot_views, "MAX_SCANNED", 1)
+    pool, terms = with_pool(world), opened(world)
+    for name, omnibus in (("alice", b""), ("carol", b""), ("bob", pool), ("dave", pool)):
+        cast(world, terms, name, "for", omnibus=omnibus)
+    cast(world, terms, "broker", "for", holder=pool)
+    for reader, expected in (("issuer", [ALICE, CAROL, pool]), ("broker", [ALICE, CAROL, pool, BOB, DAVE])):
+        pages = [ask(world, reader, Ballots, "ballots", terms.id, b"")]
+        while pages[-1].next:
+            assert not any(each[:3] in pages[-1].next for each in (ALICE, BOB, CAROL, DAVE))
+            pages.append(ask(world, reader, Ballots, "ballots", terms.id, pages[-1].next))
+        assert len(pages) > 2
+        assert sorted(line.holder for page in pages for line in page.lines) == sorted(expected)

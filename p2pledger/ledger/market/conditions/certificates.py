@@ -65,6 +65,7 @@ class CompanyRow(PartRow):
     imported: int = 0
     digest: bytes = b""
     name: str = ""
+    has_uncounted_rights: bool = False
 
 
 @dataclass(frozen=True, slots=True)

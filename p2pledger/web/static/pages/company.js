@@ -41,6 +41,7 @@ async function capTable(company, day) {
     body: [
       head,
       !whole.is_complete && h("p", { class: "notice" }, t("cap.incomplete")),
+      whole.has_uncounted_rights && h("p", { class: "notice" }, t("cap.diluted.uncounted")),
       figures([
         [t("outstanding"), number(whole.outstanding)],
         [t("cap.diluted"), number(whole.fully_diluted), t("cap.diluted.note")],

@@ -72,7 +72,8 @@ def test_a_split_scales_certificates_limits_ratios_pools_and_grants():
 
 def test_a_reverse_split_rounds_options_down_and_cancels_fractions():
     world = with_options()
-    reorganise(world, MANDATORY["reverse_split"])
+    assert "notice" in carry_out(world, announce(world, MANDATORY["reverse_split"])).lapsed
+    assert carry_out(world, announce(world, MANDATORY["reverse_split"], days=10)).lapsed == ""
     assert (held(world, ALICE), held(world, BOB)) == ([1, 141], [2])
     assert (vesting(world).grant.outstanding, vesting(world).grant.price) == ("65", "1.75")
 
@@ -112,3 +113,13 @@ def test_a_partial_call_leaves_options_alone():
     world.do(replace(GRANT, grant="EC-2"), "issuer")
     assert carry_out(world, terms).lapsed == ""
     assert table(world).classes[0].options == "940"
+
+
+def test_option_holders_get_notice_before_a_spin_off_takes_value_from_their_class():
+    world = with_options()
+    assert carry_out(world, announce(world, MANDATORY["spin_off"])).lapsed == "option holders need 10 days' notice"
+    terms = announce(world, MANDATORY["spin_off"], days=10)
+    assert "before the spin off of" in str(view(world, Tasks, "tasks", BOB).lines)
+    world.do(ExerciseOptions(SHARE, "EC-1", 50), "bob")
+    assert carry_out(world, terms).lapsed == ""
+    assert (world.free("bob", NEW_SHARE), vesting(world).grant.outstanding) == (20, "410")

@@ -5,10 +5,10 @@ from dataclasses import replace
 import pytest
 
 from p2pledger.ledger.books import Books
-from p2pledger.ledger.market.features.obligations.rows import DebtCause, owe
+from p2pledger.ledger.market.features.obligations.rows import DebtCause, Obligation, owe
 from p2pledger.ledger.market.reading.access import Reading
 from p2pledger.ledger.tables import Holding, Party
-from p2pledger.primitives.chain.transactions import Issue, Redeem, Release, Transfer
+from p2pledger.primitives.chain.transactions import Issue, Lock, Redeem, Release, Transfer
 from p2pledger.primitives.market.cap_table import SetShareClass
 from p2pledger.primitives.market.offerings import (
     CancelOffering,
@@ -24,7 +24,7 @@ from p2pledger.primitives.market.parties import AccountKind, Effect, RegisterAcc
 from p2pledger.primitives.responses.offerings import Campaign
 from p2pledger.reports.exposure import exposures
 from tests.ledger.market import reorganising
-from tests.ledger.market.authority import by_authority
+from tests.ledger.market.authority import by_authority, release
 from tests.ledger.market.market_world import CASH, DAY_MS, SHARE, account, founded
 from tests.ledger.market.offerings.raising import (
     ALICE,
@@ -75,6 +75,11 @@ def vote(world, made, document, **verdicts):
 
 def cash(world, *names):
     return [world.free(name, CASH) for name in names]
+
+
+def shares(world, *names, asset=SHARE):
+    """Return free units, without the 1,000 shares that Alice and Carol had before."""
+    return [world.free(name, asset) - 1_000 * (asset == SHARE and name in ("alice", "carol")) for name in names]
 
 
 def owe_to_dave(world, debtor, amount):
@@ -151,8 +156,60 @@ def test_a_campaign_that_stops_shares_the_rest_by_stake(world, ending):
         "0.00",
     )
     assert cash(world, "alice", "bob", "carol", "issuer") == [48_800, 49_400, 49_800, 2_000]
-    assert world.holding("bob", SHARE) == Holding(30)
+    kept = [12, 6, 2, 80] if "approved" in ending or "investors" in ending else [60, 30, 10, 0]
+    assert shares(world, "alice", "bob", "carol", "issuer") == kept
     world.refuse("offering_closed", ReportMilestone(ISSUER, made.id, 1, bytes(32)), "issuer")
+
+
+def test_investors_who_reject_a_report_and_wait_for_the_deadline_return_their_securities_too(world):
+    made = funded(world)
+    vote(world, made, report(world, made), alice=RELEASE, bob=RELEASE)
+    vote(world, made, report(world, made, 2), alice=REJECT)
+    advance(world, made)
+    advance(world, made)
+    assert (line(world, made).reason, shares(world, "alice", "bob", "issuer")) == ("milestone 2 missed", [30, 15, 50])
+
+
+@pytest.mark.parametrize("obstacle", ["lock", "freeze", "sale"])
+def test_securities_that_an_investor_cannot_return_at_the_stop_are_a_debt(world, obstacle):
+    made, freeze = funded(world), by_authority(power=Power.FREEZE, account=BOB, asset=SHARE)
+    start, end, signers = {
+        "lock": (Lock(BOB, SHARE, 30, DAVE), Release(BOB, SHARE, 30, DAVE), ("bob", "dave")),
+        "freeze": (freeze, release(freeze), ("regulator", "court")),
+        "sale": (Transfer(BOB, DAVE, SHARE, 30), Transfer(DAVE, BOB, SHARE, 30), ("bob", "dave")),
+    }[obstacle]
+    world.do(start, *signers)
+    vote(world, made, b"", alice=STOP)
+    advance(world, made)
+    debts = [(row.debtor, row.creditor, row.amount) for _, row in world.books.rows(Obligation)]
+    assert (debts, cash(world, "bob", "issuer")) == ([(BOB, ISSUER, 24)], [49_400, 2_000])
+    world.do(end, *signers)
+    world.pass_days(2)
+    assert shares(world, "bob", "issuer") == [6, 80]
+
+
+def test_a_stop_goes_ahead_while_the_issuer_and_all_money_are_frozen(world):
+    made = funded(world)
+    orders = [by_authority(power=Power.FREEZE, account=ISSUER, catches_later=True)]
+    orders.append(by_authority(power=Power.FREEZE, asset=CASH, catches_later=True))
+    vote(world, made, b"", bob=STOP)
+    world.do([*orders, VoteInCampaign(ALICE, made.id, STOP)], "regulator", "court", "alice")
+    advance(world, made)
+    assert (cash(world, "bob"), shares(world, "bob", "issuer")) == ([49_400], [6, 80])
+
+
+def test_many_small_allies_cannot_outvote_the_money(world):
+    made, allies = opened(world, campaign(world), alice=51), crowd(world, 7, 700)
+    send(world, [Subscribe(each, made.id, 7) for each in allies])
+    advance(world, made)
+    document = report(world, made)
+    send(world, [VoteInCampaign(each, made.id, RELEASE, document) for each in allies])
+    advance(world, made)  # No quorum.
+    document = report(world, made)
+    send(world, [VoteInCampaign(each, made.id, RELEASE, document) for each in allies])
+    vote(world, made, document, alice=REJECT)
+    advance(world, made)
+    assert [each.status for each in shown(world, made).reports] == ["rejected"] * 2
 
 
 def test_a_report_on_the_last_day_gets_its_whole_vote(world):
@@ -316,6 +373,7 @@ def test_restricted_and_certificated_shares_are_delivered_and_stay_restricted():
     company.restricted(world)
     made = funded(world, lead=BOB, lead_quantity=30)
     assert allotted(world, made) == [60, 30, 10]
+    vote(world, made, b"", alice=STOP)
     advance(world, made)  # It checks the invariants of certificates and restrictions.
-    assert world.holding("bob", SHARE) == Holding(330)
+    assert (world.holding("bob", SHARE), world.holding("issuer", SHARE)) == (Holding(306), Holding(80))
     world.refuse("transfer_restricted", Transfer(BOB, DAVE, SHARE, 1), "bob")

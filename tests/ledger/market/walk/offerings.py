@@ -2,6 +2,7 @@
 
 from hashlib import sha256
 
+from p2pledger.ledger.market.conditions.reorganisations import outturn_since
 from p2pledger.ledger.market.features.offerings.rows import OfferingRow, Status, campaign_of, subscriptions
 from p2pledger.ledger.market.holdings.buckets import Encumbrance
 from p2pledger.ledger.market.holdings.due import DueKind
@@ -149,6 +150,11 @@ def add_ways(ways, before, after, acts, due):
             ways.leave(terms.money, each.account, Bucket.PAID_IN, each.funds, identifier)
             ways.enter(terms.security, each.account, Bucket.PLEDGED, each.awarded, identifier)
             ways.gains |= {(asset, each.account) for asset in (terms.security, terms.money) if each.paid}
+            if each.repaid:
+                units = each.awarded * (row.raised - campaign_of(after, identifier).released) // row.raised
+                for asset, amount in outturn_since(after, terms.security, units, row.opened_ms).items():
+                    ways.leave(asset, each.account, Bucket.FREE, amount)
+                    ways.gains.add((asset, terms.by))
         if row.status.has_ended or row.status is Status.CLOSING:
             for key, held in before.rows(Encumbrance):
                 if key[48:] == identifier and held.bucket is Bucket.PLEDGED:

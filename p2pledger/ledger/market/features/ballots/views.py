@@ -46,6 +46,8 @@ VOTES_PAGE: Final = 20
 """An election with all its classes and candidates has 24 kB."""
 BALLOTS_PAGE: Final = 200
 """A ballot with all candidates has 2.6 kB."""
+MAX_SCANNED: Final = 2_000
+"""The voters of one page, who may all be hidden from the reader."""
 MAX_VOTERS: Final = 200
 """Any holder can appoint a party as its proxy, so the tasks of one vote look at no more voters than this."""
 
@@ -160,8 +162,12 @@ def _lines(read: Reading, row: VoteRow, tallies: list[Tally], voter: Voter) -> I
 
 
 def _page(read: Reading, row: VoteRow, voters: Iterable[Voter], *, only_cast: bool = False) -> Ballots:
-    tallies, lines = tallies_of(read.books, row.terms.id), list[BallotLine]()
-    for voter in voters:
+    tallies, lines, cursor = tallies_of(read.books, row.terms.id), list[BallotLine](), b""
+    for count, voter in enumerate(voters):
+        if count >= MAX_SCANNED and voter.key > cursor:
+            return Ballots(tuple(lines), cursor)
+        # This voter may be hidden, so the cursor has only two bytes of its holder.
+        cursor = max(cursor, (voter.omnibus + voter.holder[:2]).ljust(VOTER_KEY, b"\xff"))
         lines += (line for line in _lines(read, row, tallies, voter) if line.cast_by or not only_cast)
         if len(lines) >= BALLOTS_PAGE:
             return Ballots(tuple(lines), voter.key)

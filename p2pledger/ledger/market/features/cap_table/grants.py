@@ -41,6 +41,7 @@ from p2pledger.primitives.market import vesting
 from p2pledger.primitives.market.cap_table import CancelOptions, ExerciseOptions, GrantKind, GrantOptions, RecordVesting
 from p2pledger.primitives.market.cap_table_events import GrantSplit, NewCertificate, Occasion
 from p2pledger.primitives.market.instruments import currency_is_valid
+from p2pledger.primitives.market.reorganisations import ReorganisationKind
 from p2pledger.primitives.market.vesting import LAST_DAY, Instalment, Step, Trigger
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.reasons import Reason
@@ -155,14 +156,20 @@ def open_grant(books: Books, asset: bytes, label: str) -> GrantRow:
     return row
 
 
-def pending_mergers(books: Books, asset: bytes) -> Iterator[tuple[Reorganisation, ActionRow]]:
-    """Yield the announced reorganisations that will leave none of an asset."""
+def endangers_options(change: Change) -> bool:
+    """Return whether options may lose value: shares get an outturn, or money for fractions, and options get neither."""
+    is_reverse_split = change.is_rescaling and change.kept < 1
+    return not change.kept or is_reverse_split or change.terms.kind is ReorganisationKind.SPIN_OFF
+
+
+def pending_changes(books: Books, asset: bytes) -> Iterator[tuple[Change, ActionRow]]:
+    """Yield the announced mandatory reorganisations of an asset."""
     for identifier in involved_in(books, asset):
         row = books.row(Reorganisation, Reorganisation.key(identifier))
         if row and row.terms.asset == asset and row.terms.is_mandatory:
             action, change = require_action(books, identifier), Change(books, row.terms, circulating(books, asset))
-            if action.status is ActionStatus.ANNOUNCED and not change.kept:
-                yield row, action
+            if action.status is ActionStatus.ANNOUNCED:
+                yield change, action
 
 
 def _put(journal: Journal, row: GrantRow, options: int, exercised: int = 0) -> None:
@@ -327,7 +334,8 @@ class GrantOptionsRule:
         journal = journal_for(books, place, operation.asset, operation.code)
         require_new_grant(journal, operation)
         is_exchanged = require_asset(books, operation.asset).flags & AssetFlag.MATURED
-        if is_exchanged or any(pending_mergers(books, operation.asset)):  # An acquirer assumes only what it has seen.
+        # An acquirer assumes only what it has seen.
+        if is_exchanged or any(not change.kept for change, _ in pending_changes(books, operation.asset)):
             raise Refused(Reason.BAD_CAP_TABLE_TERMS, "a merger of the class has been announced")
         if operation.money:
             require_asset(books, operation.money)

@@ -40,7 +40,7 @@ def apply_event(journal: Journal, event: Event, *, is_unissued: bool = False) ->
     """Write an event to the rows, or refuse. Return it as the journal keeps it."""
     match event:
         case events.Company():
-            journal.put(replace(journal.row, name=event.name))
+            journal.put(replace(journal.row, name=event.name, has_uncounted_rights=event.has_uncounted_rights))
         case events.Certificates():
             apply_certificates(journal, event, is_unissued=is_unissued)
         case events.Split():

@@ -6,7 +6,8 @@ Any other reorganisation cancels the shares that it takes. Its outturns are tran
 A *merger* here is any reorganisation that leaves none of the class. Its options are *assumed* if it pays in a share
 class whose issuer has signed it: they become options on that class, and cash that comes with the shares lowers their
 exercise price. Otherwise they are cancelled. Unless they are assumed at their full value, a merger needs ten days'
-notice, in which vested options can be exercised.
+notice, in which vested options can be exercised. So do spin-offs and reverse splits, whose outturns and money for
+fractions go to shares alone.
 """
 
 from __future__ import annotations
@@ -84,6 +85,7 @@ def _check(books: Books, place: BlockContext, change: Change, key: bytes, row: C
     journal = Journal.today(books, place, row.company)
     if row.unissued or not journal.row.is_live:
         raise Refused(Reason.BAD_HISTORY, "the import of the cap table is unfinished")
+    is_assumed = False
     if change.is_rescaling:
         ratio, pools = change.kept, [each for each in pools_of(books, row.company) if each.terms.asset == change.asset]
         quantities = (
@@ -102,8 +104,10 @@ def _check(books: Books, place: BlockContext, change: Change, key: bytes, row: C
         if part is not None:
             require_authorised(books, require_class(books, part.asset), int(row.options * part.ratio))
             require_room(max(ceil(row.max_grant * part.ratio), ceil(row.max_price / _per_share(part))), 0)
+            is_assumed = not change.parts[1:]
+    if row.options and grants.endangers_options(change) and not is_assumed:
         notice_ms = require_action(books, change.id).record_ms - require_reorganisation(books, change.id).announced_ms
-        if (part is None or change.parts[1:]) and notice_ms < NOTICE_DAYS * DAY_MS:
+        if notice_ms < NOTICE_DAYS * DAY_MS:
             raise Refused(Reason.OPTIONS_VESTED, f"option holders need {NOTICE_DAYS} days' notice")
 
 

@@ -29,9 +29,10 @@ from p2pledger.ledger.market.features.cap_table.grants import (
     GrantOfClass,
     GrantOfHolder,
     GrantRow,
+    endangers_options,
     grant_id,
     grant_of,
-    pending_mergers,
+    pending_changes,
 )
 from p2pledger.ledger.market.holdings.movement import Movement
 from p2pledger.ledger.market.reading.access import NoView, Reading, optional
@@ -142,6 +143,7 @@ def cap_table(read: Reading, fields: Fields) -> lines.CapTable:
         ),
         tuple(stakes),
         cursor or pager.next,
+        row.has_uncounted_rights,
     )
 
 
@@ -317,7 +319,7 @@ def _journal_line(read: Reading, number: int, is_imported: bool, entry: EntryRow
 
 
 def tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
-    """Yield vested options that expire within 90 days or face a merger, and unfinished imports."""
+    """Yield vested options that expire within 90 days or may lose value in a reorganisation, and unfinished imports."""
     today = read.place.time_ms // DAY_MS
     for account in sorted(accounts):
         for key, _ in islice(read.books.rows(GrantOfHolder, GrantOfHolder.prefix(account)), _MAX_TASKS):
@@ -325,7 +327,9 @@ def tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
                 continue
             asset = row.terms.asset
             deadlines = [
-                (action.record_ms, "its class is exchanged") for _, action in pending_mergers(read.books, asset)
+                (action.record_ms, f"the {change.title}" if change.kept else "its class is exchanged")
+                for change, action in pending_changes(read.books, asset)
+                if endangers_options(change)
             ]
             deadlines += [(row.expiry_ms, "it expires")] * (0 < row.terms.expiry_day <= today + _WARNING_DAYS)
             if deadlines and (quantity := row.exercisable(today)):

@@ -15,6 +15,9 @@ from itertools import islice
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions import permissions
+from p2pledger.ledger.market.conditions.held import disposable
+from p2pledger.ledger.market.conditions.reorganisations import outturn_since
+from p2pledger.ledger.market.features.obligations.rows import DebtCause, owe
 from p2pledger.ledger.market.features.offerings.admission import require_outsider
 from p2pledger.ledger.market.features.offerings.rows import (
     PAGE,
@@ -24,6 +27,7 @@ from p2pledger.ledger.market.features.offerings.rows import (
     OfferingRow,
     Report,
     Status,
+    Subscription,
     campaign_of,
     finish,
     free,
@@ -41,9 +45,10 @@ from p2pledger.ledger.market.features.offerings.rows import (
 from p2pledger.ledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.ledger.market.holdings.movement import Cause, Movement
 from p2pledger.ledger.market.move import move
-from p2pledger.ledger.rule import BlockContext, Refused
+from p2pledger.ledger.rule import BlockContext, Refused, require_asset
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.offerings import MAX_REPORTS, ReportMilestone, Verdict, VoteInCampaign
+from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.text.dates import DAY_MS
 
@@ -171,6 +176,7 @@ class VoteInCampaignRule:
         put_subscription(books, identifier, number, voted)
         put_campaign(books, identifier, campaign)
         if 2 * campaign.to_stop.stake > row.raised:
+            put_campaign(books, identifier, replace(campaign, takes_back=True))
             wind_up(books, place, identifier, row, Status.STOPPED, "stopped by the investors")
         elif (report := campaign.open_report) is not None and _is_approved(row, campaign, report):
             if 2 * report.in_favour.stake > row.raised and 2 * report.in_favour.voters > campaign.backers:
@@ -209,6 +215,7 @@ def _decide(
 ) -> None:
     milestone = campaign.reached + 1
     campaign = _end_vote(place, campaign, _is_approved(row, campaign, campaign.reports[-1]))
+    campaign = replace(campaign, takes_back=campaign.reached != milestone)
     if campaign.reached == milestone:
         _release(books, place, identifier, row, campaign, operation)
         return
@@ -244,6 +251,8 @@ def _close(books: Books, place: BlockContext, identifier: bytes, row: OfferingRo
             put_subscription(books, identifier, number, replace(each, repaid=share))
             route = terms.by, spot_of(identifier), each.account, FREE_SPOT
             move(books, place, Movement(terms.money, *route, share, Cause.SETTLEMENT, 0))
+            if campaign.takes_back:
+                _take_back(books, place, identifier, row, campaign, each)
         served += each.paid
     put_campaign(books, identifier, replace(campaign, served=served))
     locked = (
@@ -256,4 +265,25 @@ def _close(books: Books, place: BlockContext, identifier: bytes, row: OfferingRo
         proceed(books, identifier, replace(row, cursor=page[-1][0]) if page else row, Status.CLOSING, place.time_ms)
     else:
         finish(books, place, identifier, row)
-    return 1 + 2 * len(page) + len(locked)
+    return 1 + (2 + 4 * campaign.takes_back) * len(page) + len(locked)
+
+
+def _take_back(
+    books: Books, place: BlockContext, identifier: bytes, row: OfferingRow, campaign: CampaignRow, stake: Subscription
+) -> None:
+    """Return to the issuer the securities whose price is repaid, or else a majority could take them for nothing.
+
+    What the investor cannot deliver is a debt. It is not withheld from the repayment, because a founder who had bought
+    the securities would then get unreleased money. Money from a reorganisation stays with the investor.
+    """
+    terms, account, spot = row.terms, stake.account, spot_of(identifier)
+    units = stake.awarded * (row.raised - campaign.released) // row.raised
+    for asset, due in outturn_since(books, terms.security, units, row.opened_ms).items():
+        if require_asset(books, asset).kind is not AssetKind.SECURITY:
+            continue
+        if account == campaign.lead_account:
+            free_all(books, place, asset, account, lead_spot_of(identifier))
+        if delivered := min(due, disposable(books, place, asset, account)):
+            move(books, place, Movement(asset, account, FREE_SPOT, terms.by, spot, delivered, Cause.SETTLEMENT, 0))
+            free_all(books, place, asset, terms.by, spot)
+        owe(books, place, account, terms.by, asset, due - delivered, DebtCause.CAMPAIGN, identifier)

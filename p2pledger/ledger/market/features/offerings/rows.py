@@ -259,7 +259,8 @@ class CampaignRow(PartRow):
     """A campaign, under the identifier of its offering.
 
     ``backers`` counts the stakes, and ``reached`` the approved milestones. ``served`` is the sum of the stakes that
-    have got their share of the rest.
+    have got their share of the rest. ``takes_back``: the investors have voted to stop, or the last vote has rejected
+    its report, so a stop also returns their securities.
     """
 
     table: ClassVar[Table] = Table.ISSUER_SERVICES
@@ -273,6 +274,7 @@ class CampaignRow(PartRow):
     reports: tuple[Report, ...] = ()
     to_stop: Tally = Tally()
     lead_account: bytes = b""
+    takes_back: bool = False
 
     @property
     def open_report(self) -> Report | None:
