@@ -60,7 +60,7 @@ def test_every_resource_answers_within_its_schema(market: Cluster, explorer: Web
             {one["name"]: known[one["name"]] for one in needed if one["in"] == at} for at in ("path", "query")
         )
         if path.endswith("/subscriptions"):  # It needs one of two optional parameters.
-            query["party"] = known["party"]
+            query["investor"] = known["party"]
         operation = schema[path]["GET"]
         response = operation.Case(path_parameters=inside, query=query, headers=token).call(base_url=explorer.address)
         assert response.status_code == 200, (path, response.text)
