@@ -43,6 +43,13 @@ OF_THE_MACHINE = {"/status", "/network"}
 """They report sizes and ports, and no account."""
 NOT_PLANTED = ("/transactions/{id}", "/records/{record}", "/proposals/{number}", "/views/proposal", "/views/fail_rules")
 """``tests/web/test_tokens.py`` and ``tests/server/test_record_proofs.py`` ask the first two. The others are public."""
+OF_COMPANIES = (
+    *(f"/companies/{{company}}{each}" for each in ("", "/grants", "/vesting", "/chain", "/history")),
+    *(f"/views/{each}" for each in ("cap_table", "cap_table_journal", "share_certificate", "option_grants")),
+    *(f"/views/{each}" for each in ("grant_vesting", "offering", "campaign", "draw", "restrictions", "sale")),
+    *(f"/views/{each}" for each in ("vote", "ballots", "voting_rights", "reorganisation")),
+)
+"""This market has no company. ``tests/web/test_companies.py`` asks about one in a closed network."""
 
 
 @pytest.fixture(scope="module")
@@ -56,6 +63,7 @@ def candidates(field: Field, planted: Planted) -> list[str]:
     accounts = [each.hex() for each in ACCOUNTS]
     heights = [str(height) for height in planted.heights[:5]]
     values = {
+        **dict.fromkeys(("day", "label", "offering", "campaign", "sale", "vote", "action"), ()),
         **records,
         **dict.fromkeys(("after", "limit", "skip", "amount", "days", "assume", "code", "kind"), ()),
         **dict.fromkeys(("all", "removed"), ("yes", "no")),
@@ -152,7 +160,7 @@ def test_a_regulator_finds_every_secret_by_the_same_questions(networks: list[Pla
     asked, answered = (
         {question.split()[0] for question in some} for some in (found, [q for q in found if found[q][0] in "[{"])
     )
-    assert asked - answered == {*NOT_PLANTED}
+    assert asked - answered == {*NOT_PLANTED, *OF_COMPANIES}
     assert '"alice"' in found["/views/explain " + str({"who": VAULT.hex(), "operation": "1"})]
     for mark in (HIDDEN.hex(), VARIANTS[0].reference, str(VARIANTS[0].units)):
         assert sum(mark in text for text in found.values()) > 20
