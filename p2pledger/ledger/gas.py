@@ -31,12 +31,12 @@ Observer = Callable[[core.evm.Step], None]
 class GasBudget:
     """``makers`` counts the makers of the block's batches, and ``maker`` is the current one.
 
-    ``observe`` is asked before each run, with the program's account, for a function that sees its steps.
+    ``observer`` sees each step of a run that a view traces.
     """
 
     limit: int = MIN_BLOCK_GAS
     makers: int = 1
-    observe: Callable[[bytes], Observer | None] | None = None
+    observer: Observer | None = None
     maker: bytes = b""
     spent: int = 0
     by_maker: Counter[bytes] = field(default_factory=Counter)

@@ -30,8 +30,10 @@ from p2pledger.ledger.execution_streams import streams_of
 from p2pledger.ledger.market.catalogue import FEATURES
 from p2pledger.ledger.market.feature import NotApplicable, StatusEvents
 from p2pledger.ledger.market.features.exchange.executions import executions_of
+from p2pledger.ledger.market.features.programs.running import Run
 from p2pledger.ledger.market.features.settlement.rows import InstructionRow
 from p2pledger.ledger.market.holdings.movement import Cause, Movement
+from p2pledger.ledger.program_streams import streams_of_runs
 from p2pledger.ledger.report import movement_of, told
 from p2pledger.ledger.subtrees import changed_groups
 from p2pledger.ledger.tables import KEY_WIDTHS, Table
@@ -92,6 +94,7 @@ def history_of(block: Block, before: core.Version, outcome: Outcome, batches: Se
     writers: dict[tuple[int, bytes], int] = {}
     causes: set[tuple[bytes, int]] = set()
     """The identifiers that each transaction wrote or moved units for."""
+    runs: list[tuple[int, Run]] = []
     report = list(told(outcome, batches))
     for index, item in report:
         number = 0 if index is None else index + 1
@@ -113,6 +116,8 @@ def history_of(block: Block, before: core.Version, outcome: Outcome, batches: Se
         elif isinstance(item, Written):
             writers[item.table, item.key] = number
             causes.add((item.key, number))
+        elif isinstance(item, Run):
+            runs.append((number, item))
     header, after, retired = block.header, outcome.version, marks.retired_places(outcome)
     changes, states, gone = _changes(before, after), (after, before), set(retired)
     own = {key[:32] for table in marks.OF_INSTRUCTIONS for key, _, _ in changes.get(table, ())}
@@ -151,7 +156,7 @@ def history_of(block: Block, before: core.Version, outcome: Outcome, batches: Se
         retirement=marks.encode_retirement(after, retired) if retired else b"",
         subtrees=_subtrees(changes, before, after),
         causes=causes_of(before, after, report, header.height, executions),
-        executions=streams_of(after, executions),
+        executions=streams_of(after, executions) | streams_of_runs(outcome.ids, runs),
     )
 
 

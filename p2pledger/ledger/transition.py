@@ -34,7 +34,7 @@ as it was.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import field, replace
 from types import MappingProxyType
 from typing import Final
@@ -53,7 +53,7 @@ from p2pledger.ledger.containment import (
     is_rule_fault,
     require_default_interpreter,
 )
-from p2pledger.ledger.gas import GAS_PER_WORK, GasBudget, Observer
+from p2pledger.ledger.gas import GAS_PER_WORK, GasBudget
 from p2pledger.ledger.market.agenda import NOTHING_DUE, DueDone, run_due
 from p2pledger.ledger.market.catalogue import RULES
 from p2pledger.ledger.market.conditions.membership import require_may_sign
@@ -188,29 +188,12 @@ def execute_block_in_python(
     return _execute(parent, batches, header, spec, in_bulk=False)
 
 
-def observe_block(
-    parent: core.Version,
-    batches: Sequence[core.Columns],
-    header: Header,
-    spec: Chainspec,
-    observe: Callable[[bytes], Observer | None],
-) -> Outcome:
-    """Execute a block again, and show the steps of its programs to ``observe`` (``GasBudget``)."""
-    return _execute(parent, batches, header, spec, in_bulk=True, observe=observe)
-
-
 def _execute(
-    parent: core.Version,
-    batches: Sequence[core.Columns],
-    header: Header,
-    spec: Chainspec,
-    *,
-    in_bulk: bool,
-    observe: Callable[[bytes], Observer | None] | None = None,
+    parent: core.Version, batches: Sequence[core.Columns], header: Header, spec: Chainspec, *, in_bulk: bool
 ) -> Outcome:
     require_known(header.protocol_version, header.height)
     spec, terms = spec_in_force(spec, parent, header.protocol_version), capacity_terms(parent)
-    gas, most_work = GasBudget(block_gas(spec, terms), len({each.maker for each in batches}), observe), terms.block_work
+    gas, most_work = GasBudget(block_gas(spec, terms), len({each.maker for each in batches})), terms.block_work
     place = BlockContext(header.height, header.time_ms, spec, header.protocol_version, gas=gas)
     if place.has(Gate.FAULTS_ARE_CONTAINED):
         require_default_interpreter()

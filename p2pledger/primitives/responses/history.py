@@ -164,7 +164,7 @@ class History:
     """By account, for each of its movements: the business cause alone, or the fields of a ``CauseEntry``. There, None
     stands for the movement's reference as the subject, and for its other account as the counterparty."""
     executions: Mapping[bytes, Sequence[Value]] = field(default_factory=dict)
-    """The entries of each stream of ``ledger/execution_streams.py``. Each begins with its transaction."""
+    """By stream (``ledger/execution_streams.py``, ``program_streams.py``). An entry begins with its transaction."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -114,6 +114,29 @@ class ProgramRun:
 
 
 @dataclass(frozen=True, slots=True)
+class RunLine:
+    """A past run, and its ``number`` among the runs of its block. The ledger's own wake-ups have no ``transaction``."""
+
+    height: int
+    time_ms: int
+    transaction: bytes
+    number: int
+    run: ProgramRun
+
+
+@dataclass(frozen=True, slots=True)
+class ProgramRuns:
+    """A page of runs. ``next`` starts the next page, and is empty after the last one.
+
+    ``last`` is the cursor of the last line so far. Read oldest first, it resumes the stream when there are new runs.
+    """
+
+    lines: tuple[RunLine, ...]
+    next: bytes
+    last: bytes
+
+
+@dataclass(frozen=True, slots=True)
 class RunReceipt:
     """A run in the state's record of its transaction. ``output`` has the first 256 of ``output_bytes``.
 

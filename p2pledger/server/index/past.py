@@ -39,6 +39,7 @@ from p2pledger.primitives.responses.storage import Pruned
 from p2pledger.primitives.responses.views import InstructionLine, InstructionList, Settled, pack
 from p2pledger.primitives.text.dates import day_of_text
 from p2pledger.server.config import INDEX_FOLDER, SNAPSHOTS_FOLDER, load_genesis, load_keypair
+from p2pledger.server.index import programs
 from p2pledger.server.index.executions import settled_fills
 from p2pledger.server.index.identifiers import past_identifiers
 from p2pledger.server.index.retired import instructions_named, last_height_of_view, repos_beginning, trade_day_at
@@ -229,6 +230,14 @@ class Past:
 
         if name in ("book_trades", "book_bars", "settled_fills"):
             return height, pack(self._of_executions(name, arguments, height, scope))
+
+        if name in programs.VIEWS:
+            count, of_runs = programs.VIEWS[name]
+            read = Reading(self.index.at(height), self.place(height), scope.key, scope)
+            try:
+                return height, pack(of_runs(self.index, read, Fields(arguments, what=f"view {name}", count=count)))
+            except NotEntitled as refusal:
+                raise NoView("not_entitled", str(refusal)) from None
 
         def respond(state: Readable, at: int = height) -> bytes:
             return views.view(state, self.place(at), scope.key, name, arguments, scope)

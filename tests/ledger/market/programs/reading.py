@@ -1,10 +1,10 @@
 """Reads programs in a ``World``."""
 
 from p2pledger.ledger.market.features.programs.rows import Slot
+from p2pledger.ledger.market.features.programs.running import Run
 from p2pledger.ledger.market.overview import views
 from p2pledger.ledger.report import told
 from p2pledger.ledger.rule import BlockContext
-from p2pledger.primitives.responses.programs import ProgramRun
 from p2pledger.primitives.responses.views import Tasks, unpack
 from tests.ledger.market.market_world import account
 from tests.ledger.market.programs.assembly import word
@@ -27,7 +27,7 @@ def held(world, program, asset):
 
 
 def runs_of(world, outcome):
-    return [each for _, each in told(outcome, world.batches) if isinstance(each, ProgramRun)]
+    return [each.report for _, each in told(outcome, world.batches) if isinstance(each, Run)]
 
 
 def tasks_of(world, party):

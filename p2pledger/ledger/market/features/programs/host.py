@@ -56,7 +56,7 @@ ZERO: Final = bytes(32)
 _PRICE_ONE: Final = 10**18
 _MAX_NAME_BYTES: Final = 64
 _NO_CODE: Final = core.evm.AccountState()
-_SYSTEM: Final = core.evm.AccountState(b"\xfe")
+SYSTEM_STATE: Final = core.evm.AccountState(b"\xfe")
 """Compilers refuse to call an address without code."""
 _GUARDED: Final = ~int(AccountFlag.PROGRAM)
 _Call = core.evm.SystemCall
@@ -77,7 +77,7 @@ class Host:
 
     __slots__ = (
         "_allowances", "_gas", "_operation", "_origin", "_permissions", "_place", "_program", "_savepoints", "_used",
-        "books", "programs",
+        "answers", "books", "loads", "programs", "with_code",
     )  # fmt: skip
 
     def __init__(
@@ -93,13 +93,17 @@ class Host:
         self._allowances = allowances
         self.programs = {program[:ADDRESS_BYTES]: program}
         """The programs that the run has reached, by address."""
+        self.with_code: list[bytes] = []
+        self.loads: dict[bytes, bytes] = {}
+        self.answers: list[tuple[bool, int, bytes]] = []
+        """These three record what the machine was told, so that an index can trace the run later."""
         self._savepoints: list[tuple[Mark, Mapping[bytes, int]] | None] = []
         self._permissions: int | None = None
         self._gas = self._used = 0
 
     def account(self, address: bytes, /) -> core.evm.AccountState:
         if address == core.evm.SYSTEM_ADDRESS:
-            return _SYSTEM
+            return SYSTEM_STATE
         program = self.programs.get(address)
         if program is None:
             found = self.books.stored(Table.PROGRAMS, ProgramRow.prefix(address), None, 1)
@@ -110,13 +114,21 @@ class Host:
                 return _NO_CODE
             self.programs[address] = program
         row = self.books.row(FileRow, file_key(program, File.CODE))
-        return _NO_CODE if row is None else core.evm.AccountState(row.content)
+        if row is None:
+            return _NO_CODE
+        self.with_code.append(program)
+        return core.evm.AccountState(row.content)
 
     def load(self, address: bytes, key: bytes, /) -> bytes:
         row = self.books.row(Slot, Slot.key(self.programs[address], key))
-        return ZERO if row is None else row.value
+        value = self.loads[address + key] = ZERO if row is None else row.value
+        return value
 
     def system(self, call: _Call, /) -> tuple[bool, int, bytes]:
+        self.answers.append(answer := self._answer(call))
+        return answer
+
+    def _answer(self, call: _Call) -> tuple[bool, int, bytes]:
         self._gas, self._used, savepoint = call.gas, 0, None
         function = _FUNCTIONS.get(call.data[:4])
         try:

@@ -7,6 +7,7 @@ from typing import Final
 
 from p2pledger import core
 from p2pledger.ledger.books import Books
+from p2pledger.ledger.market.conditions.reorganisations import require_none_closed
 from p2pledger.ledger.market.features.programs.alarms import set_wake_up, waiting_key, wake_up_of
 from p2pledger.ledger.market.features.programs.host import Host
 from p2pledger.ledger.market.features.programs.rows import (
@@ -26,12 +27,12 @@ from p2pledger.ledger.rule import BlockContext, Refused
 from p2pledger.ledger.tables import NOBODY
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.programs import WAKE_UP_GAS, WakeProgram, address_of
-from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.programs import ProgramRun
 from p2pledger.primitives.text.dates import DAY_MS
 
 WAKE_SELECTOR: Final = core.keccak256(b"wake()")[:4]
 FIRST_RETRY_MS: Final = 60_000
+_PAUSE_MS: Final = 5_000
 CLEAR_PAGE: Final = 512
 _SLOTS_PER_UNIT: Final = 32
 _RESUME_PAGE: Final = 64
@@ -57,11 +58,11 @@ def wake(books: Books, place: BlockContext, program: bytes) -> int:
     mark = books.mark()
     try:
         report = run_wake_up(books, place, program, row, b"", WAKE_UP_GAS)
-    except Refused as refusal:
-        if refusal.reason is not Reason.BLOCK_FULL:
-            raise  # A register is closed, so the task is postponed.
+        # Other tasks run on the old units after a record date, but a program could not tell that they are old.
+        require_none_closed(books)
+    except Refused:  # Only the moment is wrong (``host.py``), so it is no failure.
         books.back_to(mark)
-        set_wake_up(books, program, replace(row, due_ms=place.time_ms + 1_000))
+        set_wake_up(books, program, replace(row, due_ms=place.time_ms + _PAUSE_MS))
         return 1
     if report.status != RETURNED:
         delay_ms = min(FIRST_RETRY_MS << min(row.failures, 16), DAY_MS)

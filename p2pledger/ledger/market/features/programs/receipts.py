@@ -6,25 +6,26 @@ from collections.abc import Iterable
 from hashlib import sha256
 from typing import Final
 
-from p2pledger.ledger.market.features.programs.running import RETURNED
+from p2pledger.ledger.market.features.programs.running import RETURNED, Run
 from p2pledger.ledger.tables import StoredRun
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.frozen_records import replace
-from p2pledger.primitives.responses.programs import ProgramEvent, ProgramRun
+from p2pledger.primitives.responses.programs import ProgramEvent
 
 MAX_STORED_OUTPUT: Final = 256
 
 
-def runs_in(told: Iterable[object], *, has_failed: bool) -> list[ProgramRun]:
+def runs_in(told: Iterable[object], *, has_failed: bool) -> list[Run]:
     """Return the runs that a transaction's rules have reported. If it has failed, none of them stands."""
-    runs = [each for each in told if type(each) is ProgramRun]
+    runs = [each for each in told if type(each) is Run]
     if has_failed:
-        return [replace(each, events=(), is_undone=each.status == RETURNED) for each in runs]
+        return [Run(replace(each, events=(), is_undone=each.status == RETURNED), inputs) for each, inputs in runs]
     return runs
 
 
-def stored(run: ProgramRun) -> StoredRun:
+def stored(told: Run) -> StoredRun:
     """Return the fields of a ``RunReceipt``."""
+    run = told.report
     return run.status, run.gas_used, run.pc, run.output[:MAX_STORED_OUTPUT], len(run.output), events_hash(run.events)
 
 

@@ -11,7 +11,14 @@ from p2pledger import core
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.gas import MAX_EVENT_BYTES_PER_PARTY
 from p2pledger.ledger.market.conditions import orders, permissions
-from p2pledger.ledger.market.conditions.parties import MOST_ACCOUNTS, Owner, PartyAccount, accounts_of, holder_of
+from p2pledger.ledger.market.conditions.parties import (
+    MOST_ACCOUNTS,
+    Owner,
+    PartyAccount,
+    accounts_of,
+    holder_of,
+    require_party,
+)
 from p2pledger.ledger.market.features.programs.alarms import wake_up_of
 from p2pledger.ledger.market.features.programs.host import Host, ProgramPayment, accounts_at
 from p2pledger.ledger.market.features.programs.lifecycle import run_wake_up
@@ -74,6 +81,7 @@ class DeployProgramRule:
     def execute(self, books: Books, operation: DeployProgram, place: BlockContext) -> None:
         by, program, party = operation.by, operation.id, holder_of(books, operation.by)
         permissions.require(books, place, by, operation.code)
+        require_party(books, by)
         if not all(name_is_clean(text) for text in (operation.name, operation.compiler) if text):
             raise Refused(Reason.BAD_PROGRAM, "name and compiler (printable characters)")
         if accounts_at(books, address_of(program)):

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from typing import Final
+from collections.abc import Sequence
+from typing import Final, NamedTuple
 
 from p2pledger import core
 from p2pledger.ledger.market.features.programs.host import ERROR_SELECTOR, ZERO, Host
@@ -30,6 +31,31 @@ _REASONS: Final = {
 _NOT_STARTED: Final = core.evm.Result(core.evm.Status.OUT_OF_GAS, 0, 0, b"", 0, [], {}, {})
 
 
+class Inputs(NamedTuple):
+    """With its report and the code of ``programs``, all that is needed to repeat a run.
+
+    ``gas`` is one more than the machine got, and 0 if it did not start. Each of ``loads`` is address, key and value.
+    """
+
+    sender: bytes
+    gas: int
+    code: bytes
+    programs: Sequence[bytes]
+    loads: Sequence[bytes]
+    answers: Sequence[tuple[bool, int, bytes]]
+
+
+class Run(NamedTuple):
+    """A run in ``Books.told``."""
+
+    report: ProgramRun
+    inputs: Inputs
+
+
+def environment_of(place: BlockContext) -> core.evm.Environment:
+    return core.evm.Environment(place.time_ms // 1_000, place.height, int.from_bytes(place.spec.network_id, "big"))
+
+
 def run(
     host: Host, place: BlockContext, kind: str, caller: bytes, message: core.evm.Message, base_gas: int = CALL_GAS
 ) -> ProgramRun:
@@ -37,16 +63,13 @@ def run(
     books, budget, limit, program = host.books, place.gas, message.gas, host.programs[message.target]
     gas = limit - base_gas - BYTE_GAS * len(message.data)
     budget.charge(limit)  # All of it, if a refusal passes through the machine.
-    observer = budget.observe and budget.observe(program)
     result = _NOT_STARTED
     if gas >= 0:
-        chain_id = int.from_bytes(place.spec.network_id, "big")
-        environment = core.evm.Environment(place.time_ms // 1_000, place.height, chain_id)
         message = core.evm.Message(message.sender, message.target, message.data, gas, 0, *message[5:])
-        if observer is None:
-            result = core.run_program(host, environment, message)
+        if budget.observer is None:
+            result = core.run_program(host, environment_of(place), message)
         else:
-            result = core.trace_program(host, environment, message, observer)
+            result = core.trace_program(host, environment_of(place), message, budget.observer)
     budget.charge(-result.gas_left)
 
     status, output, failure = _STATUSES[result.status], result.output, ""
@@ -61,7 +84,9 @@ def run(
         events = tuple([ProgramEvent(host.programs[log.address], log.topics, log.data) for log in result.logs])
     ending = status, failure, limit, limit - result.gas_left, result.pc, output[:MAX_DATA_BYTES], events
     report = ProgramRun(kind, program, caller, message.data, *ending)
-    books.told.append(report)
+    loads = [slot + value for slot, value in host.loads.items()]
+    inputs = Inputs(message.sender, max(gas + 1, 0), message.code or b"", host.with_code, loads, host.answers)
+    books.told.append(Run(report, inputs))
     return report
 
 
@@ -77,7 +102,7 @@ def _store(host: Host, place: BlockContext, program: bytes, result: core.evm.Res
         return f"a run has at most {MAX_EVENTS} events of {MAX_EVENT_BYTES} bytes together"
     growth: dict[bytes, int] = {}
     for (address, key), value in result.storage.items():
-        if change := (value != ZERO) - (host.load(address, key) != ZERO):
+        if change := (value != ZERO) - (host.loads[address + key] != ZERO):
             growth[address] = growth.get(address, 0) + change
     grown = [(host.programs[address], change) for address, change in growth.items()]
     rows = [(each, replace(row := require_program(books, each), used_slots=row.used_slots + by)) for each, by in grown]

@@ -7,7 +7,6 @@ are for readers of every program that the run reaches.
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace
 from typing import Final
@@ -18,14 +17,13 @@ from p2pledger.ledger.gas import GasBudget, Observer
 from p2pledger.ledger.market.conditions.membership import require_may_sign
 from p2pledger.ledger.market.conditions.programs import require_no_program
 from p2pledger.ledger.market.conditions.reorganisations import require_none_closed
-from p2pledger.ledger.market.features.programs.host import MAX_TIME, Host, accounts_at
+from p2pledger.ledger.market.features.programs.host import MAX_TIME, Host
 from p2pledger.ledger.market.features.programs.receipts import runs_in
 from p2pledger.ledger.market.features.programs.rows import require_active
 from p2pledger.ledger.market.features.programs.rules import RULES
 from p2pledger.ledger.market.features.programs.running import run
 from p2pledger.ledger.market.holdings.movement import Movement
 from p2pledger.ledger.market.reading.access import NoView, Reading, optional
-from p2pledger.ledger.market.reading.readers import Reader
 from p2pledger.ledger.rule import BlockContext, Refused, require_account
 from p2pledger.primitives.chain.transactions import read_operation
 from p2pledger.primitives.codec import Fields, decode
@@ -48,9 +46,11 @@ from p2pledger.primitives.responses.programs import (
 )
 
 MAX_OPERATION_BYTES: Final = 65_536
-MAX_FIRST_STEP: Final = 500_000
+MAX_FIRST_STEP: Final = 250_000
 TRACE_PAGE: Final = 2_048
 _STACK_WORDS: Final = 7
+_MAX_WORDS: Final = 8_000_000
+"""Of the stacks of all steps up to a page's end. The machine copies its stack for each step."""
 
 
 def program_read(read: Reading, fields: Fields) -> ProgramRun:
@@ -58,8 +58,7 @@ def program_read(read: Reading, fields: Fields) -> ProgramRun:
     program, caller = fields.binary("program", 32), optional(fields, "caller")
     data, time_ms = fields.binary("data", most=MAX_DATA_BYTES), fields.integer("time_ms", most=MAX_TIME * 1_000)
     read.scope.require("a program as", [caller or program])
-    books = Books(read.version)
-    place = _place(read, time_ms, _entitled(read, books) if time_ms or not caller else None)
+    books, place = Books(read.version), _place(read, time_ms)
     try:
         require_active(books, program)
         if caller:
@@ -69,14 +68,18 @@ def program_read(read: Reading, fields: Fields) -> ProgramRun:
         require_none_closed(books)
     except Refused as refusal:
         raise NoView(refusal.reason.title, refusal.rule or refusal.reason.sentence) from None
+    if time_ms or not caller:
+        _require_storage(read, books)
     return report
 
 
 def program_simulation(read: Reading, fields: Fields) -> ProgramSimulation:
     """The cost, output, events and movements of a deployment, call or wake-up, if it were signed and ran next."""
     operation, time_ms, books = _operation(read, fields), _time_ms(fields), Books(read.version)
-    place = _place(read, time_ms, _entitled(read, books) if time_ms else None)
+    place = _place(read, time_ms)
     code, rule = _execute(books, place, operation)
+    if time_ms:
+        _require_storage(read, books)
     movements = [
         ProgramMovement(each.source, each.target, each.asset, read.decimals(each.asset), each.amount)
         for each in books.told
@@ -84,34 +87,37 @@ def program_simulation(read: Reading, fields: Fields) -> ProgramSimulation:
         if read.scope.may_read_any((each.source, each.target), each.asset)
         or (isinstance(operation, DeployProgram) and operation.id in (each.source, each.target))
     ]
-    runs = runs_in(books.told, has_failed=bool(code))
+    runs = [each.report for each in runs_in(books.told, has_failed=bool(code))]
     return ProgramSimulation(place.time_ms, code, rule, tuple(runs), tuple(movements))
 
 
 def program_trace(read: Reading, fields: Fields) -> ProgramTrace:
     """A page of the steps of that simulation."""
     operation, time_ms, books = _operation(read, fields), _time_ms(fields), Books(read.version)
-    tracer = Tracer(fields.integer("first", most=MAX_FIRST_STEP), _entitled(read, books))
-    with suppress(PageFull):
-        _execute(books, _place(read, time_ms, tracer.step), operation)
+    tracer = Tracer(fields.integer("first", most=MAX_FIRST_STEP))
+    _execute(books, _place(read, time_ms), operation)
+    _require_storage(read, books)
+    if runs_in(books.told, has_failed=False):
+        with suppress(PageFull):
+            _execute(Books(read.version), _place(read, time_ms, tracer.step), operation)
     return tracer.page()
 
 
-class PageFull(BaseException):
-    """Ends a traced run. It is no ``Exception``, so that no block contains it as a fault."""
+class PageFull(Exception):
+    """Ends a traced run."""
 
 
 class Tracer:
-    """Collects one page of steps. ``check`` sees every step first, and may refuse the reader."""
+    """Collects one page of steps."""
 
-    def __init__(self, first: int, check: Observer | None) -> None:
-        self._first, self._check, self._count = first, check, 0
+    def __init__(self, first: int) -> None:
+        self._first, self._count, self._words = first, 0, 0
         self._steps: list[TraceStep] = []
 
     def step(self, step: core.evm.Step) -> None:
-        if self._check is not None:
-            self._check(step)
-        self._count += 1
+        self._count, self._words = self._count + 1, self._words + len(step.stack)
+        if self._words > _MAX_WORDS:
+            raise NoView("too_large", "the stack of this run is too deep to trace so many steps")
         if len(self._steps) == TRACE_PAGE:
             raise PageFull
         if self._count > self._first:
@@ -123,31 +129,16 @@ class Tracer:
         return ProgramTrace(self._first, tuple(self._steps), end if self._count > end else 0)
 
 
-def entitlement_check(scope: Reader, books: Books) -> Observer | None:
-    """Return an observer that raises NotEntitled at the first step of a program that the reader may not read."""
-    if scope.reads_all:
-        return None
-    known: set[bytes] = set()
-
-    def check(step: core.evm.Step) -> None:
-        if step.address not in known:
-            # A program that the reader's state does not have yet is the one that it is deploying.
-            existing = [each for each in accounts_at(books, step.address) if scope.books.account(each) is not None]
-            if existing and not scope.may_read_any(existing):
-                raise scope.refusal("the storage of a program that this run reaches")
-            known.add(step.address)
-
-    return check
+def _require_storage(read: Reading, books: Books) -> None:
+    """Refuse a reader who may not read every program that the run on these books has reached."""
+    for each in runs_in(books.told, has_failed=False):
+        if not all(map(read.scope.may_read, each.inputs.programs)):
+            raise read.scope.refusal("the storage of a program that this run reaches")
 
 
-def _entitled(read: Reading, books: Books) -> Observer | None:
-    return entitlement_check(read.scope, books)
-
-
-def _place(read: Reading, time_ms: int, observer: Observer | None) -> BlockContext:
-    observe: Callable[[bytes], Observer | None] = lambda _: observer  # noqa: E731
-    place = read.place
-    return replace(place, height=place.height + 1, time_ms=max(time_ms, place.time_ms), gas=GasBudget(observe=observe))
+def _place(read: Reading, time_ms: int, observer: Observer | None = None) -> BlockContext:
+    place, gas = read.place, GasBudget(observer=observer)
+    return replace(place, height=place.height + 1, time_ms=max(time_ms, place.time_ms), gas=gas)
 
 
 def _time_ms(fields: Fields) -> int:
