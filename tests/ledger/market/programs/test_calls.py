@@ -6,7 +6,6 @@ from hashlib import sha256
 import pytest
 
 from p2pledger import core
-from p2pledger.ledger.market.catalogue import check_invariants
 from p2pledger.ledger.market.features.programs.receipts import events_hash
 from p2pledger.ledger.tables import Table
 from p2pledger.primitives.chain.transactions import SignedTransaction, Transfer
@@ -15,7 +14,7 @@ from p2pledger.primitives.market.programs import Allowance, GrowProgram, Publish
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.programs import ProgramEvent, ProgramFile, ProgramLine, ProgramReceipt
 from tests.ledger.market.authority import by_authority
-from tests.ledger.market.market_world import BOND, CASH, account, founded
+from tests.ledger.market.market_world import BOND, CASH, account
 from tests.ledger.market.programs import assembly as asm
 from tests.ledger.market.programs.assembly import COUNT, SYSTEM, argument, call, deploy, functions, pay, take, word
 from tests.ledger.market.programs.reading import ask, held, runs_of, slot, tasks_of
@@ -46,13 +45,6 @@ def receipt_of(world, operations, signer="alice"):
     runs = runs_of(world, world.outcome([data]))
     signed = SignedTransaction.decode(data, limit_bytes=len(data))
     return ask(world, ProgramReceipt, "program_receipt", signed.transaction.valid_until, signed.id), runs
-
-
-@pytest.fixture
-def world():
-    world = founded()
-    yield world
-    assert check_invariants(world.version) == []
 
 
 def test_a_program_takes_stores_emits_and_pays(world):

@@ -1,0 +1,126 @@
+"""Wake-ups, and the gas of a block."""
+
+from copy import copy
+
+import pytest
+
+from p2pledger.ledger.gas import MIN_BLOCK_GAS, GasBudget
+from p2pledger.ledger.market.catalogue import check_invariants
+from p2pledger.ledger.market.sweep import next_work_ms
+from p2pledger.ledger.rule import Refused
+from p2pledger.primitives.chain.transactions import Transfer
+from p2pledger.primitives.market.escrow import OpenEscrow
+from p2pledger.primitives.market.programs import WakeProgram
+from p2pledger.primitives.responses.programs import ProgramLine
+from tests.ledger.market import reorganising
+from tests.ledger.market.market_world import BOND, CASH, DAY_MS, SHARE, founded
+from tests.ledger.market.programs import assembly as asm
+from tests.ledger.market.programs.assembly import COUNT, SYSTEM, argument, call, deploy, functions, pay, wake_at
+from tests.ledger.market.programs.reading import ask, held, runs_of, slot, tasks_of
+from tests.ledger.market.programs.test_calls import ALICE, BOB
+
+BURN = "INVALID"
+"""Uses all gas, and takes no time."""
+
+
+def alarm(world, body):
+    return deploy(world, functions(set=wake_at(argument(0)), wake=body))
+
+
+def test_a_program_runs_with_nobody_calling_it(world):
+    again = f"0 SLOAD 3 EQ @done JUMPI {wake_at('TIMESTAMP 86400 ADD')} done:"
+    program = alarm(world, f"CALLER 1 SSTORE {COUNT} {pay(CASH, BOB, 5)} {again}")
+    world.do([Transfer(ALICE, program, CASH, 100), call(program, "set", world.now_ms // 1_000 + 60)], "alice")
+    assert len(world.pass_days(5)) == 3
+    assert (held(world, program, CASH), slot(world, program, 1), next_work_ms(world.version)) == (85, SYSTEM, None)
+
+
+def test_a_wake_up_is_replaced_cancelled_and_never_at_once(world):
+    program = alarm(world, f"{COUNT} {wake_at(1)}")
+    world.do([call(program, "set", 2**35), call(program, "set", 0)], "alice")
+    assert next_work_ms(world.version) is None
+    world.do([call(program, "set", 2**35), call(program, "set", 1)], "alice")
+    world.wait_until(world.now_ms + 5_500)
+    assert (slot(world, program, 0), next_work_ms(world.version)) == (1, world.now_ms + 500)
+
+
+def test_a_failed_wake_up_is_a_task_until_it_succeeds(world):
+    program = alarm(world, f"{COUNT} {pay(CASH, BOB, 5)}")
+    world.refuse("bad_program", WakeProgram(BOB, program), "bob")
+    world.do(call(program, "set", 1), "alice")
+    world.pass_days(2)
+    [line] = ask(world, ProgramLine, "program", program).wake_up
+    assert (line.failures, line.failure, slot(world, program, 0)) == (12, "insufficient_free", 0)
+    task = ("wake_program", 'the wake-up of program "Test" has failed 12 times: insufficient_free')
+    assert [tasks_of(world, party) for party in ("alice", "broker", "bob")] == [[task], [task], []]
+    world.refuse("program_reverted", WakeProgram(BOB, program), "bob")
+    world.do(Transfer(ALICE, program, CASH, 5), "alice")
+    by_hand = copy(world)
+    by_hand.do(WakeProgram(BOB, program), "bob")
+    world.pass_days(1)
+    for each in (world, by_hand):
+        assert (each.free("bob", CASH), tasks_of(each, "alice"), next_work_ms(each.version)) == (50_005, [], None)
+
+
+def test_wake_ups_have_their_share_and_wait_in_order(world):
+    world.set_parameters(program_gas=2 * MIN_BLOCK_GAS)
+    at = world.now_ms // 1_000 + 100
+    programs = [alarm(world, BURN) for _ in range(6)]
+    world.do([call(each, "set", at + number, gas=50_000) for number, each in enumerate(programs)], "alice")
+    world.do(OpenEscrow(ALICE, bytes(16), BOND, 7, BOB, after_height=999, expires_ms=1_000 * at + 9_000), "alice")
+    order = []
+    for step in range(3):
+        outcome = world.outcome([], at_ms=1_000 * at + 10_000 + step)
+        order.append([programs.index(run.program) for run in runs_of(world, outcome)])
+        assert world.free("alice", BOND) == 1_000, "a later task does not wait"
+        assert check_invariants(world.version) == []
+    assert order == [[0, 1], [2, 3], [4, 5]]
+
+
+def test_calls_and_wake_ups_wait_for_a_split():
+    world = reorganising.with_outturns(founded(due_per_block=1))
+    program = alarm(world, f"{asm.invoke(SYSTEM, 'holding(bytes16)', SHARE)} 0 MLOAD 0 SSTORE")
+    world.do(
+        [Transfer(ALICE, program, SHARE, 10), call(program, "set", (world.now_ms // DAY_MS + 1) * 86_400)], "alice"
+    )
+    terms = reorganising.announce(world, reorganising.MANDATORY["split"])
+    world.wait_until((world.now_ms // DAY_MS + 1) * DAY_MS)
+    while world.judged(call(program, "wake"), "alice", at_ms=world.now_ms + 1)[0] == "block_full":
+        pass
+    world.refuse("register_closed", call(program, "wake"), "alice", at_ms=world.now_ms + 1)
+    reorganising.carry_out(world, terms)
+    world.pass_days(1)
+    assert (slot(world, program, 0), tasks_of(world, "alice")) == (20, [])
+
+
+def test_failed_calls_count_and_a_call_that_does_not_fit_is_deferred(world):
+    world.set_parameters(program_gas=MIN_BLOCK_GAS)
+    program = deploy(world, functions(burn=BURN, count=COUNT))
+    calls = [("burn", 3_000_000), ("count", 1_000_000), ("count", 1_000_000), ("count", 50_000)]
+    sent = [world.signed(call(program, name, gas=gas), "alice") for name, gas in calls]
+    assert [each.reason.title for each in world.block(*sent)] == ["program_fault", "ok", "block_full", "ok"]
+    assert world.block(sent[2])[0].succeeded
+    too_much = [call(program, "count", gas=2_000_000)] * 2
+    world.refuse("program_limit", too_much, "alice", rule="a transaction has at most 3000000 gas")
+    world.refuse("out_of_gas", call(program, "count", gas=1), "alice")
+
+
+def test_one_maker_cannot_take_the_gas_of_another():
+    budget = GasBudget(8_000_000, makers=2, maker=b"flood")
+    while budget.has_room(1_000_000):
+        budget.charge(1_000_000)
+    budget.maker = b"other"
+    assert (budget.spent, budget.has_room(3_000_000)) == (4_000_000, True)
+
+
+def test_the_events_of_one_party_fill_no_block(world):
+    loud, quiet = (deploy(world, functions(shout="16352 0 LOG0"), by=by) for by in ("broker", "dealer"))
+    sent = [world.signed(call(each, "shout", gas=200_000), "alice") for each in [loud] * 17 + [quiet]]
+    assert [each.reason.title for each in world.block(*sent)] == ["ok"] * 16 + ["block_full", "ok"]
+
+
+@pytest.mark.parametrize("gas", [MIN_BLOCK_GAS - 1, 10**10])
+def test_a_vote_cannot_set_an_unsafe_budget(world, gas):
+    with pytest.raises(Refused) as refusal:
+        world.set_parameters(program_gas=gas)
+    assert refusal.value.rule.startswith("program_gas ")
