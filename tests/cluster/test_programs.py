@@ -3,11 +3,13 @@
 import pytest
 import trio
 
-from p2pledger.cluster import Cluster
+from p2pledger.api.client import RequestFailed
+from p2pledger.cluster.consortium import MemberPlan
+from p2pledger.cluster.local import Cluster
 from p2pledger.ledger.proofs import verify
 from p2pledger.ledger.tables import Table
 from p2pledger.primitives.chain.blocks import Block
-from p2pledger.primitives.errors import RequestFailed
+from p2pledger.primitives.market.orders import Order, Power
 from p2pledger.primitives.market.programs import Allowance, CallProgram, DeployProgram
 from p2pledger.primitives.names import account_named, asset_id
 from p2pledger.primitives.responses.programs import ProgramRuns, ProgramStorage, ProgramTrace
@@ -15,12 +17,13 @@ from tests.ledger.market.programs import assembly as asm
 from tests.ledger.market.programs.test_calls import HOSTILE
 
 CASH, DEPLOYER, CALLER = asset_id("CNY@ICBC"), account_named("broker-1"), account_named("broker-2")
+REGULATORS = [MemberPlan(name, ("regulator",)) for name in ("CSRC", "court")]
 FAILING = ("endless loop", "huge memory", "depth", "stack of 1,025")
 
 
 @pytest.mark.slow
 async def test_four_nodes_agree_on_programs_and_the_index_traces_them():
-    async with Cluster(4, seed=7, index=True) as cluster:
+    async with Cluster(4, seed=7, index=True, members=REGULATORS) as cluster:
         client, people = await cluster.client("broker-1"), cluster.consortium
 
         async def send(operation):
@@ -41,12 +44,17 @@ async def test_four_nodes_agree_on_programs_and_the_index_traces_them():
             **{f"f{at}": HOSTILE[name][0].replace("again", f"again{at}") for at, name in enumerate(FAILING)},
             go=asm.invoke("ADDRESS", "f2()"),
         )
-        (await send(CallProgram(CALLER, program, asm.data_of("fund"), allowances=(Allowance(CASH, 500),)))).check()
+        fund = CallProgram(CALLER, program, asm.data_of("fund"), allowances=(Allowance(CASH, 500),))
+        (await send(fund)).check()
         names = ["f0", "f1", "f2", "f3", "reenter"]
         failures = [await send(CallProgram(CALLER, program, asm.data_of(name), 200_000)) for name in names]
         reasons = [*(HOSTILE[name][1] for name in FAILING), "program_reverted"]
-        assert [each.receipt.reason.title for each in failures] == reasons
-        await cluster.fast_forward("2h")
+        assert [each.reason.title for each in failures] == reasons
+        regulators = [each.name for each in REGULATORS]
+        freeze = Order(*map(account_named, regulators), bytes(16), Power.FREEZE, account=CALLER, asset=CASH)
+        (await client.transact([freeze], freeze.authority, map(people.keypair, regulators))).check()
+        assert (await send(fund)).rule.startswith("order_stops: ")
+        await cluster.fast_forward("2h")  # The wake-up pays the frozen account.
 
         [slot] = (await client.view(ProgramStorage, "program_storage", bell, b"")).statement.lines
         proved = await client.proofs([(Table.PROGRAMS, slot.key)])
@@ -54,7 +62,7 @@ async def test_four_nodes_agree_on_programs_and_the_index_traces_them():
         assert verify(root, proved.proofs[0])[2].endswith(asm.word(1))
         for node in cluster.nodes:
             other = await cluster.client(node=node)
-            while await other.final_height() <= proved.height:
+            while await other.final_height() <= proved.height:  # noqa: ASYNC110
                 await trio.sleep(0.02)
             assert Block.decode((await other.block(proved.height + 1)).block).header.parent_state_root == root
 
@@ -64,7 +72,7 @@ async def test_four_nodes_agree_on_programs_and_the_index_traces_them():
                 return (await past.view(ProgramRuns, "program_runs", *arguments)).statement
 
             lines = (await runs(program, b"", False, 100, b"")).lines
-            assert [line.run.kind for line in lines] == ["deploy", *["call"] * 6, "wake_up"]
+            assert [line.run.kind for line in lines] == ["deploy", *["call"] * 7, "wake_up"]
             newest = await runs(program, b"", True, 3, b"")
             assert (*newest.lines, *(await runs(program, b"", True, 100, newest.next)).lines) == lines[::-1]
             oldest = await runs(program, CALLER, False, 2, b"")
@@ -73,7 +81,7 @@ async def test_four_nodes_agree_on_programs_and_the_index_traces_them():
             assert (event.program, event.topics) == (bell, (asm.word(1),))
             found = await past.view(ProgramRuns, "transaction_runs", lines[6].transaction)
             assert (found.statement.lines, lines[6].run.failure) == (lines[6:7], "insufficient_free")
-            for line in (lines[0], lines[1], lines[3], lines[6], lines[7]):
+            for line in (lines[0], lines[1], lines[3], lines[6], lines[8]):
                 trace = await past.view(ProgramTrace, "past_program_trace", program, line.height, line.number, 0)
                 assert (trace.statement.steps[-1].pc, trace.statement.next) == (line.run.pc, 0)
             with pytest.raises(RequestFailed, match="has no run 9"):

@@ -103,7 +103,8 @@ def test_income_arrives_in_the_account(world):
     program, today = deploy(reorganising.with_outturns(world), DESK), world.now_ms // DAY_MS
     world.do(Transfer(ALICE, program, SHARE, 100), "alice")
     terms = account("issuer"), bytes(16), ActionKind.DIVIDEND, SHARE, 1, CASH, 7, today, today + 1
-    world.do([made := AnnounceAction(*terms), FundAction(made.id, CASH, 14_000)], "issuer", "csdc")
+    world.do(made := AnnounceAction(*terms), "issuer", "csdc")
+    world.do(FundAction(made.id, CASH, 14_000), "issuer")
     world.pass_days(3)
     assert read(world, program, "holding", CASH)[0] == 700
 

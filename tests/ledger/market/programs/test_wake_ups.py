@@ -63,7 +63,7 @@ def test_a_failed_wake_up_is_a_task_until_it_succeeds(world):
 
 
 def test_wake_ups_have_their_share_and_wait_in_order(world):
-    world.set_parameters(program_gas=2 * MIN_BLOCK_GAS)
+    world.set_parameters(program_gas=2 * MIN_BLOCK_GAS + 1_000)
     at = world.now_ms // 1_000 + 100
     programs = [alarm(world, BURN) for _ in range(6)]
     world.do([call(each, "set", at + number, gas=50_000) for number, each in enumerate(programs)], "alice")
@@ -96,13 +96,20 @@ def test_calls_and_wake_ups_wait_for_a_split():
 def test_failed_calls_count_and_a_call_that_does_not_fit_is_deferred(world):
     world.set_parameters(program_gas=MIN_BLOCK_GAS)
     program = deploy(world, functions(burn=BURN, count=COUNT))
-    calls = [("burn", 3_000_000), ("count", 1_000_000), ("count", 1_000_000), ("count", 50_000)]
+    calls = [("burn", 3_000_000), ("count", 990_000), ("count", 990_000), ("count", 50_000)]
     sent = [world.signed(call(program, name, gas=gas), "alice") for name, gas in calls]
     assert [each.reason.title for each in world.block(*sent)] == ["program_fault", "ok", "block_full", "ok"]
     assert world.block(sent[2])[0].succeeded
     too_much = [call(program, "count", gas=2_000_000)] * 2
     world.refuse("program_limit", too_much, "alice", rule="a transaction has at most 3000000 gas")
     world.refuse("out_of_gas", call(program, "count", gas=1), "alice")
+
+
+def test_the_block_pays_for_large_code(world):
+    world.set_parameters(program_gas=MIN_BLOCK_GAS)
+    large = deploy(world, "STOP " * 24_000)
+    receipts = world.block(*(world.signed(call(large, "any", gas=3_000_000), "alice") for _ in range(70)))
+    assert sum(each.succeeded for each in receipts) == 1 + 1_000_000 // (10_016 + 6_000)
 
 
 def test_one_maker_cannot_take_the_gas_of_another():
