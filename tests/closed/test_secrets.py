@@ -64,6 +64,7 @@ def candidates(field: Field, planted: Planted) -> list[str]:
     heights = [str(height) for height in planted.heights[:5]]
     values = {
         **dict.fromkeys(("day", "label", "offering", "campaign", "sale", "vote", "action"), ()),
+        **dict.fromkeys(("file", "data", "time_ms", "valid_until", "transaction"), ()),
         **records,
         **dict.fromkeys(("after", "limit", "skip", "amount", "days", "assume", "code", "kind"), ()),
         **dict.fromkeys(("all", "removed"), ("yes", "no")),
@@ -160,7 +161,8 @@ def test_a_regulator_finds_every_secret_by_the_same_questions(networks: list[Pla
     asked, answered = (
         {question.split()[0] for question in some} for some in (found, [q for q in found if found[q][0] in "[{"])
     )
-    assert asked - answered == {*NOT_PLANTED, *OF_COMPANIES}
+    unanswered = {each for each in asked - answered if not each.startswith("/views/program")}  # It has no program.
+    assert unanswered == {*NOT_PLANTED, *OF_COMPANIES}
     assert '"alice"' in found["/views/explain " + str({"who": VAULT.hex(), "operation": "1"})]
     for mark in (HIDDEN.hex(), VARIANTS[0].reference, str(VARIANTS[0].units)):
         assert sum(mark in text for text in found.values()) > 20
