@@ -101,6 +101,13 @@ def test_options_that_nobody_assumes_get_notice_before_they_are_cancelled():
     assert (vesting(world).grant.outstanding, table(world).stakes) == ("0", ())
 
 
+def test_a_merger_into_few_shares_cannot_round_options_away_without_notice():
+    world = with_options()
+    world.do(SetShareClass(NEW_SHARE, "New", "NS"), "issuer")
+    merger = terms_of(Kind.MERGER, outturn(NEW_SHARE, 1, 1_000, 5_000))
+    assert "notice" in carry_out(world, announce(world, merger)).lapsed
+
+
 def test_a_split_that_would_overflow_a_grant_lapses():
     world = company()
     world.do([SetShareClass(SHARE, "Common", "CS"), replace(GRANT, quantity=2**63)], "issuer")

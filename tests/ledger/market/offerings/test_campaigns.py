@@ -212,6 +212,31 @@ def test_many_small_allies_cannot_outvote_the_money(world):
     assert [each.status for each in shown(world, made).reports] == ["rejected"] * 2
 
 
+def test_an_outage_over_a_deadline_leaves_a_day_to_report_or_to_vote(world):
+    made = funded(world)
+    world.wait_until(made.milestones[0].due_ms + DAY_MS)
+    document = report(world, made)
+    world.wait_until(made.milestones[1].due_ms + DAY_MS)
+    vote(world, made, document, alice=RELEASE, bob=RELEASE)
+    assert (shown(world, made).released, tasks(world, "issuer")[0][1]) == ("50.00", world.now_ms + DAY_MS)
+    for status in ("funded", "stopped"):  # Each deadline moves once.
+        world.wait_until(world.now_ms + 2 * DAY_MS)
+        world.pass_days(0.1)
+        assert line(world, made).status == status
+
+
+def test_a_campaign_that_falls_below_its_target_during_delivery_refunds_everybody():
+    world = founded(due_per_block=1)
+    made = opened(world, campaign(world), alice=60, bob=30)
+    world.wait_until(made.closes_ms)
+    while line(world, made).status != "ranking":
+        world.block()
+    world.do(by_authority(power=Power.FREEZE, account=ALICE, asset=CASH), "regulator", "court")
+    world.pass_days(1)
+    assert (line(world, made).status, line(world, made).reason) == ("stopped", "target missed at delivery")
+    assert (cash(world, "bob", "issuer"), shares(world, "bob", "issuer")) == ([50_000, 0], [0, 100])
+
+
 def test_a_report_on_the_last_day_gets_its_whole_vote(world):
     made = funded(world)
     world.wait_until(made.milestones[0].due_ms - 2_000)

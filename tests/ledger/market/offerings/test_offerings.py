@@ -319,6 +319,16 @@ def test_a_withheld_secret_gives_nobody_a_second_draw(world, who):
     assert (world.holding("bob", CASH), world.holding("issuer", SHARE)) == (Holding(50_000), Holding(25))
 
 
+def test_an_outage_is_no_withheld_secret(world):
+    made, issuer, witness = lottery(world)
+    advance(world, made)
+    for secret, signer in ((issuer, "issuer"), (witness, "auditor")):
+        world.wait_until(world.now_ms + 4 * DAY_MS)
+        world.do(secret, signer)
+    advance(world, made)
+    assert line(world, made).status == "allotted"
+
+
 def test_a_winner_who_is_frozen_after_the_close_forfeits_its_lot_and_changes_no_other_result(world):
     made, issuer, witness = lottery(world)
     advance(world, made)

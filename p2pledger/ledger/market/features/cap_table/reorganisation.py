@@ -104,7 +104,7 @@ def _check(books: Books, place: BlockContext, change: Change, key: bytes, row: C
         if part is not None:
             require_authorised(books, require_class(books, part.asset), int(row.options * part.ratio))
             require_room(max(ceil(row.max_grant * part.ratio), ceil(row.max_price / _per_share(part))), 0)
-            is_assumed = not change.parts[1:]
+            is_assumed = not change.parts[1:] and part.ratio >= 1
     if row.options and grants.endangers_options(change) and not is_assumed:
         notice_ms = require_action(books, change.id).record_ms - require_reorganisation(books, change.id).announced_ms
         if notice_ms < NOTICE_DAYS * DAY_MS:

@@ -38,6 +38,7 @@ from p2pledger.ledger.market.features.offerings.rows import (
     Status,
     Subscription,
     campaign_of,
+    extend_after_outage,
     finish,
     free_all,
     involve,
@@ -151,8 +152,9 @@ def _shortfall(books: Books, identifier: bytes, row: OfferingRow) -> str:
 
 
 def _miss_secret(books: Books, place: BlockContext, identifier: bytes, row: OfferingRow) -> int:
-    who = "witness" if row.secrets else "issuer"
-    wind_up(books, place, identifier, row, Status.FAILED, f"the {who} withheld its secret")
+    if not extend_after_outage(books, place, identifier, row):
+        who = "witness" if row.secrets else "issuer"
+        wind_up(books, place, identifier, row, Status.FAILED, f"the {who} withheld its secret")
     return 0
 
 

@@ -29,6 +29,7 @@ from p2pledger.ledger.market.features.offerings.rows import (
     Status,
     Subscription,
     campaign_of,
+    extend_after_outage,
     finish,
     free,
     free_all,
@@ -93,8 +94,15 @@ def add_backer(books: Books, identifier: bytes, campaign: CampaignRow, lead_acco
 
 
 def begin_milestones(books: Books, place: BlockContext, identifier: bytes, row: OfferingRow) -> None:
-    """Release the upfront part of an allotted campaign."""
-    _release(books, place, identifier, row, require_campaign(books, identifier)[1], 0)
+    """Release the upfront part of an allotted campaign, or undo an allotment that forfeits have broken."""
+    campaign = require_campaign(books, identifier)[1]
+    has_lead = bool(campaign.lead_account) or not campaign.terms.lead
+    if has_lead and row.raised >= row.terms.target:
+        _release(books, place, identifier, row, campaign, 0)
+        return
+    put_campaign(books, identifier, replace(campaign, takes_back=True))
+    reason = "target missed at delivery" if has_lead else "no lead investor at delivery"
+    proceed(books, identifier, replace(row, outcome=Status.STOPPED, reason=reason), Status.CLOSING, place.time_ms)
 
 
 def _release(
@@ -106,7 +114,8 @@ def _release(
     if campaign.reached == len(terms.milestones):
         wind_up(books, place, identifier, row, Status.COMPLETED)
     else:
-        proceed(books, identifier, row, Status.FUNDED, max(terms.milestones[campaign.reached].due_ms, place.time_ms))
+        due_ms = terms.milestones[campaign.reached].due_ms  # Only an outage or a backlog can have passed it.
+        proceed(books, identifier, row, Status.FUNDED, due_ms if due_ms > place.time_ms else place.time_ms + DAY_MS)
     free(books, place, terms.money, terms.by, spot_of(identifier), released - campaign.released, operation)
 
 
@@ -232,6 +241,8 @@ def advance_campaign(books: Books, place: BlockContext, reference: bytes) -> int
     row, campaign = require_campaign(books, reference)
     if row.status is Status.CLOSING:
         return _close(books, place, reference, row, campaign)
+    if extend_after_outage(books, place, reference, row):
+        return 1
     if campaign.open_report is not None:
         _decide(books, place, reference, row, campaign, 0)
     else:

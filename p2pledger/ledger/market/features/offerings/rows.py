@@ -29,9 +29,11 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.offerings import OpenCampaign, OpenOffering, Verdict
 from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.text.dates import DAY_MS
 
 PAGE: Final = 32
 """The subscriptions or levels that one run of a task reads."""
+_OUTAGE_MS: Final = 3_600_000
 
 
 class Status(IntEnum):
@@ -108,7 +110,8 @@ class OfferingRow(PartRow):
     ``subscribers`` and ``demand`` count the subscriptions that take part; ``newcomers`` those whose party would be a
     new holder under a limit on holders. ``cursor`` is the last number that a pass has read. ``price`` is that of one
     unit and ``per_hundred`` the part of it that is paid (``allotment.PAR`` is all); both are 0 until it is cleared.
-    ``outcome`` is the status in which it ends, and ``reason`` says why, unless it succeeds.
+    ``outcome`` is the status in which it ends, and ``reason`` says why, unless it succeeds. ``extended_ms`` is the
+    last deadline that an outage has caused.
     """
 
     table: ClassVar[Table] = Table.ISSUER_SERVICES
@@ -132,6 +135,7 @@ class OfferingRow(PartRow):
     outcome: Status = Status.OPEN
     reason: str = ""
     ended_ms: int = 0
+    extended_ms: int = 0
 
     @property
     def secret_due_from(self) -> bytes:
@@ -259,8 +263,8 @@ class CampaignRow(PartRow):
     """A campaign, under the identifier of its offering.
 
     ``backers`` counts the stakes, and ``reached`` the approved milestones. ``served`` is the sum of the stakes that
-    have got their share of the rest. ``takes_back``: the investors have voted to stop, or the last vote has rejected
-    its report, so a stop also returns their securities.
+    have got their share of the rest. ``takes_back``: a stop also returns the securities, because the investors have
+    voted for it or rejected the last report, or because the allotment is undone.
     """
 
     table: ClassVar[Table] = Table.ISSUER_SERVICES
@@ -395,6 +399,15 @@ def proceed(books: Books, identifier: bytes, row: OfferingRow, status: Status, d
     cursor = row.cursor if status is row.status else 0
     put_offering(books, identifier, replace(row, status=status, due_ms=due_ms, cursor=cursor))
     schedule(books, due_ms, status.task, identifier)
+
+
+def extend_after_outage(books: Books, place: BlockContext, identifier: bytes, row: OfferingRow) -> bool:
+    """Move a deadline by a day, once, if it passed while nobody could act. Return whether it has moved."""
+    is_extended = place.time_ms > row.due_ms + _OUTAGE_MS and row.due_ms != row.extended_ms
+    if is_extended:
+        due_ms = place.time_ms + DAY_MS
+        proceed(books, identifier, replace(row, extended_ms=due_ms), row.status, due_ms)
+    return is_extended
 
 
 def wind_up(

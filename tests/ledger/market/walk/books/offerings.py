@@ -103,6 +103,9 @@ class Offerings:
 
     def block(self, block):
         yield from self._moved(block.movements[: block.task_movements])
+        for identifier, each in self._open.items():
+            extended_ms = block.after.row(OfferingRow, OfferingRow.key(identifier)).extended_ms
+            each.vote_ends_ms = max(each.vote_ends_ms, extended_ms)
         for act in block.operations:
             yield from self._enter(act, block.time_ms)
         yield from self._moved(block.movements[block.task_movements :])
