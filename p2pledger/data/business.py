@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 from functools import cache, lru_cache, partial
-from itertools import groupby, zip_longest
+from itertools import chain, groupby, zip_longest
 from operator import itemgetter
 from typing import Any, Final
 
@@ -25,7 +25,7 @@ from p2pledger.reports.fulfilment import Fulfilment, fulfilment_of
 from p2pledger.reports.instructions import Found, Instructions
 from p2pledger.reports.names import amount_of
 from p2pledger.reports.period import reading_at
-from p2pledger.reports.trades import Deal, Pairing, legs_of_sale, price_of, total_by_asset
+from p2pledger.reports.trades import Deal, Pairing, has_sales, legs_of_sale, price_of, total_by_asset
 from p2pledger.server.index.executions import may_read_execution, may_read_trade, trades_at
 
 BUCKETS: Final = {int(bucket): bucket.name.lower() for bucket in Bucket}
@@ -90,7 +90,7 @@ def finished_trades(source: Source) -> Iterator[Row]:
     found = _Trades(source)
     for height, changes in found.instructions.blocks(max(0, source.selection.first - 1)):
         fills = list(trades_at(source.index, height))
-        if not changes and not fills and not source.index.receipts(height)[0]:
+        if not changes and not fills and not source.index.receipts(height)[0] and not has_sales(source.past, height):
             continue
         block, ended = _Block(source, height), dict.fromkeys(each.key for each in changes if each.is_end)
         touched = found.of_pieces((found.instructions.at(key, height) for key in ended), height)
@@ -158,7 +158,8 @@ class _Block:
                 yield from self._rows(owners, each.trade.key, own, each)
 
     def transacted(self) -> Iterator[Row]:
-        for transactions in pages(self._pairing.of_transactions(self._source.past, self._height)):
+        place = self._source.past, self._height
+        for transactions in pages(chain(self._pairing.of_transactions(*place), self._pairing.of_sales(*place))):
             owners = Owners(self._source, _sides([each for _, own in transactions for each in own]))
             for identifier, own in transactions:
                 yield from self._rows(owners, identifier, own, None)

@@ -117,7 +117,7 @@ _MEANINGS: Final = {
         "own_reference": "the reference that this account's side gave",
         "cause_detail": "the instrument and record date, the netting cycle or the like",
         "trade_id": "the identifier of the instruction, of the transaction, or of a trade in an order book",
-        "method": "instruction, transfer, offer or book",
+        "method": "instruction, transfer, offer, book or sale",
         "venue": "the venue that instructed the trade, or runs the order book",
         "execution_id": "unique in the network: the height, E, and the number in the block",
         "execution_kind": "accepted, replaced, fill, cancelled or expired",

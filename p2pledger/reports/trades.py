@@ -1,8 +1,9 @@
 """The consolidated feed: every settled trade, whichever venue it came from.
 
-A trade is a delivery of securities against money that goes the other way. It settles in one of four ways: by an
-instruction, by transfers in one transaction, by taking a standing offer, or in an order book. Where several deliveries
-share their payments (a basket), the ledger does not know the price of each, and the line has none.
+A trade is a delivery of securities against money that goes the other way. It settles in one of five ways: by an
+instruction, by transfers in one transaction, by taking a standing offer, in an order book, or by a private sale of
+restricted shares. Where several deliveries share their payments (a basket), the ledger does not know the price of each,
+and the line has none.
 """
 
 from __future__ import annotations
@@ -12,11 +13,13 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from decimal import Decimal
 from functools import cache, lru_cache, partial
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.parties import holder_of
 from p2pledger.ledger.market.features.offers.rules import OfferRow
+from p2pledger.ledger.market.features.restrictions.reports import PRIVATE_SALE
+from p2pledger.ledger.market.features.restrictions.rows import SaleRow
 from p2pledger.ledger.market.features.settlement.fees import hidden_legs
 from p2pledger.ledger.market.features.settlement.rows import (
     InstructionRow,
@@ -52,9 +55,9 @@ _MAX_CACHED: Final = 65_536
 class Trade:
     """One settled delivery against payment. ``venue`` is empty where the parties dealt directly.
 
-    ``price`` is ``value`` for one unit, rounded to 8 decimals. ``way`` is instruction, transfer, offer or book. ``id``
-    names the instruction, the transaction or, in a book, the block; ``part`` counts its trades from 1. In a book,
-    ``reference`` is the trade's identifier. Only instructions have a ``trade_day``.
+    ``price`` is ``value`` for one unit, rounded to 8 decimals. ``way`` is instruction, transfer, offer, book or sale.
+    ``id`` names the instruction, the transaction or, for a book or a sale, the block; ``part`` counts its trades from
+    1. ``reference`` identifies the trade in a book, or the sale. Only instructions have a ``trade_day``.
     """
 
     time_ms: int
@@ -103,6 +106,8 @@ def trades(
         if not venue:
             found += pricing.of_transactions(past, height)
         found += pricing.of_books(past, height)
+        if not venue:
+            found += pricing.of_sales(past, height)
         for trade in reversed(found) if newest_first else found:
             is_wanted = wanted_venue in ("", trade.venue) and wanted_party in ("", trade.seller, trade.buyer)
             if is_wanted and trade.security.startswith(asset):
@@ -178,6 +183,22 @@ class Pairing:
             if found := [*found, *self._deals("transfer", transfers)]:
                 yield signed.id, found
 
+    def of_sales(self, past: Past, height: int) -> Iterator[tuple[bytes, list[Deal]]]:
+        """Yield the identifier and the deals of each private sale that has delivered in a block."""
+        if not has_sales(past, height):
+            return
+        legs: defaultdict[bytes, list[LegRow]] = defaultdict(list)
+        for _, account, own in past.index.entries_between(height, height, explained=True):
+            entries: Iterable[Any] = own
+            for _, _, asset, amount, giver, _, _, taker, *_, detail, sale, _ in (
+                each for each in entries if not each[1]
+            ):
+                if detail == PRIVATE_SALE and account == giver:
+                    legs[sale].append(LegRow(giver, taker, asset, amount))
+        for sale in sorted(legs):
+            if found := list(self._deals("sale", legs[sale])):
+                yield sale, found
+
     def _deals(self, way: str, legs: Sequence[LegRow]) -> Iterator[Deal]:
         sides: defaultdict[tuple[bytes, bytes], Deal] = defaultdict(lambda: Deal(way, [], []))
         for leg in legs:
@@ -189,6 +210,11 @@ class Pairing:
             else:
                 sides[taker, giver].payments.append(leg)
         return (deal for deal in sides.values() if deal.deliveries and deal.payments)
+
+
+def has_sales(past: Past, height: int) -> bool:
+    """Return whether a private sale has changed in a block."""
+    return any(past.index.rows_between(SaleRow.table, height, height, SaleRow.prefix()))
 
 
 def legs_of_sale(sale: ExecutionEntry, book: BookLabel) -> tuple[LegRow, LegRow]:
@@ -247,6 +273,18 @@ class _Pricing:
         for sale, _, book in found:
             terms, name = self._terms(*legs_of_sale(sale, book)), trade_id(height, sale.trade)
             yield Trade(time_ms, height, self.name(book.venue), *terms, name, 0, "book", block, sale.trade)
+
+    def of_sales(self, past: Past, height: int) -> Iterator[Trade]:
+        lines = [(sale, *line) for sale, deals in self._pairing.of_sales(past, height) for line in _lines(deals)]
+        if not lines:
+            return
+        time_ms, block = past.index.time_at(height) or 0, past.index.block_at(height) or b""
+        first = 1 + max((each.trade for each, _, _ in trades_at(past.index, height)), default=0)
+        for part, (sale, way, delivery, payment) in enumerate(lines, first):
+            if any(
+                self._read.scope.may_read_any((leg.giver, leg.taker), leg.asset) for leg in (delivery, payment) if leg
+            ):
+                yield Trade(time_ms, height, "", *self._terms(delivery, payment), sale.hex(), 0, way, block, part)
 
     def _terms(
         self, delivery: LegRow, payment: LegRow | None

@@ -53,6 +53,12 @@ def test_a_sale_and_a_takeover_with_each_partys_own_key(p2pledger, tmp_path):
         assert re.search(r"status +completed", run("broker-1", f"company sale show {sale}"))
         statement = run("broker-2", "statement broker-2 --from 2016-01-01 --to 2100-01-01")
         assert re.search(r"trade sale +broker-3 .* \+256.25", statement), statement
+        feed = json.loads(run("broker-2", "report feed --json"))["lines"]
+        assert sorted((each["seller"], each["buyer"], each["quantity"], each["price"]) for each in feed) == [
+            ("broker-1", "broker-4", "60.0", "12.5"),
+            ("broker-2", "broker-3", "20.5", "12.5"),
+            ("broker-2", "broker-4", "9.5", "12.5"),
+        ]
 
         assert "below_floor" in run("broker-5", f"company sale drag --by broker-5 {terms.replace('12.5', '9')}", 1)
         drag = json.loads(run("broker-5", f"company sale drag --by broker-5 {terms}"))["object"]

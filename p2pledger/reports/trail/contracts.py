@@ -17,7 +17,7 @@ from p2pledger.contracts.moments import moment_text
 from p2pledger.contracts.running import Event, State
 from p2pledger.ledger.books import Books, Readable
 from p2pledger.ledger.market.conditions.published import PublishedValue
-from p2pledger.ledger.market.conditions.reorganisations import Reorganised
+from p2pledger.ledger.market.conditions.reorganisations import Involved, Reorganised, chained_history
 from p2pledger.ledger.market.features.contracts.rows import ContractRow
 from p2pledger.ledger.market.features.contracts.terms import recorded_progress
 from p2pledger.ledger.rule import BlockContext, Refused
@@ -66,15 +66,19 @@ class Execution:
 class _DayByDay:
     """A state that finds the newest published value by reading each day, which also proves that none is newer."""
 
-    def __init__(self, state: Readable, max_age_days: int) -> None:
+    def __init__(self, state: Readable, max_age_days: int, *, has_basis: bool) -> None:
+        self._has_basis = has_basis  # Only a contract with a ``basis_ms`` depends on reorganisations.
         self.get, self._state, self._max_age_days = state.get, state, max_age_days
         self.found: dict[bytes, bytes] = {}
 
     def scan(
         self, table: int, prefix: bytes = b"", after: bytes | None = None, limit: int = 1
     ) -> list[tuple[bytes, bytes]]:
-        if table == Reorganised.table:  # Only a contract with a ``basis_ms`` depends on reorganisations.
+        if table == Involved.table and prefix[:1] == Involved.prefix():  # These only delay an execution.
             return []
+        if table == Reorganised.table and prefix[:1] == Reorganised.prefix():
+            keys = sorted(chained_history(Books(self._state), prefix[1:17])) if self._has_basis else []
+            return [(key, self.get(table, key) or b"") for key in keys if key > (after or b"")][:limit]
         if table != PublishedValue.table or len(prefix) != _SERIES_BYTES or after is None:
             return self._state.scan(table, prefix, after, limit)
         first = int.from_bytes(after[_SERIES_BYTES : _SERIES_BYTES + 4], "big") + 1
@@ -89,13 +93,13 @@ class _DayByDay:
 def executions_of(identifier: bytes, header: Header, before: Readable, after: Books) -> tuple[Execution, ...]:
     """Return the executions of a block. A state that changed otherwise, as by a set-off, has none."""
     row, last = (books.row(ContractRow, ContractRow.key(identifier)) for books in (Books(before), after))
-    if row is None or last is None or row.basis_ms:  # The reorganisations that restate its prices cannot be proved.
+    if row is None or last is None:
         return ()
     place = BlockContext(header.height, header.time_ms, cast(Any, None), header.protocol_version)  # Only for its gates.
     found, end = [], State.decode(last.state).time
     with suppress(InvalidInput, Refused):
         while row.state != last.state and (state := State.decode(row.state)).time <= end:
-            inputs = _DayByDay(before, row.terms.greatest_age)
+            inputs = _DayByDay(before, row.terms.greatest_age, has_basis=bool(row.basis_ms))
             contract, opening = row.contract(Books(inputs), place), _state_text(state)
             if contract.due_after(state) is None:
                 break

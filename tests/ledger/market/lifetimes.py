@@ -22,7 +22,7 @@ STANDING = {
     "exchange": "BookRow Ticker Trader BookOfSecurity BookOfSymbol BookOfVenue",
     "links": "Link Flow RetiredCrossings",
     "netting": "MarketRow Member Debt DefaultRow WrittenOff CoverOutturn",
-    "corporate actions": "ClaimDays ClosedActions Resumed BondRow Reorganised",
+    "corporate actions": "ClaimDays ClosedActions Resumed BondRow Reorganised EarlierChange",
     "cap_table": "CompanyRow ClassRow HolderRow PoolRow",
     "programs": "ProgramRow Deployment",
     "repo": "AgreementRow AgreementOf",

@@ -356,5 +356,5 @@ def test_a_finished_reorganisation_retires():
     terms = reorganise(world, MANDATORY["merger"])
     assert require_action(world.books, terms.id).status is ActionStatus.PAID
     world.pass_days(4)
-    assert [key[0] for key, _ in world.version.scan(Table.CORPORATE_ACTIONS)] == [18, 23], "only its ratio stays"
+    assert [key[0] for key, _ in world.version.scan(Table.CORPORATE_ACTIONS)] == [18, 23, 28], "only its ratio stays"
     world.refuse("retired", WithdrawAction(terms.id), "issuer", "csdc")

@@ -1,6 +1,7 @@
 """Prices, margin, contracts, orders and debts across a reorganisation: the cases beside the table of encumbrances."""
 
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 
@@ -20,6 +21,7 @@ from p2pledger.ledger.market.features.contracts.rows import ContractRow, Contrac
 from p2pledger.ledger.market.features.corporate_actions.reorganisation_rows import Step
 from p2pledger.ledger.market.features.obligations.rows import Obligation
 from p2pledger.ledger.market.features.repo.rows import DebtRow, require_agreement, require_repo
+from p2pledger.ledger.market.holdings.due import next_due_ms
 from p2pledger.ledger.market.reading.access import Reading
 from p2pledger.primitives.chain.transactions import Issue, Lock, Release, Transfer
 from p2pledger.primitives.errors import InvalidInput
@@ -52,6 +54,7 @@ from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.text.dates import day_text
 from p2pledger.primitives.text.rates import read_rate
 from p2pledger.reports.exposure import exposures
+from p2pledger.reports.trail.contracts import executions_of
 from tests.ledger.market import test_contracts
 from tests.ledger.market.authority import by_authority, release
 from tests.ledger.market.encumbered import AUDITOR, REGULATORS, contract, loan, price
@@ -70,7 +73,7 @@ from tests.ledger.market.reorganising import (
 )
 from tests.ledger.market.test_obligations import owed
 from tests.ledger.market.trading import TODAY, affirm, instruct, leg, salt
-from tests.ledger.small_market import key
+from tests.ledger.small_market import header, key
 
 ALICE, BOB, CAROL, DAVE, ISSUER, CSDC = map(account, ("alice", "bob", "carol", "dave", "issuer", "csdc"))
 BOTH = ("alice", "bob")
@@ -281,6 +284,19 @@ def test_an_option_pays_what_the_outturns_of_its_old_units_are_worth(world, acti
     world.pass_days(3)
     assert status(world, identifier) is ContractStatus.ENDED
     assert world.free("bob", CASH) == 50_000 + 100 * max(0, old_share - 150)
+
+
+def test_a_trail_repeats_an_execution_after_reorganisations_from_single_rows(world):
+    identifier = option(world)
+    reorganise(world, MANDATORY["split"])
+    reorganise(world, MANDATORY["reverse_split"])
+    while status(world, identifier) is not ContractStatus.ENDED:
+        before = world.version
+        world.wait_until(next_due_ms(before))
+    place = header(world.height, world.now_ms, protocol_version=world.rules_version)
+    executions = executions_of(identifier, place, SimpleNamespace(get=before.get), world.books)
+    assert [each.value for each in executions[0].observed] == ["2"]
+    assert [each.payoff for one in executions for each in one.events if each.payoff != "0"] == ["50"]
 
 
 def test_an_option_that_is_agreed_after_a_split_counts_new_units(world):

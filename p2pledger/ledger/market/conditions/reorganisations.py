@@ -81,6 +81,19 @@ class Reorganised(PartRow):
 
 
 @dataclass(frozen=True, slots=True)
+class EarlierChange(PartRow):
+    """Under an asset and the time of a ``Reorganised`` row, or ``U64_MAX``: the time of the row before it.
+
+    Proofs cover single rows and no scans, so an audit trail follows this chain.
+    """
+
+    table: ClassVar[Table] = Table.CORPORATE_ACTIONS
+    kind: ClassVar[int] = 28
+
+    record_ms: int
+
+
+@dataclass(frozen=True, slots=True)
 class Followed(PartRow):
     """Under the hash of a table and key: a row that is in new units already. It is deleted with the reorganisation."""
 
@@ -205,6 +218,21 @@ class Change:
     def skip(self, books: Books, kind: type[Row], key: bytes) -> None:
         """Note that a row is in new units already, so that no follower visits it any more."""
         books.put(Followed, followed_key(kind.table, key), Followed())
+
+
+def note_reorganised(books: Books, terms: AnnounceReorganisation, circulating: int, record_ms: int) -> None:
+    time, head = record_ms.to_bytes(8, "big"), EarlierChange.key(terms.asset, U64_MAX.to_bytes(8, "big"))
+    books.put(Reorganised, Reorganised.key(terms.asset, time), Reorganised(terms, circulating))
+    books.put(EarlierChange, EarlierChange.key(terms.asset, time), books.row(EarlierChange, head))
+    books.put(EarlierChange, head, EarlierChange(record_ms))
+
+
+def chained_history(books: Books, asset: bytes) -> Iterator[bytes]:
+    """Yield the keys of an asset's ``Reorganised`` rows, newest first, without a scan."""
+    time = U64_MAX.to_bytes(8, "big")
+    while (row := books.row(EarlierChange, EarlierChange.key(asset, time))) is not None:
+        time = row.record_ms.to_bytes(8, "big")
+        yield Reorganised.key(asset, time)
 
 
 def changes_since(books: Books, asset: bytes, time_ms: int = 0) -> list[Change]:

@@ -8,6 +8,10 @@ collateral cannot pass. Restrictions begin only while no units are encumbered. A
 admitted by the guard or placed by a mandatory corporate action, and they leave freely. An instruction is the exception:
 its legs are known only after the reservation, so it is checked when it is entered and again when it is locked.
 
+No repo, contract or debt in the share can begin under restrictions, so the ledger performs those that it finds: they
+are older, or stem from a mandatory corporate action. A founder could have prepared one to escape the tag-along, so it
+may not deliver, and defaults.
+
 The company counts as the founders' tool. They could give it their shares and have it deliver them, or issue new ones
 to a nominee. The terms therefore limit its deliveries, and a repurchase does not raise that limit. Units count against
 it as soon as they are encumbered.
@@ -23,7 +27,7 @@ from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.corporate_actions import ActionRow, ActionStatus
 from p2pledger.ledger.market.conditions.instruments import circulating
 from p2pledger.ledger.market.conditions.parties import holder_of, same_party
-from p2pledger.ledger.market.conditions.reorganisations import Change
+from p2pledger.ledger.market.conditions.reorganisations import PRICE_ONE, Change
 from p2pledger.ledger.market.holdings.buckets import Bucket, Spot
 from p2pledger.ledger.market.holdings.flags import set_asset_flag
 from p2pledger.ledger.market.holdings.movement import Cause, Movement
@@ -69,12 +73,13 @@ class RestrictionRow(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class RestrictedShare(PartRow):
-    """Under a share, with its issuer's account: a list of the restricted shares that is cheap to read."""
+    """Under a share, with its issuer's account and the start of its restrictions. The list is cheap to read."""
 
     table: ClassVar[Table] = Table.ISSUER_SERVICES
     kind: ClassVar[int] = 41
 
     issuer: bytes
+    since_ms: int
 
 
 def restriction_of(books: Books, asset: bytes) -> RestrictionRow | None:
@@ -151,7 +156,16 @@ def require_floor(row: RestrictionRow, price: Fraction | int) -> None:
         )
 
 
-def require_reorganisable(books: Books, terms: AnnounceReorganisation) -> None:
+def consolidation_signers(books: Books, terms: AnnounceReorganisation) -> tuple[bytes, ...]:
+    """Return the investors' representatives if this is a reverse split: its fractions can be whole holdings."""
+    row = restriction_of(books, terms.asset)
+    is_reverse = terms.kind is ReorganisationKind.SPLIT and any(
+        each.new < each.old * PRICE_ONE for each in terms.outturns
+    )
+    return row.terms.representatives if row is not None and is_reverse else ()
+
+
+def require_reorganisable(books: Books, terms: AnnounceReorganisation, announced_ms: int) -> None:
     """Refuse a reorganisation that takes restricted shares from their holders, except fractions at the floor price."""
     row = restriction_of(books, terms.asset)
     if row is None or terms.kind is ReorganisationKind.SPIN_OFF:
@@ -167,6 +181,9 @@ def require_reorganisable(books: Books, terms: AnnounceReorganisation) -> None:
         raise restricted(terms.asset, "no floor price for fractions")
     if change.kept.denominator > 1:
         require_floor(row, terms.outturns[0].fraction_price * change.kept if terms.money == money else 0)
+    listed = books.row(RestrictedShare, RestrictedShare.key(terms.asset))
+    if change.kept < 1 and listed is not None and announced_ms <= listed.since_ms:  # No representative has signed.
+        raise restricted(terms.asset, "announced earlier")
 
 
 class RestrictionGuard:
@@ -187,9 +204,10 @@ class RestrictionGuard:
             raise restricted(asset, "no other register")
         if movement.operation == PortHolding.code:
             return  # The customer is the holder before and after.
+        is_earlier_promise = movement.is_owed and holder_of(books, source) not in row.terms.founders
         if holder_of(books, source) == row.company:
             _require_issuable(books, row, movement)
-        elif movement.source_spot.bucket not in (*_UNENCUMBERED, Bucket.SETTLING):
+        elif movement.source_spot.bucket not in (*_UNENCUMBERED, Bucket.SETTLING) or is_earlier_promise:
             return
         elif target is None:
             raise restricted(asset, "sell it to the company")

@@ -73,6 +73,7 @@ class Movement:
     """``source`` None: units come into being or arrive; ``target`` None: they cease to be or depart.
 
     ``operation`` is the code of the operation that moves them; 0 where the ledger does so by itself (a scheduled task).
+    ``is_owed``: the ledger performs a repo or a contract, or collects a debt.
     """
 
     asset: bytes
@@ -84,6 +85,7 @@ class Movement:
     cause: Cause
     operation: int
     purpose: Purpose | None = field(default=None, compare=False, repr=False)
+    is_owed: bool = field(default=False, compare=False, repr=False)
 
     @property
     def spot(self) -> Spot:

@@ -150,7 +150,7 @@ SQUEEZES = {
 def test_no_reorganisation_squeezes_holders_out(name):
     terms, reason = SQUEEZES[name]
     world = restricted()
-    rule = world.refuse(reason, dated(world, terms), *HELPERS)
+    rule = world.refuse(reason, dated(world, terms), *HELPERS, "bob")
     assert rule == FLOOR or reason != "below_floor"
 
     world = unrestricted()  # It is announced first.
@@ -169,7 +169,7 @@ def test_a_share_is_not_redeemed_like_a_bond():
 
 def test_a_reverse_split_does_not_lower_the_floor():
     world = restricted()
-    carry_out(world, announce(world, reorganisation(Kind.SPLIT, outturn(SHARE, 1, 10, 100))))
+    carry_out(world, announce(world, reorganisation(Kind.SPLIT, outturn(SHARE, 1, 10, 100)), signers=(*HELPERS, "bob")))
     refuse(world, "below_floor", drag(world, "99.99"), "floor price 100 CNY@ICBC")
 
 

@@ -30,7 +30,16 @@ from p2pledger.primitives.text.rates import read_rate
 from tests.ledger.market.authority import by_authority
 from tests.ledger.market.closing import close
 from tests.ledger.market.market_world import BOND, CASH, DAY_MS, SHARE, START_MS, account
-from tests.ledger.market.reorganising import MANDATORY, Kind, outturn, price, reorganise, with_outturns
+from tests.ledger.market.reorganising import (
+    MANDATORY,
+    Kind,
+    announce,
+    carry_out,
+    outturn,
+    price,
+    reorganise,
+    with_outturns,
+)
 from tests.ledger.market.reorganising import terms_of as reorganisation
 from tests.ledger.market.restrictions.company import (
     ALICE,
@@ -288,7 +297,8 @@ def test_the_floor_and_an_open_sale_follow_a_split(new, old, floor, each, after)
     sale = accepted(world, 99 + new // 2)
     send(world, TagAlong(BOB, sale, SHARE, 33))
     send(world, ExerciseFirstRefusal(CAROL, sale, SHARE, 99 + new // 2))
-    reorganise(world, reorganisation(Kind.SPLIT, outturn(SHARE, new, old, floor)))
+    split = reorganisation(Kind.SPLIT, outturn(SHARE, new, old, floor))
+    carry_out(world, announce(world, split, signers=("issuer", "csdc", "bob")))
     assert (terms_of(world).floor_price, terms_of(world).issuable) == (price(floor), 100 * new // old)
     line = ask(world, "alice", SaleLine, "sale", sale)
     assert (line.status, line.quantity, line.price) == ("investors_decide", 100 * new // old, each)

@@ -36,7 +36,9 @@ from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.names import AssetKind, asset_id
 from p2pledger.primitives.reasons import Reason
 
-_SHORT: Final = frozenset({Reason.INSUFFICIENT_FREE, Reason.INSUFFICIENT_ALLOCATION, Reason.ORDER_STOPS})
+_SHORT: Final = frozenset(
+    {Reason.INSUFFICIENT_FREE, Reason.INSUFFICIENT_ALLOCATION, Reason.ORDER_STOPS, Reason.TRANSFER_RESTRICTED}
+)
 """What a payer has to answer for."""
 _BLOCKED: Final = int(AssetFlag.QUARANTINED | AssetFlag.UNAPPROVED | AssetFlag.ORDERED)
 _YEAR_DAYS: Final = 365

@@ -77,6 +77,7 @@ def _elect(books: Books, place: BlockContext, change: Change, operation: Elect) 
         raise Refused(Reason.OVERFLOW)
     for asset, amount in outturn.items():
         holders.judge(books, place, asset, holder_of(books, account), amount, holder_of(books, terms.by))
+        holders.promise(books, asset, account, amount)  # Later elections and transfers must leave room for it.
     row = Election(terms.id, account, operation.option, units, paid)
     spot = election_spot(row)
     for asset, amount in _deposits(terms, row):
@@ -96,12 +97,18 @@ def _count(books: Books, election: Election, units: int) -> None:
     put_reorganisation(books, replace(row, elected=tuple(elected)))
 
 
+def _withdraw_promises(books: Books, change: Change, row: Election) -> None:
+    for asset, amount in change.outturn(row.units).items():
+        holders.withdraw(books, asset, row.account, amount)
+
+
 def return_election(books: Books, place: BlockContext, row: Election, operation: int = 0) -> None:
     """Delete an election, and free its units and money."""
     spot, account = election_spot(row), row.account
     books.put(Election, Election.key(spot.reference), None)
     _count(books, row, -row.units)
     terms = require_reorganisation(books, row.action).terms
+    _withdraw_promises(books, Change(books, terms, 0, row.option), row)
     for asset, amount in _deposits(terms, row):
         purpose = Purpose(row, row.action)
         move(books, place, Movement(asset, account, spot, account, FREE_SPOT, amount, Cause.RETURN, operation, purpose))
@@ -125,6 +132,7 @@ def settle_election(books: Books, place: BlockContext, change: Change, row: Elec
     """Exchange the accepted units of an election for their outturns, and return the rest."""
     terms, spot, account = change.terms, election_spot(row), row.account
     books.put(Election, Election.key(spot.reference), None)
+    _withdraw_promises(books, change, row)
     purpose = Purpose(Booking(terms, accepted, 0), change.id)
     is_sold = terms.kind is ReorganisationKind.TENDER
     for asset, target, amount, cause in (

@@ -14,7 +14,14 @@ from p2pledger.ledger.market.conditions.corporate_actions import (
     RecordDay,
     Resumed,
 )
-from p2pledger.ledger.market.conditions.reorganisations import Closure, Converting, Followed, Involved, Reorganised
+from p2pledger.ledger.market.conditions.reorganisations import (
+    Closure,
+    Converting,
+    EarlierChange,
+    Followed,
+    Involved,
+    Reorganised,
+)
 from p2pledger.ledger.market.feature import (
     Encumbrancer,
     Feature,
@@ -66,6 +73,7 @@ CORPORATE_ACTIONS: Final = Feature(
         Converting,
         Involved,
         Reorganised,
+        EarlierChange,
         Followed,
         Reorganisation,
         Election,

@@ -19,7 +19,7 @@ from p2pledger.ledger.market.conditions.corporate_actions import (
 )
 from p2pledger.ledger.market.conditions.parties import holder_of, same_party
 from p2pledger.ledger.market.conditions.reorganisations import PRICE_ONE, Involved
-from p2pledger.ledger.market.conditions.restrictions import require_reorganisable
+from p2pledger.ledger.market.conditions.restrictions import consolidation_signers, require_reorganisable
 from p2pledger.ledger.market.conditions.retired import require_not_retired
 from p2pledger.ledger.market.features.corporate_actions.reorganisation_rows import (
     Reorganisation,
@@ -42,6 +42,8 @@ from p2pledger.primitives.reasons import Reason
 
 MAX_INVOLVED: Final = 16
 """The most unfinished actions that reorganise a security or pay in it."""
+_MAX_LISTED: Final = 2 * MAX_INVOLVED
+"""With those that were withdrawn, and still return their elections."""
 
 
 def signers_of(books: Books, terms: AnnounceReorganisation) -> Iterator[bytes]:
@@ -69,9 +71,10 @@ class AnnounceReorganisationRule:
     """Announces a reorganisation. To correct one, withdraw it and announce another.
 
     who may     any account with the issuer, or alone for a tender; always with the depositories
-    signed by   by, the issuer unless it is by's party or this is a tender, the depository of each security named
+    signed by   by, the issuer unless it is by's party or this is a tender, the depository of each security named;
+                for a reverse split of a restricted share, all of the investors' representatives
     needs       a security that has not matured; an unused salt; consistent terms; a record date that has not ended. A
-                mandatory reorganisation of a security must have a later record date than every other unfinished action
+                mandatory reorganisation of a security must come after the end of every other unfinished action
                 that reorganises it or pays in it; there are at most 16 of these
     changes     the corporate action; its record date is scheduled
     refuses     (unknown_asset), (unknown_register), not_permitted, identifier_used, unknown_calendar, wrong_money,
@@ -80,11 +83,12 @@ class AnnounceReorganisationRule:
 
     def must_sign(self, books: Books, operation: AnnounceReorganisation) -> Iterator[bytes]:
         yield from signers_of(books, operation)
+        yield from consolidation_signers(books, operation)
 
     def execute(self, books: Books, operation: AnnounceReorganisation, place: BlockContext) -> None:
         permissions.require(books, place, operation.by, operation.code, asset=operation.asset)
         announce_reorganisation(books, place, operation)
-        require_reorganisable(books, operation)
+        require_reorganisable(books, operation, place.time_ms)
 
 
 def announce_reorganisation(books: Books, place: BlockContext, terms: AnnounceReorganisation) -> None:
@@ -149,18 +153,18 @@ def _require_consistent(books: Books, terms: AnnounceReorganisation) -> None:
 
 def involved_in(books: Books, asset: bytes) -> list[bytes]:
     """Return the unfinished actions that reorganise a security or pay in it."""
-    return [key[17:49] for key, _ in islice(books.rows(Involved, Involved.prefix(asset)), MAX_INVOLVED)]
+    return [key[17:49] for key, _ in islice(books.rows(Involved, Involved.prefix(asset)), _MAX_LISTED)]
 
 
 def involve(books: Books, asset: bytes, identifier: bytes, record_ms: int, *, is_last: bool = False) -> None:
     """Note that an action states quantities of a security. None may outlast a change of that security's units."""
-    others = [each for each in involved_in(books, asset) if each != identifier]
-    _require(len(others) < MAX_INVOLVED, f"{MAX_INVOLVED} other actions involve {asset_text(asset)}")
-    for each in others:
-        action, other = require_action(books, each), books.row(Reorganisation, Reorganisation.key(each))
-        if action.status is ActionStatus.WITHDRAWN:
-            continue
-        _require(not is_last or action.record_ms < record_ms, f"action {each.hex()[:8]} must end first")
+    listed = {each: require_action(books, each) for each in involved_in(books, asset) if each != identifier}
+    others = {each: action for each, action in listed.items() if action.status is not ActionStatus.WITHDRAWN}
+    has_room = len(others) < MAX_INVOLVED and len(listed) < _MAX_LISTED
+    _require(has_room, f"{MAX_INVOLVED} other actions involve {asset_text(asset)}")
+    for each, action in others.items():
+        other = books.row(Reorganisation, Reorganisation.key(each))
+        _require(not is_last or action.pay_ms < record_ms, f"action {each.hex()[:8]} must end first")
         changes_it = other is not None and other.terms.asset == asset and other.terms.is_mandatory
         _require(not changes_it or record_ms < action.record_ms, f"action {each.hex()[:8]} changes the units first")
     books.put(Involved, Involved.key(asset, identifier), Involved())

@@ -30,6 +30,7 @@ from typing import Any, Final, TypeAlias
 
 from p2pledger import core
 from p2pledger.ledger.books import Books
+from p2pledger.ledger.market.conditions import holders
 from p2pledger.ledger.market.conditions.corporate_actions import (
     ActionStatus,
     RecordDay,
@@ -39,6 +40,7 @@ from p2pledger.ledger.market.conditions.corporate_actions import (
     vote_records_of,
 )
 from p2pledger.ledger.market.conditions.instruments import circulating
+from p2pledger.ledger.market.conditions.parties import holder_of
 from p2pledger.ledger.market.conditions.reorganisations import (
     Change,
     Closure,
@@ -46,8 +48,8 @@ from p2pledger.ledger.market.conditions.reorganisations import (
     Credit,
     Followed,
     Involved,
-    Reorganised,
     followed_key,
+    note_reorganised,
 )
 from p2pledger.ledger.market.feature import Busy, Follower, NotApplicable, Stage
 from p2pledger.ledger.market.features.corporate_actions.elections import is_frozen, return_election, settle_election
@@ -302,6 +304,8 @@ def _fund(books: Books, place: BlockContext, row: Reorganisation) -> Progress:
         raise Refused(Reason.BAD_ACTION, "too few units were tendered")
     if terms.kind is ReorganisationKind.PARTIAL_CALL and terms.units > row.circulating:
         raise Refused(Reason.BAD_ACTION, "more units are called than exist")
+    if terms.kind is ReorganisationKind.TENDER:
+        _require_may_buy(books, place, row)
     change = Change(books, terms, row.circulating)
     added = max(0, int(row.circulating * change.kept) - row.circulating)
     removed = row.circulating if change.kept < 1 else 0
@@ -315,6 +319,14 @@ def _fund(books: Books, place: BlockContext, row: Reorganisation) -> Progress:
         except Refused:
             raise Refused(Reason.BAD_ACTION, f"not funded in {asset_text(need.asset)}") from None
     return _next_step(row), len(row.needs)
+
+
+def _require_may_buy(books: Books, place: BlockContext, row: Reorganisation) -> None:
+    """Validate the offeror of a tender against the holder rules, now that the tendered units are known."""
+    terms, tendered = row.terms, sum(row.elected)
+    offeror, issuer = (holder_of(books, each) for each in (terms.by, require_asset(books, terms.asset).issuer))
+    if accepted := min(terms.units or tendered, tendered):
+        holders.judge(books, place, terms.asset, offeror, accepted, issuer)  # With a giver, the supply stays the same.
 
 
 def _funding(books: Books, row: Reorganisation, asset: bytes) -> int:
@@ -343,8 +355,7 @@ def _reopen(books: Books, place: BlockContext, row: Reorganisation) -> Progress:
     if not books.is_reorganising:  # It was withdrawn, and never closed the register.
         return replace(row, step=Step.ENDED), 1
     if has_effect and terms.is_mandatory:
-        key = Reorganised.key(terms.asset, action.record_ms.to_bytes(8, "big"))
-        books.put(Reorganised, key, Reorganised(terms, row.circulating))
+        note_reorganised(books, terms, row.circulating, action.record_ms)
         # The buyer in a drag-along has got new units.
         if not Change(books, terms, row.circulating).kept and not circulating(books, terms.asset):
             set_asset_flag(books, terms.asset, AssetFlag.MATURED, True)

@@ -67,6 +67,7 @@ from p2pledger.ledger.market.features.corporate_actions.redemption import next_r
 from p2pledger.ledger.market.features.corporate_actions.reorganisation_rows import require_reorganisation
 from p2pledger.ledger.market.features.corporate_actions.reorganisation_rules import (
     involve,
+    involved_in,
     pay_in,
     signers_of,
     withdraw_reorganisation,
@@ -174,7 +175,18 @@ def announce(books: Books, row: ActionRow) -> None:
 def _withdraw(books: Books, place: BlockContext, identifier: bytes, row: ActionRow, operation: int) -> None:
     """End an action whose record date has not ended."""
     _forget_record_day(books, identifier, row)
-    _end(books, place, identifier, row, ActionStatus.WITHDRAWN, operation)
+    if row.terms.kind is ActionKind.REORGANISATION:
+        withdraw_reorganisation(books, place, identifier, row)
+    else:
+        _end(books, place, identifier, row, ActionStatus.WITHDRAWN, operation)
+
+
+def withdraw_involved(books: Books, place: BlockContext, asset: bytes, operation: int) -> None:
+    """Withdraw the actions that reorganise a security or pay in it, unless their record dates have ended."""
+    for identifier in involved_in(books, asset):
+        if (row := require_action(books, identifier)).status is ActionStatus.ANNOUNCED:
+            require_asset(books, row.terms.asset)  # A closed register holds record dates back.
+            _withdraw(books, place, identifier, row, operation)
 
 
 def withdraw_drawn(books: Books, place: BlockContext, asset: bytes, operation: int) -> None:
@@ -242,6 +254,7 @@ def _require_payable(books: Books, terms: AnnounceAction) -> None:
         raise Refused(Reason.WRONG_MONEY)
     if terms.kind is ActionKind.RIGHTS and not same_party(books, terms.by, paid.issuer):
         raise Refused(Reason.NOT_PERMITTED, "the rights must be the issuer's own")
+    require_unrestricted(books, terms.money, "distribution as rights")
 
 
 def _release_rights(books: Books, terms: AnnounceAction) -> None:
@@ -318,11 +331,7 @@ class WithdrawActionRule:
         permissions.require(books, place, row.terms.by, operation.code, asset=row.terms.asset)
         _require_announced(row)
         require_asset(books, row.terms.asset)  # A closed register holds record dates back.
-        if row.terms.kind is ActionKind.REORGANISATION:
-            _forget_record_day(books, identifier, row)
-            withdraw_reorganisation(books, place, identifier, row)
-        else:
-            _withdraw(books, place, identifier, row, operation.code)
+        _withdraw(books, place, identifier, row, operation.code)
 
 
 class FundActionRule:

@@ -21,7 +21,7 @@ from p2pledger.ledger.market.conditions.omnibus import in_proportion
 from p2pledger.ledger.market.conditions.orders import OrderRow, attachments_of
 from p2pledger.ledger.market.conditions.parties import holder_of
 from p2pledger.ledger.market.conditions.published import Published
-from p2pledger.ledger.market.conditions.reorganisations import converting_asset
+from p2pledger.ledger.market.conditions.reorganisations import changes_since, converting_asset
 from p2pledger.ledger.market.conditions.valuation import Valuation
 from p2pledger.ledger.market.holdings.buckets import FREE_SPOT, amount_in
 from p2pledger.ledger.market.holdings.movement import Cause, Movement
@@ -160,6 +160,16 @@ class Prices:
             fresh = self.fresh(asset)
             self._newest[asset] = self._price(asset, NO_RATE, _ANY_AGE) if fresh is None else fresh
         return self._newest[asset]
+
+    def before(self, asset: bytes, record_ms: int) -> Fraction | None:
+        """Return the newest price of the units as they were before the reorganisation with this record date."""
+        changes = changes_since(self._books, asset, record_ms - 1)
+        day = min([self._day, *(each.terms.record_day for each in changes[:1])])
+        told = Published(books=self._books, publishers=self._market.publishers, greatest_age=_ANY_AGE)
+        try:
+            return Valuation(self._books, told, self._market.money, day, is_historic=True).price(asset)
+        except InvalidInput:
+            return None
 
     def cover_value(self, account: bytes) -> int:
         """What the cover of an account counts for. Units with a stale price count for nothing."""

@@ -39,10 +39,12 @@ from p2pledger.ledger.market.features.netting.guarantees import (
 )
 from p2pledger.ledger.market.features.netting.novation import Trade, is_among_members
 from p2pledger.ledger.market.features.settlement.agreement import close
+from p2pledger.ledger.market.features.settlement.former_legs import former_legs
 from p2pledger.ledger.market.features.settlement.rows import (
     NEVER,
     InstructionRow,
     IsoReason,
+    LegRow,
     Moment,
     Processing,
     legs_of,
@@ -129,16 +131,28 @@ def _is_in_default(books: Books, market: MarketRow, account: bytes) -> bool:
     return member is not None and member.is_in_default
 
 
+def _priced_legs(books: Books, prices: Prices, trade: Trade, debtor: bytes) -> list[tuple[LegRow, Fraction]] | None:
+    """Return the debtor's legs with their prices. Until outturns have prices, the legs that they replaced count."""
+    former = former_legs(books, trade.identifier, trade.row)
+    for record_ms in (0, *sorted({each.until_ms for each in former}, reverse=True)):
+        legs = [each.leg for each in former if each.until_ms == record_ms] if record_ms else trade.legs
+        priced = []
+        for leg in (each for each in legs if debtor in (each.giver, each.taker)):
+            if (price := prices.before(leg.asset, record_ms) if record_ms else prices.newest(leg.asset)) is None:
+                break
+            priced.append((leg, price))
+        else:
+            return priced
+    return None
+
+
 def _note_claims(books: Books, place: BlockContext, market: MarketRow, trade: Trade, default: DefaultRow) -> bool:
     """Writes what it costs the other members to replace a trade. False where a price is missing."""
     debtor, prices = default.account, Prices(books, market, default.declared.time_ms)
+    if (priced := _priced_legs(books, prices, trade, debtor)) is None:
+        return False
     worth: dict[bytes, Fraction] = {}
-    for leg in trade.legs:
-        if debtor not in (leg.giver, leg.taker):
-            continue
-        price = prices.newest(leg.asset)
-        if price is None:
-            return False
+    for leg, price in priced:
         other, units = (leg.taker, leg.amount) if leg.giver == debtor else (leg.giver, -leg.amount)
         worth[other] = worth.get(other, 0) + units * price
 

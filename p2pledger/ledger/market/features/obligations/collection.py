@@ -58,12 +58,8 @@ def pay(books: Books, place: BlockContext, identifier: bytes, source: bytes, amo
     reduce(books, identifier, row, amount)
     if may_use_reserved:
         reserve(books, source, row.asset, -amount)
-    purpose = Purpose(row, identifier)
-    move(
-        books,
-        place,
-        Movement(row.asset, source, FREE_SPOT, row.creditor, FREE_SPOT, amount, Cause.OWNER, operation, purpose),
-    )
+    route, purpose = (source, FREE_SPOT, row.creditor, FREE_SPOT), Purpose(row, identifier)
+    move(books, place, Movement(row.asset, *route, amount, Cause.OWNER, operation, purpose, is_owed=not operation))
     if row.customer:
         credit_customer(books, row.creditor, row.asset, row.customer, amount)
     # The debt guard does not wake the creditor's queue after a collection. A full payment cannot be repeated.

@@ -99,7 +99,8 @@ class Delivery:
                 if taken == asset and (amount := min(-left[asset, giver], left[asset, taker])) > 0:
                     left[asset, giver] += amount
                     left[asset, taker] -= amount
-                    yield Movement(asset, giver, FREE_SPOT, taker, FREE_SPOT, amount, Cause.OWNER, code, purpose)
+                    route = giver, FREE_SPOT, taker, FREE_SPOT
+                    yield Movement(asset, *route, amount, Cause.OWNER, code, purpose, is_owed=not code)
         for (asset, account, reference), amount in pledged:
             if amount > 0:
                 spot = Spot(Bucket.PLEDGED, reference)

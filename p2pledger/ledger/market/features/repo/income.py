@@ -49,7 +49,7 @@ from p2pledger.primitives.market.repos import (
     IncomeTo,
 )
 
-__all__ = ["actions_on", "caught_up", "collect_debt", "current_repos"]
+__all__ = ["actions_on", "caught_up", "collect_debt", "current_repos", "is_held_back"]
 
 _WHILE_PAYING_MS: Final = 60_000
 
@@ -60,12 +60,28 @@ def actions_on(books: Books, repos: Sequence[RepoRow]) -> dict[bytes, list[Actio
     return {asset: [require_action(books, each) for each in open_actions_of(books, asset)] for asset in assets}
 
 
+def is_held_back(books: Books, place: BlockContext, repos: Sequence[RepoRow]) -> bool:
+    """Return whether a record date of the collateral has passed, and waits for its register to reopen.
+
+    The repos must not change meanwhile: their ``noted_ms`` would pass that date.
+    """
+    assets = {asset for row in repos for asset in row.collateral}
+    closed = {asset: at_ms for asset in assets if (at_ms := old_units_until_ms(books, asset, U64_MAX)) < U64_MAX}
+    return any(
+        at_ms < require_action(books, each).record_ms <= place.time_ms
+        for asset, at_ms in sorted(closed.items())
+        for each in open_actions_of(books, asset)
+    )
+
+
 def caught_up(books: Books, place: BlockContext, repos: Sequence[RepoRow], converted: bytes = b"") -> list[RepoRow]:
     """Write the debts for record dates that have ended, and return the updated repos.
 
     The equivalent of a bond that was redeemed in the buyer's hands is its money, which becomes the collateral. A
     record date that waits for a reorganisation concerns the new units, and counts only for the ``converted`` asset.
     """
+    if not books.is_reorganising and is_held_back(books, place, repos):
+        return list(repos)
     actions, found = actions_on(books, repos), []
     until_ms = {asset: old_units_until_ms(books, asset, place.time_ms) for asset in actions}
     earned: Counter[tuple[bytes, bytes, bytes, bytes]] = Counter()

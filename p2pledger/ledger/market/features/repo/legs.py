@@ -19,7 +19,7 @@ from p2pledger.ledger.market.features.contracts.lateness import outage_ms
 from p2pledger.ledger.market.features.repo.cover import margin_of
 from p2pledger.ledger.market.features.repo.deadlines import delayed, retry_ms
 from p2pledger.ledger.market.features.repo.delivery import Delivery
-from p2pledger.ledger.market.features.repo.income import caught_up
+from p2pledger.ledger.market.features.repo.income import caught_up, is_held_back
 from p2pledger.ledger.market.features.repo.rows import (
     ON_TIME,
     Delay,
@@ -47,6 +47,7 @@ __all__ = ["release_idle_margin", "settle_repo", "step", "with_late_days"]
 
 _COST: Final = 8
 """Of a try to settle one repo, in settled legs."""
+_WHILE_CLOSED_MS: Final = 60_000
 
 
 def settle_repo(books: Books, place: BlockContext, reference: bytes) -> int:
@@ -60,6 +61,9 @@ def settle_repo(books: Books, place: BlockContext, reference: bytes) -> int:
     group, cost = _after_backlog(books, place, calendar, [row, *partners], day)
     if today < row.due_day or today != day:
         put_repo(books, place, group[0], calendar.next_settlement_ms(row.due_day, place.time_ms + 1))
+        return cost + _COST
+    if is_held_back(books, place, group):
+        put_repo(books, place, group[0], place.time_ms + _WHILE_CLOSED_MS)
         return cost + _COST
     group = [with_late_days(each, today) for each in caught_up(books, place, group)]
     cost, failure = cost + _COST * len(group), _attempt(books, place, group, today)

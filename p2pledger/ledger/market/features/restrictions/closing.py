@@ -40,6 +40,7 @@ from p2pledger.ledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.ledger.market.holdings.movement import Cause, Movement, Purpose
 from p2pledger.ledger.market.move import move
 from p2pledger.ledger.rule import BlockContext, Refused, require_asset, shortened
+from p2pledger.ledger.tables import AssetFlag
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.trading import Side
 from p2pledger.primitives.reasons import Reason
@@ -55,9 +56,10 @@ _RECEIVERS_FAULT: Final = (Reason.INELIGIBLE, Reason.HOLDER_LIMIT, Reason.OVERFL
 def advance_sale(books: Books, place: BlockContext, reference: bytes) -> int:
     """Scheduled task: ends the phase of a sale, or does the next page of its closing."""
     row = require_sale(books, reference)
-    require_asset(books, row.asset)  # So that it waits for a reorganisation.
+    is_closed = require_asset(books, row.asset).flags & AssetFlag.CLOSED  # Reading it waits for a conversion.
     is_waiver = row.phase in (Phase.COMPANY_DECIDES, Phase.INVESTORS_DECIDE)
-    if is_waiver and row.extended is not row.phase and place.time_ms > row.due_ms + _OUTAGE_MS:
+    is_late = row.extended is not row.phase and place.time_ms > row.due_ms + _OUTAGE_MS
+    if is_waiver and (is_late or is_closed):
         put_sale(books, reference, replace(row, due_ms=place.time_ms + DAY_MS, extended=row.phase))
         return 1
     put_sale(books, reference, _STEPS[row.phase](books, place, reference, row))

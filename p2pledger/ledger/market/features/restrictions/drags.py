@@ -12,7 +12,7 @@ from p2pledger.ledger.market.conditions import holders, permissions
 from p2pledger.ledger.market.conditions.certificates import class_of
 from p2pledger.ledger.market.conditions.held import disposable
 from p2pledger.ledger.market.conditions.instruments import circulating
-from p2pledger.ledger.market.conditions.parties import holder_of
+from p2pledger.ledger.market.conditions.parties import accounts_of, holder_of
 from p2pledger.ledger.market.conditions.restrictions import (
     RestrictionRow,
     put_restriction,
@@ -22,6 +22,7 @@ from p2pledger.ledger.market.conditions.restrictions import (
 )
 from p2pledger.ledger.market.features.cap_table.reorganisation import NOTICE_DAYS
 from p2pledger.ledger.market.features.corporate_actions.reorganisation_rules import announce_reorganisation
+from p2pledger.ledger.market.features.corporate_actions.servicing import withdraw_involved
 from p2pledger.ledger.market.features.restrictions.rows import (
     FIRST,
     LAST,
@@ -36,11 +37,17 @@ from p2pledger.ledger.market.features.restrictions.rows import (
     spot_of,
     value_of,
 )
-from p2pledger.ledger.market.features.restrictions.sales import SignedBy, require_new, require_open, require_unlocked
+from p2pledger.ledger.market.features.restrictions.sales import (
+    SignedBy,
+    own_shares,
+    require_new,
+    require_open,
+    require_unlocked,
+)
 from p2pledger.ledger.market.holdings.buckets import Bucket, Spot
 from p2pledger.ledger.market.holdings.movement import Cause, Movement, Purpose
 from p2pledger.ledger.market.move import move
-from p2pledger.ledger.rule import BlockContext, Refused, require_amount, require_asset, require_room
+from p2pledger.ledger.rule import BlockContext, Refused, require_amount, require_room
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.reorganisations import AnnounceReorganisation, Outturn, ReorganisationKind
 from p2pledger.primitives.market.restrictions import ConsentToDrag, ProposeDrag
@@ -51,10 +58,10 @@ from p2pledger.primitives.text.rates import BILLION, NO_RATE
 
 
 def shares_needed(books: Books, restriction: RestrictionRow) -> int:
-    """Return the shares that must consent. Those in the company's and the issuer's account are not outstanding."""
+    """Return the shares that must consent. Those in the company's accounts are not outstanding."""
     asset = restriction.terms.asset
-    treasury = {restriction.company, require_asset(books, asset).issuer}
-    shares = circulating(books, asset) - sum(books.holding(asset, each).total for each in treasury)
+    treasury = {restriction.company, *accounts_of(books, restriction.company)}
+    shares = circulating(books, asset) - sum(own_shares(books, asset, each) for each in treasury)
     return -(-shares * (restriction.terms.drag_majority - NO_RATE) // BILLION)
 
 
@@ -111,7 +118,8 @@ class ConsentToDragRule(SignedBy):
     signed by   by
     needs       an open drag-along that the present terms allow, and whose money covers all shares; free shares
     changes     these shares move from free to escrowed. With the majority: a merger for cash is announced for today,
-                or with ten days' notice to the holders of options; the buyer's money is paid in for it; a scheduled
+                or with ten days' notice to the holders of options; the buyer's money is paid in for it; other
+                announced actions that reorganise the share or pay in it are withdrawn; a scheduled
                 task releases the consenting shares
     refuses     unknown_sale, wrong_sale_phase, not_permitted, not_restricted, no_such_right, below_floor, locked_up,
                 transfer_restricted, bad_sale, ineligible, holder_limit, bad_action, the guards
@@ -140,6 +148,7 @@ def _announce_takeover(
     cash = (Outturn(row.money, row.price),)
     day = place.time_ms // DAY_MS + NOTICE_DAYS * bool(_options(books, row.asset))
     terms = AnnounceReorganisation(row.buyer, identifier[:16], ReorganisationKind.MERGER, row.asset, day, cash)
+    withdraw_involved(books, place, row.asset, operation)  # Otherwise one for a distant day would block every drag.
     announce_reorganisation(books, place, terms)
     reference, _ = next(participants(books, identifier, Side.BUY))
     route = row.buyer, spot_of(reference), row.buyer, Spot(Bucket.PAID_IN, terms.id)

@@ -20,6 +20,7 @@ from p2pledger.ledger.market.conditions.restrictions import (
     require_reorganisable,
 )
 from p2pledger.ledger.market.feature import Busy, Follower, Stage
+from p2pledger.ledger.market.features.corporate_actions.reorganisation_rows import require_reorganisation
 from p2pledger.ledger.market.features.restrictions.closing import PAGE
 from p2pledger.ledger.market.features.restrictions.rows import (
     OpenSale,
@@ -48,7 +49,8 @@ def _is_closing(books: Books, asset: bytes) -> bool:
 
 def _check(books: Books, place: BlockContext, change: Change, key: bytes, row: RestrictionRow) -> None:
     if change.terms not in row.takeover:
-        require_reorganisable(books, change.terms)  # The terms may be younger than the announcement.
+        # The terms may be younger than the announcement.
+        require_reorganisable(books, change.terms, require_reorganisation(books, change.id).announced_ms)
     elif change.circulating > row.funded:
         raise Refused(Reason.BAD_SALE, "not funded: shares were issued after the bid")
     else:

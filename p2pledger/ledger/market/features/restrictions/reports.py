@@ -15,6 +15,9 @@ from p2pledger.ledger.market.reading.days import calendar_of
 from p2pledger.primitives.market.business_causes import BusinessCause
 from p2pledger.primitives.text.dates import DAY_MS
 
+PRIVATE_SALE: Final = "private sale"
+"""The detail of its movements, by which the trade report finds them."""
+
 
 def explain(block: ExecutedBlock, movement: Movement, account: bytes) -> Explanation:
     assert movement.purpose is not None, "a movement of a sale names it"
@@ -27,7 +30,7 @@ def explain(block: ExecutedBlock, movement: Movement, account: bytes) -> Explana
         cause = BusinessCause.TRADE_SALE
     else:
         cause = BusinessCause.TRADE_PURCHASE
-    return Explanation(cause, detail="drag-along" if row.is_drag else "private sale", subject=subject)
+    return Explanation(cause, detail="drag-along" if row.is_drag else PRIVATE_SALE, subject=subject)
 
 
 CAUSES: Final = MovementCauses(explain, (SaleRow, RestrictionRow))

@@ -99,7 +99,7 @@ class RestrictTransfersRule(_ChangeOfTerms):
         _require_sound(books, terms, company)
         if present is None:
             _require_unattached(books, asset)
-            books.put(RestrictedShare, RestrictedShare.key(asset), RestrictedShare(issuer))
+            books.put(RestrictedShare, RestrictedShare.key(asset), RestrictedShare(issuer, place.time_ms))
             set_asset_flag(books, asset, AssetFlag.RESTRICTED, True)
         put_restriction(books, RestrictionRow(terms, company, operation.replaces + 1))
 
