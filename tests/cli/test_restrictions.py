@@ -1,5 +1,6 @@
 """A founder's sale and a drag-along on a real cluster, each party with only its own key."""
 
+import csv
 import json
 import re
 import shutil
@@ -59,6 +60,9 @@ def test_a_sale_and_a_takeover_with_each_partys_own_key(p2pledger, tmp_path):
             ("broker-2", "broker-3", "20.5", "12.5"),
             ("broker-2", "broker-4", "9.5", "12.5"),
         ]
+        run("CSDC", f"report export trades --format csv --out {tmp_path}/out")
+        rows = [row for path in tmp_path.glob("out/**/*.csv") for row in csv.DictReader(path.read_text().splitlines())]
+        assert [row["method"] for row in rows] == ["sale"] * 3
 
         assert "below_floor" in run("broker-5", f"company sale drag --by broker-5 {terms.replace('12.5', '9')}", 1)
         drag = json.loads(run("broker-5", f"company sale drag --by broker-5 {terms}"))["object"]

@@ -73,7 +73,7 @@ def test_the_lead_investor_has_its_outturns_locked_and_returns_the_securities_at
 def test_an_open_sale_follows_or_is_cancelled_unless_the_restrictions_refuse_the_action(action):
     world, (outturn, income) = copy(_market()), ACTIONS[action]
     world.do([Issue(SHARE, BOB, UNITS), Issue(CASH, DAVE, COST)], "issuer", "icbc")
-    company.restricted(world, needs_approval=True, company_days=5, floor_price=1)
+    company.restricted(world, needs_approval=True, company_days=5, floor_price=1, representatives=(), threshold=0)
     sale = OfferSale(BOB, salt(), DAVE, SHARE, UNITS, price(1), world.now_ms + DAY_MS)
     world.do([sale, AcceptSale(DAVE, sale.id)], "bob", "dave")
     if action in ("split", "reverse_split", "stock_dividend", "spin_off", "dividend", "rights"):
