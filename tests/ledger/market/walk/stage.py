@@ -53,7 +53,7 @@ from p2pledger.ledger.market.sweep import next_work_ms
 from p2pledger.ledger.queries import rows
 from p2pledger.ledger.report import ChangedRow, changed_rows
 from p2pledger.ledger.rule import BlockContext
-from p2pledger.ledger.tables import Table
+from p2pledger.ledger.tables import AssetFlag, Table
 from p2pledger.ledger.transition import Outcome, execute_block, simulate
 from p2pledger.primitives.chain.activation import FIRST_RULES, NEWEST_RULES
 from p2pledger.primitives.chain.blocks import Header, sign_batch
@@ -381,6 +381,10 @@ class Stage:
             if _is_ordered(old, identifier) or _is_ordered(books, identifier):
                 self.promised.pop(identifier)
                 continue
+            if _is_reorganised(old, identifier) or _is_reorganised(books, identifier):
+                if not row.is_open:  # ``books/claims.py`` checks whether it might end.
+                    del self.promised[identifier]
+                continue
             assert row.is_open, "what is locked was ended, and by no order"
             assert row.due_kind == DueKind.SETTLE, f"what is locked failed to settle: {row.reason} {row.rule}"
             assert row.reason in (IsoReason.FUTU, IsoReason.CYCL, IsoReason.NONE), row.reason
@@ -412,6 +416,11 @@ def _used_bulk_path(outcome: Outcome) -> bool:
     return len(outcome.told) < len(outcome) or any(
         isinstance(each, MovedInBulk | MovedForHolders) for each in outcome.due.told
     )
+
+
+def _is_reorganised(books: Books, identifier: bytes) -> bool:
+    """Return whether the register of one of a trade's assets is closed."""
+    return any(books.asset(leg.asset).flags & AssetFlag.CLOSED for leg in legs_of(books, identifier))
 
 
 def _is_ordered(books: Books, identifier: bytes) -> bool:

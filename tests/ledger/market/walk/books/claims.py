@@ -97,6 +97,8 @@ class Claims:
             return
         was, now, surplus, slack = claims_in(task.before), claims_in(task.after), Counter(), Counter()
         changed = [key for key in {**was, **now} if was[key] != now[key]]
+        # A repo notes the income of earlier record dates before it converts.
+        changed = [key for key in changed if key[0] != "income under a repo" or key in self.waiting]
         for key in changed:
             old, due = was[key], Counter()
             if self.waiting.pop(key, None) is not None:
