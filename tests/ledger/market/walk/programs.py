@@ -78,7 +78,7 @@ def _act(room, kind, program, row):
     if kind is PublishProgramFile:
         return [PublishProgramFile(by, program, _SOURCE)]
     if kind is GrowProgram:
-        return [GrowProgram(row.party, program, room.pick((row.slots + 2, row.slots + 2, 262_144)))]
+        return [GrowProgram(row.party, program, min(row.slots + room.pick((2, 2, 262_144)), 262_144))]
     if kind is SweepProgram:
         closing = [] if row.heir else [call(by, program, "close")]
         return [*closing, Transfer(by, program, asset, 1), SweepProgram(row.heir or by, program, asset)]

@@ -30,6 +30,7 @@ from p2pledger.ledger.market.features.obligations.rows import Obligation
 from p2pledger.ledger.market.features.offerings.rows import OfferingRow
 from p2pledger.ledger.market.features.offers.rules import OfferRow
 from p2pledger.ledger.market.features.payments.rules import Payment, PaymentStatus
+from p2pledger.ledger.market.features.programs.rows import ProgramRow
 from p2pledger.ledger.market.features.repo.rows import DebtRow, RepoRow
 from p2pledger.ledger.market.features.restrictions.rows import SaleRow
 from p2pledger.ledger.market.features.settlement.fails.parts import PartialConsent, Pieces
@@ -147,6 +148,7 @@ def open_business(books: Books) -> tuple[set[bytes], set[bytes]]:
         *(key[1:33] for key, row in books.rows(SaleRow) if row.phase.name != "ENDED"),
         *(key[1:33] for key, row in books.rows(OfferingRow) if not row.ended_ms),
         *(key[1:33] for key, row in books.rows(GrantRow) if row.outstanding),
+        *(key[1:33] for key, row in books.rows(ProgramRow) if not row.heir),
         *(key[1:33] for key, row in books.rows(VoteRow) if not row.ended_ms),
     }
     assets = {leg.asset for key in trades for leg in legs_of(books, key)}

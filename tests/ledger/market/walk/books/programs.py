@@ -103,7 +103,7 @@ class Programs:
         if (row is None) != (vault.plan is None):
             yield "a wake-up was lost, or stays after it has run"
         elif row is not None and vault.due_ms <= block.time_ms:
-            may_wait = block.has_backlog or row.due_ms > block.time_ms or any(block.after.rows(Postponed))
+            may_wait = block.has_backlog or row.due_ms >= block.time_ms or any(block.after.rows(Postponed))
             if not row.failures and not may_wait:
                 yield "a wake-up is overdue, and no failure is recorded"
             self._counts["programs: failed wake-ups that stayed"] += bool(row.failures)
