@@ -5,7 +5,8 @@ disagree with the others. In doubt the node therefore stops. An error is contain
 
 * Its class is one that faulty logic raises (``_RULE_ERRORS``).
 * Neither it nor any error that it was raised from or during depends on the machine (memory, disk, recursion depth, the
-  installed modules), reports an undecodable row, or passed through a core.
+  installed modules), reports an undecodable row, or passed through a core. A rule's refusal may pass through one, from
+  the host of a program.
 * No core executes the item without the Python rule. The compiled core executes more in bulk than the reference core,
   and succeeds where the Python rule is faulty. Only the node whose compiled core declined the item knows that the
   Python rule decides it. Every other node stops.
@@ -23,7 +24,7 @@ from typing import Final
 
 from p2pledger import core
 from p2pledger.ledger.market.holdings.due import DueKind
-from p2pledger.ledger.rule import BlockContext
+from p2pledger.ledger.rule import BlockContext, Refused
 from p2pledger.ledger.tables import BrokenState
 from p2pledger.primitives.chain.transactions import Lock, Release, Transfer
 from p2pledger.primitives.chain.versions import Gate
@@ -107,6 +108,8 @@ def _is_local(error: BaseException) -> bool:
         return True
     if isinstance(error, AttributeError) and isinstance(error.obj, ModuleType):
         return True  # Another version of the module may have the name.
+    if isinstance(error, Refused):
+        return False
     modules = (frame.f_globals.get("__name__", "") for frame, _ in walk_tb(error.__traceback__))
     return any(module.startswith(_CORE_MODULES) for module in modules)
 

@@ -2,6 +2,7 @@
 
 import pytest
 
+from p2pledger.ledger.market.features.corporate_actions.reorganisation_rows import Step
 from p2pledger.ledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.ledger.market.holdings.movement import Cause, Movement
 from p2pledger.ledger.market.move import move
@@ -21,7 +22,17 @@ from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.responses.programs import ProgramRun
 from tests.ledger.market import reorganising
 from tests.ledger.market.authority import by_authority
-from tests.ledger.market.market_world import BASE_CASH, BOND, CASH, DAY_MS, OTHER_CASH, SHARE, account, with_money
+from tests.ledger.market.market_world import (
+    BASE_CASH,
+    BOND,
+    CASH,
+    DAY_MS,
+    OTHER_CASH,
+    SHARE,
+    account,
+    founded,
+    with_money,
+)
 from tests.ledger.market.programs import assembly as asm
 from tests.ledger.market.programs.assembly import SYSTEM, argument, call, deploy, functions, word
 from tests.ledger.market.programs.reading import ask, held
@@ -107,6 +118,15 @@ def test_income_arrives_in_the_account(world):
     world.do(FundAction(made.id, CASH, 14_000), "issuer")
     world.pass_days(3)
     assert read(world, program, "holding", CASH)[0] == 700
+
+
+def test_a_program_that_moves_converting_units_is_refused_and_stops_no_node():
+    world = founded(due_per_block=1)
+    program = deploy(world, DESK)
+    world.do(Issue(SHARE, program, 700), "issuer")
+    terms = reorganising.announce(world, reorganising.MANDATORY["split"])
+    reorganising.carry_out(world, terms, until=Step.CONVERT_POSITIONS)
+    world.refuse("register_closed", call(program, "send", SHARE, BOB, 1), "alice")
 
 
 @pytest.mark.parametrize("kind", reorganising.MANDATORY)
