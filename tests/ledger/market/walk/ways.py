@@ -394,6 +394,10 @@ class _Walked:
         terms = self.row(ActionRow, ActionRow.key(action)).terms
         self.found.leave(terms.money, debtor, FREE, payment_for(terms, units))
         self.found.gains.add((terms.money, creditor))
+        for each in actions_of(self.before, terms.money):  # Rights may have been redeemed.
+            later = self.row(ActionRow, ActionRow.key(each)).terms
+            self.found.leave(later.money, debtor, FREE, payment_for(later, payment_for(terms, units)))
+            self.found.gains.add((later.money, creditor))
         for _, row in self.before.rows(Reorganised, Reorganised.prefix(terms.money)):  # Rights may have changed since.
             for asset in {terms.money, row.terms.money, *(each.asset for each in row.terms.outturns)}:
                 self.found.leave(asset, debtor, FREE, U64_MAX)

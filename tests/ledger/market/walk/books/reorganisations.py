@@ -197,7 +197,7 @@ class Reorganisations:
         for event in self.events.values():
             if event.is_withdrawn:
                 continue
-            if event.record_ms > block.time_ms or event.tasks < 3:
+            if not event.tasks:
                 yield from self._compare_elections(block, event)
             if event.record_ms <= block.time_ms:
                 self.counts["reorganisations: transactions while a register was closed"] += len(block.operations)
