@@ -17,8 +17,9 @@ from typing import Final
 from p2pledger import core
 from p2pledger.primitives.market.programs import MAX_GAS, WAKE_UP_GAS
 
-GAS_PER_MS: Final = 20_000
-"""The default budget for each millisecond of a view. The slowest program spends it in less than half of that time."""
+GAS_PER_MS: Final = 10_000
+"""The default budget for each millisecond of a view. The slowest program spends it in a quarter of that time
+(``p2pledger bench programs``)."""
 MIN_BLOCK_GAS: Final = MAX_GAS + WAKE_UP_GAS
 GAS_PER_WORK: Final = 2 * GAS_PER_MS // 1_000
 MAX_EVENT_BYTES_PER_PARTY: Final = 262_144

@@ -248,7 +248,7 @@ def _conditions(new: Parameters, terms: CapacityTerms, spec: Chainspec) -> Itera
         ("elastic_max_bytes", terms.elastic_max_bytes, most_bytes, ()),
         ("due_per_block", new.due_per_block, most_due, ()),
         ("block_work", terms.block_work, most_work, ("due_per_block",)),
-        ("program_gas", terms.program_gas, max(2 * GAS_PER_MS * view_ms, MIN_BLOCK_GAS), ()),
+        ("program_gas", terms.program_gas, max(GAS_PER_MS * view_ms, MIN_BLOCK_GAS), ()),
     ):
         yield (name, "view_timeout_ms", *others), value <= most, f"{name} above {most} could outlast a view"
     yield (

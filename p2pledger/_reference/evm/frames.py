@@ -6,11 +6,11 @@ from typing import Any, Final, NamedTuple
 
 from p2pledger._reference.evm.arguments import check_account, check_bytes
 from p2pledger._reference.evm.values import AccountState, Environment, Host, Log, Status
-from p2pledger._reference.keccak import keccak256
 
 WORD: Final = 2**256
 COLD_ACCOUNT_GAS: Final = 2_600
 WARM_GAS: Final = 100
+CODE_WORD_GAS: Final = 6
 _ABSENT: Final = object()
 
 
@@ -41,7 +41,6 @@ class World:
         self.warm: dict[Hashable, bool] = {}
         self.logs: list[Log] = []
         self.refund = self.system_calls = 0
-        self._code_hashes: dict[bytes, bytes] = {}
         self._journal: list[tuple[dict[Any, Any], Hashable, object]] = []
 
     def set(self, table: dict[Any, Any], key: Hashable, value: object) -> None:
@@ -74,12 +73,6 @@ class World:
         if address not in self.accounts:
             self.accounts[address] = check_account(self.host.account(address))
         return self.accounts[address]
-
-    def code_hash(self, address: bytes) -> bytes:
-        """Hash each account's code once: EXTCODEHASH costs the same for any length."""
-        if address not in self._code_hashes:
-            self._code_hashes[address] = keccak256(self.account(address).code)
-        return self._code_hashes[address]
 
     def balance(self, address: bytes) -> int:
         return self.balances[address] if address in self.balances else self.account(address).balance
@@ -152,8 +145,20 @@ class Frame:
     def access(self, word: int) -> bytes:
         """Charge for the access to the address in a stack word, and return that address."""
         address = (word % 2**160).to_bytes(20, "big")
-        self.charge(COLD_ACCOUNT_GAS if self.world.is_cold(address) else WARM_GAS)
+        if self.world.is_cold(address):
+            self.charge(COLD_ACCOUNT_GAS)
+            self.charge_code(address)
+        else:
+            self.charge(WARM_GAS)
         return address
+
+    def charge_code(self, address: bytes) -> None:
+        """On the ledger, charge by its size for loading and analysing a program's code, or for hashing it.
+
+        At Ethereum's flat prices, these would be several times slower for their gas than any other instruction.
+        """
+        if self.world.environment.has_system:
+            self.charge(CODE_WORD_GAS * words(len(self.world.account(address).code)))
 
     def require_writable(self) -> None:
         if self.call.is_static:

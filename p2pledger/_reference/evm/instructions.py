@@ -81,8 +81,9 @@ def _returndatacopy(frame: Frame, target: int, offset: int, size: int) -> None:
 
 
 def _extcodehash(frame: Frame, word: int) -> int:
-    address = frame.access(word)
-    return _number(frame.world.code_hash(address)) if frame.world.is_alive(address) else 0
+    address, world = frame.access(word), frame.world
+    frame.charge_code(address)
+    return _number(keccak256(world.account(address).code)) if world.is_alive(address) else 0
 
 
 def _mload(frame: Frame, offset: int) -> int:

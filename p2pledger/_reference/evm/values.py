@@ -32,7 +32,10 @@ class Status(IntEnum):
 
 
 class Environment(NamedTuple):
-    """The values of the block and the transaction. ``has_system``: calls to ``SYSTEM_ADDRESS`` go to the host."""
+    """The values of the block and the transaction.
+
+    ``has_system`` is true on the ledger: calls to ``SYSTEM_ADDRESS`` go to the host, and code is charged by its size.
+    """
 
     timestamp: int
     number: int

@@ -15,6 +15,7 @@
 enum {
     WARM_GAS = 100,
     COLD_ACCOUNT_GAS = 2600,
+    CODE_WORD_GAS = 6,
     COLD_SLOT_GAS = 2100,
     SET_GAS = 20000,
     RESET_GAS = 2900,
@@ -166,13 +167,22 @@ static int end_with_output(struct context *context, const struct p2l_word *top, 
 
 /* Accounts and storage ------------------------------------------------------------------------------------------ */
 
+/* On the ledger, work on a program's code is charged by its size. */
+static int charge_code(struct context *context, struct p2l_evm_actor *actor)
+{
+    return !context->world->message->has_system ||
+           (p2l_evm_actor_load(context->world, actor) && charge(context, CODE_WORD_GAS * p2l_evm_words(actor->code.size)));
+}
+
 /* Charges for the access to an account (EIP-2929). */
 static struct p2l_evm_actor *access_account(struct context *context, const struct p2l_word *address)
 {
     struct p2l_evm_actor *actor = p2l_evm_actor(context->world, address);
-    return actor && charge(context, actor->cell.is_warm ? WARM_GAS : COLD_ACCOUNT_GAS) && p2l_evm_warm(context->world, &actor->cell)
-               ? actor
-               : NULL;
+    if (actor == NULL)
+        return NULL;
+    if (actor->cell.is_warm)
+        return charge(context, WARM_GAS) ? actor : NULL;
+    return charge(context, COLD_ACCOUNT_GAS) && charge_code(context, actor) && p2l_evm_warm(context->world, &actor->cell) ? actor : NULL;
 }
 
 static int is_alive(const struct p2l_evm_actor *actor)
@@ -191,10 +201,11 @@ static int inspect_account(struct context *context, struct p2l_word *top, uint8_
     } else if (opcode == EXTCODESIZE) {
         *top = p2l_word_of(actor->code.size);
     } else if (is_alive(actor)) {
-        if (!actor->has_code_hash)
-            p2l_keccak256(actor->code.bytes, actor->code.size, actor->code_hash);
-        actor->has_code_hash = 1;
-        *top = p2l_word_load(actor->code_hash);
+        uint8_t hash[32];
+        if (!charge_code(context, actor))
+            return 0;
+        p2l_keccak256(actor->code.bytes, actor->code.size, hash);
+        *top = p2l_word_load(hash);
     } else {
         *top = p2l_word_of(0);
     }

@@ -69,25 +69,27 @@ int p2l_evm_code_copy(struct p2l_evm_world *world, struct p2l_evm_code *code, st
     return 1;
 }
 
-/* Nobody pays gas for this, so it takes the same short time for any bytes: no branch or load depends on them. */
+/* Gas pays only for the size, so this takes the same time for any bytes: no branch or address depends on them. */
 int p2l_evm_code_analyse(struct p2l_evm_world *world, struct p2l_evm_code *code)
 {
     const uint8_t *restrict bytes = code->bytes;
     uint8_t *restrict marks = code->destinations = checked(world, p2l_allocate(code->size + 1));
-    size_t size = code->size, next = 0;
+    size_t size = code->size;
+    unsigned left = 0;
     if (marks == NULL)
         return 0;
-    /* First the length of an instruction at each position, then whether one starts there, then whether it is JUMPDEST. */
+    /* First the bytes of data that an instruction would have at each position, then those that are left of the real one
+     * before it, then whether a JUMPDEST starts there. Compilers vectorise the first and the last loop. */
     for (size_t at = 0; at < size; at++)
-        marks[at] = (bytes[at] & 0xe0) == 0x60 ? bytes[at] - 0x5e : 1;
+        marks[at] = (bytes[at] & 0xe0) == 0x60 ? bytes[at] - 0x5f : 0;
 #pragma GCC unroll 4
     for (size_t at = 0; at < size; at++) {
-        size_t end = at + marks[at];
-        marks[at] = at == next;
-        next = at == next ? end : next;
+        unsigned data = marks[at];
+        marks[at] = (uint8_t)left;
+        left = (left - 1) & (data | -(unsigned)(left != 0)); /* left ? left - 1 : data */
     }
     for (size_t at = 0; at < size; at++)
-        marks[at] &= bytes[at] == 0x5b;
+        marks[at] = (marks[at] == 0) & (bytes[at] == 0x5b);
     return 1;
 }
 

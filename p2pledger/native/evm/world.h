@@ -37,7 +37,7 @@ struct p2l_evm_cell {
 struct p2l_evm_actor {
     struct p2l_evm_cell cell;
     struct p2l_evm_code code;
-    uint8_t address[20], code_hash[32], has_nonce, has_code_hash;
+    uint8_t address[20], has_nonce;
     uint32_t number;
 };
 

@@ -100,6 +100,13 @@ def test_code_of_a_deployment_runs_instead_of_the_targets(run):
     assert run.host.asked == []
 
 
+def test_the_ledger_charges_for_loading_code_and_for_each_hash_of_it(run):
+    main, other = f"{OTHER} EXTCODESIZE {OTHER} EXTCODEHASH {OTHER} EXTCODEHASH {SHOW}", "JUMPDEST " * 65
+    ethereum, ledger = run(main, other, ENVIRONMENT._replace(has_system=False)), run(main, other)
+    assert ethereum.output == ledger.output == _reference.keccak256(assemble(other))
+    assert ethereum.gas_left - ledger.gas_left == 3 * 3 * 6
+
+
 def test_the_host_is_asked_once_even_after_a_revert(run):
     run(f"0 0 0 0 {OTHER} GAS DELEGATECALL 0 0 0 0 {OTHER} GAS DELEGATECALL 5 SLOAD", "1 5 SSTORE 0 0 REVERT")
     assert run.host.asked == [("account", address(MAIN)), ("account", address(OTHER)), ("load", address(MAIN), word(5))]

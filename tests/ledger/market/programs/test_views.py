@@ -54,7 +54,7 @@ def test_a_read_is_static_and_may_look_ahead(world):
 
 
 def test_a_trace_comes_in_pages(world):
-    spin = call(deploy(world, "7 again: @again JUMP"), "any", gas=22_016)
+    spin = call(deploy(world, "7 again: @again JUMP"), "any", gas=27_016)
     first = trace(world, spin)
     assert [(step.name, step.stack) for step in first.steps[:2]] == [("PUSH1", ()), ("JUMPDEST", (word(7),))]
     last = trace(world, spin, first.next)

@@ -105,11 +105,12 @@ def test_failed_calls_count_and_a_call_that_does_not_fit_is_deferred(world):
     world.refuse("out_of_gas", call(program, "count", gas=1), "alice")
 
 
-def test_the_block_pays_for_large_code(world):
+def test_a_run_pays_for_the_large_code_that_it_loads(world):
     world.set_parameters(program_gas=MIN_BLOCK_GAS)
     large = deploy(world, "STOP " * 24_000)
-    receipts = world.block(*(world.signed(call(large, "any", gas=3_000_000), "alice") for _ in range(70)))
-    assert sum(each.succeeded for each in receipts) == 1 + 1_000_000 // (10_016 + 6_000)
+    caller = deploy(world, f"0x{large[:20].hex()} EXTCODESIZE")
+    receipts = world.block(*(world.signed(call(caller, "any", gas=3_000_000), "alice") for _ in range(70)))
+    assert sum(each.succeeded for each in receipts) == 1 + 1_000_000 // (15_016 + 3 + 2_600 + 4_500)
 
 
 def test_one_maker_cannot_take_the_gas_of_another():

@@ -49,8 +49,6 @@ PERMISSION_GAS: Final = 200
 PRICE_GAS: Final = 10_000
 HISTORY_GAS: Final = 15_000
 SCHEDULE_GAS: Final = 10_000
-CODE_BYTES_PER_GAS: Final = 4
-"""Cancun's gas ignores the size of the code that a run loads, analyses or hashes, so the block is charged for it."""
 MAX_TIME: Final = 2**40
 ERROR_SELECTOR: Final = bytes.fromhex("08c379a0")
 ZERO: Final = bytes(32)
@@ -119,7 +117,6 @@ class Host:
         if row is None:
             return _NO_CODE
         self.with_code.append(program)
-        self._place.gas.charge(len(row.content) // CODE_BYTES_PER_GAS)
         return core.evm.AccountState(row.content)
 
     def load(self, address: bytes, key: bytes, /) -> bytes:

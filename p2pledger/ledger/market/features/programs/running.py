@@ -14,7 +14,8 @@ from p2pledger.primitives.market.programs import MAX_CODE_BYTES, MAX_DATA_BYTES
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.programs import ProgramEvent, ProgramRun
 
-CALL_GAS: Final = 10_000
+CALL_GAS: Final = 15_000
+"""It also pays for loading the called program, of any size. The machine charges for other programs."""
 BYTE_GAS: Final = 4
 MAX_EVENTS: Final = 64
 MAX_EVENT_BYTES: Final = 16_384
