@@ -46,7 +46,9 @@ class Chain:
         self._spec, self._salts, self._height = Chainspec.of(genesis), 0, 0
         self.version = genesis_state(genesis)
 
-    def block(self, time_ms: int, transactions: Sequence[bytes] = ()) -> tuple[Outcome, float]:
+    def block(
+        self, time_ms: int, transactions: Sequence[bytes] = (), *, may_fail: bool = False
+    ) -> tuple[Outcome, float]:
         """(what came of it, processor time in seconds)."""
         self._height += 1
         columns = []
@@ -61,7 +63,7 @@ class Chain:
         begun = time.thread_time()
         outcome = execute_block(self.version, columns, header=self.header, spec=self._spec)
         taken = time.thread_time() - begun
-        assert not any(outcome.codes), (outcome.receipt(0), outcome.rules)
+        assert may_fail or not any(outcome.codes), (outcome.receipt(0), outcome.rules)
         self.version = outcome.version
         return outcome, taken
 

@@ -32,12 +32,13 @@ from p2pledger.bench.instructions import ThousandLegs
 from p2pledger.bench.netting import NettingDesk
 from p2pledger.bench.order_desk import OrderFlowDesk
 from p2pledger.bench.priority import ahead_of_others
+from p2pledger.bench.program_desk import ProgramDesk
 from p2pledger.bench.progress import Progress
 from p2pledger.bench.propagation import BlockTimes, block_times
 from p2pledger.bench.stages import Breakdown, Recorder, RecordingSession, find_journeys, read_breakdown
 from p2pledger.bench.tally import Tally
 from p2pledger.bench.venue import VENUE
-from p2pledger.bench.workloads import BROKERS, CREDIT, NETTING, ORDERS, THOUSAND_LEG, workload
+from p2pledger.bench.workloads import BROKERS, CREDIT, NETTING, ORDERS, PROGRAMS, THOUSAND_LEG, workload
 from p2pledger.cluster.consortium import BANK, node_directory, validator_names
 from p2pledger.cluster.development import development_parameters, finality_s, lasting, with_overrides
 from p2pledger.cluster.directory import usage_of
@@ -66,7 +67,8 @@ from p2pledger.server.tracing import TRACE_FILE, clock_us, read_trace
 __all__ = ["Plan", "Run", "Usage", "failed_slots", "lag_allowed_ms", "nullified_between", "run_plan"]
 
 _Task = Callable[..., Awaitable[None]]
-_DESKS: Final[Mapping[str, type[CreditDesk | NettingDesk]]] = {CREDIT: CreditDesk, NETTING: NettingDesk}
+_Desk = CreditDesk | NettingDesk | ProgramDesk
+_DESKS: Final[Mapping[str, type[_Desk]]] = {CREDIT: CreditDesk, NETTING: NettingDesk, PROGRAMS: ProgramDesk}
 _SAMPLE_S: Final = 0.25
 """Time between two points of the series."""
 _SLOT_S: Final = 0.001
@@ -366,7 +368,7 @@ def _final_s(plan: Plan) -> float:
     return finality_s(plan.engine, plan.cluster_parameters())
 
 
-def _enter(books: Books, venue: CreditDesk | NettingDesk | None, order: Order, code: int) -> None:
+def _enter(books: Books, venue: _Desk | None, order: Order, code: int) -> None:
     """What became final, into the books."""
     if code == 0:
         books.settle(order.trade)

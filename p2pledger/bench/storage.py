@@ -23,7 +23,7 @@ from p2pledger.bench.machine import describe_machine, require_memory
 from p2pledger.bench.progress import Progress
 from p2pledger.bench.results import Results
 from p2pledger.bench.runner import fresh_run
-from p2pledger.bench.workloads import BROKERS, ORDERS, THOUSAND_LEG, workload
+from p2pledger.bench.workloads import BROKERS, ORDERS, PROGRAMS, THOUSAND_LEG, workload
 from p2pledger.cluster.consortium import BANK, node_directory, validator_names
 from p2pledger.cluster.development import with_overrides
 from p2pledger.cluster.local import Cluster
@@ -63,7 +63,7 @@ class StoragePlan:
         validator_names(self.validators)
         require_memory("--trades", self.trades * 500)
         workload(self.workload, 1, self.seed, money_register=BANK)
-        if self.workload in (ORDERS, THOUSAND_LEG):
+        if self.workload in (ORDERS, PROGRAMS, THOUSAND_LEG):
             raise InvalidInput(f"the workload {self.workload} has no plain trades to store", code="usage")
         with_overrides(self.engine, Parameters(), self.parameters)
         if self.engine not in RESTING:

@@ -7,6 +7,7 @@
     netting        as dvp, but a venue enters them, and cycles settle them net (``netting.py``)
     thousand-leg   instructions of a thousand legs, each settled by one operation (``instructions.py``)
     orders         trading orders and cancellations in 20 books, one in each transaction (``order_desk.py``)
+    programs       calls of a program that takes money from the caller and pays it on (``program_desk.py``)
     cross          as dvp, but every trade moves a bond from one depository's register to the other's
     tape:FOLDER    a real tape of one-minute bars, expanded to single trades (``load/tape.py``)
     file:FILE      trades of a CSV file with the columns seller,buyer,asset,quantity,money,price
@@ -35,11 +36,12 @@ from p2pledger.primitives.text.saved_tables import Line, Table
 from p2pledger.primitives.text.saved_text import text_of
 from p2pledger.storage.files import read_bounded
 
-__all__ = ["BROKERS", "CREDIT", "NETTING", "ORDERS", "THOUSAND_LEG", "WORKLOADS", "workload"]
+__all__ = ["BROKERS", "CREDIT", "NETTING", "ORDERS", "PROGRAMS", "THOUSAND_LEG", "WORKLOADS", "workload"]
 
 BROKERS: Final = tuple(f"broker-{i + 1}" for i in range(16))
 CREDIT: Final = "credit"
 NETTING: Final = "netting"
+PROGRAMS: Final = "programs"
 THOUSAND_LEG: Final = "thousand-leg"
 """Name of the workload whose orders are made on the ledger; here is only its world."""
 ORDERS: Final = "orders"
@@ -93,6 +95,13 @@ def _transfers(world: World, dice: random.Random) -> Iterator[Trade]:
         )
 
 
+def _payments(world: World, dice: random.Random) -> Iterator[Trade]:
+    for trade in _dvp(world, dice):
+        yield Trade(
+            trade.number, trade.seller, trade.buyer, trade.money, trade.money, trade.price, trade.money, price=0
+        )
+
+
 def _hot_account(world: World, dice: random.Random) -> Iterator[Trade]:
     house, sides = world.brokers[0], cycle((True, False))
     for trade, is_sale in zip(_dvp(world, dice), sides, strict=False):
@@ -114,6 +123,7 @@ WORKLOADS: Final[dict[str, Callable[[World, random.Random], Iterator[Trade]]]] =
     CREDIT: _dvp,
     NETTING: _dvp,
     "transfers": _transfers,
+    PROGRAMS: _payments,
     "hot-account": _hot_account,
     "cross": _cross,
 }

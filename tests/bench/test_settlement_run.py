@@ -25,6 +25,13 @@ async def test_a_thousand_legs_settle_by_one_operation_and_are_counted_again() -
 
 
 @pytest.mark.slow
+async def test_payments_through_a_program_are_counted_again() -> None:
+    run = await run_plan(Plan("programs", "fixed:20", seconds=1, warmup_s=0, validators=1, gateways=1), Silent())
+    assert run.faults == ()  # among them: holdings, and the totals in the program's storage
+    assert (run.submitted, run.committed) == (20, 20)
+
+
+@pytest.mark.slow
 async def test_a_run_follows_its_blocks_and_keeps_its_accounts() -> None:
     plan = Plan("hot-account", "poisson:60", seconds=2, warmup_s=0.5, validators=2, gateways=2, trace=True, stages=True)
     run = await run_plan(plan, Silent())

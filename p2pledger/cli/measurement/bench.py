@@ -268,6 +268,43 @@ def bench_netting(
     _print_phases("p2pledger.bench.netting/1", list(measure(instructions, members, securities, short)), as_json)
 
 
+@app.command("programs")
+@command
+def bench_programs(
+    only: Annotated[str, typer.Option("--only", metavar="TEXT", help="Only programs whose name contains this.")] = "",
+    rounds: Annotated[int, typer.Option("--rounds", min=1, max=1_000, help="Blocks of each program.")] = 5,
+    gas: Annotated[
+        int | None, typer.Option("--gas", min=500_000, help="Gas to run in each block. Default: all of its budget.")
+    ] = None,
+    as_json: JsonOption = False,
+) -> None:
+    """Measure full blocks of the slowest known programs.
+
+    It reports the processor time of executing a block's default gas budget, with the state root. The exit code is 1 if
+    a median reaches half of the default view timeout.
+
+    \b
+    Example: taskset -c 1 p2pledger bench programs
+    """
+    from dataclasses import asdict
+
+    from p2pledger.bench.program_blocks import BUDGET_GAS, HALF_VIEW_MS, measure
+
+    found = measure(only, rounds, gas or BUDGET_GAS)
+    if as_json:
+        emit("p2pledger.bench.programs/1", {"budget_gas": BUDGET_GAS, "programs": [asdict(each) for each in found]})
+    else:
+        titles = ("program", "calls", "ns a gas", f"ms for {BUDGET_GAS:,} gas", "longest")
+        rows = [
+            (each.name, f"{each.calls:,}", f"{each.gas_ns:.1f}", f"{each.median_ms:.0f}", f"{each.longest_ms:.0f}")
+            for each in found
+        ]
+        print(table(titles, rows, right=titles[1:]))
+    if found[0].median_ms >= HALF_VIEW_MS:
+        say(f"The slowest block takes half a view ({HALF_VIEW_MS} ms) or longer on this machine.")
+        raise SystemExit(1)
+
+
 def _print_phases(schema: str, phases: list[Phase], as_json: bool) -> None:
     from dataclasses import asdict
 
@@ -305,8 +342,8 @@ def bench_finality(
         typer.Option(
             "--workload",
             metavar="NAME",
-            help="dvp, transfers, hot-account, cross, credit, netting, orders, thousand-leg, tape:FOLDER, "
-            "file:FILE, or FILE.py:FUNCTION.",
+            help="dvp, transfers, hot-account, cross, credit, netting, orders, programs, thousand-leg, "
+            "tape:FOLDER, file:FILE, or FILE.py:FUNCTION.",
         ),
     ] = "dvp",
     validators: Annotated[
