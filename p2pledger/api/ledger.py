@@ -73,8 +73,8 @@ _OF_A_TRADE: Final = ("seller", "buyer", "security", "quantity", "price")
 _UNKNOWN: Final = ("unknown_account", "unknown_asset", "bad_field", "no_key")
 """Errors that newer names or key files may resolve. An unknown name in a list or policy makes a ``bad_field``."""
 
-Written = str | int | bool | Decimal | Sequence[Any] | Mapping[str, Any]
-"""A value as people write it."""
+Written = str | int | bool | Decimal | Sequence[Any] | Mapping[str, Any] | None
+"""A value as people write it. None omits a field."""
 
 
 class Holdings(dict[str, Decimal]):
@@ -511,7 +511,7 @@ class Ledger:
 
     async def operation(self, name: str, /, **fields: Written) -> Operation:
         """Build an operation for ``client.transact``. Raises InvalidInput, naming the wrong field."""
-        plain = {field: _plain(field, value) for field, value in fields.items()}
+        plain = {field: _plain(field, value) for field, value in fields.items() if value is not None}
         now_ms = time.time_ns() // 1_000_000 + self._ahead_ms()
         plain, _ = with_offsets(name, with_expiry(plain, now_ms), now_ms)
         return await self._with_names(lambda names: self._operation(name, plain, names))

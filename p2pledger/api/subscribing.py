@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from hashlib import sha256
 from typing import TYPE_CHECKING, Any
 
 from p2pledger.api.book_names import account_of
@@ -47,3 +48,7 @@ async def require_secret_due(client: Questions, names: Names, fields: Mapping[st
             why = f"{due} reveals next" if due else f"the offering is {line.status}"
             hint = "'p2pledger party tasks' shows when it is due"
             raise InvalidInput("the secret is not due, and was not sent", why=why, hint=hint, code="wrong_time")
+        secret = fields.get("secret") and field_value(Reference("secret"), fields["secret"], Names())
+        if secret and sha256(secret).digest() != line.secret_hash:
+            why = f"the offering expects the secret whose hash is {line.secret_hash.hex()}"
+            raise InvalidInput("this is another secret, and it was not sent", why=why, code="wrong_secret")

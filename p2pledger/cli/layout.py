@@ -421,6 +421,7 @@ _CAPTABLE: Final = _group(
     "captable",
     "Show, import and export a cap table; grant options.",
     Entry("show", "Show who owns a company, today or at a date.", "holdings.cap_table:show"),
+    Entry("isin", "Make up an ISIN for a private company's shares.", "holdings.cap_table:isin"),
     Entry("chain", "Show a certificate's predecessors and successors.", "holdings.cap_table:chain"),
     Entry("grants", "List the open option grants.", "holdings.cap_table:grants"),
     Entry("vesting", "Show the instalments of a grant.", "holdings.cap_table:vesting"),

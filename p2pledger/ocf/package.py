@@ -259,7 +259,7 @@ class Package:
 def read_package(path: Path) -> Package:
     """Read a folder, a manifest or a zip. Raises InvalidInput."""
     try:
-        if not path.is_dir() and zipfile.is_zipfile(path):
+        if not path.is_dir() and (path.suffix.lower() == ".zip" or zipfile.is_zipfile(path)):
             with zipfile.ZipFile(path) as archive:
 
                 def from_zip(name: str, limit: int) -> bytes:

@@ -58,13 +58,15 @@ def test_an_issuer_raises_money_from_investors_with_their_own_keys(p2pledger: Co
         run("broker-3", f"company offering withdraw broker-3 {campaign}")
         run("broker-1", f"company offering bid broker-1 {auction} 80 3.665%")
         with sync.connect(folder, member="broker-1") as own:
-            own.market.subscribe(investor="broker-1", offering=auction, quantity=Decimal("20.0")).check()
+            own.market.subscribe(investor="broker-1", offering=auction, quantity=Decimal("20.0"), price=None).check()
             assert sorted(each.quantity for each in own.subscriptions(who="broker-1")) == [Decimal("2.5"), 60, 100]
         cluster.advance(timedelta(days=2))
 
         assert "99.667623" in run("broker-1", f"company offering show {auction}")
         early = run("CSDC", f"company offering reveal CSDC {lottery} {tmp_path / 'two'}", 2)
         assert "was not sent" in early
+        assert "another secret" in run("broker-8", f"company offering reveal broker-8 {lottery} {tmp_path / 'two'}", 2)
+        (tmp_path / "one").write_text((tmp_path / "one").read_text(), "utf-16", newline="\r\n")
         run("broker-8", f"company offering reveal broker-8 {lottery} {tmp_path / 'one'}")
         run("CSDC", f"company offering reveal CSDC {lottery} {tmp_path / 'two'}")
 

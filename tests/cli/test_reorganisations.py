@@ -38,7 +38,7 @@ def test_a_merger_is_announced_by_a_draft_and_holders_elect_with_their_own_keys(
         today, file = datetime.now(UTC).date(), tmp_path / "merger.draft"
         announce = (
             f"asset action reorganise --by broker-7 --kind merger --asset {OLD} --record-day {today + timedelta(2)} "
-            f"--outturns {NEW},3,7,14,1;{CASH},6.25,1,0,2 --money {CASH}"
+            f"--outturns {NEW},3,7,14,1;{CASH},6.25,1,,2 --money {CASH}"
         )
         assert "--draft" in run("broker-7", announce, 2)
         run("broker-7", f"{announce} --draft {file}")

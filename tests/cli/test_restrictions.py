@@ -76,3 +76,4 @@ def test_a_sale_and_a_takeover_with_each_partys_own_key(p2pledger, tmp_path):
             assert own.sale(drag).status == "agreed"
         cluster.fast_forward(timedelta(days=2))
         assert re.search(r"broker-5 .*1,000.0", run("broker-8", f"asset holders {SHARE}"))
+        assert re.search(r"takeover +done: 12.5 ", run("broker-3", f"company sale show {drag[:8]}"))

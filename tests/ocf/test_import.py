@@ -218,11 +218,13 @@ def test_a_missing_or_damaged_package_gives_a_clear_error(tmp_path):
     zipfile.ZipFile(tmp_path / "empty.zip", "w").close()
     data = (damaged := lantern(tmp_path / "damaged.zip")).read_bytes()
     damaged.write_bytes(data[:60] + bytes(40) + data[100:])
+    (tmp_path / "cut.zip").write_bytes(data[:200])
     for name, message in (
         ("", "no Manifest"),
         ("empty.zip", "no Manifest"),
         ("none", "cannot be read"),
         (damaged, "zip"),
+        ("cut.zip", "the zip cannot be read"),
     ):
         with pytest.raises(InvalidInput, match=message):
             read_package(tmp_path / name)

@@ -94,8 +94,8 @@ def show(
 ) -> None:
     """Show who owns a company, outstanding and fully diluted.
 
-    Fully diluted counts options and unused pools, and preferred shares as converted. A date is a UTC day, and may lie
-    in the imported history.
+    Fully diluted counts options and unused pools, and preferred shares as converted. Neither total includes treasury
+    shares, which the company holds itself. A date is a UTC day, and may lie in the imported history.
 
     \b
     Examples: p2pledger captable show "Acme Holdings Limited"
@@ -119,9 +119,15 @@ def show(
             (">shares", lambda line: _number(line[2].quantity)),
         )
     else:
-        rows = [(name, each.asset, each.shares, each.options, each.fully_diluted) for name, each in stakes]
+        rows = [
+            (name, each.asset, each.shares if each.account != found.company else "0", each.options, each.fully_diluted)
+            for name, each in stakes
+            if each.account != found.company or Decimal(each.options)
+        ]
         rows += [
-            (f"available in {each.name}", each.asset, "0", each.available, each.fully_diluted) for each in found.pools
+            (f"available in {each.name}", each.asset, "0", each.available, each.fully_diluted)
+            for each in found.pools
+            if Decimal(each.available)
         ]
         print_list(
             rows,
@@ -145,7 +151,10 @@ def show(
 def _classes(found: CapTable) -> str:
     from p2pledger.primitives.names import asset_text
 
-    names, numbers = {each.asset: each.name for each in found.classes}, ("authorised", "outstanding", "options")
+    names, numbers = (
+        {each.asset: each.name for each in found.classes},
+        ("authorised", "outstanding", "treasury", "options"),
+    )
     rows = [
         (
             each.name,
@@ -302,6 +311,25 @@ def history(
         ),
         ("note", lambda line: line.note),
     )
+
+
+@command
+def isin(
+    company: Annotated[str, typer.Argument(metavar="COMPANY", help="The company's name.")],
+    share_class: Annotated[str, typer.Argument(metavar="CLASS", help="The name of the class, or of other securities.")],
+    as_json: JsonOption = False,
+) -> None:
+    """Print a made-up ISIN for securities that have none. It begins with ZZ, and the same names give the same one.
+
+    \b
+    Example: p2pledger captable isin Acme Common
+    """
+    from p2pledger.ocf.importer import made_up_isin
+
+    if as_json:
+        emit("p2pledger.isin/1", {"isin": made_up_isin(company, share_class)})
+    else:
+        print(made_up_isin(company, share_class))
 
 
 def _pairs(option: str, given: list[str] | None) -> dict[str, str]:

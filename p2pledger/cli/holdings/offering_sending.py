@@ -15,6 +15,7 @@ from p2pledger.cli.options import JsonOption
 from p2pledger.cli.output import command, emit, say
 from p2pledger.cli.trading.book_sending import sends
 from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.text.saved_text import text_of
 from p2pledger.storage.files import read_bounded, write_durably
 
 _HEX_32: Final = re.compile(r"[0-9a-fA-F]{64}")
@@ -89,7 +90,7 @@ def secret(file: _SecretFile, as_json: JsonOption = False) -> None:
 @sends("reveal_secret")
 def reveal(who: _Who, offering: OfferingArgument, file: _SecretFile) -> dict[str, Any]:
     """Reveal your secret of a lottery. It is sent only when it is due: the issuer's first, then the witness's."""
-    text = read_bounded(file, 1_024).decode("ascii", "replace").strip()
+    text = text_of(read_bounded(file, 1_024), str(file)).strip()
     if not _HEX_32.fullmatch(text):
         hint = "Name the file that 'p2pledger company offering secret' wrote"
         raise InvalidInput(f"{file} holds no secret", hint=hint, code="bad_field")

@@ -196,6 +196,9 @@ def subscriptions(
         emit_statement("subscriptions", answer)
         return
 
+    def refunded(line: SubscriptionLine) -> str:
+        return "" if line.result == "pending" else f"{Decimal(line.funds) - Decimal(line.paid):,f}"
+
     def bids(line: SubscriptionLine) -> str:
         return "; ".join(f"{_number(each.quantity)} at {each.bid}" for each in line.bids if each.bid)
 
@@ -209,6 +212,7 @@ def subscriptions(
         (">set aside", lambda line: _number(line.funds)),
         (">allotted", lambda line: _number(line.allotted)),
         (">paid", lambda line: _number(line.paid)),
+        (">refunded", refunded),
         (">repaid", lambda line: _number(line.repaid)),
         ("vote", lambda line: line.verdict),
         ("result", lambda line: line.result + f": {line.reason}" * bool(line.reason)),

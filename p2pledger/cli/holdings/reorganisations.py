@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from decimal import Decimal
 from typing import TYPE_CHECKING, Annotated
 
 import typer
@@ -23,7 +24,7 @@ if TYPE_CHECKING:
 def _amounts(amounts: Iterable[AssetAmount]) -> str:
     from p2pledger.primitives.names import asset_text
 
-    return ", ".join(f"{each.amount} {asset_text(each.asset)}" for each in amounts) or "nothing"
+    return ", ".join(f"{Decimal(each.amount):,f} {asset_text(each.asset)}" for each in amounts) or "nothing"
 
 
 @list_command
@@ -58,8 +59,11 @@ def show(
         (">elected", lambda line: line.elected),
     )
     say(f"{found.kind.replace('_', ' ')} of {asset_text(found.asset)}, {found.status}: {found.next}")
-    if found.needs:
-        say(f"{who_text(names, found.by)} provides {_amounts(found.needs)}")
+    by, needs = who_text(names, found.by), _amounts(found.needs)
+    if found.status == "announced" and found.needs:
+        say(f"{by} must provide about {needs}. Trades and elections change this; it lapses if anything is missing")
+    elif found.needs and found.status != "withdrawn":
+        say(f"{by} {'had to provide' if found.status == 'lapsed' else 'provides'} {needs}")
 
 
 @list_command
@@ -98,7 +102,7 @@ def outturns(
         ("what", lambda line: line.kind),
         (">units", lambda line: line.units),
         ("asset", lambda line: asset_text(line.asset)),
-        ("option", lambda line: str(line.option or "not elected")),
+        ("option", lambda line: str(line.option or "default")),
         ("become", lambda line: _amounts(line.receives)),
         ("at", lambda line: time_text(line.effective_ms)),
         ("id", lambda line: line.action.hex()),

@@ -121,15 +121,18 @@ def _amount(amount: int, decimals: int, asset: bytes) -> str:
 
 
 def _facts(line: RepoLine, names: Names) -> dict[str, str]:
+    from p2pledger.primitives.responses.repos import MORE_COLLATERAL
     from p2pledger.primitives.text.dates import day_text
 
+    # The released response has one asset. Those that a reorganisation has added end its sentence.
+    sentence, _, outturns = line.next.partition(MORE_COLLATERAL)
     return {
         "id": line.repo.hex(),
         "kind": line.kind,
         "status": line.status,
         "seller": who_text(names, line.seller),
         "buyer": who_text(names, line.buyer),
-        "collateral": _amount(line.units, line.decimals, line.asset),
+        "collateral": ", ".join(filter(None, (_amount(line.units, line.decimals, line.asset), outturns))),
         "cash": _amount(line.cash, line.money_decimals, line.money),
         "rate": line.rate,
         "start": day_text(line.start_day),
@@ -138,7 +141,7 @@ def _facts(line: RepoLine, names: Names) -> dict[str, str]:
         "income to": line.income_to,
         "package": "" if line.package == line.repo else line.package.hex(),
         "replaced by": ", ".join(each.hex() for each in line.successors),
-        "next": line.next,
+        "next": sentence,
     }
 
 

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Annotated
+from contextlib import suppress
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
@@ -11,6 +12,11 @@ from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption
 from p2pledger.cli.output import command, counted, list_command, print_list, say, short_id
 from p2pledger.cli.shared.names import account_named_by
 from p2pledger.cli.shared.views import AtOption, LookOption, WhoArgument, emit_statement, read_view, time_text
+
+if TYPE_CHECKING:
+    from p2pledger.api.queries import Questions, Viewed
+    from p2pledger.primitives.notation.operations import Names
+    from p2pledger.primitives.responses.restrictions import SaleLine
 
 _NEXT_STEPS: Mapping[str, str] = {
     "offered": "the buyer may 'accept'; either side may 'cancel'",
@@ -111,9 +117,18 @@ def show(
     at: AtOption = "",
 ) -> None:
     """Show a sale or a drag-along: its terms, its status and its deadline."""
+    from p2pledger.api.connection import RequestFailed
     from p2pledger.api.restrictions import sale_named, sale_of
 
-    answer, names = read_view(directory, node, lambda client, _: sale_named(client, sale), reader, at=at)
+    async def ask(client: Questions, _: Names) -> tuple[Viewed[SaleLine], str]:
+        found = await sale_named(client, sale)
+        if found.statement.action:
+            with suppress(RequestFailed):  # The action may have retired before the sale.
+                merger = (await client.reorganisation(found.statement.action)).statement
+                return found, f"{merger.status}: {merger.next}"
+        return found, ""
+
+    (answer, takeover), names = read_view(directory, node, ask, reader, at=at)
     if as_json:
         emit_statement("sale", answer)
         return
@@ -132,6 +147,7 @@ def show(
             "consent": line.needed and f"{line.consenting:,f} shares of {line.needed:,f} needed",
             "sold": line.sold and f"{line.sold:,f}",
             "corporate action": line.action,
+            "takeover": takeover,
         }
     )
     if line.status in _NEXT_STEPS:

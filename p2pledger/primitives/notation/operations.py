@@ -261,7 +261,7 @@ def _items(field: ListOf, plain: Plain) -> Sequence[Plain]:
 
 
 def _table(field: Record | Row, plain: Plain) -> Mapping[str, Plain]:
-    """The parts of a record by name. One with ``min_parts`` may omit the parts after these."""
+    """The parts of a record by name. One with ``min_parts`` may omit the parts after these, or leave them empty."""
     name, form = field.name, field.form
     least = getattr(field.kind, "min_parts", len(form)) if isinstance(field, Record) else len(form)
     if isinstance(plain, str):
@@ -279,7 +279,8 @@ def _table(field: Record | Row, plain: Plain) -> Mapping[str, Plain]:
         why = "commas separate its fields, so write amounts without commas" if listed and len(plain) > len(form) else ""
         hint = f"It has {', '.join(part.name for part in form)}"
         raise InvalidInput(f"{shown[:80]!r} is not a valid {name}", why=why, hint=hint, code="bad_field")
-    return {part.name: value for part, value in zip(form, plain, strict=False)}
+    parts = enumerate(zip(form, plain, strict=False))
+    return {part.name: value for at, (part, value) in parts if at < least or value != ""}
 
 
 def _times(field: Record | Row, plain: Plain) -> Plain:

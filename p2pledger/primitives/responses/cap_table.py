@@ -11,6 +11,7 @@ class ShareClassLine:
 
     ``fully_diluted`` counts its shares, its options and the ``available`` part of its pools, after all conversions.
     ``unissued``: the part of ``outstanding`` that an unfinished import has certified, but not issued yet.
+    ``treasury`` shares are in the company's own account. They are neither outstanding nor part of ``fully_diluted``.
     """
 
     asset: bytes
@@ -25,6 +26,7 @@ class ShareClassLine:
     available: str
     fully_diluted: str
     unissued: str
+    treasury: str
 
 
 @dataclass(frozen=True, slots=True)

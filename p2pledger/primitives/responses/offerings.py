@@ -16,6 +16,7 @@ class OfferingLine:
     ``status`` is open; screening, clearing, drawing, ranking, delivering or refunding after the close; funded or
     closing for a campaign; and at last allotted, completed, stopped, failed or cancelled. ``reason`` explains the last
     three. ``next_ms`` is the time of its next step, and ``secret_due_from`` the account for which a lottery waits.
+    ``secret_hash`` is the hash of the secret that is due.
     ``percent_filled`` is the part that the marginal bids get. Quantities and prices are not restated after a split.
     """
 
@@ -47,6 +48,7 @@ class OfferingLine:
     reason: str
     next_ms: int
     secret_due_from: bytes
+    secret_hash: bytes
     ended_ms: int
     subscribers: int
     demand: str

@@ -27,8 +27,8 @@ class OptionLine:
 class ReorganisationStatus:
     """A reorganisation. ``status`` is announced, converting, done, withdrawn or lapsed; ``next`` explains it.
 
-    ``effective_ms`` is also the deadline for elections. ``needs`` is what ``by`` must provide: an estimate without cash
-    for fractions until the positions have been counted. ``positions`` have been converted so far.
+    ``effective_ms`` is also the deadline for elections. ``needs`` is what ``by`` must provide: until the positions
+    have been counted, an estimate with the fractions of the first 1,000. ``positions`` have been converted so far.
     """
 
     action: bytes

@@ -9,6 +9,9 @@ from p2pledger.primitives.deferred import dataclass
 
 __all__ = ["AgreementLine", "DebtLine", "MarginLine", "RepoLine", "Repos"]
 
+MORE_COLLATERAL = "; the collateral includes "
+"""In ``RepoLine.next``, the further assets of a reorganised repo follow these words."""
+
 
 @dataclass(frozen=True, slots=True)
 class RepoLine:

@@ -14,7 +14,7 @@ from p2pledger.ledger.market.holdings.due import Postponed
 from p2pledger.ledger.market.overview import views
 from p2pledger.ledger.report import told
 from p2pledger.ledger.tables import Holding, Table
-from p2pledger.primitives.chain.transactions import Define, Issue, Transfer
+from p2pledger.primitives.chain.transactions import Define, Issue, Lock, Transfer
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, FundAction, WithdrawAction
 from p2pledger.primitives.market.orders import Order, Power
 from p2pledger.primitives.market.reorganisations import Elect
@@ -358,3 +358,16 @@ def test_a_finished_reorganisation_retires():
     world.pass_days(4)
     assert [key[0] for key, _ in world.version.scan(Table.CORPORATE_ACTIONS)] == [18, 23, 28], "only its ratio stays"
     world.refuse("retired", WithdrawAction(terms.id), "issuer", "csdc")
+
+
+def test_forecasts_round_each_position_as_the_conversion_does(world):
+    world.do(Transfer(ALICE, account("bob"), SHARE, 6), "alice")
+    world.do(Lock(ALICE, SHARE, 4, ISSUER), "alice")
+    terms = announce(world, MANDATORY["reverse_split"])
+    needs = ask(world, ReorganisationStatus, "reorganisation", terms.id).needs
+    [line] = ask(world, Outturns, "outturns", ALICE, b"").lines
+    # Positions of 990, 4, 6 and 1,000 leave 3, 4, 6 and 6 sevenths at 6.24. The 2,000 together would leave 5.
+    assert [each.amount for each in needs] == ["16.91"]
+    assert [each.amount for each in line.receives] == ["141", "6.23"]
+    carry_out(world, terms)
+    assert ask(world, ReorganisationStatus, "reorganisation", terms.id).needs == needs

@@ -60,7 +60,7 @@ async function capTable(company, day) {
 
 function stakeTable(company, { rows, more, answer }) {
   if (!rows.length && !more) return empty(t("cap.no_holders"));
-  const share = (field, of) => (line) => `${(100 * line[field] / (Number(answer[of]) || 1)).toFixed(2)} %`;
+  const share = (field, of) => (line) => line.account === answer.company ? t("cap.treasury") : `${(100 * line[field] / (Number(answer[of]) || 1)).toFixed(2)} %`;
   const names = Object.fromEntries(answer.classes.map((line) => [line.asset, line.name]));
   return table({
     caption: t("cap.holders"),

@@ -17,6 +17,7 @@ from tests.ledger.market.cap_table.company import (
     CAROL,
     COMMON,
     GRANT,
+    ISSUER,
     PREFERRED,
     certificate,
     company,
@@ -120,3 +121,12 @@ def test_a_closed_network_shows_holders_only_their_own_stake():
     for ask in (journal, vesting, lambda world, reader: certificate(world, own.label, reader)):
         with pytest.raises(NoView, match="may not read"):
             ask(world, reader="alice")
+
+
+def test_the_companys_own_shares_are_not_outstanding():
+    world = company()
+    world.do(Transfer(ALICE, ISSUER, SHARE, 300), "alice")
+    found = table(world)
+    assert (found.outstanding, found.fully_diluted) == ("1700", "1700")
+    assert (found.classes[0].outstanding, found.classes[0].treasury) == ("1700", "300")
+    assert [(each.shares, each.fully_diluted) for each in found.stakes if each.account == ISSUER] == [("300", "0")]

@@ -107,7 +107,14 @@ def cap_table(read: Reading, fields: Fields) -> lines.CapTable:
     def available(asset: bytes) -> int:
         return sum(pool.available for pool in pools if pool.terms.asset == asset)
 
-    totals = {asset: diluted(asset, each.shares + each.options + available(asset)) for asset, each in classes.items()}
+    def treasury(asset: bytes) -> int:
+        own = books.row(HolderRow, HolderRow.key(asset, company))
+        return 0 if own is None else own.shares
+
+    outstanding = {asset: each.shares - treasury(asset) for asset, each in classes.items()}
+    totals = {
+        asset: diluted(asset, outstanding[asset] + each.options + available(asset)) for asset, each in classes.items()
+    }
     stakes, weight, pager, cursor = [], 0, Pager(read, 18, _MAX_SCANNED), b""
     for key, holder in pager.rows(_by_class(books, HolderRow, row.classes, after)):
         asset, account = key[:16], key[16:]
@@ -116,7 +123,7 @@ def cap_table(read: Reading, fields: Fields) -> lines.CapTable:
             shares, options, unissued = (
                 _text(read, asset, n) for n in (holder.shares, holder.options, holder.unissued)
             )
-            whole = exact_text(diluted(asset, holder.shares + holder.options))
+            whole = exact_text(diluted(asset, holder.shares * (account != company) + holder.options))
             stakes.append(
                 lines.StakeLine(account, read.owner_name(account), asset, shares, options, whole, unissued, held)
             )
@@ -133,10 +140,12 @@ def cap_table(read: Reading, fields: Fields) -> lines.CapTable:
         row.imported,
         row.digest,
         exact_text(
-            sum((Fraction(each.shares, 10 ** read.decimals(asset)) for asset, each in classes.items()), Fraction())
+            sum((Fraction(units, 10 ** read.decimals(asset)) for asset, units in outstanding.items()), Fraction())
         ),
         exact_text(sum(totals.values(), Fraction())),
-        tuple(_class_line(read, each, available(asset), totals[asset]) for asset, each in classes.items()),
+        tuple(
+            _class_line(read, each, treasury(asset), available(asset), totals[asset]) for asset, each in classes.items()
+        ),
         tuple(
             _pool_line(read, pool, diluted(pool.terms.asset, pool.available))
             for pool in sorted(pools, key=lambda pool: pool.terms.name)
@@ -147,7 +156,7 @@ def cap_table(read: Reading, fields: Fields) -> lines.CapTable:
     )
 
 
-def _class_line(read: Reading, row: ClassRow, available: int, diluted: Fraction) -> lines.ShareClassLine:
+def _class_line(read: Reading, row: ClassRow, treasury: int, available: int, diluted: Fraction) -> lines.ShareClassLine:
     terms, asset = row.terms, row.terms.asset
     return lines.ShareClassLine(
         asset,
@@ -157,11 +166,12 @@ def _class_line(read: Reading, row: ClassRow, available: int, diluted: Fraction)
         _text(read, asset, terms.authorised) if terms.authorised else "",
         terms.converts_to,
         str(Fraction(terms.numerator, terms.denominator)),
-        _text(read, asset, row.shares),
+        _text(read, asset, row.shares - treasury),
         _text(read, asset, row.options),
         _text(read, asset, available),
         exact_text(diluted),
         _text(read, asset, row.unissued),
+        _text(read, asset, treasury),
     )
 
 

@@ -57,6 +57,13 @@ def positions_after(books: Books, asset: bytes, mark: bytes) -> Iterator[Positio
             yield from _beside_free(books, asset, account, _FREE)
 
 
+def positions_of(books: Books, asset: bytes, account: bytes) -> Iterator[Position]:
+    """Yield the positions of one account."""
+    if (free := books.holding(asset, account).free - allocated(books, account, asset)) > 0:
+        yield free_position(account, free)
+    yield from _beside_free(books, asset, account, _FREE)
+
+
 def _beside_free(books: Books, asset: bytes, account: bytes, after: bytes) -> Iterator[Position]:
     tag, last = after[:1], after[1:]
     if tag <= _CUSTOMER:

@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from itertools import islice
+from typing import Final
 
 from p2pledger.ledger.market.conditions.corporate_actions import ActionRow, ActionStatus, require_action
 from p2pledger.ledger.market.conditions.instruments import circulating
 from p2pledger.ledger.market.conditions.reorganisations import Change, Involved
 from p2pledger.ledger.market.feature import CashFlow
+from p2pledger.ledger.market.features.corporate_actions.positions import Position, positions_after, positions_of
 from p2pledger.ledger.market.features.corporate_actions.reorganisation_rows import (
     Election,
     Reorganisation,
@@ -33,6 +36,9 @@ from p2pledger.primitives.responses.views import TaskLine
 from p2pledger.primitives.text.amounts import amount_text
 from p2pledger.primitives.text.dates import time_text
 from p2pledger.primitives.text.prices import price_text
+
+_MAX_POSITIONS: Final = 1_000
+"""The positions that a forecast rounds one by one."""
 
 
 def reorganisation(read: Reading, fields: Fields) -> ReorganisationStatus:
@@ -118,6 +124,22 @@ def _change(read: Reading, terms: AnnounceReorganisation, option: int = 0) -> Ch
     return Change(read.books, terms, circulating(read.books, terms.asset), option)
 
 
+def _by_default(read: Reading, terms: AnnounceReorganisation, units: int, held: Iterable[Position]) -> Counter[bytes]:
+    """Return the outturns of so many units without an election, which lie in the positions ``held``.
+
+    Each position has its own fraction. Those beyond the limit, and those hidden from the reader, count as one.
+    """
+    change, found = _change(read, terms), Counter[bytes]()
+    for each in islice(held, 0 if terms.kind is ReorganisationKind.PARTIAL_CALL else _MAX_POSITIONS):
+        elections = (election_id(terms.id, each.account, option + 1) for option in range(terms.options))
+        is_elected = each.spot.bucket is Bucket.ESCROWED and each.spot.reference in elections
+        if not is_elected and read.scope.may_read(each.account, terms.asset):
+            found.update(change.outturn(each.units))
+            units -= each.units
+    found.update(change.outturn(max(units, 0)))
+    return found
+
+
 def _needs(read: Reading, row: Reorganisation) -> dict[bytes, int]:
     if row.step >= Step.FUND:
         return {each.asset: int.from_bytes(each.amount, "big") for each in row.needs}
@@ -126,7 +148,8 @@ def _needs(read: Reading, row: Reorganisation) -> dict[bytes, int]:
         accepted = units * min(terms.units or tendered, tendered) // (tendered or 1)
         needs.update(_change(read, terms, option).outturn(accepted))
     if terms.is_mandatory:
-        needs.update(_change(read, terms).outturn(circulating(read.books, terms.asset) - tendered))
+        rest = circulating(read.books, terms.asset) - tendered
+        needs.update(_by_default(read, terms, rest, positions_after(read.books, terms.asset, b"")))
     return {asset: amount for asset, amount in sorted(needs.items()) if asset != terms.asset}
 
 
@@ -148,8 +171,10 @@ def _expected(
             found = Counter(_change(read, terms, option).outturn(row.units))
             found.subtract({terms.money: row.paid} if row.paid else {})
             yield option, row.units, found
-    if rest:
-        yield 0, rest, Counter(_change(read, terms).outturn(rest) if terms.is_mandatory else {terms.asset: rest})
+    if rest and terms.is_mandatory:
+        yield 0, rest, _by_default(read, terms, rest, positions_of(read.books, terms.asset, account))
+    elif rest:
+        yield 0, rest, Counter({terms.asset: rest})
 
 
 def outturns(read: Reading, fields: Fields) -> Outturns:

@@ -121,6 +121,7 @@ def line_of(read: Reading, identifier: bytes, row: OfferingRow) -> OfferingLine:
         reason=row.reason,
         next_ms=row.due_ms,
         secret_due_from=row.secret_due_from,
+        secret_hash=row.secret_due_from and (terms.witness_hash if row.secrets else terms.issuer_hash),
         ended_ms=row.ended_ms,
         subscribers=row.subscribers,
         demand=_plain(row.demand, decimals),

@@ -30,7 +30,7 @@ from p2pledger.primitives.market.repos import (
     AgreeRepoTerms,
 )
 from p2pledger.primitives.names import asset_text
-from p2pledger.primitives.responses.repos import AgreementLine, DebtLine, MarginLine, RepoLine, Repos
+from p2pledger.primitives.responses.repos import MORE_COLLATERAL, AgreementLine, DebtLine, MarginLine, RepoLine, Repos
 from p2pledger.primitives.responses.views import TaskLine
 from p2pledger.primitives.text.amounts import amount_text
 from p2pledger.primitives.text.dates import day_text, time_text
@@ -90,7 +90,7 @@ def repo_line(read: Reading, row: RepoRow) -> RepoLine:
         text = f"{text or 'it has ended'}; the repurchase price is {_amount(read, row.money, price)}"
     if row.outturns:
         outturns = ", ".join(_amount(read, each.asset, each.units) for each in row.outturns)
-        text = f"{text or 'it has ended'}; the collateral includes {outturns}"
+        text = f"{text or 'it has ended'}{MORE_COLLATERAL}{outturns}"
     return RepoLine(
         row.id,
         row.package,
