@@ -124,6 +124,8 @@ class Ledger(_Awaited[api.Ledger]):
     cap_table = _awaits(api.Ledger.cap_table)
     certificate_chain = _awaits(api.Ledger.certificate_chain)
     vesting = _awaits(api.Ledger.vesting)
+    reorganisation = _awaits(api.Ledger.reorganisation)
+    outturns = _awaits(api.Ledger.outturns)
     negotiations = _awaits(api.Ledger.negotiations)
     offerings = _awaits(api.Ledger.offerings)
     offering = _awaits(api.Ledger.offering)

@@ -147,6 +147,8 @@ class Ledger(Blocking[api.Ledger]):
     cap_table = _waits(api.Ledger.cap_table)
     certificate_chain = _waits(api.Ledger.certificate_chain)
     vesting = _waits(api.Ledger.vesting)
+    reorganisation = _waits(api.Ledger.reorganisation)
+    outturns = _waits(api.Ledger.outturns)
     negotiations = _waits(api.Ledger.negotiations)
     offerings = _waits(api.Ledger.offerings)
     offering = _waits(api.Ledger.offering)

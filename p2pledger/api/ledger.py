@@ -27,8 +27,9 @@ from typing import Any, Final, TypeVar
 
 import trio
 
+from p2pledger.api import companies, trading
 from p2pledger.api import offerings as offered
-from p2pledger.api import trading
+from p2pledger.api import reorganisations as reorganised
 from p2pledger.api.arguments import checked
 from p2pledger.api.ballots import Ballot, Vote, ballot_of, ballots_of, vote_named, vote_of, votes_of
 from p2pledger.api.board import Posting, board_of, negotiations_of, postings_of
@@ -56,7 +57,6 @@ from p2pledger.primitives.names import asset_id, asset_text
 from p2pledger.primitives.notation.operations import operation_of
 from p2pledger.primitives.notation.values import Names, field_value
 from p2pledger.primitives.policies import Policy
-from p2pledger.primitives.responses.cap_table import CapTable, CertificateLine, Vesting
 from p2pledger.primitives.responses.keys import Recovery
 from p2pledger.primitives.responses.trading import MAX_LEVELS
 from p2pledger.primitives.schema.fields import Account
@@ -274,22 +274,38 @@ class Ledger:
         return await self._answered(ask)
 
     @checked
-    async def cap_table(self, company: str) -> CapTable:
+    async def cap_table(self, company: str) -> companies.Ownership:
         """Return a company's classes, pools and holders with their certificates. ``p2pledger.ocf`` has past dates."""
-        account = await self._account(company, await self._names_again(fresh=True))
-        return (await self._answered(lambda: cap_table_of(self.client, account))).statement
+        account = await self._account(company, names := await self._names_again(fresh=True))
+        answer = await self._answered(lambda: cap_table_of(self.client, account))
+        return companies.ownership_of(answer.statement, names)
 
     @checked
-    async def certificate_chain(self, company: str, label: str) -> list[CertificateLine]:
+    async def certificate_chain(self, company: str, label: str) -> list[companies.Certificate]:
         """Return a share certificate with its predecessors and successors, the oldest first."""
-        account = await self._account(company, await self._names_again(fresh=True))
-        return list((await self._answered(lambda: chain_of(self.client, account, label))).statement.lines)
+        account = await self._account(company, names := await self._names_again(fresh=True))
+        answer = await self._answered(lambda: chain_of(self.client, account, label))
+        return [companies.certificate_of(line, names) for line in answer.statement.lines]
 
     @checked
-    async def vesting(self, company: str, grant: str) -> Vesting:
+    async def vesting(self, company: str, grant: str) -> companies.Grant:
         """Return an option grant with its instalments, and what has vested by today."""
-        account = await self._account(company, await self._names_again(fresh=True))
-        return (await self._answered(lambda: vesting_of(self.client, account, grant))).statement
+        account = await self._account(company, names := await self._names_again(fresh=True))
+        answer = await self._answered(lambda: vesting_of(self.client, account, grant))
+        return companies.grant_of(answer.statement, names)
+
+    @checked
+    async def reorganisation(self, action: str) -> reorganised.Reorganisation:
+        """Return a split, merger, tender or the like. ``market.announce_reorganisation`` announces one."""
+        answer = await self._answered(lambda: reorganised.reorganisation_named(self.client, action))
+        return reorganised.reorganisation_of(answer.statement, await self._names_again(fresh=True))
+
+    @checked
+    async def outturns(self, who: str) -> list[reorganised.ExpectedOutturn]:
+        """Return a party's elections, and what announced reorganisations would bring it."""
+        party = await self._account(who, names := await self._names_again(fresh=True))
+        answer = await self._answered(lambda: reorganised.outturns_of(self.client, party))
+        return [reorganised.outturn_of(line, names) for line in answer.statement.lines]
 
     @checked
     async def negotiations(self, who: str) -> list[Posting]:

@@ -62,7 +62,9 @@ def test_a_company_from_import_to_export(p2pledger, tmp_path):
         terms = f"--asset {common} --grant E-9 --holder broker-1 --quantity 48 --price 2 --money {CASH} --pool Plan"
         run("grant", *terms.split(), "--months", "48", "--cliff-months", "12")
         assert rows("vesting", COMPANY, "E-9")[0][1:] == ["12", "12"]
-        assert ledger.vesting(COMPANY, "E-1").grant.exercised == "330"
+        grant = ledger.vesting(COMPANY, "E-1")
+        assert (grant.holder, grant.asset, grant.exercised) == ("Employee Two", common, 330)
+        assert sum(each.shares for each in ledger.cap_table(COMPANY).stakes) == ledger.cap_table(COMPANY).outstanding
         chain, history, table = (
             rows(*words) for words in (("chain", COMPANY, "C-4"), ("history", COMPANY), ("show", COMPANY))
         )

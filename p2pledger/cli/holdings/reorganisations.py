@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
 from decimal import Decimal
 from typing import TYPE_CHECKING, Annotated
 
@@ -16,9 +15,7 @@ from p2pledger.cli.shared.views import AtOption, LookOption, WhoArgument, emit_s
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from p2pledger.api.queries import Questions, Viewed
-    from p2pledger.primitives.notation.operations import Names
-    from p2pledger.primitives.responses.reorganisations import AssetAmount, Outturns, ReorganisationStatus
+    from p2pledger.primitives.responses.reorganisations import AssetAmount
 
 
 def _amounts(amounts: Iterable[AssetAmount]) -> str:
@@ -40,13 +37,10 @@ def show(
     \b
     Example: p2pledger asset action show 5c1f9e02
     """
-    from p2pledger.api.references import identifier_named
+    from p2pledger.api.reorganisations import reorganisation_named
     from p2pledger.primitives.names import asset_text
 
-    async def ask(client: Questions, names: Names) -> Viewed[ReorganisationStatus]:
-        return await client.reorganisation(await identifier_named(client, "action", action))
-
-    answer, names = read_view(directory, node, ask, at=at)
+    answer, names = read_view(directory, node, lambda client, _: reorganisation_named(client, action), at=at)
     if as_json:
         emit_statement("reorganisation", answer)
         return
@@ -80,18 +74,12 @@ def outturns(
     \b
     Example: p2pledger asset action outturns broker-2
     """
+    from p2pledger.api.reorganisations import outturns_of
     from p2pledger.primitives.names import asset_text
 
-    async def ask(client: Questions, names: Names) -> Viewed[Outturns]:
-        party = account_named_by(names, who)
-        page = await client.outturns(party)
-        lines = page.statement.lines
-        while page.statement.next:
-            page = await client.outturns(party, after=page.statement.next)
-            lines += page.statement.lines
-        return replace(page, statement=replace(page.statement, lines=lines))
-
-    answer, names = read_view(directory, node, ask, reader, at=at)
+    answer, names = read_view(
+        directory, node, lambda client, names: outturns_of(client, account_named_by(names, who)), reader, at=at
+    )
     if as_json:
         emit_statement("outturns", answer)
         return

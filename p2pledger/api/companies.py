@@ -1,0 +1,165 @@
+"""Cap tables, certificates and option grants by names, dates and decimal amounts."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from datetime import date, timedelta
+from decimal import Decimal
+from typing import TYPE_CHECKING
+
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.names import asset_text
+
+if TYPE_CHECKING:
+    from p2pledger.primitives.notation.values import Names
+    from p2pledger.primitives.responses.cap_table import CapTable, CertificateLine, Vesting
+
+
+@dataclass(frozen=True, slots=True)
+class ShareClass:
+    """A share class. ``authorised`` is None if unlimited. ``pools`` has the available shares of each option pool."""
+
+    name: str
+    asset: str
+    authorised: Decimal | None
+    outstanding: Decimal
+    treasury: Decimal
+    options: Decimal
+    fully_diluted: Decimal
+    pools: Mapping[str, Decimal]
+
+
+@dataclass(frozen=True, slots=True)
+class Stake:
+    """One account's shares and options of one class. ``certificates`` has the shares of each label."""
+
+    holder: str
+    asset: str
+    shares: Decimal
+    options: Decimal
+    fully_diluted: Decimal
+    certificates: Mapping[str, Decimal]
+
+
+@dataclass(frozen=True, slots=True)
+class Ownership:
+    """A cap table. Its totals omit treasury shares. ``is_complete`` is false while it is imported or certified."""
+
+    company: str
+    is_complete: bool
+    outstanding: Decimal
+    fully_diluted: Decimal
+    classes: tuple[ShareClass, ...]
+    stakes: tuple[Stake, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class Certificate:
+    """A share certificate. ``issued_by`` and ``ended_by`` are occasions such as transfer."""
+
+    label: str
+    holder: str
+    asset: str
+    shares: Decimal
+    issued: date
+    issued_by: str
+    predecessors: tuple[str, ...]
+    ended: date | None
+    ended_by: str
+    successors: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class Grant:
+    """An option grant today, after all splits. ``vested`` includes ``exercised``.
+
+    ``instalments`` are the past and future ones. ``awaits`` names the start or events that are not recorded yet.
+    """
+
+    label: str
+    holder: str
+    asset: str
+    price: Decimal
+    money: str
+    quantity: Decimal
+    vested: Decimal
+    exercised: Decimal
+    cancelled: Decimal
+    exercisable: Decimal
+    expires: date | None
+    instalments: tuple[tuple[date, Decimal], ...]
+    awaits: tuple[str, ...]
+
+
+def _date(day: int) -> date:
+    return date(1970, 1, 1) + timedelta(day)
+
+
+def _name(names: Names, account: bytes) -> str:
+    return names.name_of(account) or account.hex()
+
+
+def ownership_of(table: CapTable, names: Names) -> Ownership:
+    """Return a cap table by names and decimal amounts."""
+    classes = tuple(
+        ShareClass(
+            each.name,
+            asset_text(each.asset),
+            Decimal(each.authorised) if each.authorised else None,
+            Decimal(each.outstanding),
+            Decimal(each.treasury),
+            Decimal(each.options),
+            Decimal(each.fully_diluted),
+            {pool.name: Decimal(pool.available) for pool in table.pools if pool.asset == each.asset},
+        )
+        for each in table.classes
+    )
+    stakes = tuple(
+        Stake(
+            _name(names, each.account),
+            asset_text(each.asset),
+            Decimal(each.shares),
+            Decimal(each.options),
+            Decimal(each.fully_diluted),
+            {held.label: Decimal(held.quantity) for held in each.certificates},
+        )
+        for each in table.stakes
+    )
+    totals = Decimal(table.outstanding), Decimal(table.fully_diluted)
+    return Ownership(table.name, table.is_complete, *totals, classes, stakes)
+
+
+def certificate_of(line: CertificateLine, names: Names) -> Certificate:
+    """Return a certificate by names, dates and decimal amounts."""
+    return Certificate(
+        line.label,
+        _name(names, line.holder),
+        asset_text(line.asset),
+        Decimal(line.quantity),
+        _date(line.day),
+        line.issued_by,
+        line.predecessors,
+        _date(line.ended_day) if line.ended_by else None,
+        line.ended_by,
+        line.successors,
+    )
+
+
+def grant_of(found: Vesting, names: Names) -> Grant:
+    """Return a grant by names, dates and decimal amounts."""
+    line = found.grant
+    return Grant(
+        line.label,
+        _name(names, line.holder),
+        asset_text(line.asset),
+        Decimal(line.price),
+        asset_text(line.money) if line.money else "",
+        Decimal(line.quantity),
+        Decimal(line.vested),
+        Decimal(line.exercised),
+        Decimal(line.cancelled),
+        Decimal(line.exercisable),
+        _date(line.expiry_day) if line.expiry_day else None,
+        tuple((_date(each.day), Decimal(each.quantity)) for each in found.instalments),
+        found.awaits,
+    )
