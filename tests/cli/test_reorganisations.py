@@ -58,7 +58,7 @@ def test_a_merger_is_announced_by_a_draft_and_holders_elect_with_their_own_keys(
         assert f"250.00 {CASH}" in run("broker-1", "asset action outturns broker-1")
         shown = json.loads(run("broker-2", f"asset action show {action} --json"))
         assert [each["elected"] for each in shown["options"]] == ["0", "40"]
-        with sync.connect(folder, member="broker-1") as own:
+        with sync.connect(folder, member="broker-2") as own:
             assert [each.receives for each in own.outturns("broker-1")] == [{NEW: 25, CASH: 10}, {CASH: 250}]
             assert own.reorganisation(action).needs == {NEW: 46, CASH: 266}
 
