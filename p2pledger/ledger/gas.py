@@ -15,13 +15,17 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from p2pledger import core
+from p2pledger.primitives.chain.work import WORK
+from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.market.programs import MAX_GAS, WAKE_UP_GAS
 
 GAS_PER_MS: Final = 10_000
 """The default budget for each millisecond of a view. The slowest program spends it in a quarter of that time
 (``p2pledger bench programs``)."""
 MIN_BLOCK_GAS: Final = MAX_GAS + WAKE_UP_GAS
-GAS_PER_WORK: Final = 2 * GAS_PER_MS // 1_000
+GAS_PER_WORK: Final = 4 * GAS_PER_MS // 1_000
+_PREPAID_GAS: Final = WORK["call_program"][0] * GAS_PER_WORK
+"""A call's static work covers this much, so that a block that is full of ordinary calls can run them all."""
 MAX_EVENT_BYTES_PER_PARTY: Final = 262_144
 """Once the programs of one party have emitted so much in a block, further calls to them wait for the next block."""
 
@@ -40,13 +44,22 @@ class GasBudget:
     observer: Observer | None = None
     maker: bytes = b""
     spent: int = 0
+    work_limit: int = U64_MAX
     by_maker: Counter[bytes] = field(default_factory=Counter)
     event_bytes: Counter[bytes] = field(default_factory=Counter)
 
-    def has_room(self, gas: int) -> bool:
-        """Return whether the current maker's next transaction may have this gas limit."""
+    def admit(self, gas: int) -> bool:
+        """Return whether the current maker's next transaction may run with this gas limit."""
         is_within_share = 2 * self.makers * self.by_maker[self.maker] < self.limit
-        return self.spent + gas <= self.limit and (is_within_share or self.makers == 1 or 2 * self.spent < self.limit)
+        may_go_on = is_within_share or self.makers == 1 or 2 * self.spent < self.limit
+        if not may_go_on or self.spent + gas > min(self.limit, self.work_limit):
+            return False
+        self.work_limit += _PREPAID_GAS
+        return True
+
+    def fit_into(self, work: int) -> None:
+        """Limit the transactions to the work that their block has left. One of any size always fits."""
+        self.work_limit = self.spent + max(work * GAS_PER_WORK, MAX_GAS)
 
     def wake_ups_left(self) -> int:
         """Return how many more wake-ups are sure to fit. Only scheduled tasks may ask."""

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from enum import IntEnum, IntFlag
 from types import MappingProxyType
-from typing import Any, ClassVar, Final, Self, TypeAlias
+from typing import Annotated, Any, ClassVar, Final, Self, TypeAlias
 
 from p2pledger.primitives.chain.validators import Validator, Validators
 from p2pledger.primitives.codec import U64_MAX, Value, decode_own, encode
@@ -18,7 +18,7 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.policies import Policy
-from p2pledger.primitives.schema.forms import Formed, function_of, growth_of, restorer_of
+from p2pledger.primitives.schema.forms import Formed, function_of, growth_of, restorer_of, since
 
 __all__ = [
     "KEY_WIDTHS",
@@ -521,7 +521,7 @@ class ReplayRow:
     code: int
     operation: int
     rule: str = ""
-    runs: tuple[StoredRun, ...] = ()
+    runs: Annotated[tuple[StoredRun, ...], since(5)] = ()
 
     def encode(self) -> bytes:
         if self.runs:

@@ -222,7 +222,8 @@ def _execute(
         budget = DueBudget(parameters.due_per_block - due.cost) if most_work else None
         surcharges = None
         if block_work and place.has(Gate.SURCHARGES):
-            surcharges = Surcharges(branch, batches, block_limits(parent).work, block_work)
+            surcharges = Surcharges(branch, batches, max_work := block_limits(parent).work, block_work)
+            gas.fit_into(max_work - block_work)
         for columns, work in zip(batches, works, strict=True):
             codes = bytearray(4 * columns.count)
             at, gas.maker = 0, columns.maker
@@ -406,7 +407,7 @@ def _execute_one(
     if gas := gas_limit_of(transaction.operations):
         if gas > MAX_GAS:
             return refused(Reason.PROGRAM_LIMIT, rule=f"a transaction has at most {MAX_GAS} gas")
-        if not place.gas.has_room(gas):
+        if not place.gas.admit(gas):
             return refused(Reason.BLOCK_FULL)
 
     # Rule 6: all or nothing, but for the fee. Whatever comes of it, it is remembered until it expires.

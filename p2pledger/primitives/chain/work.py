@@ -40,13 +40,13 @@ PERMISSION_WORK: Final = 2
 """The surcharge for weighing one of the ledger's permissions against one operation."""
 
 _CLASSES: Final = {
-    (400, 0): "pay stake unstake set_finality attest_latency call_program wake_program",
+    (400, 0): "pay stake unstake set_finality attest_latency",
     (700, 0): "transfer",
     (800, 0): """lock release issue redeem define accredit appeal attest allow_partial authorise_venue end_limit
         issue_claim revoke_claim publish_value reconcile set_hold set_limit set_venue trust_issuer""",
     (1_500, 0): """allocate commit_units cross fulfil_escrow open open_escrow pay_across place_offer register_party
         release_units reserve_units return_escrow set_policy take_offer withdraw_offer cancel_trading_order
-        admit_trader halt_book set_book_phase""",
+        admit_trader halt_book set_book_phase call_program wake_program""",
     (1_500, 3): "instruct add_legs publish_program_file",
     (3_000, 0): "affirm cancel enter_trading_order",
     # These go through rows or events that their bytes do not show, so they are charged far more than was measured.

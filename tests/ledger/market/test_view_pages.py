@@ -52,6 +52,7 @@ from tests.ledger.market.governance import council
 from tests.ledger.market.market_world import BOND, CASH, SHARE, account, opened
 from tests.ledger.market.netting.house import NET, SSE, house, run, trade
 from tests.ledger.market.offerings.raising import with_offerings
+from tests.ledger.market.programs import assembly
 from tests.ledger.market.reorganising import VOLUNTARY, announce
 from tests.ledger.market.test_drafts import posting
 from tests.ledger.market.test_repos import TERMS
@@ -72,6 +73,8 @@ SINGLE = {
     "one record": "contract contract_with_progress forecast instruction instruction_reasons posted_draft proposal "
     "recovery reorganisation repo book book_terms trading_order",
     "one offering or campaign": "campaign offering",
+    "one program, file or run; a trace has pages of its own (programs/test_views.py)": "program program_file "
+    "program_read program_receipt program_simulation program_trace",
     "one vote with its count": "vote",
     "one grant, certificate or sale, or the terms of one share": "grant_vesting share_certificate sale restrictions",
     "entries from a number on (cap_table/test_certificates.py)": "cap_table_journal",
@@ -113,6 +116,15 @@ def add_company(world):
     sales = [OfferSale(account(name), salt(), ALICE, PREFERRED, 1, 10**8, world.now_ms + 86_400_000) for name in OTHERS]
     world.do(sales, *OTHERS)
     return {"company": account("issuer"), "label": "bob", "first": 1, "day": 0, "sale": sales[0].id}
+
+
+def add_programs(world):
+    """Add three programs with three slots each. Return the arguments; those under ``view()`` are its own."""
+    program, *_ = [assembly.deploy(world, "STOP", "1 1 SSTORE 1 2 SSTORE 1 3 SSTORE") for _ in range(3)]
+    operation = encode(assembly.call(program, "any").values())
+    values = {"program": program, "file": "code", "time_ms": 0, "valid_until": 0, "transaction": bytes(32)}
+    trial = {"operation": operation}
+    return {**values, "programs()": {"party": BROKER}, "program_simulation()": trial, "program_trace()": trial}
 
 
 def park(books, number):
@@ -169,6 +181,7 @@ def market():
     world.do([replace(venue.ask("alice", 1, 100), book=terms.id) for _ in OTHERS], "alice")
     offerings = with_offerings(world, *OTHERS)
     company = add_company(world)
+    programs = add_programs(world)
     write(world, lambda books: add_rare_rows(books, world.place, trades[0]))
     write(world, lambda books: add_ballots(books, vote.id))
     values = {
@@ -180,6 +193,7 @@ def market():
         "vote": vote.id,
         **offerings,
         **company,
+        **programs,
         "book": terms.id, "symbol": "", "levels": 1, "accounts": (ALICE,), "order": bytes(32),
         **dict.fromkeys(("contract", "repo", "draft"), bytes(32)), **dict.fromkeys(("skip", "amount", "removed"), 0),
     }  # fmt: skip
@@ -187,7 +201,7 @@ def market():
 
 
 def ask(name, world=None, **given):
-    values = {**market()[1], "after": 0 if name == "proposals" else b"", **given}
+    values = {**market()[1], "after": 0 if name == "proposals" else b"", **market()[1].get(f"{name}()", {}), **given}
     world, arguments = world or market()[0], tuple(values.get(field.name, b"") for field in ARGUMENTS[name])
     data = view(world.version, world.place, key("regulator").public_key, name, arguments)
     return unpack(get_type_hints(VIEWS[name][1])["return"], data)

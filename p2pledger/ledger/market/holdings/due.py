@@ -80,7 +80,7 @@ class DueKind(IntEnum):
     CLOSE_VOTE = 108
     SPREAD_FREEZE = 112
     RESUME_WAKE_UPS = 114
-    WAKE_PROGRAM = 115
+    WAKE_UP = 115
     CLEAR_PROGRAM = 116
 
 

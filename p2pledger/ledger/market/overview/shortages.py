@@ -12,6 +12,7 @@ from p2pledger.ledger.market.reading.shortfalls import short_line
 from p2pledger.ledger.rule import BlockContext, Refused
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.market.programs import MAX_GAS, gas_limit_of
 from p2pledger.primitives.responses.views import Shortages
 
 __all__ = ["short_line", "shortages"]
@@ -30,6 +31,8 @@ def shortages(read: Reading, fields: Fields) -> Shortages:
     most = now.spec.parameters.max_operations
     if len(operations) > most:
         raise NoView("bad_arguments", f"a transaction has at most {most} operations")
+    if gas_limit_of(operations) > MAX_GAS:
+        raise NoView("bad_arguments", f"a transaction has at most {MAX_GAS} gas")
     place = BlockContext(now.height + 1, now.time_ms + 1, now.spec, now.rules_version)
     try:
         # As in a block: who has to sign is asked of all of them before anything is done.

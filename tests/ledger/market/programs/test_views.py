@@ -17,6 +17,7 @@ from p2pledger.primitives.responses.programs import (
     ProgramStorage,
     ProgramTrace,
 )
+from p2pledger.primitives.responses.views import Shortages
 from tests.ledger.market.closing import close
 from tests.ledger.market.market_world import CASH, account
 from tests.ledger.market.programs import assembly as asm
@@ -43,6 +44,12 @@ def test_a_simulation_gives_the_cost_and_the_movements(world):
         assert said.movements == (ProgramMovement(ALICE, program, CASH, 2, 9),) * (not said.code)
     assert simulation(world, call(BOB, "count")).code == Reason.UNKNOWN_PROGRAM
     assert simulation(world, asm.deployment(world, PURSE)).run[0].status == "returned"
+
+
+def test_no_view_runs_more_gas_than_a_transaction_has(world):
+    operations = (encode(call(purse(world), "count").values()),) * 4
+    with pytest.raises(NoView, match="at most 3000000 gas"):
+        ask(world, Shortages, "shortages", operations)
 
 
 def test_a_read_is_static_and_may_look_ahead(world):

@@ -4,7 +4,7 @@ from copy import copy
 
 import pytest
 
-from p2pledger.ledger.gas import MIN_BLOCK_GAS, GasBudget
+from p2pledger.ledger.gas import GAS_PER_WORK, MIN_BLOCK_GAS, GasBudget
 from p2pledger.ledger.market.catalogue import check_invariants
 from p2pledger.ledger.market.sweep import next_work_ms
 from p2pledger.ledger.rule import Refused
@@ -105,6 +105,16 @@ def test_failed_calls_count_and_a_call_that_does_not_fit_is_deferred(world):
     world.refuse("out_of_gas", call(program, "count", gas=1), "alice")
 
 
+def test_gas_counts_towards_the_work_of_a_block(world):
+    program, ordinary = deploy(world, BURN), deploy(world, f"{COUNT} {wake_at(2**35)}")
+    world.set_parameters(block_work=250_000)
+    receipts = world.block(*(world.signed(call(program, "any"), "alice") for _ in range(20)))
+    fitting = 250_000 * GAS_PER_WORK // 1_000_000 - 1
+    assert [each.reason.title for each in receipts] == ["program_fault"] * fitting + ["block_full"] * (20 - fitting)
+    full = [world.signed(call(ordinary, "any"), "alice") for _ in range(250_000 // 1_600)]
+    assert all(each.succeeded for each in world.block(*full))
+
+
 def test_a_run_pays_for_the_large_code_that_it_loads(world):
     world.set_parameters(program_gas=MIN_BLOCK_GAS)
     large = deploy(world, "STOP " * 24_000)
@@ -115,10 +125,10 @@ def test_a_run_pays_for_the_large_code_that_it_loads(world):
 
 def test_one_maker_cannot_take_the_gas_of_another():
     budget = GasBudget(8_000_000, makers=2, maker=b"flood")
-    while budget.has_room(1_000_000):
+    while budget.admit(1_000_000):
         budget.charge(1_000_000)
     budget.maker = b"other"
-    assert (budget.spent, budget.has_room(3_000_000)) == (4_000_000, True)
+    assert (budget.spent, budget.admit(3_000_000)) == (4_000_000, True)
 
 
 def test_the_events_of_one_party_fill_no_block(world):

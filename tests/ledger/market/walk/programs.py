@@ -109,7 +109,7 @@ def plan_in(books, program):
 
 
 def add_ways(ways, before, operations, due):
-    woken = [item.reference for item in due if item.kind is DueKind.WAKE_PROGRAM]
+    woken = [item.reference for item in due if item.kind is DueKind.WAKE_UP]
     for each in operations:
         if isinstance(each, WakeProgram):
             woken.append(each.program)

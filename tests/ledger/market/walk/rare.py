@@ -271,7 +271,7 @@ _DRAWS: dict[str, Draw] = {
     "reason program_limit": lambda room: [replace(program_draws.deployment(room), bytecode=bytes(1))],
     "reason program_fault": lambda room: [replace(program_draws.deployment(room), bytecode=b"\xfe")],
     "reason out_of_gas": lambda room: [replace(program_draws.deployment(room), gas=1)],
-    **dict.fromkeys(("reason program_reverted", "due work wake_program"), _kinds(programs.CallProgram)),
+    **dict.fromkeys(("reason program_reverted", "due work wake_up"), _kinds(programs.CallProgram)),
     "due work clear_program": _kinds(programs.SweepProgram),
     "reason terms_differ": _other_terms,
     "reason retired": _ended_escrow,

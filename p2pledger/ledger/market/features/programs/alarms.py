@@ -19,11 +19,11 @@ def waiting_key(program: bytes, row: WakeUp) -> bytes:
 def set_wake_up(books: Books, program: bytes, row: WakeUp | None) -> None:
     """Replace a program's wake-up, or with None cancel it."""
     if (old := wake_up_of(books, program)) is not None:
-        unschedule(books, old.due_ms, DueKind.WAKE_PROGRAM, program)
+        unschedule(books, old.due_ms, DueKind.WAKE_UP, program)
         books.put(Waiting, waiting_key(program, old), None)
         books.put(Failing, Failing.key(old.asked_by, program), None)
     books.put(WakeUp, WakeUp.key(program), row)
     if row is not None:
-        schedule(books, row.due_ms, DueKind.WAKE_PROGRAM, program)
+        schedule(books, row.due_ms, DueKind.WAKE_UP, program)
         if row.failures:
             books.put(Failing, Failing.key(row.asked_by, program), Failing())

@@ -35,7 +35,7 @@ PROGRAMS: Final = Feature(
     rules=RULES,
     scheduled_tasks={
         DueKind.RESUME_WAKE_UPS: lifecycle.resume_wake_ups,
-        DueKind.WAKE_PROGRAM: lifecycle.wake,
+        DueKind.WAKE_UP: lifecycle.wake,
         DueKind.CLEAR_PROGRAM: lifecycle.clear,
     },
     views=(

@@ -77,7 +77,7 @@ def resume_wake_ups(books: Books, place: BlockContext, reference: bytes) -> int:
     count = min(place.gas.wake_ups_left(), _RESUME_PAGE)
     for key in keys[:count]:
         books.put(Waiting, key, None)
-        schedule(books, int.from_bytes(key[33:41], "big"), DueKind.WAKE_PROGRAM, key[41:73])
+        schedule(books, int.from_bytes(key[33:41], "big"), DueKind.WAKE_UP, key[41:73])
     if len(keys) > count:
         schedule(books, place.time_ms + (not count), DueKind.RESUME_WAKE_UPS, NOBODY)
     return 1

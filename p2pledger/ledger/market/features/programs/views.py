@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from itertools import islice
-from typing import Final
 
 from p2pledger.ledger import queries
 from p2pledger.ledger.market.features.programs.alarms import wake_up_of
@@ -41,8 +40,6 @@ from p2pledger.primitives.responses.programs import (
 )
 from p2pledger.primitives.responses.views import TaskLine
 
-_PROGRAMS_PAGE: Final = 256
-
 
 def program(read: Reading, fields: Fields) -> ProgramLine:
     """One program."""
@@ -59,8 +56,8 @@ def programs(read: Reading, fields: Fields) -> Programs:
     else:
         found = ((key[1:33], row) for key, row in read.books.rows(ProgramRow, after=ProgramRow.key(after)))
     readable = (_line(read, each, row) for each, row in found if row is not None and read.scope.may_read(each))
-    lines = tuple(islice(readable, _PROGRAMS_PAGE))
-    return Programs(lines, lines[-1].program if len(lines) == _PROGRAMS_PAGE else b"")
+    lines = tuple(islice(readable, PAGE))
+    return Programs(lines, lines[-1].program if len(lines) == PAGE else b"")
 
 
 def program_file(read: Reading, fields: Fields) -> ProgramFile:
