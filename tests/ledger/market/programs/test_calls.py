@@ -5,7 +5,7 @@ from hashlib import sha256
 
 import pytest
 
-from p2pledger import core
+from p2pledger.ledger.market.features.programs import host
 from p2pledger.ledger.market.features.programs.receipts import events_hash
 from p2pledger.ledger.tables import Table
 from p2pledger.primitives.chain.transactions import SignedTransaction, Transfer
@@ -157,15 +157,25 @@ def test_a_frozen_payee_is_paid_but_no_frozen_units_move(world):
     world.refuse("program_reverted", call(program, "send", ALICE, 1), "alice")
 
 
-def test_a_lack_of_memory_is_never_a_receipt(world, monkeypatch):
-    program = deploy(world, PURSE)
+def raising(error):
+    def fail(*_):
+        raise error
 
-    def exhausted(*_):
-        raise MemoryError
+    return fail
 
-    monkeypatch.setattr(core, "run_program", exhausted)
+
+@pytest.mark.parametrize("where", ["p2pledger.core.run_program", f"{host.__name__}.move"])
+def test_a_lack_of_memory_is_never_a_receipt(world, monkeypatch, where):
+    program = purse(world)
+    monkeypatch.setattr(where, raising(MemoryError))
     with pytest.raises(MemoryError):
-        world.block(world.signed(call(program, "count"), "alice"))
+        world.block(world.signed(call(program, "send", BOB, 1), "alice"))
+
+
+def test_a_fault_of_a_rule_under_a_program_is_contained(world, monkeypatch):
+    program, world.may_fault = purse(world), True
+    monkeypatch.setattr(host, "move", raising(KeyError))
+    world.refuse("internal_fault", call(program, "send", BOB, 1), "alice")
 
 
 def test_callers_fill_only_the_reservation_of_one_program(world):

@@ -6,18 +6,20 @@ import pytest
 
 from p2pledger.ledger.gas import GAS_PER_WORK, MIN_BLOCK_GAS, GasBudget
 from p2pledger.ledger.market.catalogue import check_invariants
+from p2pledger.ledger.market.features.programs import host
 from p2pledger.ledger.market.sweep import next_work_ms
 from p2pledger.ledger.rule import Refused
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.market.escrow import OpenEscrow
 from p2pledger.primitives.market.programs import WakeProgram
+from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.programs import ProgramLine
 from tests.ledger.market import reorganising
 from tests.ledger.market.market_world import BOND, CASH, DAY_MS, SHARE, founded
 from tests.ledger.market.programs import assembly as asm
 from tests.ledger.market.programs.assembly import COUNT, SYSTEM, argument, call, deploy, functions, pay, wake_at
 from tests.ledger.market.programs.reading import ask, held, runs_of, slot, tasks_of
-from tests.ledger.market.programs.test_calls import ALICE, BOB
+from tests.ledger.market.programs.test_calls import ALICE, BOB, raising
 
 BURN = "INVALID"
 """Uses all gas, and takes no time."""
@@ -91,6 +93,12 @@ def test_calls_and_wake_ups_wait_for_a_split():
     reorganising.carry_out(world, terms)
     world.pass_days(1)
     assert (slot(world, program, 0), tasks_of(world, "alice")) == (20, [])
+
+
+def test_a_program_cannot_catch_a_guard_s_deferral(world, monkeypatch):
+    program = deploy(world, pay(CASH, BOB, 1, by=asm.attempt))
+    monkeypatch.setattr(host, "move", raising(Refused(Reason.BLOCK_FULL)))
+    world.refuse("block_full", call(program, "any"), "alice")
 
 
 def test_failed_calls_count_and_a_call_that_does_not_fit_is_deferred(world):

@@ -68,6 +68,13 @@ class ProgramPayment(NamedTuple):
     program: bytes
 
 
+class HostError(Exception):
+    """Carries an error around the machine. One that passed through a core would stop the node (``containment.py``)."""
+
+    def __init__(self, error: Exception) -> None:
+        self.error = error
+
+
 class _OutOfGas(Exception):
     """A system function costs more than its frame has."""
 
@@ -125,7 +132,10 @@ class Host:
         return value
 
     def system(self, call: _Call, /) -> tuple[bool, int, bytes]:
-        self.answers.append(answer := self._answer(call))
+        try:
+            self.answers.append(answer := self._answer(call))
+        except Exception as error:
+            raise HostError(error) from None
         return answer
 
     def _answer(self, call: _Call) -> tuple[bool, int, bytes]:

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 from p2pledger import core
-from p2pledger.ledger.market.features.programs.host import ERROR_SELECTOR, ZERO, Host
+from p2pledger.ledger.market.features.programs.host import ERROR_SELECTOR, ZERO, Host, HostError
 from p2pledger.ledger.market.features.programs.rows import File, FileRow, ProgramRow, Slot, file_key, require_program
 from p2pledger.ledger.rule import BlockContext, Refused
 from p2pledger.primitives.frozen_records import replace
@@ -67,10 +67,7 @@ def run(
     result = _NOT_STARTED
     if gas >= 0:
         message = core.evm.Message(message.sender, message.target, message.data, gas, 0, *message[5:])
-        if budget.observer is None:
-            result = core.run_program(host, environment_of(place), message)
-        else:
-            result = core.trace_program(host, environment_of(place), message, budget.observer)
+        result = _execute(host, place, message)
     budget.charge(-result.gas_left)
 
     status, output, failure = _STATUSES[result.status], result.output, ""
@@ -89,6 +86,16 @@ def run(
     inputs = Inputs(message.sender, max(gas + 1, 0), message.code or b"", host.with_code, loads, host.answers)
     books.told.append(Run(report, inputs))
     return report
+
+
+def _execute(host: Host, place: BlockContext, message: core.evm.Message) -> core.evm.Result:
+    try:
+        if place.gas.observer is None:
+            return core.run_program(host, environment_of(place), message)
+        return core.trace_program(host, environment_of(place), message, place.gas.observer)
+    except HostError as carrier:
+        error = carrier.error
+    raise error
 
 
 def _store(host: Host, place: BlockContext, program: bytes, result: core.evm.Result, *, is_deployment: bool) -> str:
