@@ -14,11 +14,13 @@ from typing import Final
 from p2pledger.bench.chain import START_MS, Chain
 from p2pledger.bench.slow_programs import LARGE_CODE, PRICE_NAME, creation_code, slow_programs
 from p2pledger.ledger.gas import GAS_PER_MS
+from p2pledger.ledger.market.conditions.permissions import MOST_PERMISSIONS
 from p2pledger.ledger.tables import ReplayRow, Table, replay_key
 from p2pledger.primitives.chain.parameters import Parameters
-from p2pledger.primitives.chain.transactions import Define, Issue, Operation, SignedTransaction
+from p2pledger.primitives.chain.transactions import Define, Issue, Operation, SignedTransaction, Transfer
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.contracts import PublishValue
+from p2pledger.primitives.market.parties import Effect, RoleNumber, SetPermission
 from p2pledger.primitives.market.programs import MAX_ALLOWANCES, MAX_GAS, Allowance, CallProgram, DeployProgram
 from p2pledger.primitives.names import AssetKind, account_named, asset_id
 from p2pledger.primitives.text.dates import DAY_MS
@@ -26,6 +28,7 @@ from p2pledger.primitives.text.dates import DAY_MS
 BUDGET_GAS: Final = GAS_PER_MS * Parameters().view_timeout_ms
 HALF_VIEW_MS: Final = Parameters().view_timeout_ms // 2
 _LARGE_PROGRAMS: Final = 100
+_UNDER_PERMISSIONS: Final = "empty calls", "calls of one large program", "system: pay"
 _BANK, _BROKER = account_named("icbc"), account_named("broker")
 _MONEYS: Final = [asset_id(f"{code}@ICBC") for code in ("CNY", "AUD", "CAD", "CHF", "EUR", "GBP", "HKD", "USD")]
 _CASH: Final = _MONEYS[0]
@@ -46,7 +49,7 @@ class SlowBlock:
 
 class _Ledger(Chain):
     def __init__(self) -> None:
-        super().__init__({"csdc": ("depository",), "icbc": ("bank",), "broker": ("broker",)})
+        super().__init__({"csdc": ("depository", "operator"), "icbc": ("bank",), "broker": ("broker",)})
         self._program_salts = count()
         for money in _MONEYS:
             self._do(Define(money, AssetKind.MONEY, 2, _BANK, "Money"))
@@ -54,6 +57,13 @@ class _Ledger(Chain):
 
     def _do(self, operation: Operation) -> None:
         self.block(START_MS, [self.signed(operation, "icbc")])
+
+    def add_permissions(self) -> None:
+        """Add as many as a network may have. Each is weighed for every call and payment, and refuses none."""
+        operator, codes = account_named("csdc"), (Transfer.code, CallProgram.code)
+        for number in range(MOST_PERMISSIONS):
+            denial = SetPermission(operator, f"p{number}", Effect.DENY, RoleNumber(0), b"", codes, most_amount=10**12)
+            self.block(START_MS, [self.signed(denial, "csdc")])
 
     def deploy(self, code: bytes) -> bytes:
         deployment = DeployProgram(_BANK, next(self._program_salts).to_bytes(16, "big"), "Slow", creation_code(code))
@@ -79,20 +89,26 @@ def measure(only: str, rounds: int, gas: int) -> list[SlowBlock]:
     """Run ``rounds`` blocks of about ``gas`` for each program whose name contains ``only``. The slowest comes first."""
     if gas > BUDGET_GAS:
         raise InvalidInput(f"a block has at most {BUDGET_GAS:,} gas", code="usage")
-    ledger, blocks = _Ledger(), {}
-    programs = slow_programs(_CASH, _BANK, [ledger.deploy(LARGE_CODE) for _ in range(_LARGE_PROGRAMS)])
-    for name, code, loops in programs:
+    plain, permissioned, blocks = _Ledger(), _Ledger(), {}
+    permissioned.add_permissions()
+    programs = slow_programs(_CASH, _BANK, [plain.deploy(LARGE_CODE) for _ in range(_LARGE_PROGRAMS)])
+    cases = [(plain, *each) for each in programs] + [
+        (permissioned, f"{name}, {MOST_PERMISSIONS} permissions", code, loops)
+        for name, code, loops in programs
+        if name in _UNDER_PERMISSIONS
+    ]
+    for ledger, name, code, loops in cases:
         if only.lower() in name.lower():
             program = ledger.deploy(code)
             limit = min(gas, MAX_GAS) if loops else ledger.call(program, [MAX_GAS])[0][0]
-            blocks[name] = program, [limit] * max(1, gas // limit)
+            blocks[name] = ledger, program, [limit] * max(1, gas // limit)
     if not blocks:
-        hint = f"The programs are: {'; '.join(each.name for each in programs)}"
+        hint = f"The programs are: {'; '.join(case[1] for case in cases)}"
         raise InvalidInput(f"no program's name contains {only!r}", hint=hint, code="usage")
     calls, times = {}, {name: list[float]() for name in blocks}
     for number in range(rounds + 1):
-        for name, block in blocks.items():
-            used, seconds = ledger.call(*block)
+        for name, (ledger, program, limits) in blocks.items():
+            used, seconds = ledger.call(program, limits)
             calls[name] = len(used)
             if number:  # The first round fills the storage, whose slots are cheaper to change than to add.
                 times[name].append(1e9 * seconds / sum(used))

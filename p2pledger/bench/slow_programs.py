@@ -98,7 +98,7 @@ def _host(asset: bytes, bank: bytes, large: Sequence[bytes]) -> Iterator[SlowPro
         ("system: pay", system_call(pay, money, other, 1)),
         ("system: refused pay", system_call(pay, money, other, 2**63)),
     ):
-        yield _loop(name, f"{call} POP", reserve=60_000)
+        yield _loop(name, f"{call} POP", reserve=150_000)
 
 
 def _short() -> Iterator[SlowProgram]:

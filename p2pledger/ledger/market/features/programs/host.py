@@ -172,6 +172,12 @@ class Host:
         if self._used > self._gas:
             raise _OutOfGas
 
+    def permission_gas(self) -> int:
+        """Return the gas of one check of the network's permissions: 0 if it has none."""
+        if self._permissions is None:
+            self._permissions = len(self.books.encoded_rows(Table.PERMISSIONS, permissions.MOST_PERMISSIONS))
+        return READ_GAS + PERMISSION_GAS * self._permissions if self._permissions else 0
+
     def take(self, call: _Call) -> bytes:
         asset, amount = _asset(call, 0), _number(call, 1, U64_MAX)
         # Only the outermost frame: a frame that re-enters has another caller, to whom it would credit the units.
@@ -195,10 +201,8 @@ class Host:
             return
         if flags or (require_account(books, source).flags | require_account(books, target).flags) & _GUARDED:
             self._charge(GUARD_GAS)
-        if self._permissions is None:
-            self._permissions = len(books.encoded_rows(Table.PERMISSIONS, permissions.MOST_PERMISSIONS))
-        if self._permissions:  # A program must not be a way around a permission on transfers.
-            self._charge(READ_GAS + PERMISSION_GAS * self._permissions)
+        if gas := self.permission_gas():  # A program must not be a way around a permission on transfers.
+            self._charge(gas)
             permissions.require(books, self._place, source, Transfer.code, asset=asset, amount=amount)
         route, purpose = (source, FREE_SPOT, target, FREE_SPOT), Purpose(ProgramPayment(program), program)
         move(books, self._place, Movement(asset, *route, amount, Cause.OWNER, self._operation, purpose))

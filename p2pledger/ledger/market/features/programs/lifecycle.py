@@ -21,7 +21,7 @@ from p2pledger.ledger.market.features.programs.rows import (
     file_key,
     require_program,
 )
-from p2pledger.ledger.market.features.programs.running import RETURNED, run
+from p2pledger.ledger.market.features.programs.running import CALL_GAS, RETURNED, run
 from p2pledger.ledger.market.holdings.due import DueKind, schedule
 from p2pledger.ledger.rule import BlockContext, Refused
 from p2pledger.ledger.tables import NOBODY
@@ -43,7 +43,7 @@ def run_wake_up(books: Books, place: BlockContext, program: bytes, row: WakeUp, 
     set_wake_up(books, program, None)
     host = Host(books, place, program, row.asked_by, WakeProgram.code, {})
     message = core.evm.Message(core.evm.SYSTEM_ADDRESS, address_of(program), WAKE_SELECTOR, gas)
-    return run(host, place, "wake_up", caller, message)
+    return run(host, place, "wake_up", caller, message, CALL_GAS + (host.permission_gas() if caller else 0))
 
 
 def wake(books: Books, place: BlockContext, program: bytes) -> int:

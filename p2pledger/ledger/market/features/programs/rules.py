@@ -33,7 +33,7 @@ from p2pledger.ledger.market.features.programs.rows import (
     require_active,
     require_program,
 )
-from p2pledger.ledger.market.features.programs.running import BYTE_GAS, require_returned, run
+from p2pledger.ledger.market.features.programs.running import BYTE_GAS, CALL_GAS, require_returned, run
 from p2pledger.ledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.ledger.market.holdings.movement import Cause, Movement, Purpose
 from p2pledger.ledger.market.move import move
@@ -103,6 +103,7 @@ class DeployProgramRule:
         host = Host(books, place, program, by, operation.code, _allowances(books, place, operation))
         message = core.evm.Message(_sender(books, by), address_of(program), b"", operation.gas, code=operation.bytecode)
         base_gas = DEPLOY_GAS + ACCOUNT_GAS * count + BYTE_GAS * len(operation.bytecode)
+        base_gas += (1 + len(operation.allowances)) * host.permission_gas()
         require_returned(run(host, place, "deploy", by, message, base_gas))
 
 
@@ -126,7 +127,8 @@ class CallProgramRule:
         _require_runnable(books, place, program)
         host = Host(books, place, program, by, operation.code, _allowances(books, place, operation))
         message = core.evm.Message(_sender(books, by), address_of(program), operation.data, operation.gas)
-        require_returned(run(host, place, "call", by, message))
+        base_gas = CALL_GAS + (1 + len(operation.allowances)) * host.permission_gas()
+        require_returned(run(host, place, "call", by, message, base_gas))
 
 
 class PublishProgramFileRule:
