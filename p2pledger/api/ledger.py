@@ -734,4 +734,6 @@ def no_signers(operations: Sequence[Operation] = ()) -> InvalidInput:
         hint = "As 'signers', name those of the escrow who sign. If it has none, name any account of yours"
         return InvalidInput("nobody is named to sign the fulfilment", hint=hint, code="no_signers")
     hint = "Check the operation's identifiers and assets"
+    if len(operations) == 1 and (grant := getattr(operations[0], "grant", "")):
+        return InvalidInput(f"the share class has no grant {grant}", hint=hint, code="no_signers")
     return InvalidInput("the operation refers to a record that does not exist", hint=hint, code="no_signers")

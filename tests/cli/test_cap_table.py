@@ -59,6 +59,7 @@ def test_a_company_from_import_to_export(p2pledger, tmp_path):
         ledger = cluster.ledger()
         ledger.transfer("broker-1", "Employee Two", CASH, "50.00").check()
         run("exercise", "--asset", common, "--grant", "E-1", "--quantity", "30")
+        assert "no grant E-8" in run("exercise", "--asset", common, "--grant", "E-8", "--quantity", "1", code=2).talk
         terms = f"--asset {common} --grant E-9 --holder broker-1 --quantity 48 --price 2 --money {CASH} --pool Plan"
         run("grant", *terms.split(), "--months", "48", "--cliff-months", "12")
         assert rows("vesting", COMPANY, "E-9")[0][1:] == ["12", "12"]
