@@ -96,9 +96,19 @@ def test_calls_and_wake_ups_wait_for_a_split():
 
 
 def test_a_program_cannot_catch_a_guard_s_deferral(world, monkeypatch):
-    program = deploy(world, pay(CASH, BOB, 1, by=asm.attempt))
-    monkeypatch.setattr(host, "move", raising(Refused(Reason.BLOCK_FULL)))
-    world.refuse("block_full", call(program, "any"), "alice")
+    def seizing(books, *_):
+        books.is_deferred = True
+        raise Refused(Reason.ORDER_STOPS)
+
+    program = alarm(world, f"{pay(CASH, BOB, 1, by=asm.attempt)} {COUNT}")
+    world.do(call(program, "set", 1), "alice")
+    for guarded in (seizing, raising(Refused(Reason.BLOCK_FULL))):
+        monkeypatch.setattr(host, "move", guarded)
+        world.refuse("block_full", call(program, "wake"), "alice", at_ms=world.now_ms + 60_000)
+        assert (slot(world, program, 0), tasks_of(world, "alice")) == (0, [])
+    monkeypatch.undo()
+    world.pass_days(1)
+    assert slot(world, program, 0) == 1
 
 
 def test_failed_calls_count_and_a_call_that_does_not_fit_is_deferred(world):

@@ -153,6 +153,8 @@ class Host:
         except (Refused, _OutOfGas) as error:
             if isinstance(error, Refused) and error.reason in (Reason.BLOCK_FULL, Reason.REGISTER_CLOSED):
                 raise
+            if self.books.is_deferred:
+                raise Refused(Reason.BLOCK_FULL) from None
             self._restore(savepoint)
             return False, self._used, _error(error) if isinstance(error, Refused) else b""
         self._savepoints.append(savepoint)
