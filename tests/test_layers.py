@@ -22,6 +22,7 @@ TYPE_CHECKING count too, since they are dependencies as well.
     light                  (the light client)
     api                    (the client; from network it imports only transport/ and certificates.py,
                             and from storage only files.py)
+    programs               (for authors and callers of programs: compiler, ABI coding, templates)
     signers                (encrypted keys and external signers)
     storage                (imports neither node nor network)
     network
@@ -81,6 +82,9 @@ MAP["server"] |= {"light"}
 MAP["cluster"] |= {"light"}
 MAP["reports"] = frozenset({"core", "primitives", "contracts", "ledger", "network.contents", "storage", "server"})
 MAP["signers"] = frozenset({"primitives"})
+MAP["programs"] = frozenset({"core", "primitives", "storage.files"})
+MAP["api"] |= {"programs"}
+MAP["web"] |= {"programs"}
 MAP["server"] |= {"signers"}
 MAP["cluster"] |= {"signers"}
 MAP["iso20022"] = frozenset({"primitives", "ledger", "storage", "api", "cluster"})

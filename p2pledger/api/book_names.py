@@ -21,6 +21,7 @@ from p2pledger.primitives.market.trading import MAX_SYMBOL_BYTES, EnterTradingOr
 from p2pledger.primitives.names import asset_id, asset_text
 from p2pledger.primitives.notation.values import NamedBook, Names, field_value
 from p2pledger.primitives.responses.offerings import Draw, Offerings, Subscriptions
+from p2pledger.primitives.responses.programs import Programs
 from p2pledger.primitives.responses.trading import BookLine, BookList, Traders, TradingOrderLine, TradingOrders
 from p2pledger.primitives.schema.fields import Account, Reference, Text
 from p2pledger.primitives.text.amounts import units_of
@@ -29,7 +30,7 @@ if TYPE_CHECKING:
     from p2pledger.api.queries import Questions, Viewed
     from p2pledger.primitives.schema.forms import Operation
 
-_Page = TypeVar("_Page", BookList, TradingOrders, Traders, Offerings, Subscriptions, Draw)
+_Page = TypeVar("_Page", BookList, TradingOrders, Traders, Offerings, Subscriptions, Draw, Programs)
 _INHERITED: Final = ("side", "quantity", "price", "time_in_force", "expires_ms", "self_trade", "reference")
 _KEPT_TERMS: Final = ("buy_lot", "quoted_per", "price_limit", "auction_rule", "members_only", "calendar")
 

@@ -17,6 +17,7 @@ the signers as its author found them, but the ledger decides. The format is in d
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
+from hashlib import sha256
 from pathlib import Path
 from typing import Any, Final
 
@@ -26,6 +27,7 @@ from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.hashing import DRAFT_TAG, tagged_hash
 from p2pledger.primitives.keys import Keypair, verify
 from p2pledger.primitives.market.drafts import PostDraft, SignDraft, encoded
+from p2pledger.primitives.market.programs import CallProgram, DeployProgram, PublishProgramFile
 from p2pledger.primitives.market.trading import EnterTradingOrder
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.notation.operations import Names, operation_plain, text_of
@@ -271,7 +273,28 @@ def _readable(operation: Operation, names: Names) -> dict[str, Any]:
                 plain["price"] = "any, within the book's price limit"
             elif book.quoted_per > 1:
                 plain["price"] = f"{plain['price']} per {book.quoted_per:,}"
+    if isinstance(operation, CallProgram | DeployProgram):
+        code = (
+            (operation.id, operation.bytecode)
+            if isinstance(operation, DeployProgram)
+            else (operation.program, operation.data)
+        )
+        first = {"runs": names.program_calls.get(code, ""), "may take": allowances_text(operation, names)}
+        plain = {**first, **plain, "allowances": []}
+    for field in ("bytecode", "content") if isinstance(operation, DeployProgram | PublishProgramFile) else ():
+        if data := getattr(operation, field, b""):
+            plain[field] = f"{len(data):,} bytes with SHA-256 {sha256(data).hexdigest()}"
     return plain
+
+
+def allowances_text(operation: CallProgram | DeployProgram, names: Names) -> str:
+    """Describe the most that a program can take from the signer of an operation."""
+    amounts = [
+        f"{text_of(Amount('amount'), each.amount, names, asset=each.asset)} {asset_text(each.asset)}"
+        for each in operation.allowances
+    ]
+    who = visible(names.name_of(operation.by) or operation.by.hex())
+    return f"at most {' and '.join(amounts)} from {who}" if amounts else f"nothing from {who}"
 
 
 def aligned(rows: list[tuple[str, str]]) -> str:

@@ -19,21 +19,23 @@ import logging
 import os
 import time
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import astuple, replace
 from datetime import timedelta
 from decimal import Decimal
 from functools import partial
+from hashlib import sha256
 from typing import Any, Final, TypeVar
 
 import trio
 
-from p2pledger.api import companies, trading
+from p2pledger.api import companies, program_calls, program_history, trading
 from p2pledger.api import offerings as offered
 from p2pledger.api import reorganisations as reorganised
 from p2pledger.api.arguments import checked
 from p2pledger.api.ballots import Ballot, Vote, ballot_of, ballots_of, vote_named, vote_of, votes_of
 from p2pledger.api.board import Posting, board_of, negotiations_of, postings_of
-from p2pledger.api.book_names import book_named, books_of, trading_order_named, trading_orders_of, with_books
+from p2pledger.api.book_names import book_named, books_of, trading_order_named, trading_orders_of
 from p2pledger.api.cap_table import cap_table_of, chain_of, vesting_of
 from p2pledger.api.client import Client, ConnectionLost, Outcome, TimedOut
 from p2pledger.api.drafts import Draft
@@ -43,6 +45,8 @@ from p2pledger.api.expiry import with_expiry
 from p2pledger.api.market import Market
 from p2pledger.api.names import imitated_accounts, named_nodes
 from p2pledger.api.posted import PostedDraft, PostedDrafts
+from p2pledger.api.program_files import OpenedProgram, open_program, program_named, programs_of, with_terms
+from p2pledger.api.program_results import Program, ProgramOutcome, Run, Simulation, Verification
 from p2pledger.api.references import TYPED, completed, identifier_named, record_named, with_accounts
 from p2pledger.api.restrictions import Sale, ShareRestrictions, restrictions_of, sale_named, sale_of, sales_of
 from p2pledger.api.signing import keys_for
@@ -53,6 +57,7 @@ from p2pledger.primitives.codec import encode
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.escrow import FulfilEscrow
+from p2pledger.primitives.market.programs import DEFAULT_GAS, MAX_GAS
 from p2pledger.primitives.names import asset_id, asset_text
 from p2pledger.primitives.notation.operations import operation_of
 from p2pledger.primitives.notation.values import Names, field_value
@@ -61,7 +66,11 @@ from p2pledger.primitives.responses.keys import Recovery
 from p2pledger.primitives.responses.trading import MAX_LEVELS
 from p2pledger.primitives.schema.fields import Account
 from p2pledger.primitives.text.amounts import IN_SMALLEST_UNITS
+from p2pledger.primitives.text.dates import DAY_MS, day_text
 from p2pledger.primitives.text.display import html_table
+from p2pledger.primitives.text.typed_text import plain_number
+from p2pledger.programs.values import Arguments
+from p2pledger.programs.values import Event as ProgramEvent
 
 __all__ = ["Holdings", "Ledger", "all_decimals", "drafted", "named_accounts", "signed_by"]
 
@@ -216,8 +225,7 @@ class Ledger:
         the first one while that is open or executed. Raises ``Refused``.
         """
         drafts, account = await self._posted(by, timeout_s)
-        now_ms = time.time_ns() // 1_000_000 + self._ahead_ms()
-        return await drafts.post(draft, account, deadline, now_ms, sign=sign)
+        return await drafts.post(draft, account, deadline, self._now_ms, sign=sign)
 
     @checked
     async def drafts(self, who: str, *, ended: bool = False) -> list[PostedDraft]:
@@ -517,6 +525,180 @@ class Ledger:
         order = None if line is None else trading.order_of(line, self._names or Names())
         return replace(trading.OrderOutcome(*astuple(outcome)), order=order)
 
+    @checked
+    async def deploy_program(
+        self,
+        who: str,
+        source: program_calls.Source,
+        arguments: Arguments = (),
+        *,
+        allow: program_calls.Allow = (),
+        name: str = "",
+        slots: int = 1_024,
+        once: str = "",
+        timeout_s: float = 60.0,
+    ) -> ProgramOutcome:
+        """Compile a Vyper file, deploy it, and publish its source and ABI. The outcome's ``made`` is the program.
+
+        ``allow`` is the most that the constructor may take, such as ``100.00 CNY@ICBC``. ``name`` is by default the
+        file's. Raises InvalidInput ``compile_error`` or ``missing_extra``.
+        """
+        compiled, names = await program_calls.compiled_of(source), await self._names_with(who, fresh=True)
+        # A repeated deployment must name the same program.
+        salt = sha256(once.encode()).digest()[:16] if once else os.urandom(16)
+        terms: dict[str, Any] = {"name": name, "slots": slots, "salt": salt}
+        prepared = program_calls.prepare_deployment(names, self._now_ms, who, compiled, arguments, allow, **terms)
+        return await self._run(prepared, once, timeout_s)
+
+    @checked
+    async def call_program(
+        self,
+        who: str,
+        program: str | bytes,
+        function: str,
+        arguments: Arguments = (),
+        *,
+        allow: program_calls.Allow = (),
+        gas: int = DEFAULT_GAS,
+        once: str = "",
+        timeout_s: float = 60.0,
+    ) -> ProgramOutcome:
+        """Call a program, by its identifier or ``NAME@DEPLOYER``. It can take from ``who`` only what ``allow`` states.
+
+        ``arguments`` are a dict or a list of names, decimal amounts and the like (docs/reference/programs.md).
+        """
+        prepared = await self._call(who, program, function, arguments, allow, gas, self.client.has_signed(once))
+        return await self._run(prepared, once, timeout_s)
+
+    @checked
+    async def draft_program_call(
+        self,
+        who: str,
+        program: str | bytes,
+        function: str,
+        arguments: Arguments = (),
+        *,
+        allow: program_calls.Allow = (),
+        gas: int = DEFAULT_GAS,
+    ) -> Draft:
+        """Like ``call_program``, but return an unsigned draft. Its text has the call, and what that may take."""
+        operation = (await self._call(who, program, function, arguments, allow, gas)).operation
+        return await self._answered(lambda: self._with_names(partial(drafted, self.client, [operation])))
+
+    @checked
+    async def read_program(
+        self, program: str | bytes, function: str, arguments: Arguments = (), *, who: str = ""
+    ) -> Any:
+        """Return the result of a view function, called by ``who`` or by nobody. Raises ``ProgramFailed``."""
+        prepared = await self._call(who, program, function, arguments, (), MAX_GAS)
+        return await self._answered(lambda: program_calls.read(self.client, prepared))
+
+    @checked
+    async def trace_program(
+        self,
+        who: str,
+        program: str | bytes,
+        function: str,
+        arguments: Arguments = (),
+        *,
+        allow: program_calls.Allow = (),
+        gas: int = DEFAULT_GAS,
+    ) -> Simulation:
+        """Return what a call would do now, with its payments and source lines. Nothing is signed or sent."""
+        prepared = await self._call(who, program, function, arguments, allow, gas)
+        return await self._answered(lambda: program_calls.simulation_of(self.client, prepared, traces=True))
+
+    @checked
+    async def trace_program_run(self, program: str | bytes, run: str) -> Simulation:
+        """Trace a past run, by the ``id`` from ``program_runs``. It needs a node with an index."""
+        opened = await self._opened(program, "")
+        return await self._answered(lambda: program_history.traced_run(self.client, opened, run))
+
+    @checked
+    async def program(self, program: str | bytes, *, who: str = "") -> Program:
+        """Return a program with its functions, its source and its state, as the caller ``who`` sees that."""
+        opened, caller = await self._opened(program, who), await self._caller(who)
+        return await self._answered(lambda: program_calls.described(self.client, opened, caller))
+
+    @checked
+    async def programs(self, who: str = "") -> list[Program]:
+        """Return a party's programs, or all that may be read, the newest first."""
+        names = await self._names_with(who, fresh=True)
+        answer = await self._answered(lambda: programs_of(self.client, names, who))
+        return [program_calls.program_of(line, names) for line in answer.statement.lines]
+
+    @checked
+    async def program_runs(self, program: str | bytes, *, who: str = "", since: int = 0) -> list[Run]:
+        """Return a program's runs from a height on, failed ones too; or only those of ``who``. It needs an index."""
+        opened, caller = await self._opened(program, who), await self._caller(who)
+        return await self._answered(lambda: program_history.runs_of(self.client, opened, caller, since))
+
+    @checked
+    async def program_events(self, program: str | bytes, *, who: str = "", since: int = 0) -> list[ProgramEvent]:
+        """Return the events of these runs, the oldest first."""
+        return [event for run in await self.program_runs(program, who=who, since=since) for event in run.events]
+
+    @checked
+    async def verify_program(self, program: str | bytes, source: str | os.PathLike[str] = "") -> Verification:
+        """Compile the published source, or a file, and compare it with the deployed code and the published ABI."""
+        names = await self._names_again(fresh=True)
+        line = await self._answered(lambda: program_named(self.client, names, program))
+        return await self._answered(lambda: program_calls.verified(self.client, names, line, source), 180.0)
+
+    @checked
+    async def publish_price(self, who: str, name: str, price: str | int | Decimal, *, day: str = "") -> Outcome:
+        """Publish a price or a rate for a date, by default for today in UTC. Programs and contracts can read it."""
+        value = _plain("price", price)
+        with suppress(ValueError):  # The ledger takes only the shortest form, and refuses what is no number.
+            value = plain_number(str(value))
+            value = value.rstrip("0").rstrip(".") if "." in value else value
+        return await self.do(
+            "publish_value", by=who, name=name, value=value, day=day or day_text(self._now_ms // DAY_MS)
+        )
+
+    @property
+    def _now_ms(self) -> int:
+        return time.time_ns() // 1_000_000 + self._ahead_ms()
+
+    async def _caller(self, who: str) -> bytes:
+        return await self._account(who, await self.names()) if who else b""
+
+    async def _opened(self, program: str | bytes, who: str) -> OpenedProgram:
+        async def ask() -> OpenedProgram:
+            names = await self.names(fresh=True)
+            line = await program_named(self.client, names, program)
+            return await open_program(self.client, names, line, self._now_ms, await self._caller(who))
+
+        return await self._answered(ask)
+
+    async def _call(
+        self,
+        who: str,
+        program: str | bytes,
+        function: str,
+        arguments: Arguments,
+        allow: program_calls.Allow,
+        gas: int,
+        is_repeated: bool = False,
+    ) -> program_calls.Prepared:
+        async def prepare(names: Names) -> program_calls.Prepared:
+            names, terms = await with_accounts(self.client, names, who), (program, function, arguments, allow, gas)
+            return await program_calls.prepare_call(self.client, names, self._now_ms, who, *terms, is_repeated)
+
+        return await self._answered(lambda: self._with_names(prepare))
+
+    async def _run(self, prepared: program_calls.Prepared, once: str, timeout_s: float) -> ProgramOutcome:
+        first, *later = prepared.transactions(self.client.genesis.parameters.max_transaction_bytes)
+        with preparing():
+            sign = partial(signed_by, self.client, first[:1])
+            payer, keys = await self._answered(lambda: self._with_names(lambda names: sign(self._keypairs, names)))
+            expected = await self._answered(lambda: program_calls.forecast(self.client, prepared))
+        outcome = await self.client.transact(first, payer, keys, timeout_s=timeout_s, once=once)
+        for number, files in enumerate(later if outcome.ok else ()):
+            key = once and f"{once} file {number}"
+            (await self.client.transact(files, payer, keys, timeout_s=timeout_s, once=key)).check()
+        return await self._answered(lambda: program_calls.outcome_of(self.client, prepared, outcome, expected))
+
     async def _made(self, operations: Sequence[tuple[str, Mapping[str, Written]]]) -> list[Operation]:
         spoken: list[tuple[str, Mapping[str, Written]]] = []
         if not operations:
@@ -528,7 +710,7 @@ class Ledger:
     async def operation(self, name: str, /, **fields: Written) -> Operation:
         """Build an operation for ``client.transact``. Raises InvalidInput, naming the wrong field."""
         plain = {field: _plain(field, value) for field, value in fields.items() if value is not None}
-        now_ms = time.time_ns() // 1_000_000 + self._ahead_ms()
+        now_ms = self._now_ms
         plain, _ = with_offsets(name, with_expiry(plain, now_ms), now_ms)
         return await self._with_names(lambda names: self._operation(name, plain, names))
 
@@ -649,7 +831,7 @@ async def drafted(
     window = client.genesis.parameters.replay_window
     transaction = await client.draft(operations, accounts[0], max_fee=max_fee, valid_heights=window)
     asked = {one: Policy.decode((await client.party(one)).policy) for one in dict.fromkeys(accounts)}
-    return Draft(transaction, asked, names=await with_books(client, names, operations))
+    return Draft(transaction, asked, names=await with_terms(client, names, operations))
 
 
 def _warn_of_amounts(note: str) -> None:

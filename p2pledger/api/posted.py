@@ -10,10 +10,10 @@ from collections.abc import Iterable, Sequence
 from dataclasses import field
 from datetime import timedelta
 
-from p2pledger.api.book_names import with_books
 from p2pledger.api.client import Client, Outcome
 from p2pledger.api.drafts import Draft, aligned, operation_rows
 from p2pledger.api.expiry import duration_ms
+from p2pledger.api.program_files import with_terms
 from p2pledger.api.signing import keys_for
 from p2pledger.primitives.chain.transactions import Operation, decode_operation
 from p2pledger.primitives.deferred import dataclass
@@ -102,7 +102,7 @@ class PostedDrafts:
 
     async def get(self, identifier: bytes) -> PostedDraft:
         draft = self._checked((await self.client.posted_draft(identifier)).statement, identifier)
-        return replace(draft, names=await with_books(self.client, draft.names, draft.operations))
+        return replace(draft, names=await with_terms(self.client, draft.names, draft.operations))
 
     async def of(self, party: bytes, *, ended: bool = False) -> list[PostedDraft]:
         """Return the drafts that concern a party, earliest deadline first."""

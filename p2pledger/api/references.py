@@ -196,6 +196,10 @@ async def completed(
     form, given = operation_kind(operation).form, dict(fields)
     names = await with_accounts(client, names, [given.get(field.name) for field in form if _has_account(field)])
     given = await with_trading_fields(client, names, operation, given)
+    if isinstance(program := given.get("program"), str) and program and not is_whole(program):
+        from p2pledger.api.program_files import program_named
+
+        given["program"] = (await program_named(client, names, program)).program.hex()
     for field, kind in record_kinds(form).items():
         text = given.get(field)
         if not isinstance(text, str) or not text or is_whole(text):

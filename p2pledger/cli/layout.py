@@ -537,6 +537,25 @@ _FIX: Final = _group(
     Entry("echo", "Test a FIX engine against the gateway's session layer.", "trading.fix:echo"),
 )
 
+_PROGRAM: Final = _group(
+    "program",
+    "Write, deploy and call programs in Vyper.",
+    Entry("new", "Write a template with its tests.", "programs.authoring:new"),
+    Entry("deploy", "Compile a source file, and deploy it.", "programs.sending:deploy"),
+    Entry("call", "Call a function of a program.", "programs.sending:call"),
+    Entry("read", "Print the result of a view function.", "programs.reading:read"),
+    Entry("list", "List programs.", "programs.reading:programs"),
+    Entry("show", "Show a program's state and functions, or its source.", "programs.reading:show"),
+    Entry("events", "List a program's events.", "programs.reading:events"),
+    Entry("calls", "List a program's calls and wake-ups.", "programs.reading:calls"),
+    Entry("trace", "Follow a call through the source, line by line.", "programs.reading:trace"),
+    Entry("verify", "Recompile a program's source, and compare.", "programs.authoring:verify"),
+    Entry("publish", "Publish a source and ABI that the deployment left out.", "programs.sending:publish"),
+    Entry("wake", "Retry a failed wake-up now.", "programs.sending:wake"),
+    Entry("grow", "Reserve more storage for a program.", "programs.sending:grow"),
+    Entry("sweep", "As the heir, collect the units of a finished program.", "programs.sending:sweep"),
+)
+
 SECTIONS: Final = {
     "Start here": (
         Entry("demo", "Settle trades on a temporary cluster, and verify the result.", "operating.demo:demo"),
@@ -553,6 +572,7 @@ SECTIONS: Final = {
         _NETTING,
         _REPO,
         _CONTRACT,
+        _PROGRAM,
         _MARKET,
     ),
     "Parties and assets": (

@@ -178,6 +178,16 @@ async def played(
         yield await _Player(scenario, cluster, view).run(began_s)
 
 
+async def audited(cluster: Cluster, client: Client, view: View, height: int) -> tuple[bool, tuple[str, ...], int]:
+    """Return whether all nodes agree from a height on, the faults in the books, and the height of their recount."""
+    view.say("\nwaiting until all nodes agree")
+    standings = await wait_agreement(cluster, _AGREE_WITHIN_S, height)
+    agree = len(standings) == len(cluster.nodes) and len(set(standings.values())) == 1
+    findings = (await client.supply()).findings
+    height, counted = await recount(client)
+    return agree, (*findings, *counted), height
+
+
 @dataclass
 class _Player:
     """One run on a cluster that is ready."""
@@ -213,19 +223,14 @@ class _Player:
             self.view.say(report.line)
             if not report.ok and report.sentence:
                 self.view.say(f"              {report.sentence}")
-        self.view.say("\nwaiting until all nodes agree")
-        standings = await wait_agreement(self.cluster, _AGREE_WITHIN_S, self.height)
-        agree = len(standings) == len(self.cluster.nodes) and len(set(standings.values())) == 1
-        client = await self._client("")
-        findings = list((await client.supply()).findings)
-        height, counted = await recount(client)
+        agree, findings, height = await audited(self.cluster, await self._client(""), self.view, self.height)
         return PlayReport(
             self.scenario.name,
             self.scenario.title,
             tuple(reports),
             agree,
-            not findings and not counted,
-            (*findings, *counted),
+            not findings,
+            findings,
             self.measured_ms,
             height,
             time.monotonic() - began_s,

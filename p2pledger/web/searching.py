@@ -36,8 +36,8 @@ _MOST_COMPARED: Final = 20_000
 @dataclass(frozen=True, slots=True)
 class Found:
     """``kind``: block, transaction, party, account, instrument, instruction, order, contract, repo, market, book,
-    trading_order or (retired) record. ``id`` identifies it in its own resource. Unless ``at`` is 0, request that
-    height, because a later record has the same identifier."""
+    trading_order, program or (retired) record. ``id`` identifies it in its own resource. Unless ``at`` is 0, request
+    that height, because a later record has the same identifier."""
 
     kind: str
     id: str
@@ -111,7 +111,9 @@ def _identified(look: Look, identifier: bytes) -> Iterator[Found]:
     [outcome] = look.past.index.outcomes([identifier])
     if outcome is not None and outcome.height <= look.height:
         yield Found("transaction", digits, f"transaction {digits[:16]}", f"in block {outcome.height}")
-    if look.read.books.account(identifier) is not None:
+    if look.has("program", identifier):
+        yield Found("program", digits, look.view("program", identifier).name, f"program {digits[:16]}")
+    elif look.read.books.account(identifier) is not None:
         name = look.read.called(identifier) if look.scope.may_read(identifier) else look.called(identifier)
         kind = "party" if look.read.books.row(Party, identifier) else "account"
         yield Found(kind, digits, name or digits[:16], f"{kind} {digits[:16]}")

@@ -81,6 +81,7 @@ def demo(
               p2pledger demo --kill
               p2pledger demo --scenario joint_bond_ledger
               p2pledger demo --scenario exchange_day
+              p2pledger demo --scenario programs
               p2pledger demo --scenario crowdfunded_company --stay
               p2pledger demo --scenario multi_venue_equity --stay
               p2pledger demo --seconds 20 --rate 500 --json
@@ -104,7 +105,7 @@ def demo(
         if scenario == venues.NAME:
             _play_venues(validators, seed, directory, as_json=as_json, explorer=explorer, stay=stay)
         else:
-            _play(scenario, directory, as_json=as_json, explorer=explorer, stay=stay)
+            _play(scenario, validators, seed, directory, as_json=as_json, explorer=explorer, stay=stay)
         return
 
     import json
@@ -168,20 +169,27 @@ def _run(work: Callable[[], Awaitable[_T]]) -> _T:
     return reports[0]
 
 
-def _play(name: str, directory: Path | None, *, as_json: bool, explorer: bool, stay: bool) -> None:
+def _play(
+    name: str, validators: int, seed: int, directory: Path | None, *, as_json: bool, explorer: bool, stay: bool
+) -> None:
     import sys
 
     import trio
 
+    from p2pledger.demo import programs
     from p2pledger.demo.live import PlainView
     from p2pledger.demo.play import operation_fields, played
-    from p2pledger.demo.scenario import find_scenario, read_scenario
+    from p2pledger.demo.scenario import PROGRAMS, find_scenario, read_scenario
 
-    scenario = read_scenario(find_scenario(name), operation_fields())
     view = PlainView(sys.stderr if as_json else sys.stdout)
+    if name == PROGRAMS:
+        playing = programs.played(view, validators=validators, seed=seed, directory=directory, explorer=explorer)
+    else:
+        scenario = read_scenario(find_scenario(name), operation_fields())
+        playing = played(scenario, view, directory=directory, explorer=explorer)
 
     async def play() -> bool:
-        async with played(scenario, view, directory=directory, explorer=explorer) as report:
+        async with playing as report:
             _report(report, view, as_json=as_json)
             if stay:
                 view.say("The cluster runs until Ctrl-C.")

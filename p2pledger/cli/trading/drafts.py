@@ -154,8 +154,8 @@ def _known(file: Path, directory: Path, node: str) -> Draft:
     """A draft with what its network says of it, where a node answers. InvalidInput if that is another network."""
     import trio
 
-    from p2pledger.api.book_names import with_books
     from p2pledger.api.drafts import Draft
+    from p2pledger.api.program_files import with_terms
     from p2pledger.cli.shared.names import known_names
     from p2pledger.cluster.remote import Remote
     from p2pledger.primitives.errors import P2PLedgerError
@@ -164,7 +164,7 @@ def _known(file: Path, directory: Path, node: str) -> Draft:
 
     async def ask(remote: Remote) -> tuple[Names, int]:
         async with remote.connect(node=node) as client:
-            names = await with_books(client, await known_names(client, remote), draft.shown_operations)
+            names = await with_terms(client, await known_names(client, remote), draft.shown_operations)
             return names, await client.final_height()
 
     try:

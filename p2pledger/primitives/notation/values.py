@@ -122,6 +122,8 @@ class Names:
     """Whether a plain integer means whole units in ``counted`` fields too. Released spellings count smallest units."""
     order_books: Mapping[bytes, NamedBook] = dataclasses.field(default_factory=dict, kw_only=True)
     """Order books by identifier, as far as these were looked up (``api/book_names.py``)."""
+    program_calls: Mapping[tuple[bytes, bytes], str] = dataclasses.field(default_factory=dict, kw_only=True)
+    """Calls in words, by program and data, as far as these were looked up (``api/program_files.py``)."""
 
     def name_of(self, account: bytes) -> str | None:
         """Return the name of a party or of a node's account, as ``find_account`` reads it back."""

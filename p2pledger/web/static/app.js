@@ -41,6 +41,8 @@ const PAGES = {
   trading_order: "books",
   repo: "repos",
   repos: "repos",
+  program: "programs",
+  programs: "programs",
   proposal: "proposals",
   proposals: "proposals",
   clearing: "clearing",
@@ -56,7 +58,7 @@ const MENU = {
   overview: ["overview"],
   desks: ["members", "drafts"],
   settlement: ["trades", "instructions", "exceptions", "clearing"],
-  securities: ["instruments", "books", "board", "repos", "contracts"],
+  securities: ["instruments", "books", "board", "repos", "contracts", "programs"],
   oversight: ["reports", "orders", "proposals"],
   network: ["network", "blocks", "proofs"],
 };

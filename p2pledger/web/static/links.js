@@ -40,7 +40,7 @@ export const block = (height, label = null) => link(address("block", height), la
 const PAGES = {
   book: "book", fill: "book", trading_order: "trading_order",
   contract: "contract", controller: "member", instruction: "instruction", instrument: "instrument", market: "clearing", order: "order",
-  proposal: "proposal", repo: "repo", "repo margin": "repo", transaction: "transaction", validator: "network",
+  program: "program", proposal: "proposal", repo: "repo", "repo margin": "repo", transaction: "transaction", validator: "network",
   campaign: "offering", offering: "offering",
 };
 

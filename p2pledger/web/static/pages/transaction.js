@@ -43,7 +43,7 @@ export const operationBlocks = (operations) => operations.map((each, place) =>
   block(`${place + 1}. ${said("operation", each.operation)}`, fieldsOf(each.fields), { wide: place % 2 === 0 && place === operations.length - 1 }));
 
 /** People sign what they read here, so characters that hide or turn text are spelled out. */
-const visible = (value) => String(value).replace(/\p{C}/gu, (found) => `\\u{${found.codePointAt(0).toString(16)}}`);
+export const visible = (value) => String(value).replace(/\p{C}/gu, (found) => `\\u{${found.codePointAt(0).toString(16)}}`);
 
 /** Fields as they were written; lists and records inside stand in their own lines. */
 export const fieldsOf = (fields) => record(Object.entries(fields).map(([name, value]) => [said("field", name), written(value)]));

@@ -213,6 +213,10 @@ class Host:
         require_asset(self.books, asset := _asset(call, 0))
         return _word(self.books.holding(asset, self.programs[call.sender]).free)
 
+    def encumbered(self, call: _Call) -> bytes:
+        require_asset(self.books, asset := _asset(call, 0))
+        return _word(self.books.holding(asset, self.programs[call.sender]).locked)
+
     def allowance(self, call: _Call) -> bytes:
         return _word(0 if call.depth else self._allowances.get(_asset(call, 0), 0))
 
@@ -284,6 +288,7 @@ SYSTEM_FUNCTIONS: Final = {
     "take(bytes16,uint256)": _Function(Host.take, 2, MOVE_GAS, True),
     "pay(bytes16,address,uint256)": _Function(Host.pay, 3, MOVE_GAS, True),
     "holding(bytes16)": _Function(Host.holding, 1, READ_GAS, False),
+    "encumbered(bytes16)": _Function(Host.encumbered, 1, READ_GAS, False),
     "allowance(bytes16)": _Function(Host.allowance, 1, READ_GAS, False),
     "decimals(bytes16)": _Function(Host.decimals, 1, READ_GAS, False),
     "price(address,string,uint256)": _Function(Host.price, 3, PRICE_GAS, False),

@@ -1,0 +1,93 @@
+"""p2pledger program new and verify."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
+from p2pledger.cli.output import command, emit, say, table
+from p2pledger.cli.programs.shared import ProgramArgument
+from p2pledger.cli.shared.views import AtOption, LookOption, read_view
+from p2pledger.primitives.errors import InvalidInput
+
+if TYPE_CHECKING:
+    from p2pledger.api.program_results import Verification
+    from p2pledger.api.queries import Questions
+    from p2pledger.primitives.notation.values import Names
+
+
+@command
+def new(
+    name: Annotated[str, typer.Argument(metavar="NAME", help="It writes NAME.vy and test_NAME.py. May be a path.")],
+    template: Annotated[
+        str,
+        typer.Option(
+            "--template",
+            metavar="TEMPLATE",
+            help="escrow, autocallable, revenue_share or blank; by default the one called NAME, or blank.",
+        ),
+    ] = "",
+) -> None:
+    """Write a program from a template, with tests that pytest runs on a local cluster.
+
+    \b
+    Example: p2pledger program new note --template autocallable
+    """
+    from p2pledger.programs import compiler
+
+    folder, stem = Path(name).parent, Path(name).name.removesuffix(".vy")
+    if not re.fullmatch(r"\w[\w-]{0,63}", stem, re.ASCII):
+        raise InvalidInput(f"{stem!r} is not a name for a program", hint="Use letters, digits, _ and -", code="usage")
+    chosen = compiler.template(template or (stem if stem in compiler.TEMPLATES else "blank"))
+    tests = (
+        (compiler.TEMPLATE_FOLDER / f"{chosen.name}.test").read_text().replace(f'"{chosen.name}.vy"', f'"{stem}.vy"')
+    )
+    files = {folder / f"{stem}.vy": chosen.source, folder / f"test_{stem.replace('-', '_')}.py": tests.encode()}
+    for path in filter(Path.exists, files):
+        raise InvalidInput(f"{path} exists", hint="Choose another name", code="usage")
+    folder.mkdir(parents=True, exist_ok=True)
+    for path, content in files.items():
+        with path.open("xb") as file:
+            file.write(content)
+        print(path)
+    say(f"next: pytest {path}")
+
+
+@command
+def verify(
+    program: ProgramArgument,
+    file: Annotated[
+        Path | None,
+        typer.Argument(metavar="[FILE]", help="A source; by default the published one.", show_default=False),
+    ] = None,
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    as_json: JsonOption = False,
+    reader: LookOption = "",
+    at: AtOption = "",
+) -> None:
+    """Compile a program's source, and compare it with the deployed code and the published ABI.
+
+    It prints the constructor's arguments. Exit code 1 if anything differs.
+    """
+    from p2pledger.api.program_calls import verified
+    from p2pledger.api.program_files import program_named
+    from p2pledger.programs.values import plain_value, value_text
+
+    async def ask(client: Questions, names: Names) -> Verification:
+        return await verified(client, names, await program_named(client, names, program), file or "")
+
+    found, _ = read_view(directory, node, ask, reader, at=at)
+    if as_json:
+        values = {"ok": found.ok, "differences": found.differences, "arguments": plain_value(found.arguments)}
+        emit("p2pledger.program_verification/1", values)
+    else:
+        print("\n".join(f"DIFFERS: {each}" for each in found.differences) or "verified: the program is this source")
+        if found.arguments:
+            print(table(("argument", "value"), [(name, value_text(each)) for name, each in found.arguments.items()]))
+    if not found.ok:
+        raise SystemExit(1)

@@ -1,0 +1,266 @@
+"""p2pledger program list, show, read, events, calls and trace."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Any, TypeVar
+
+import typer
+
+from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
+from p2pledger.cli.output import command, emit, list_command, print_list, say, short_id, table
+from p2pledger.cli.programs.shared import (
+    AllowOption,
+    CallerOption,
+    FunctionArgument,
+    GasOption,
+    ProgramArgument,
+    ValuesArgument,
+    arguments_of,
+    events_plain,
+    now_ms,
+    tell_simulation,
+)
+from p2pledger.cli.shared.names import account_named_by
+from p2pledger.cli.shared.views import AtOption, LookOption, emit_statement, plain_of, read_view, time_text, who_text
+from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.market.programs import DEFAULT_GAS
+from p2pledger.primitives.text.display import visible
+
+if TYPE_CHECKING:
+    from p2pledger.api.program_files import OpenedProgram
+    from p2pledger.api.program_results import Program, Run, Simulation
+    from p2pledger.api.queries import Questions
+    from p2pledger.primitives.notation.values import Names
+
+_T = TypeVar("_T")
+_SinceOption = Annotated[int, typer.Option("--since", min=0, metavar="HEIGHT", help="Begin at this height.")]
+_OnlyOption = Annotated[str, typer.Option("--caller", metavar="WHO", help="Only the calls of this party or account.")]
+
+
+def _read(directory: Path, node: str, who: str, ask: Callable[[Questions, Names], Awaitable[_T]], at: str = "") -> _T:
+    """Ask as ``who`` if its key is here. A caller whose key is elsewhere can be simulated all the same."""
+    from p2pledger.cluster.remote import Remote
+
+    return read_view(directory, node, ask, Remote(directory).if_here(who) if who else "", at=at)[0]
+
+
+async def _opened(client: Questions, names: Names, program: str, who: str, time_ms: int = 0) -> OpenedProgram:
+    from p2pledger.api.program_files import open_program, program_named
+
+    caller = account_named_by(names, who) if who else b""
+    return await open_program(client, names, await program_named(client, names, program), time_ms, caller)
+
+
+@list_command
+def programs(
+    who: Annotated[str, typer.Argument(metavar="[WHO]", help="Only this party's.", show_default=False)] = "",
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    as_json: JsonOption = False,
+    reader: LookOption = "",
+    at: AtOption = "",
+) -> None:
+    """List programs, the newest first."""
+    from p2pledger.api.program_files import programs_of
+
+    answer, names = read_view(directory, node, lambda client, names: programs_of(client, names, who), reader, at=at)
+    if as_json:
+        emit_statement("programs", answer)
+        return
+    print_list(
+        answer.statement.lines,
+        ("program", lambda line: short_id(line.program)),
+        ("name", lambda line: line.name),
+        ("deployer", lambda line: who_text(names, line.party)),
+        ("deployed", lambda line: time_text(line.deployed_ms)),
+        ("status", lambda line: "failing" if any(each.failures for each in line.wake_up) else line.status),
+        ("wakes", lambda line: "".join(time_text(each.due_ms) for each in line.wake_up)),
+    )
+
+
+@command
+def show(
+    program: ProgramArgument,
+    source: Annotated[bool, typer.Option("--source", help="Print the published source instead.")] = False,
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    as_json: JsonOption = False,
+    who: CallerOption = "",
+    at: AtOption = "",
+) -> None:
+    """Show a program's terms, the results of its getters, and its functions."""
+    from dataclasses import asdict, replace
+
+    from p2pledger.api.program_calls import described
+    from p2pledger.programs.values import plain_value, value_text
+
+    async def ask(client: Questions, names: Names) -> Program:
+        opened = await _opened(client, names, program, who, 0 if at else now_ms(directory))
+        return await described(client, opened, account_named_by(names, who) if who else b"")
+
+    found = _read(directory, node, who, ask, at)
+    if as_json:
+        emit("p2pledger.program/1", asdict(replace(found, state=plain_value(found.state))))
+    elif source:
+        if not found.source:
+            raise InvalidInput("the program's source is not published", code="unknown_file")
+        for line in found.source.removesuffix("\n").split("\n"):
+            print("\t".join(map(visible, line.split("\t"))))
+    else:
+        terms = [("program", found.id), ("name", found.name), ("deployer", found.deployer), ("status", found.status)]
+        terms += [("heir", found.heir), ("wakes", time_text(found.wake_up_ms)), ("failed", found.wake_up_failure)]
+        print("\n".join(f"{label:<8}  {visible(text)}" for label, text in terms if text))
+        if found.state:
+            print("\n" + table(("getter", "value"), [(name, value_text(each)) for name, each in found.state.items()]))
+        if found.functions:
+            print("\n" + "\n".join(found.functions))
+
+
+@command
+def read(
+    program: ProgramArgument,
+    function: FunctionArgument,
+    values: ValuesArgument = None,
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    as_json: JsonOption = False,
+    who: CallerOption = "",
+    at: AtOption = "",
+) -> None:
+    """Print the result of a view function or a public variable. Nothing is signed or sent.
+
+    \b
+    Example: p2pledger program read jar total
+    """
+    from p2pledger.api import program_calls
+    from p2pledger.programs.values import plain_value, value_text
+
+    async def ask(client: Questions, names: Names) -> Any:
+        terms = 0 if at else now_ms(directory), who, program, function, values or ()
+        return await program_calls.read(
+            client, await program_calls.prepare_call(client, names, *terms, arrange=arguments_of)
+        )
+
+    result = _read(directory, node, who, ask, at)
+    if as_json:
+        emit("p2pledger.program_read/1", {"result": plain_value(result)})
+    else:
+        print(value_text(result))
+
+
+def _runs(program: str, caller: str, since: int, directory: Path, node: str, reader: str) -> list[Run]:
+    from p2pledger.api.program_history import runs_of
+
+    async def ask(client: Questions, names: Names) -> list[Run]:
+        opened = await _opened(client, names, program, reader)
+        return await runs_of(client, opened, account_named_by(names, caller) if caller else b"", since)
+
+    return read_view(directory, node, ask, reader)[0]
+
+
+@list_command
+def events(
+    program: ProgramArgument,
+    since: _SinceOption = 0,
+    caller: _OnlyOption = "",
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    as_json: JsonOption = False,
+    reader: LookOption = "",
+) -> None:
+    """List a program's events, the oldest first. It needs a node with an index."""
+    found = [(run, event) for run in _runs(program, caller, since, directory, node, reader) for event in run.events]
+    if as_json:
+        lines = [
+            {"run": run.id, "height": run.height, "time_ms": run.time_ms, **events_plain([one])[0]}
+            for run, one in found
+        ]
+        emit("p2pledger.program_events/1", {"lines": lines})
+        return
+    print_list(
+        found,
+        ("run", lambda line: line[0].id),
+        ("time", lambda line: time_text(line[0].time_ms)),
+        ("event", lambda line: str(line[1])),
+    )
+
+
+@list_command
+def calls(
+    program: ProgramArgument,
+    since: _SinceOption = 0,
+    caller: _OnlyOption = "",
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    as_json: JsonOption = False,
+    reader: LookOption = "",
+) -> None:
+    """List a program's deployment, calls and wake-ups, failed ones too. It needs a node with an index."""
+    from dataclasses import replace
+
+    found = _runs(program, caller, since, directory, node, reader)
+    if as_json:
+        lines = [{**plain_of(replace(run, events=())), "events": events_plain(run.events)} for run in found]
+        emit("p2pledger.program_calls/1", {"lines": lines})
+        return
+    print_list(
+        found,
+        ("run", lambda run: run.id),
+        ("time", lambda run: time_text(run.time_ms)),
+        ("caller", lambda run: run.caller),
+        ("call", lambda run: run.call),
+        (">gas", lambda run: f"{run.gas_used:,}"),
+        ("failure", lambda run: run.failure),
+    )
+
+
+@command
+def trace(
+    program: ProgramArgument,
+    function: Annotated[str, typer.Argument(metavar="[FUNCTION]", help="The function.", show_default=False)] = "",
+    values: ValuesArgument = None,
+    who: Annotated[str, typer.Option("--as", metavar="NAME", help="The caller.")] = "",
+    run: Annotated[str, typer.Option("--run", metavar="RUN", help="A past run, as 'program calls' lists it.")] = "",
+    steps: Annotated[bool, typer.Option("--steps", help="List the machine's instructions instead of lines.")] = False,
+    allow: AllowOption = None,
+    gas: GasOption = DEFAULT_GAS,
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    as_json: JsonOption = False,
+) -> None:
+    """Follow a call through the source, with the gas of each line. Nothing is signed or sent. Exit code 1 if it fails.
+
+    \b
+    Example: p2pledger program trace jar take_out 5 --as broker-2
+    Example: p2pledger program trace jar --run 17.0
+    """
+    from p2pledger.api.program_calls import prepare_call, simulation_of
+    from p2pledger.api.program_history import traced_run
+
+    if bool(run) == bool(function) or (function and not who) or (run and allow):
+        hint = "Give a function and its caller (--as), or only --run"
+        raise InvalidInput("it is not clear which call to trace", hint=hint, code="usage")
+
+    async def ask(client: Questions, names: Names) -> Simulation:
+        if run:
+            return await traced_run(client, await _opened(client, names, program, who), run)
+        terms = now_ms(directory), who, program, function, values or (), allow or (), gas
+        return await simulation_of(client, await prepare_call(client, names, *terms, arrange=arguments_of), traces=True)
+
+    found = _read(directory, node, who, ask)
+    listed = [
+        (each.depth, each.pc, each.name, each.gas, [f"{int.from_bytes(word, 'big'):#x}" for word in each.stack])
+        for each in (found.steps if steps or not found.lines else ())
+    ]
+    titles = "depth", "position", "instruction", "gas_left", "stack"
+    if not as_json and listed:
+        print(table(titles, [(*each[:4], " ".join(each[4])) for each in listed], right=("position", "gas_left")))
+    elif not as_json and found.lines:
+        rows = [(each.line, f"{each.gas:,}", each.text) for each in found.lines]
+        print(table(("line", "gas", "source"), rows, right=("line", "gas")))
+    if found.is_cut:
+        say(f"The trace ends after {len(found.steps):,} instructions. The run has more.")
+    more = {"lines": plain_of(found.lines), "steps": [dict(zip(titles, each, strict=True)) for each in listed]}
+    tell_simulation(found, as_json=as_json, **more, is_cut=found.is_cut)

@@ -1,0 +1,121 @@
+"""The arguments and the output that the commands for programs share."""
+
+from __future__ import annotations
+
+import re
+import time
+from collections.abc import Iterable, Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Any
+
+import typer
+
+from p2pledger.cli.output import say
+from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.market.programs import MAX_GAS
+from p2pledger.primitives.text.display import visible
+
+if TYPE_CHECKING:
+    from p2pledger.api.program_results import Failure, ProgramOutcome, Simulation
+    from p2pledger.programs.interface import Entry
+    from p2pledger.programs.values import Event
+
+ProgramArgument = Annotated[
+    str, typer.Argument(metavar="PROGRAM", help="NAME@DEPLOYER, a unique name, or 12 to 64 digits of its identifier.")
+]
+FunctionArgument = Annotated[str, typer.Argument(metavar="FUNCTION", help="The function's name.")]
+ValuesArgument = Annotated[
+    list[str] | None,
+    typer.Argument(metavar="[NAME=]VALUE...", help="The arguments, in order or by name.", show_default=False),
+]
+AllowOption = Annotated[
+    list[str] | None,
+    typer.Option("--allow", metavar="'AMOUNT ASSET'", help="The most that the program may take; one for each asset."),
+]
+GasOption = Annotated[int, typer.Option("--gas", min=1, max=MAX_GAS, help="The gas limit.")]
+CallerOption = Annotated[str, typer.Option("--as", metavar="NAME", help="The caller; a closed network needs one.")]
+
+
+def now_ms(directory: Path) -> int:
+    """Return the time on the nodes' clocks, which a development cluster may have advanced."""
+    from p2pledger.cluster.directory import ClusterState
+
+    cluster = ClusterState.load(directory)
+    return time.time_ns() // 1_000_000 + (cluster.ahead_ms if cluster else 0)
+
+
+def arguments_of(entry: Entry, texts: Sequence[str]) -> dict[str, str]:
+    """Return the arguments by name. A text without ``NAME=`` is for the first parameter that has none yet."""
+    found, known = dict[str, str](), [each.name for each in entry.inputs]
+    for text in texts:
+        if named := re.fullmatch(r"([A-Za-z_]\w*)=(.*)", text, re.DOTALL):
+            name, text = named.groups()
+        elif not (name := next((each for each in known if each not in found), "")):
+            raise InvalidInput(f"{entry.name} takes {len(known)} arguments, not {len(texts)}", code="usage")
+        if name in found:
+            raise InvalidInput(f"{name} is given twice", code="usage")
+        found[name] = text
+    return found
+
+
+def events_plain(events: Iterable[Event]) -> list[dict[str, Any]]:
+    from p2pledger.programs.values import plain_value
+
+    return [{"name": each.name, "fields": plain_value(each.fields)} for each in events]
+
+
+def run_plain(run: Simulation | ProgramOutcome) -> dict[str, Any]:
+    from p2pledger.programs.values import plain_value
+
+    failure = run.failure and {"reason": run.failure.reason, "line": run.failure.line, "where": run.failure.where}
+    events = None if run.events is None else events_plain(run.events)
+    return {"gas_used": run.gas_used, "result": plain_value(run.result), "events": events, "failure": failure}
+
+
+def print_run(run: Simulation | ProgramOutcome) -> None:
+    from p2pledger.programs.values import value_text
+
+    if run.result is not None:
+        print(f"result  {value_text(run.result)}")
+    for event in run.events or ():
+        print(f"event  {event}")
+    if run.gas_used:
+        print(f"gas  {run.gas_used:,}")
+    if run.failure is not None:
+        _say_failure(run.failure)
+
+
+def _say_failure(failure: Failure) -> None:
+    say(f"  where: {failure.where}")
+    if failure.hint:
+        say(f"  next:  {failure.hint}")
+
+
+def tell_simulation(found: Simulation, *, as_json: bool, **more: Any) -> None:
+    """Print what a run does. Exit code 1 if it fails."""
+    from p2pledger.cli.output import emit, say_refusal
+    from p2pledger.primitives.reasons import Reason
+    from p2pledger.programs.values import plain_value, value_text
+
+    reason = Reason(found.code).title
+    if as_json:
+        payments = [
+            {
+                "source": each.source,
+                "target": each.target,
+                "amount": plain_value(each.amount),
+                "asset": each.amount.asset,
+            }
+            for each in found.payments
+        ]
+        values = {"code": found.code, "reason": reason, "rule": found.rule, "payments": payments}
+        emit("p2pledger.program_simulation/1", {**values, **run_plain(found), **more})
+    else:
+        print("succeeds" if found.ok else f"fails: {reason}")
+        for each in found.payments:
+            print(f"moves  {value_text(each.amount)} from {visible(each.source)} to {visible(each.target)}")
+        if not found.ok:
+            say_refusal(found.code, found.rule)
+        print_run(found)
+    if not found.ok:
+        raise SystemExit(1)

@@ -1,0 +1,71 @@
+"""Runs Vyper on the source from stdin, and writes one JSON object to stdout. ``compiler.py`` starts it as a script.
+
+It is a process of its own because the source may be hostile, and because importing Vyper changes the decimal context.
+"""
+
+from __future__ import annotations
+
+import json
+import resource
+import sys
+import warnings
+from contextlib import suppress
+from importlib import import_module
+from pathlib import PurePath
+from typing import Any, Final
+
+_MAX_MEMORY_BYTES: Final = 2**31
+_FORMATS: Final = ["bytecode", "bytecode_runtime", "abi", "devdoc", "source_map", "source_map_runtime"]
+_MAIN_SOURCE: Final = -1
+_BLOCK_ENDS: Final = (0x00, 0x56, 0xF3, 0xFD, 0xFE)
+"""STOP, JUMP, RETURN, REVERT and INVALID."""
+
+
+def compiled(source: str) -> dict[str, Any]:
+    vyper, inputs = import_module("vyper"), import_module("vyper.compiler.input_bundle")
+    settings = import_module("vyper.compiler.settings").Settings(evm_version="cancun")
+    no_files = inputs.JSONInputBundle({}, [PurePath(".")])
+    try:
+        found = vyper.compile_code(
+            source, "program.vy", input_bundle=no_files, settings=settings, output_formats=_FORMATS
+        )
+    except Exception as error:  # Vyper raises all kinds for a bad source.
+        places = [each[1] if isinstance(each, tuple) else each for each in getattr(error, "annotations", None) or ()]
+        line = next((each.lineno for each in places if getattr(each, "lineno", None)), 0)
+        message = getattr(error, "_message", None) or str(error)
+        return {"error": type(error).__name__, "message": message, "hint": getattr(error, "hint", ""), "line": line}
+    return {
+        "bytecode": found["bytecode"].removeprefix("0x"),
+        "abi": found["abi"],
+        "units": found["devdoc"].get("custom:units", ""),
+        "constructor_lines": _lines(found["bytecode"], found["source_map"], source),
+        "lines": _lines(found["bytecode_runtime"], found["source_map_runtime"], source),
+    }
+
+
+def _lines(code: str, source_map: dict[str, Any], source: str) -> list[int]:
+    """Return position, line, position, line ... for each change of line.
+
+    Vyper maps only some instructions, so a line lasts to the end of its block. Line 0 is the compiler's own code.
+    """
+    texts, found, line, pc = source.split("\n"), [0, 0], 0, 0
+    places = {
+        at: place[0]
+        for at, place in source_map["pc_pos_map"].items()
+        if at and source_map["pc_ast_map"][at][0] == _MAIN_SOURCE and not texts[place[0] - 1].startswith("def ")
+    }
+    program, last = bytes.fromhex(code.removeprefix("0x")), max(places, default=0)
+    while pc < len(program) and (pc <= last or found[-1]):
+        opcode, line = program[pc], places.get(pc, line)
+        if line != found[-1]:
+            found += [pc, line]
+        pc += 1 + (opcode - 0x5F if 0x60 <= opcode <= 0x7F else 0)
+        line = 0 if opcode in _BLOCK_ENDS else line
+    return found
+
+
+if __name__ == "__main__":
+    with suppress(ValueError):  # The limit is lower already.
+        resource.setrlimit(resource.RLIMIT_AS, (_MAX_MEMORY_BYTES, _MAX_MEMORY_BYTES))
+    warnings.simplefilter("ignore")
+    print(json.dumps(compiled(sys.stdin.buffer.read().decode())))

@@ -1,0 +1,50 @@
+"""The compiler on wrong and hostile sources."""
+
+import subprocess
+import sys
+from importlib import metadata
+
+import pytest
+
+from p2pledger.primitives.errors import InvalidInput
+from p2pledger.programs.compiler import TEMPLATE_FOLDER, compile_file, compile_source, template
+
+FUNCTION = "@external\ndef f(amount: uint256):\n    pass\n"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("source", "words"),
+    [
+        ("@external\ndef f():\n    self.x = 1  # \x1b[2J\n", r"jar, line 3: self.x = 1  # \\x1b\[2J"),
+        (f'"""\n@custom:units amount: cash\n"""\n{FUNCTION}', "amount in f has no unit: cash is not"),
+        (f'"""\n@custom:units amuont: price\n"""\n{FUNCTION}', "names amuont, which is no number"),
+        (f"import secret\n{FUNCTION}", "A program is one file"),
+        (f"from . import secret\n{FUNCTION}", "A program is one file"),
+    ],
+)
+def test_an_error_names_its_place_and_no_file_is_read(source, words, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "secret.vy").write_text("KEY: constant(uint256) = 7\n")
+    with pytest.raises(InvalidInput, match=words) as raised:
+        compile_source(source.encode(), "jar")
+    assert raised.value.code == "compile_error"
+
+
+def test_without_the_extra_only_templates_compile(monkeypatch):
+    def missing(name):
+        raise metadata.PackageNotFoundError(name)
+
+    monkeypatch.setattr(metadata, "version", missing)
+    assert compile_file(TEMPLATE_FOLDER / "escrow.vy") == template("escrow")
+    with pytest.raises(InvalidInput, match=r"pip install '\.\[vyper\]'") as raised:
+        compile_source(FUNCTION.encode(), "jar")
+    assert raised.value.code == "missing_extra"
+
+
+@pytest.mark.slow
+def test_neither_a_node_nor_the_library_loads_the_tools():
+    script = "import sys, p2pledger.server.process, p2pledger.sync; print({'vyper', 'eth_abi'} & set(sys.modules))"
+    assert (
+        subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, check=True).stdout == "set()\n"
+    )

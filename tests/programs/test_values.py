@@ -1,0 +1,123 @@
+"""ABI coding by names and amounts, and interfaces from other parties."""
+
+import json
+from datetime import UTC, date, datetime
+from decimal import Decimal
+
+import pytest
+
+from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.names import account_named, asset_id
+from p2pledger.primitives.notation.values import Names
+from p2pledger.programs.interface import Interface
+from p2pledger.programs.values import Coder, value_text
+
+CNY, BOND = asset_id("CNY@ICBC"), asset_id("CND100000017@CSDC")
+NAMES = Names({name: account_named(name) for name in ("ann", "Smith, Jones")}, {CNY: 2, BOND: 0})
+NOW = datetime(2027, 3, 2, 12, tzinfo=UTC)
+
+
+def function(*inputs):
+    interface = Interface.decode(json.dumps([{"name": "f", "inputs": inputs}]).encode())
+    return Coder(interface, NAMES, {"money": CNY}, int(NOW.timestamp()) * 1_000), interface.functions[0]
+
+
+def of(kind, unit="", name="x", **more):
+    return {"name": name, "type": kind, "unit": unit, **more}
+
+
+@pytest.mark.parametrize(
+    ("parameter", "given", "word", "shown"),
+    [
+        (of("uint256", "money"), "1,050.25", 105_025, "1,050.25 CNY@ICBC"),
+        (of("uint256", "money"), 7, 700, "7.00 CNY@ICBC"),
+        (of("uint256", "CND100000017@CSDC"), Decimal(7), 7, "7 CND100000017@CSDC"),
+        (of("int256", "price"), "-0.5", 2**256 - 5 * 10**17, "-0.5"),
+        (of("uint256", "price"), "123456789012345678901.000000000000000001", 123456789012345678901 * 10**18 + 1, None),
+        (of("uint256", "rate"), "2.5%", 25 * 10**15, "2.5%"),
+        (of("uint256", "rate"), Decimal(1), 10**18, "100%"),
+        (of("uint256", "time"), "8h", int(NOW.timestamp()) + 28_800, "2027-03-02T20:00:00Z"),
+        (of("uint256", "time"), "today+1", int(NOW.timestamp()) + 43_200, "2027-03-03"),
+        (of("uint256", "time"), date(2027, 3, 3), int(NOW.timestamp()) + 43_200, "2027-03-03"),
+        (of("uint256", "time"), "2027-03-02T20:00+08:00", int(NOW.timestamp()), "2027-03-02T12:00:00Z"),
+        (of("address"), "ann", int.from_bytes(account_named("ann")[:20], "big"), "ann"),
+        (of("bytes16"), "CNY@ICBC", int.from_bytes(CNY, "big") << 128, "CNY@ICBC"),
+        (of("bool"), "yes", 1, "true"),
+        (of("uint8"), "255", 255, "255"),
+    ],
+)
+def test_a_value_is_coded_and_shown(parameter, given, word, shown):
+    coder, entry = function(parameter)
+    data = coder.encode(entry, [given])
+    assert data[4:] == word.to_bytes(32, "big")
+    assert coder.call_text(data) == f"f(x={shown or given})"
+
+
+def test_the_selector_is_the_standard_one():
+    abi = [{"name": "transfer", "inputs": [of("address", name="to"), of("uint256")]}]
+    assert Interface.decode(json.dumps(abi).encode()).functions[0].selector.hex() == "a9059cbb"
+
+
+def test_an_amount_is_of_the_asset_beside_it_in_each_struct():
+    members = [of("address", name="to"), of("uint256", "money", "amount"), of("bytes16", name="money")]
+    coder, entry = function(of("tuple[]", components=members))
+    data = coder.encode(entry, {"x": '"Smith, Jones",5,CNY@ICBC; ann,5,CND100000017@CSDC'})
+    first, second = coder.arguments(entry, data[4:])["x"]
+    assert (first["to"], str(first["amount"]), str(second["amount"])) == ("Smith, Jones", "5.00", "5")
+
+
+@pytest.mark.parametrize(
+    ("parameter", "given", "words"),
+    [
+        (of("uint256", "money"), "1.005", "ambiguous amount"),
+        (of("uint256", "money"), 1.5, "a float is not exact"),
+        (of("uint256", "other"), "1", "names no known asset"),
+        (of("uint256"), "1.50", "declares no unit"),
+        (of("uint8"), 256, "out of the range"),
+        (of("uint256"), Decimal("1e999999999"), "out of range"),
+        (of("uint256", "rate"), "80", "ends in %"),
+        (of("uint256", "time"), "30", "write a date"),
+        (of("uint256", "time"), datetime(2027, 1, 1, 9), "lacks its offset"),  # noqa: DTZ001
+        (of("address"), "anne", "Did you mean ann"),
+        (of("bytes16"), "CNY@CMBC", "no asset"),
+        (of("bytes32"), "0x00", "32 bytes"),
+        (of("uint256[2]"), [1], "2 items"),
+        (of("string"), "\ud800", "not a valid string"),
+    ],
+)
+def test_a_wrong_value_is_refused_by_name(parameter, given, words):
+    coder, entry = function(parameter)
+    with pytest.raises(InvalidInput, match=words) as raised:
+        coder.encode(entry, [given])
+    assert ", x" in raised.value.where
+
+
+@pytest.mark.parametrize(
+    "abi",
+    [
+        "{",
+        "7",
+        [{"name": "f\x1b[2J", "inputs": []}],
+        [{"name": "f", "inputs": [of("uint256", "\n")]}],
+        [{"name": "f", "inputs": [of("uint256" + "[]" * 50)]}],
+        [{"name": "f", "inputs": [of("uint256[0]")]}],
+        [{"name": "f", "inputs": [of("tuple", components=[])]}],
+        [{"name": "f", "inputs": [of("bool"), of("bool")]}],
+        {"abi": [], "lines": [1, "2"]},
+    ],
+)
+def test_a_hostile_abi_is_refused(abi):
+    with pytest.raises(InvalidInput, match="ABI is not valid"):
+        Interface.decode((abi if isinstance(abi, str) else json.dumps(abi)).encode())
+
+
+def test_data_that_is_not_exactly_the_arguments_stays_hexadecimal():
+    coder, entry = function(of("uint8"))
+    for data in (coder.encode(entry, [1]) + b"\1", entry.selector + b"\xff" * 32, entry.selector):
+        assert coder.call_text(data) == f"0x{data.hex()}"
+    coder, entry = function(of("uint256[][][][]"))
+    assert coder.arguments(entry, (32).to_bytes(32, "big") * 512) is None
+
+
+def test_a_programs_text_cannot_pass_for_other_values():
+    assert value_text({"memo": 'a", to=ann\n\x1b[2J'}) == '(memo="a\\", to=ann\\n\\x1b[2J")'

@@ -1,0 +1,73 @@
+"""The scenario ``programs`` on four validators and without Vyper, and its programs in the explorer."""
+
+import json
+import os
+import subprocess
+import sys
+from dataclasses import replace
+
+import pytest
+
+from p2pledger import sync
+from p2pledger.programs.compiler import template
+from p2pledger.web.launcher import address_in
+from tests.web.browser.conftest import Page, chromium
+from tests.web.conftest import Web
+
+pytestmark = pytest.mark.slow
+
+MARKUP = "<img src=x onerror=alert(1)>"
+
+
+@pytest.fixture(scope="module")
+def directory(tmp_path_factory):
+    return tmp_path_factory.mktemp("programs") / "cluster"
+
+
+@pytest.fixture(scope="module")
+def report(directory):
+    (directory.parent / "vyper.py").write_text("raise ImportError")
+    path = os.pathsep.join(filter(None, (str(directory.parent), os.environ.get("PYTHONPATH"))))
+    command = [sys.executable, "-m", "p2pledger", "demo", "--scenario", "programs", "-d", directory]
+    command += ["--json", "--explorer", "--stay"]
+    pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
+    with subprocess.Popen(command, **pipes, text=True, env={**os.environ, "PYTHONPATH": path}) as process:
+        try:
+            yield json.loads(process.stdout.readline())
+        finally:
+            process.terminate()
+            assert "Traceback" not in process.communicate()[1]
+
+
+def test_the_note_runs_to_its_end_on_a_cluster_with_nobody_calling_it(report):
+    assert report.get("passed"), report
+    assert [step["outcome"] for step in report["steps"][-3:]] == [
+        "broker-1 -600.00, broker-2 +600.00",
+        "finished",
+        "none",
+    ]
+
+
+def test_the_explorer_shows_state_calls_and_source_as_text(report, directory):
+    with sync.connect(directory, member="broker-1") as ledger:
+        hostile = replace(template("blank"), source=f"{MARKUP}\u202e\n".encode())
+        deployed = ledger.deploy_program("broker-1", hostile, ["CNY@ICBC"], name=MARKUP).check()
+        ids = {each.name: each.id for each in ledger.programs()}
+    with chromium() as driver:
+        page = Page(driver, address_in(directory).rstrip("/"))
+        Web(page.address).reach(deployed.height)
+        page.resize(1280)
+        page.open("?programs")
+        assert MARKUP in page.text()
+        page.picture("programs")
+        page.go(f"?program={deployed.made}")
+        assert page.text(".source") == f"{MARKUP}\\u{{202e}}"
+        page.go(f"?search={ids['revenue_share']}")
+        for words in ("pay_in(amount=8,000.00 CNY@ICBC)", "Failed at line", "allowance_exceeded", "def collect():"):
+            page.sees(words)
+        page.picture("program")
+        page.go(f"?program={ids['autocallable']}&lang=zh")
+        for words in ("已结束", "last_price", "Ended(reason=called, redemption=10,000.00 CNY@ICBC)", "def wind_up():"):
+            page.sees(words)
+        page.picture("program-zh")
+        assert [entry for entry in page.logged("browser") if entry["level"] == "SEVERE"] == []
