@@ -41,6 +41,7 @@ from tests.test_documentation_links import anchor_of
 DOCS = Path(__file__).resolve().parent.parent / "docs"
 
 PUBLIC_MODULES: tuple[str, ...] = (
+    "p2pledger.api.program_results",
     "p2pledger.bench.tune",
     "p2pledger.data.follow",
     "p2pledger.importing",

@@ -107,8 +107,13 @@ async def open_program(
     for getter in interface.asset_getters[:MAX_GETTERS]:
         with suppress(RequestFailed):
             run = await read_data(client, line.program, caller, getter.selector)
-            assets[getter.name] = run.output[:16] if run.status == "returned" else b""
+            assets[getter.name] = asset_in(run)
     return OpenedProgram(line, source, Coder(interface, names, assets, now_ms))
+
+
+def asset_in(run: ProgramRun) -> bytes:
+    """Return the asset that a getter has returned, or nothing."""
+    return run.output[:16] if run.status == "returned" and len(run.output) == 32 else b""
 
 
 def interface_of(abi: bytes) -> Interface:

@@ -30,7 +30,7 @@ def run_of(line: RunLine, program: bytes, coder: Coder) -> Run:
         line.height,
         line.time_ms,
         line.transaction.hex(),
-        coder.names.name_of(run.caller) or run.caller.hex(),
+        (coder.names.name_of(run.caller) or run.caller.hex()) if run.caller else "",
         call if run.program == program else f"through program {run.program.hex()}",
         run.gas_used,
         "a later operation of its transaction failed" if run.is_undone else run.failure,

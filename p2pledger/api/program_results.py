@@ -108,6 +108,8 @@ class Run:
 
 @dataclass(frozen=True, slots=True)
 class Payment:
+    """Units that a run moves."""
+
     source: str
     target: str
     amount: Amount

@@ -78,12 +78,6 @@ _TX: Final = _group(
             Entry("vote-in-campaign", "See 'company campaign vote'.", operation="vote_in_campaign"),
         ),
         Entry("cast-ballot", "See 'company ballot cast'.", operation="cast_ballot"),
-        Entry("deploy-program", "Deploy compiled bytecode.", operation="deploy_program"),
-        Entry("call-program", "Call a program with encoded data.", operation="call_program"),
-        Entry("publish-program-file", "Publish a program's source or ABI.", operation="publish_program_file"),
-        Entry("wake-program", "Retry a program's failed wake-up.", operation="wake_program"),
-        Entry("grow-program", "Reserve more storage for a program.", operation="grow_program"),
-        Entry("sweep-program", "Collect the units of a finished program.", operation="sweep_program"),
         Entry("import-history", "See 'captable import'.", operation="import_history"),
         Entry("issue-imported", "See 'captable import'.", operation="issue_imported"),
         _send("set-recovery", "set_recovery", "See 'account recovery set'."),
@@ -554,6 +548,16 @@ _PROGRAM: Final = _group(
     Entry("wake", "Retry a failed wake-up now.", "programs.sending:wake"),
     Entry("grow", "Reserve more storage for a program.", "programs.sending:grow"),
     Entry("sweep", "As the heir, collect the units of a finished program.", "programs.sending:sweep"),
+    _group(
+        "raw",
+        "The operations, with bytecode and data in hexadecimal.",
+        Entry("deploy", "Deploy compiled bytecode.", operation="deploy_program"),
+        Entry("call", "Call a program with encoded data.", operation="call_program"),
+        Entry("publish", "Publish a program's source or ABI.", operation="publish_program_file"),
+        Entry("wake", "Retry a program's failed wake-up.", operation="wake_program"),
+        Entry("grow", "Reserve more storage for a program.", operation="grow_program"),
+        Entry("sweep", "Collect the units of a finished program.", operation="sweep_program"),
+    ),
 )
 
 SECTIONS: Final = {

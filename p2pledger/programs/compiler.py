@@ -28,6 +28,7 @@ from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.programs import MAX_FILE_BYTES
 from p2pledger.primitives.names import suggestion
 from p2pledger.primitives.text.display import visible
+from p2pledger.primitives.text.parsers import parse_json
 from p2pledger.programs.interface import Interface
 from p2pledger.programs.values import SCALED_UNITS
 from p2pledger.storage.files import read_bounded
@@ -58,8 +59,8 @@ def template(name: str) -> Compiled:
     """Return a template as it is shipped. Raises InvalidInput ``unknown_template``."""
     if name not in TEMPLATES:
         raise InvalidInput(f"there is no template {name!r}", hint=suggestion(name, TEMPLATES), code="unknown_template")
-    shipped = json.loads((TEMPLATE_FOLDER / f"{name}.json").read_bytes())
-    source = (TEMPLATE_FOLDER / f"{name}.vy").read_bytes()
+    shipped = parse_json(read_bounded(TEMPLATE_FOLDER / f"{name}.json"))
+    source = read_bounded(TEMPLATE_FOLDER / f"{name}.vy")
     return Compiled(name, source, bytes.fromhex(shipped.pop("bytecode")), _compact(shipped))
 
 
@@ -89,7 +90,7 @@ def compile_source(source: bytes, name: str) -> Compiled:
         if len(source) > MAX_FILE_BYTES:
             raise ValueError(f"it has more than {MAX_FILE_BYTES:,} bytes")
         source.decode()
-        found = json.loads(_run_vyper(source))
+        found = parse_json(_run_vyper(source))
         if "error" in found:
             where = place_text(name, source, found["line"])
             why, hint = (visible(" ".join(str(found[key] or "").split()))[:400] for key in ("message", "hint"))

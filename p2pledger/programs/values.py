@@ -15,7 +15,7 @@ A unit that names an asset is a ``bytes16`` beside the amount, else a getter of 
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from datetime import UTC, date, datetime
@@ -79,6 +79,9 @@ class Coder:
     names: Names
     assets: Mapping[str, bytes] = field(default_factory=dict)
     now_ms: int = 0
+    accounts_at: Callable[[bytes], Sequence[bytes]] | None = None
+    """Finds the accounts with an address; by default among ``names``."""
+    _by_address: dict[bytes, list[bytes]] = field(default_factory=dict, repr=False)
 
     def encode(self, entry: Entry, arguments: Arguments) -> bytes:
         """Return the data of a call, or a constructor's arguments. Raises InvalidInput, naming the wrong argument."""
@@ -225,6 +228,11 @@ class Coder:
 
     # --- for people ---------------------------------------------------------------------------------------------------
 
+    def _named_accounts_at(self, address: bytes) -> Sequence[bytes]:
+        for account in () if self._by_address else set(self.names.accounts.values()):
+            self._by_address.setdefault(address_of(account), []).append(account)
+        return self._by_address.get(address, ())
+
     def _shown_record(self, parameters: Sequence[Parameter], values: Sequence[Any]) -> dict[str, Any]:
         coder = self._beside(parameters, values)
         return {each.name: coder._shown(each, value) for each, value in zip(parameters, values, strict=True)}
@@ -237,7 +245,7 @@ class Coder:
             return self._shown_record(parameter.members, value)
         if parameter.type == "address":
             address = bytes.fromhex(value[2:])
-            found = [each for each in self.names.accounts.values() if address_of(each) == address]
+            found = (self.accounts_at or self._named_accounts_at)(address)
             return (self.names.name_of(found[0]) if len(found) == 1 else "") or f"0x{address.hex()}"
         if parameter.type == "bytes16" and value in self.names.decimals:
             return asset_text(value)
@@ -253,8 +261,9 @@ class Coder:
 
 def amount_of(units: int, asset: bytes, names: Names) -> Amount:
     """Return an amount of an asset; in smallest units if the asset is unknown."""
-    amount = Amount(f"{units}e-{names.decimals.get(asset, 0)}")
-    amount.asset = asset_text(asset) if asset in names.decimals else "units"
+    is_known = bool(asset) and asset in names.decimals
+    amount = Amount(f"{units}e-{names.decimals[asset] if is_known else 0}")
+    amount.asset = asset_text(asset) if is_known else "units"
     return amount
 
 

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from contextlib import suppress
+from functools import partial
 from itertools import takewhile
 from typing import Annotated, Final
 
-from p2pledger.api.program_files import MAX_GETTERS, interface_of
+from p2pledger.api.program_files import MAX_GETTERS, asset_in, interface_of
 from p2pledger.api.program_history import run_of
+from p2pledger.ledger.market.features.programs.host import accounts_at
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.responses.programs import ProgramLine, ProgramRun, ProgramRuns
@@ -126,8 +128,8 @@ def _got(look: Look, program: bytes, getter: Entry) -> ProgramRun | None:
 def _coder(look: Look, program: bytes) -> Coder:
     interface = interface_of(_file(look, program, "abi"))
     getters = takewhile(lambda _: not look.is_late, interface.asset_getters[:MAX_GETTERS])
-    assets = {each.name: run.output[:16] for each in getters if (run := _got(look, program, each))}
-    return Coder(interface, look.names, assets)
+    assets = {each.name: asset_in(run) for each in getters if (run := _got(look, program, each))}
+    return Coder(interface, look.names, assets, accounts_at=partial(accounts_at, look.read.books))
 
 
 RESOURCES: Final[tuple[Resource, ...]] = (

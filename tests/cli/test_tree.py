@@ -84,7 +84,8 @@ def test_a_typo_is_answered_with_a_visible_spelling(p2pledger: Command, typed: s
 
 
 @pytest.mark.parametrize(
-    ("typed", "offered"), [("p", ["party", "proof"]), ("repo re", ["reprice"]), ("market o", ["offer", "obligation"])]
+    ("typed", "offered"),
+    [("p", ["program", "party", "proof"]), ("repo re", ["reprice"]), ("market o", ["offer", "obligation"])],
 )
 def test_completion_offers_visible_spellings(typed: str, offered: list[str]) -> None:
     env = {"_P2PLEDGER_COMPLETE": "complete_bash", "COMP_WORDS": f"p2pledger {typed}"}
