@@ -1611,6 +1611,7 @@ SCHEMAS: dict[int, tuple[tuple[int, int, tuple[Shape, ...]], ...]] = {
             ("bytes", 32, 32),
             ("bytes", 32, 32),
             ("bytes", 16, 16),
+            ("number", 0, 18446744073709551615),
         )),
     ),
 }

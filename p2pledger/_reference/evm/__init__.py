@@ -3,6 +3,7 @@
 from collections.abc import Callable
 
 from p2pledger._reference.evm.values import Environment, Host, Message, Result, Step
+from p2pledger._reference.keccak import keccak256
 
 
 def run_program(host: Host, environment: Environment, message: Message) -> Result:
@@ -11,12 +12,19 @@ def run_program(host: Host, environment: Environment, message: Message) -> Resul
 
 
 def trace_program(
-    host: Host, environment: Environment, message: Message, observe: Callable[[Step], None] | None
+    host: Host,
+    environment: Environment,
+    message: Message,
+    observe: Callable[[Step], None] | None,
+    keccak: Callable[[bytes], bytes] = keccak256,
 ) -> Result:
-    """As ``run_program``, and report the machine before each instruction. This always runs in Python."""
+    """As ``run_program``, and report the machine before each instruction.
+
+    This always runs in Python. A node passes the core's ``keccak``, because a call's gas buys megabytes of hashing.
+    """
     from p2pledger._reference.evm.machine import run  # Most processes never need it.
 
-    return run(host, environment, message, observe)
+    return run(host, environment, message, observe, keccak)
 
 
 def opcodes() -> dict[str, int]:

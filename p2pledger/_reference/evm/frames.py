@@ -1,6 +1,6 @@
 """A call frame with its gas, stack and memory, and the journalled state that all frames of a call share."""
 
-from collections.abc import Hashable
+from collections.abc import Callable, Hashable
 from functools import lru_cache
 from typing import Any, Final, NamedTuple
 
@@ -31,8 +31,8 @@ class Checkpoint(NamedTuple):
 class World:
     """The state as one call sees it. ``set`` journals a change, so that ``revert`` can undo it."""
 
-    def __init__(self, host: Host, environment: Environment, origin: bytes) -> None:
-        self.host, self.environment, self.origin = host, environment, origin
+    def __init__(self, host: Host, environment: Environment, origin: bytes, keccak: Callable[[bytes], bytes]) -> None:
+        self.host, self.environment, self.origin, self.keccak = host, environment, origin, keccak
         self.accounts: dict[bytes, AccountState] = {}
         self.original: dict[tuple[bytes, int], int] = {}
         self.storage: dict[tuple[bytes, int], int] = {}

@@ -10,7 +10,6 @@ from typing import Final, NamedTuple
 
 from p2pledger._reference.evm.frames import WARM_GAS, WORD, Call, Frame, Halt, jump_destinations, words
 from p2pledger._reference.evm.values import Log, Status
-from p2pledger._reference.keccak import keccak256
 
 _COLD_SLOT_GAS: Final = 2_100
 _SET_GAS: Final = 20_000
@@ -62,7 +61,7 @@ def _signextend(frame: Frame, byte: int, word: int) -> int:
 
 def _keccak(frame: Frame, offset: int, size: int) -> int:
     frame.expand((offset, size), gas=6 * words(size))
-    return _number(keccak256(frame.read(offset, size)))
+    return _number(frame.world.keccak(frame.read(offset, size)))
 
 
 def _copy(frame: Frame, source: bytes, target: int, offset: int, size: int) -> None:
@@ -83,7 +82,7 @@ def _returndatacopy(frame: Frame, target: int, offset: int, size: int) -> None:
 def _extcodehash(frame: Frame, word: int) -> int:
     address, world = frame.access(word), frame.world
     frame.charge_code(address)
-    return _number(keccak256(world.account(address).code)) if world.is_alive(address) else 0
+    return _number(world.keccak(world.account(address).code)) if world.is_alive(address) else 0
 
 
 def _mload(frame: Frame, offset: int) -> int:

@@ -27,10 +27,16 @@ MAX_STACK: Final = 1_024
 _PRECOMPILES: Final = {number.to_bytes(20, "big"): number for number in range(1, 11)}
 
 
-def run(host: Host, environment: Environment, message: Message, observe: Callable[[Step], None] | None) -> Result:
+def run(
+    host: Host,
+    environment: Environment,
+    message: Message,
+    observe: Callable[[Step], None] | None,
+    keccak: Callable[[bytes], bytes],
+) -> Result:
     check_call(environment, message)
     sender, target, value = message.sender, message.target, message.value
-    world = World(host, environment, sender)
+    world = World(host, environment, sender, keccak)
     warm = (sender, target, environment.coinbase, *_PRECOMPILES, *[SYSTEM_ADDRESS] * bool(environment.has_system))
     world.warm.update(dict.fromkeys(warm, True))
     call = Call(sender, target, target, value, bool(value), message.data, message.gas, bool(message.is_static))

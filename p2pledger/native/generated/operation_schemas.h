@@ -1922,8 +1922,9 @@ static const struct field FIELDS_222_0[] = {
     {FIELD_BYTES, 0, 32, 32},
     {FIELD_BYTES, 0, 32, 32},
     {FIELD_BYTES, 0, 16, 16},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
 };
-static const struct schema SCHEMAS_222[] = {{FIELDS_222_0, 5, 3, 0}, {NULL, 0, 0, 0}};
+static const struct schema SCHEMAS_222[] = {{FIELDS_222_0, 5, 4, 0}, {NULL, 0, 0, 0}};
 
 static const struct schema *const SCHEMAS[] = {
     [1] = SCHEMAS_1,

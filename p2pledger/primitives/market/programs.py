@@ -145,6 +145,8 @@ class SweepProgram(Operation):
     program: Account
     """The program's account."""
     asset: AssetName
+    amount: Amount = 0
+    """0 moves all that no regulatory order holds."""
 
 
 PROGRAM_OPERATIONS: Final[tuple[type[Operation], ...]] = (

@@ -94,7 +94,7 @@ def past_trace(index: IndexReader, read: Reading, fields: Fields) -> ProgramTrac
         )
         environment = environment_of(BlockContext(height, time_ms, read.place.spec))
         with suppress(PageFull):
-            core.trace_program(_Replay(index, height, inputs), environment, message, tracer.step)
+            core.trace_program(_Replay(index, height, inputs), environment, message, tracer.step, core.keccak256)
     return tracer.page()
 
 
@@ -131,7 +131,9 @@ class _Replay:
     def account(self, address: bytes, /) -> core.evm.AccountState:
         if address in self._programs:
             rows = (books.row(FileRow, file_key(self._programs[address], File.CODE)) for books in self._states)
-            return core.evm.AccountState(next(filter(None, rows)).content)
+            if (row := next(filter(None, rows), None)) is None:
+                raise NoView("unknown_file", "the run called a program that its failed transaction had deployed")
+            return core.evm.AccountState(row.content)
         return SYSTEM_STATE if address == core.evm.SYSTEM_ADDRESS else core.evm.AccountState()
 
     def load(self, address: bytes, key: bytes, /) -> bytes:

@@ -22,7 +22,7 @@ the bucket of the unread units is unknown: then no order counts them, and each h
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from itertools import chain, islice, product
 from typing import Final
 
@@ -31,6 +31,7 @@ from p2pledger.ledger.market.conditions.custody import allocated
 from p2pledger.ledger.market.conditions.orders import EVERY_ASSET, EVERYTHING, OrderOver, OrderRow, rows_over
 from p2pledger.ledger.market.conditions.parties import accounts_of, party_of
 from p2pledger.ledger.market.conditions.powers import TABLE, Outcome
+from p2pledger.ledger.market.conditions.programs import programs_last
 from p2pledger.ledger.market.holdings.buckets import FREE_SPOT, Spot, amount_in, encumbrances_of, locked_by
 from p2pledger.ledger.market.holdings.prior_rights import SUMMED_BUCKETS, are_summed, bucket_sum
 from p2pledger.ledger.rule import BlockContext, Refused, require_account, require_asset
@@ -163,7 +164,7 @@ def parts_to_hold(
     for account, item in _serve(books, place, asset, accounts, spots, None):
         held[account, item.spot] += item.amount
     parts, left = dict.fromkeys(accounts, 0), order.quantity
-    for counts_held, bucket, account in product((False, True), order.buckets, accounts):
+    for counts_held, (bucket, account) in product((False, True), _in_turn(books, order.buckets, accounts)):
         for spot, amount in spots.reached(account, bucket, counts_unread=not order.consumes) if left else ():
             part = min(left, held[account, spot] if counts_held else amount - held[account, spot])
             if part and spot == UNREAD_SPOT and len(accounts) > 1 and not are_summed(books):
@@ -174,6 +175,12 @@ def parts_to_hold(
     if left and _names_encumbrances(order) and spots.unread.keys() & parts.keys():
         raise Refused(Reason.ORDER_TOO_WIDE, rule=f"over {MAX_SPOTS} locks and encumbrances: name no buckets")
     return {account: part for account, part in parts.items() if part}
+
+
+def _in_turn(books: Books, buckets: Sequence[Bucket], accounts: Sequence[bytes]) -> Iterator[tuple[Bucket, bytes]]:
+    """Yield the buckets of accounts in the sequence in which an order reaches them."""
+    for group in programs_last(books, accounts) if len(accounts) > 1 else (accounts,):
+        yield from product(buckets, group)
 
 
 def _serve(
@@ -244,7 +251,7 @@ def _serve(
                 hold_in(hold, account, spot, amount_in(books, asset, *asked), wanted, TABLE[spot.bucket, power])
             exhausted.update(product(hold.accounts, buckets))
             continue
-        for bucket, each in product(buckets, hold.accounts):
+        for bucket, each in _in_turn(books, buckets, hold.accounts):
             if not wanted or left_asked == 0:
                 break
             if (each, bucket) in exhausted:

@@ -19,6 +19,7 @@ from p2pledger.ledger.tables import NOBODY, AccountFlag, Table, TableRow
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.market.credit import LimitKind
 from p2pledger.primitives.market.offers import TakeOffer
+from p2pledger.primitives.market.programs import CallProgram, DeployProgram, WakeProgram
 from p2pledger.primitives.market.trading import EnterTradingOrder
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.reasons import Reason
@@ -26,7 +27,9 @@ from p2pledger.primitives.reasons import Reason
 __all__ = ["LimitRow", "TrustGuard", "available_under", "limit_key", "limit_prefix", "require_within"]
 
 _ONE_PER_HOLDING: Final = (LimitKind.CREDIT, LimitKind.TRUST)
-_VOLUNTARY: Final = (Transfer.code, TakeOffer.code, EnterTradingOrder.code)
+_VOLUNTARY: Final = tuple(
+    kind.code for kind in (Transfer, TakeOffer, EnterTradingOrder, DeployProgram, CallProgram, WakeProgram)
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,7 +72,8 @@ def require_within(books: Books, key: bytes, row: LimitRow, amount: int) -> None
 class TrustGuard:
     """Keeps new units within the receiver's trust limit. Units that are already owed are always accepted.
 
-    asks        when an account with a trust limit receives units by a transfer, an offer, a fill, an issue or a payment
+    asks        when an account with a trust limit receives units by a transfer, an offer, a fill, an issue, a payment
+                or from a program
     refuses     over_limit
     """
 

@@ -7,6 +7,7 @@ trade, from which debts could follow. The guard stops any other rule that lets a
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Final
 
 from p2pledger.ledger.books import Books
@@ -29,6 +30,14 @@ def require_no_program(books: Books, account: bytes) -> None:
     """Refuse with ``program_account``."""
     if is_program(books, account):
         raise Refused(Reason.PROGRAM_ACCOUNT)
+
+
+def programs_last(books: Books, accounts: Iterable[bytes]) -> tuple[list[bytes], list[bytes]]:
+    """Return a party's other accounts and its programs. An order exhausts the first: the second hold others' units."""
+    groups: tuple[list[bytes], list[bytes]] = [], []
+    for account in accounts:
+        groups[is_program(books, account)].append(account)
+    return groups
 
 
 class ProgramGuard:

@@ -13,6 +13,7 @@ from typing import Any, Final
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions import money, permissions
 from p2pledger.ledger.market.conditions.membership import acting_for
+from p2pledger.ledger.market.conditions.programs import require_no_program
 from p2pledger.ledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot, require_in
 from p2pledger.ledger.market.holdings.movement import Cause, Movement
 from p2pledger.ledger.market.move import move
@@ -61,7 +62,8 @@ class LockRule:
     signed by   account
     needs       an existing controller and asset; enough free units in the account
     changes     the amount moves from free to locked, under the controller's lock
-    refuses     zero_amount, same_account, unknown_account, unknown_asset, insufficient_free, the guards
+    refuses     zero_amount, same_account, unknown_account, program_account, unknown_asset, insufficient_free, the
+                guards
     """
 
     def must_sign(self, books: Books, operation: tx.Lock) -> Iterator[bytes]:
@@ -72,6 +74,7 @@ class LockRule:
         if operation.controller == operation.account:
             raise Refused(Reason.SAME_ACCOUNT)
         require_account(books, operation.controller)
+        require_no_program(books, operation.controller)  # It could never release them.
         asset, account, amount = operation.asset, operation.account, operation.amount
         spot = Spot(Bucket.LOCKED, operation.controller)
         move(books, place, Movement(asset, account, FREE_SPOT, account, spot, amount, Cause.OWNER, operation.code))

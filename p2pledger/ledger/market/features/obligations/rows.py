@@ -19,6 +19,7 @@ from p2pledger.ledger.market.conditions.corporate_actions import (
 )
 from p2pledger.ledger.market.conditions.debts import DOMAIN, Collection, Payable, collect_at, collection_id, reserve
 from p2pledger.ledger.market.conditions.parties import same_party
+from p2pledger.ledger.market.conditions.programs import is_program
 from p2pledger.ledger.market.conditions.reorganisations import old_units_until_ms
 from p2pledger.ledger.market.holdings.due import DueKind, schedule, unschedule
 from p2pledger.ledger.market.holdings.flags import set_account_flag
@@ -52,7 +53,7 @@ class Obligation(PartRow):
     account. ``number`` is its position in the debtor's queue. ``owed`` is the big-endian amount, which may exceed 64
     bits. Income on the owed units has been claimed for all record dates up to ``noted_ms``. A debt with the cause
     COLLATERAL is the return of units that secure the creditor's own debts in the assets ``secures`` (``is_retained``).
-    ``is_internal``: both accounts belonged to one party when the debt arose.
+    ``is_internal``: both accounts belonged to one party when the debt arose, and the creditor is no program.
     """
 
     table: ClassVar[Table] = Table.OBLIGATIONS
@@ -177,7 +178,8 @@ def owe(
     if row is None:
         books.put(Collection, key, replace(queue, count=queue.count + 1, next_number=queue.next_number + 1))
         row = Obligation(debtor, creditor, asset, cause, reference, customer, place.time_ms, queue.next_number, b"")
-        row = replace(row, secures=secures, is_internal=not customer and same_party(books, debtor, creditor))
+        is_internal = not customer and same_party(books, debtor, creditor) and not is_program(books, creditor)
+        row = replace(row, secures=secures, is_internal=is_internal)
         books.put(OwedBy, row.queue_key, OwedBy(identifier))
         books.put(OwedTo, OwedTo.key(creditor, asset, identifier), OwedTo())
     else:

@@ -21,7 +21,7 @@ Two orders never attach to the same encumbered units.
 from __future__ import annotations
 
 from collections.abc import Iterator
-from itertools import islice
+from itertools import islice, product
 from typing import Final
 
 from p2pledger.ledger.books import Books
@@ -44,6 +44,7 @@ from p2pledger.ledger.market.conditions.orders import (
 )
 from p2pledger.ledger.market.conditions.parties import holder_of
 from p2pledger.ledger.market.conditions.powers import TABLE, Outcome
+from p2pledger.ledger.market.conditions.programs import programs_last
 from p2pledger.ledger.market.feature import Encumbrancer
 from p2pledger.ledger.market.features.orders.limits import OrderLimits
 from p2pledger.ledger.market.features.orders.shares import begin_seizing
@@ -106,8 +107,8 @@ def take_all(
         for account in accounts if is_exact else ():
             _end_expired(books, place, asset, account)
         attached = {account: attached_to(books, asset, account) for account in accounts}
-        for bucket in order.buckets:
-            for account in accounts:
+        for group, bucket in product(programs_last(books, accounts), order.buckets):
+            for account in group:
                 spots = _amounts(books, order, named, bucket) if named else limits.spots(asset, account, bucket)
                 for spot, reserved in spots if left else ():
                     part = min(left, reserved - attached[account].get(spot, 0))

@@ -71,8 +71,8 @@ class ProgramPayment(NamedTuple):
 class HostError(Exception):
     """Carries an error around the machine. One that passed through a core would stop the node (``containment.py``)."""
 
-    def __init__(self, error: Exception) -> None:
-        self.error = error
+    def __init__(self, error: Exception, gas_left: int) -> None:
+        self.error, self.gas_left = error, gas_left
 
 
 class _OutOfGas(Exception):
@@ -135,7 +135,7 @@ class Host:
         try:
             self.answers.append(answer := self._answer(call))
         except Exception as error:
-            raise HostError(error) from None
+            raise HostError(error, max(call.gas - self._used, 0)) from None
         return answer
 
     def _answer(self, call: _Call) -> tuple[bool, int, bytes]:

@@ -11,6 +11,7 @@ from p2pledger import core
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.gas import MAX_EVENT_BYTES_PER_PARTY
 from p2pledger.ledger.market.conditions import orders, permissions
+from p2pledger.ledger.market.conditions.held import disposable
 from p2pledger.ledger.market.conditions.parties import (
     MOST_ACCOUNTS,
     Owner,
@@ -22,6 +23,7 @@ from p2pledger.ledger.market.conditions.parties import (
 from p2pledger.ledger.market.features.programs.alarms import wake_up_of
 from p2pledger.ledger.market.features.programs.host import Host, ProgramPayment, accounts_at
 from p2pledger.ledger.market.features.programs.lifecycle import run_wake_up
+from p2pledger.ledger.market.features.programs.receipts import runs_in
 from p2pledger.ledger.market.features.programs.rows import (
     Deployment,
     File,
@@ -211,8 +213,8 @@ class SweepProgramRule:
     who may     the heir
     signed by   by
     needs       a finished program with free units of the asset
-    changes     all of these units move
-    refuses     not_permitted, unknown_program, zero_amount, the guards
+    changes     the amount moves, or else all that no regulatory order holds
+    refuses     not_permitted, unknown_program, unknown_asset, zero_amount, insufficient_free, the guards
     """
 
     def must_sign(self, books: Books, operation: SweepProgram) -> Iterator[bytes]:
@@ -223,7 +225,8 @@ class SweepProgramRule:
         permissions.require(books, place, operation.by, operation.code)
         if require_program(books, program).heir != operation.by:
             raise Refused(Reason.NOT_PERMITTED, "only the heir of a finished program sweeps it")
-        amount, route = books.holding(asset, program).free, (program, FREE_SPOT, operation.by, FREE_SPOT)
+        amount = operation.amount or disposable(books, place, asset, program)
+        route = program, FREE_SPOT, operation.by, FREE_SPOT
         permissions.require(books, place, program, Transfer.code, asset=asset, amount=amount)
         purpose = Purpose(ProgramPayment(program), program)
         move(books, place, Movement(asset, *route, amount, Cause.OWNER, operation.code, purpose))
@@ -239,8 +242,12 @@ def _reserve(books: Books, party: bytes, programs: int, slots: int) -> None:
 
 
 def _require_runnable(books: Books, place: BlockContext, program: bytes) -> None:
-    if place.gas.event_bytes[require_active(books, program).party] >= MAX_EVENT_BYTES_PER_PARTY:
-        raise Refused(Reason.BLOCK_FULL)
+    party = require_active(books, program).party
+    if place.gas.event_bytes[party] >= MAX_EVENT_BYTES_PER_PARTY:
+        # A transaction that had to wait for its own events would never fit, and never pay for its attempts.
+        earlier = (each.report.program for each in runs_in(books.told, has_failed=False))
+        if not any(require_program(books, each).party == party for each in earlier):
+            raise Refused(Reason.BLOCK_FULL)
 
 
 def _sender(books: Books, account: bytes) -> bytes:

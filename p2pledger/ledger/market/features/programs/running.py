@@ -63,7 +63,7 @@ def run(
     """Run a message, whose gas includes ``base_gas``, and report it in ``Books.told``. A failed run writes nothing."""
     books, budget, limit, program = host.books, place.gas, message.gas, host.programs[message.target]
     gas = limit - base_gas - BYTE_GAS * len(message.data)
-    budget.charge(limit)  # All of it, if a refusal passes through the machine.
+    budget.charge(limit)
     result = _NOT_STARTED
     if gas >= 0:
         message = core.evm.Message(message.sender, message.target, message.data, gas, 0, *message[5:])
@@ -92,8 +92,9 @@ def _execute(host: Host, place: BlockContext, message: core.evm.Message) -> core
     try:
         if place.gas.observer is None:
             return core.run_program(host, environment_of(place), message)
-        return core.trace_program(host, environment_of(place), message, place.gas.observer)
+        return core.trace_program(host, environment_of(place), message, place.gas.observer, core.keccak256)
     except HostError as carrier:
+        place.gas.charge(-carrier.gas_left)
         error = carrier.error
     raise error
 

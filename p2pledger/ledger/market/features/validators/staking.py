@@ -11,6 +11,7 @@ from collections.abc import Iterator
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.elections.ranking import rerank
+from p2pledger.ledger.market.conditions.programs import require_no_program
 from p2pledger.ledger.rule import BlockContext, Refused, require_account, require_amount, require_native, require_room
 from p2pledger.ledger.tables import Issued, Stake, Staked, engine_key
 from p2pledger.primitives.chain import transactions as tx
@@ -38,7 +39,7 @@ class PayRule:
     signed by   source
     needs       an existing target; enough native money in the source
     changes     the amount moves from the source to the target
-    refuses     zero_amount, same_account, unknown_account, insufficient_native
+    refuses     zero_amount, same_account, unknown_account, program_account, insufficient_native
     """
 
     def must_sign(self, books: Books, operation: tx.Pay) -> Iterator[bytes]:
@@ -50,6 +51,7 @@ class PayRule:
         if source == target:
             raise Refused(Reason.SAME_ACCOUNT)
         require_account(books, target)
+        require_no_program(books, target)  # It has no way to spend native money.
         free, there = require_native(books, source, amount), books.native(target)
         require_room(there, amount)
         books.put_native(source, free - amount)
