@@ -2,21 +2,22 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterable, Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from decimal import Decimal
-from typing import TYPE_CHECKING, Any, TypeVar
+from functools import partial
+from typing import TYPE_CHECKING
 
+from p2pledger.api.paging import all_pages
 from p2pledger.api.references import identifier_named
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.names import asset_id, asset_text
+from p2pledger.primitives.text.amounts import amount_of
 
 if TYPE_CHECKING:
     from p2pledger.api.queries import Questions, Viewed
     from p2pledger.primitives.notation.values import Names
     from p2pledger.primitives.responses.ballots import BallotLine, Ballots, ChoiceLine, HoldersVote, Votes
-
-_Page = TypeVar("_Page", "Ballots", "Votes")
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,15 +70,6 @@ class Ballot:
     votes: Mapping[str, Decimal]
 
 
-async def _all_pages(ask: Callable[[bytes], Awaitable[Viewed[_Page]]]) -> Viewed[_Page]:
-    page: Viewed[Any] = await ask(b"")
-    lines = [*page.statement.lines]
-    while page.statement.next:
-        page = await ask(page.statement.next)
-        lines += page.statement.lines
-    return replace(page, statement=replace(page.statement, lines=tuple(lines)))
-
-
 async def vote_named(client: Questions, vote: str | bytes) -> Viewed[HoldersVote]:
     """Return the vote with this identifier or unique prefix."""
     return await client.vote(await identifier_named(client, "vote", vote))
@@ -85,7 +77,7 @@ async def vote_named(client: Questions, vote: str | bytes) -> Viewed[HoldersVote
 
 async def votes_of(client: Questions, asset: str) -> Viewed[Votes]:
     """Return all votes in which an asset is a class, the latest record date first."""
-    answer = await _all_pages(lambda after: client.votes(asset_id(asset), after=after))
+    answer = await all_pages(partial(client.votes, asset_id(asset)))
     lines = sorted(answer.statement.lines, key=lambda line: -line.record_ms)
     return replace(answer, statement=replace(answer.statement, lines=tuple(lines)))
 
@@ -94,16 +86,12 @@ async def ballots_of(client: Questions, vote: str | bytes, party: bytes = b"") -
     """Return all ballots of a vote, or all voting rights of a party."""
     identifier = await identifier_named(client, "vote", vote)
     if party:
-        return await _all_pages(lambda after: client.voting_rights(identifier, party, after=after))
-    return await _all_pages(lambda after: client.ballots(identifier, after=after))
-
-
-def _decimal(amount: int, decimals: int) -> Decimal:
-    return Decimal(f"{amount}e-{decimals}")
+        return await all_pages(partial(client.voting_rights, identifier, party))
+    return await all_pages(partial(client.ballots, identifier))
 
 
 def _by_choice(choices: Iterable[ChoiceLine], decimals: int) -> dict[str, Decimal]:
-    return {each.choice: _decimal(each.amount, decimals) for each in choices}
+    return {each.choice: amount_of(each.amount, decimals) for each in choices}
 
 
 def vote_of(line: HoldersVote) -> Vote:
@@ -112,8 +100,8 @@ def vote_of(line: HoldersVote) -> Vote:
         ClassCount(
             asset_text(each.asset),
             each.votes_per_share,
-            _decimal(each.eligible, each.decimals),
-            _decimal(each.present, each.decimals),
+            amount_of(each.eligible, each.decimals),
+            amount_of(each.present, each.decimals),
             _by_choice(each.choices, each.decimals),
             each.result,
         )
@@ -121,7 +109,7 @@ def vote_of(line: HoldersVote) -> Vote:
     )
     finest = max(each.decimals for each in line.classes)
     votes = {  # Added as integers, because a sum of decimals is rounded.
-        choice: _decimal(sum(one.choices[at].amount * 10 ** (finest - one.decimals) for one in line.classes), finest)
+        choice: amount_of(sum(one.choices[at].amount * 10 ** (finest - one.decimals) for one in line.classes), finest)
         for at, choice in enumerate(line.choices if line.shows_count else ())
     }
     terms = line.question, line.status, line.closes_ms, line.choices, line.seats
@@ -134,5 +122,5 @@ def ballot_of(line: BallotLine, names: Names) -> Ballot:
     def who(account: bytes) -> str:
         return names.name_of(account) or account.hex() if account else ""
 
-    held = who(line.holder), who(line.omnibus), asset_text(line.asset), _decimal(line.available, line.decimals)
+    held = who(line.holder), who(line.omnibus), asset_text(line.asset), amount_of(line.available, line.decimals)
     return Ballot(*held, who(line.proxy), who(line.cast_by), line.cast_as, _by_choice(line.choices, line.decimals))

@@ -2,18 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
-from dataclasses import replace
 from decimal import Decimal
+from functools import partial
 from typing import TYPE_CHECKING
 
+from p2pledger.api.paging import all_pages
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.names import asset_id, asset_text
 
 if TYPE_CHECKING:
     from p2pledger.api.queries import Questions, Viewed
     from p2pledger.primitives.notation.values import Names
-    from p2pledger.primitives.responses.board import Postings
+    from p2pledger.primitives.responses.board import PostingLine, Postings
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,23 +42,16 @@ class Posting:
 async def board_of(client: Questions, security: str = "") -> Viewed[Postings]:
     """Return all postings that everybody may answer, or those of one security."""
     asset = asset_id(security) if security else b""
-    return await _all_pages(lambda after: client.board(asset, after=after))
+    return await all_pages(partial(client.board, asset), key=_by_security_and_age)
 
 
 async def negotiations_of(client: Questions, party: bytes) -> Viewed[Postings]:
     """Return all postings by a party or to it."""
-    return await _all_pages(lambda after: client.negotiations(party, after=after))
+    return await all_pages(partial(client.negotiations, party), key=_by_security_and_age)
 
 
-async def _all_pages(ask: Callable[[bytes], Awaitable[Viewed[Postings]]]) -> Viewed[Postings]:
-    """The lines are sorted by security, and then by age."""
-    page = await ask(b"")
-    lines = [*page.statement.lines]
-    while page.statement.next:
-        page = await ask(page.statement.next)
-        lines += page.statement.lines
-    lines.sort(key=lambda line: (line.security, line.posted_ms))
-    return replace(page, statement=replace(page.statement, lines=tuple(lines)))
+def _by_security_and_age(line: PostingLine) -> tuple[bytes, int]:
+    return line.security, line.posted_ms
 
 
 def postings_of(answer: Viewed[Postings], names: Names) -> list[Posting]:

@@ -7,22 +7,21 @@ prefix of its identifier, or the own reference of an open order of the acting ac
 from __future__ import annotations
 
 import re
-from collections.abc import Awaitable, Callable, Iterable, Mapping
+from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 from p2pledger.api.connection import RequestFailed
+from p2pledger.api.paging import all_pages
 from p2pledger.api.prefixes import ambiguous, is_prefix, is_whole
 from p2pledger.api.retired import past_identifiers
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.trading import MAX_SYMBOL_BYTES, EnterTradingOrder, HaltBook, SetBookPhase
 from p2pledger.primitives.names import asset_id, asset_text
 from p2pledger.primitives.notation.values import NamedBook, Names, field_value
-from p2pledger.primitives.responses.offerings import Draw, Offerings, Subscriptions
-from p2pledger.primitives.responses.programs import Programs
-from p2pledger.primitives.responses.trading import BookLine, BookList, Traders, TradingOrderLine, TradingOrders
+from p2pledger.primitives.responses.trading import BookLine, BookList, TradingOrderLine, TradingOrders
 from p2pledger.primitives.schema.fields import Account, Reference, Text
 from p2pledger.primitives.text.amounts import units_of
 
@@ -30,19 +29,8 @@ if TYPE_CHECKING:
     from p2pledger.api.queries import Questions, Viewed
     from p2pledger.primitives.schema.forms import Operation
 
-_Page = TypeVar("_Page", BookList, TradingOrders, Traders, Offerings, Subscriptions, Draw, Programs)
 _INHERITED: Final = ("side", "quantity", "price", "time_in_force", "expires_ms", "self_trade", "reference")
 _KEPT_TERMS: Final = ("buy_lot", "quoted_per", "price_limit", "auction_rule", "members_only", "calendar")
-
-
-async def all_pages(ask: Callable[..., Awaitable[Viewed[_Page]]]) -> Viewed[_Page]:
-    """Return the lines of all pages, with the height of the last one."""
-    page: Viewed[Any] = await ask(after=b"")
-    lines: list[Any] = [*page.statement.lines]
-    while page.statement.next:
-        page = await ask(after=page.statement.next)
-        lines += page.statement.lines
-    return replace(page, statement=replace(page.statement, lines=tuple(lines)))
 
 
 def account_of(names: Names, who: object) -> bytes:

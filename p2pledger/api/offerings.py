@@ -8,7 +8,8 @@ from functools import partial
 from hashlib import sha256
 from typing import TYPE_CHECKING
 
-from p2pledger.api.book_names import account_of, all_pages
+from p2pledger.api.book_names import account_of
+from p2pledger.api.paging import all_pages
 from p2pledger.api.references import identifier_named
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput

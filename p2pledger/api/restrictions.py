@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
 from decimal import Decimal
+from functools import partial
 from typing import TYPE_CHECKING
 
+from p2pledger.api.paging import all_pages
 from p2pledger.api.references import identifier_named
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.text.amounts import amount_of
 
 if TYPE_CHECKING:
     from p2pledger.api.queries import Questions, Viewed
@@ -78,21 +80,11 @@ async def sale_named(client: Questions, sale: str | bytes) -> Viewed[SaleLine]:
 
 async def sales_of(client: Questions, party: bytes) -> Viewed[Sales]:
     """Return all open sales that concern a party, the earliest deadline first."""
-    page = await client.sales(party)
-    lines = [*page.statement.lines]
-    while page.statement.next:
-        page = await client.sales(party, after=page.statement.next)
-        lines += page.statement.lines
-    lines.sort(key=lambda line: line.deadline_ms)
-    return replace(page, statement=replace(page.statement, lines=tuple(lines)))
+    return await all_pages(partial(client.sales, party), key=lambda line: line.deadline_ms)
 
 
 def _name(names: Names, account: bytes) -> str:
     return names.name_of(account) or account.hex() if account else ""
-
-
-def _decimal(amount: int, decimals: int) -> Decimal:
-    return Decimal(f"{amount}e-{decimals}")
 
 
 def restrictions_of(line: Restrictions, names: Names) -> ShareRestrictions:
@@ -115,8 +107,8 @@ def restrictions_of(line: Restrictions, names: Names) -> ShareRestrictions:
         line.founders_locked_until_ms,
         line.drag_majority,
         Decimal(line.floor_price) if line.floor_price else None,
-        _decimal(line.issuable, line.decimals) if line.issuable else None,
-        _decimal(line.delivered, line.decimals),
+        amount_of(line.issuable, line.decimals) if line.issuable else None,
+        amount_of(line.delivered, line.decimals),
         line.takeover.hex(),
     )
 
@@ -131,10 +123,10 @@ def sale_of(line: SaleLine, names: Names) -> Sale:
         _name(names, line.seller),
         _name(names, line.buyer),
         asset_text(line.asset),
-        _decimal(line.quantity, line.decimals),
-        _decimal(line.sold, line.decimals),
-        _decimal(line.consenting, line.decimals),
-        _decimal(line.needed, line.decimals),
+        amount_of(line.quantity, line.decimals),
+        amount_of(line.sold, line.decimals),
+        amount_of(line.consenting, line.decimals),
+        amount_of(line.needed, line.decimals),
         Decimal(line.price),
         asset_text(line.money),
         line.rights,

@@ -15,6 +15,7 @@ from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, Fund
 from p2pledger.primitives.market.reorganisations import AnnounceReorganisation, Outturn, ReorganisationKind
 from p2pledger.primitives.names import asset_id, asset_text
 from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.text.prices import PRICE_SCALE
 
 SHARE: Final = asset_id("US0378331005@CSDC")
 MONEY: Final = asset_id("USD@ICBC")
@@ -22,7 +23,6 @@ _MAX_UNITS: Final = 9_999
 CASH_PER_HOLDER: Final = 10**6
 """The issuer's cents for each holder: enough for each action once, in any order."""
 _PLEDGED_EVERY: Final = 100
-_PRICE_ONE: Final = 10**8
 
 
 class Action(StrEnum):
@@ -62,9 +62,9 @@ class Register:
             if action is Action.REVERSE_SPLIT:
                 cents[:] = [had + units % 7 * 8_615 // 7 for had, units in zip(cents, shares, strict=True)]
             shares[:] = [units * 2 if action is Action.SPLIT else units // 7 for units in shares]
-        outturn, money = Outturn(SHARE, 2 * _PRICE_ONE), b""
+        outturn, money = Outturn(SHARE, 2 * PRICE_SCALE), b""
         if action is Action.REVERSE_SPLIT:
-            outturn, money = Outturn(SHARE, _PRICE_ONE, 7, 8_615 * _PRICE_ONE // 100), MONEY
+            outturn, money = Outturn(SHARE, PRICE_SCALE, 7, 8_615 * PRICE_SCALE // 100), MONEY
         split = AnnounceReorganisation(issuer, salt, ReorganisationKind.SPLIT, SHARE, day, (outturn,), money=money)
         return split, [split]
 

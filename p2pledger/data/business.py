@@ -8,7 +8,7 @@ from itertools import chain, groupby, zip_longest
 from operator import itemgetter
 from typing import Any, Final
 
-from p2pledger.data.columns import Row, decimal_text
+from p2pledger.data.columns import Row
 from p2pledger.data.source import Owners, Source, pages
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.parties import holder_of
@@ -20,10 +20,10 @@ from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.instructions import Origin
 from p2pledger.primitives.responses.executions import BookLabel, ExecutionEntry, trade_id
+from p2pledger.primitives.text.amounts import amount_of, decimal_text
 from p2pledger.primitives.text.dates import day_of_text
 from p2pledger.reports.fulfilment import Fulfilment, fulfilment_of
 from p2pledger.reports.instructions import Found, Instructions
-from p2pledger.reports.names import amount_of
 from p2pledger.reports.period import reading_at
 from p2pledger.reports.trades import Deal, Pairing, has_sales, legs_of_sale, price_of, total_by_asset
 from p2pledger.server.index.executions import may_read_execution, may_read_trade, trades_at

@@ -7,6 +7,8 @@ from dataclasses import dataclass
 from enum import Enum
 from typing import Any, Final, TypeAlias
 
+from p2pledger.primitives.text.amounts import decimal_text
+
 __all__ = ["COLUMNS", "SCHEMA_VERSION", "Column", "Kind", "Row", "decimal_text"]
 
 SCHEMA_VERSION: Final = 1
@@ -33,14 +35,6 @@ class Column:
     name: str
     kind: Kind
     meaning: str = ""
-
-
-def decimal_text(units: int, decimals: int) -> str:
-    """Smallest units as an amount, such as ``-5012.50``."""
-    if not decimals:
-        return str(units)
-    digits = str(units).zfill(decimals + 1 + (units < 0))
-    return f"{digits[:-decimals]}.{digits[-decimals:]}"
 
 
 _MEANINGS: Final = {
@@ -117,7 +111,7 @@ _MEANINGS: Final = {
         "own_reference": "the reference that this account's side gave",
         "cause_detail": "the instrument and record date, the netting cycle or the like",
         "trade_id": "the identifier of the instruction, of the transaction, or of a trade in an order book",
-        "method": "instruction, transfer, offer, book or sale",
+        "method": "instruction, transfer, offer, book, sale or allotment",
         "venue": "the venue that instructed the trade, or runs the order book",
         "execution_id": "unique in the network: the height, E, and the number in the block",
         "execution_kind": "accepted, replaced, fill, cancelled or expired",

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from p2pledger.data.columns import Row, decimal_text
+from p2pledger.data.columns import Row
 from p2pledger.data.source import Owners, Source, pages
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.executions import execution_id, trade_id
+from p2pledger.primitives.text.amounts import decimal_text
 from p2pledger.primitives.text.prices import price_text
 from p2pledger.server.index.executions import executions_at, may_read_execution
 

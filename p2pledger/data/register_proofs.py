@@ -17,7 +17,7 @@ from typing import IO, Final
 
 from p2pledger import core
 from p2pledger.data.checking import compare
-from p2pledger.data.columns import SCHEMA_VERSION, Row, decimal_text
+from p2pledger.data.columns import SCHEMA_VERSION, Row
 from p2pledger.data.export import Part, whole_file
 from p2pledger.data.source import Source
 from p2pledger.data.tables import TABLES
@@ -33,6 +33,7 @@ from p2pledger.primitives.chain.votes import Certificate, VoteKind
 from p2pledger.primitives.codec import Fields, Value, decode, encode
 from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.names import asset_id, asset_text
+from p2pledger.primitives.text.amounts import decimal_text
 from p2pledger.reports.trail.replay import replay
 
 __all__ = ["check_proofs", "proofs_path", "write_proofs"]

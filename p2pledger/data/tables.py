@@ -15,7 +15,7 @@ from typing import Final
 
 from p2pledger import core
 from p2pledger.data.business import BUCKETS, LAST_DAY, finished_trades, postings, trades
-from p2pledger.data.columns import COLUMNS, SCHEMA_VERSION, Column, Row, decimal_text
+from p2pledger.data.columns import COLUMNS, SCHEMA_VERSION, Column, Row
 from p2pledger.data.executions import executions
 from p2pledger.data.movements import merged
 from p2pledger.data.source import Owners, Source, pages
@@ -44,6 +44,7 @@ from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.names import suggestion
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import operation_name
+from p2pledger.primitives.text.amounts import decimal_text
 
 __all__ = ["TABLES", "DataTable", "table_named"]
 

@@ -13,7 +13,8 @@ from p2pledger.ledger.market.catalogue import FEATURES
 from p2pledger.ledger.market.conditions.parties import accounts_of, holder_of
 from p2pledger.ledger.market.feature import NotApplicable
 from p2pledger.ledger.market.reading.access import Reading
-from p2pledger.reports.names import amount_of, party_text
+from p2pledger.primitives.text.amounts import amount_of
+from p2pledger.reports.names import party_text
 
 __all__ = ["Exposure", "exposures"]
 

@@ -17,8 +17,9 @@ from p2pledger.ledger.rule import require_asset
 from p2pledger.ledger.tables import NOBODY
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.names import AssetKind
+from p2pledger.primitives.text.amounts import amount_of
 from p2pledger.reports.instructions import Instructions
-from p2pledger.reports.names import amount_of, party_text
+from p2pledger.reports.names import party_text
 from p2pledger.reports.outcomes import Timeline, is_failing
 from p2pledger.reports.period import reading_at
 from p2pledger.server.index.past import Past

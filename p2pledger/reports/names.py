@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 from dataclasses import replace
-from decimal import Decimal
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.parties import holder_of, party_named
@@ -12,6 +11,7 @@ from p2pledger.ledger.tables import Account, Asset, Party
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import asset_text, suggestion
 from p2pledger.primitives.responses.identifiers import MIN_ACCOUNT_DIGITS, UNGUESSABLE_DIGITS
+from p2pledger.primitives.text.amounts import amount_of
 from p2pledger.reports.known_names import names_of
 
 __all__ = ["amount_of", "find_assets", "find_party", "party_text"]
@@ -21,11 +21,6 @@ def party_text(books: Books, account: bytes) -> str:
     """The name of the party that owns an account; the account in hexadecimal if it has no party."""
     party = party_named(books, holder_of(books, account))
     return account.hex() if party is None else party.name
-
-
-def amount_of(units: int, decimals: int) -> Decimal:
-    """Smallest units as units of the asset, exactly."""
-    return Decimal(f"{units}E-{decimals}")
 
 
 def find_party(books: Books, text: str) -> bytes:

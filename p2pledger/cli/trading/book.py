@@ -274,7 +274,7 @@ def members(
     at: AtOption = "",
 ) -> None:
     """List the parties that a venue has admitted to its books for members."""
-    from p2pledger.api.book_names import all_pages
+    from p2pledger.api.paging import all_pages
 
     answer, names = read_view(
         directory,

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
+from p2pledger.api.paging import all_pages
 from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
 from p2pledger.cli.output import (
     command,
@@ -57,19 +59,13 @@ def show(
     \b
     Example: p2pledger market credit show broker-1
     """
-    from dataclasses import replace
 
     from p2pledger.primitives.names import asset_text
     from p2pledger.primitives.text.amounts import amount_text
 
     async def ask(client: Questions, names: Names) -> Viewed[Limits]:
         party = account_named_by(names, who) if who else b""
-        page = await client.limits(party)
-        found = list(page.statement.lines)
-        while page.statement.next:
-            page = await client.limits(party, after=page.statement.next)
-            found += page.statement.lines
-        return replace(page, statement=replace(page.statement, lines=tuple(found)))
+        return await all_pages(partial(client.limits, party))
 
     answer, names = read_view(directory, node, ask, reader, at=at)
     if as_json:

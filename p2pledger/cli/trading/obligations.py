@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
+from functools import partial
 from typing import TYPE_CHECKING
 
+from p2pledger.api.paging import all_pages
 from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
 from p2pledger.cli.output import (
     counted,
@@ -44,12 +45,7 @@ def obligations(
 
     async def ask(client: Questions, names: Names) -> Viewed[Obligations]:
         party = account_named_by(names, who)
-        page = await client.obligations(party)
-        found = [*page.statement.lines]
-        while page.statement.next:
-            page = await client.obligations(party, after=page.statement.next)
-            found += page.statement.lines
-        return replace(page, statement=replace(page.statement, lines=tuple(found)))
+        return await all_pages(partial(client.obligations, party))
 
     answer, names = read_view(directory, node, ask, reader, at=at)
     if as_json:

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
+from functools import partial
 from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from p2pledger.api.paging import all_pages
 from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
 from p2pledger.cli.output import (
     counted,
@@ -48,13 +49,7 @@ def listed(
 
     async def ask(client: Questions, names: Names) -> Viewed[Penalties]:
         party = account_named_by(names, who)
-        page = await client.penalties(party)
-        found = [*page.statement.lines]
-        while page.statement.next:
-            page = await client.penalties(party, after=page.statement.next)
-            found += page.statement.lines
-        found.sort(key=lambda line: (line.day, line.reference))
-        return replace(page, statement=replace(page.statement, lines=tuple(found)))
+        return await all_pages(partial(client.penalties, party), key=lambda line: (line.day, line.reference))
 
     answer, names = read_view(directory, node, ask, reader, at=at, lists="penalties")
     if as_json:

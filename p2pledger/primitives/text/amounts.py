@@ -7,13 +7,23 @@ of any asset. Ambiguous amounts, such as 1,5 or 1.000, are refused.
 from __future__ import annotations
 
 import re
+from decimal import Decimal
 from fractions import Fraction
 from typing import Final
 
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.text.typed_text import Say, narrow, plain_number, silent
 
-__all__ = ["IN_SMALLEST_UNITS", "amount_text", "smallest_units", "units_of", "units_or_amount", "units_without_asset"]
+__all__ = [
+    "IN_SMALLEST_UNITS",
+    "amount_of",
+    "amount_text",
+    "decimal_text",
+    "smallest_units",
+    "units_of",
+    "units_or_amount",
+    "units_without_asset",
+]
 
 IN_SMALLEST_UNITS: Final = "counted in smallest units"
 """Part of every note about a plain integer that was not read as whole units."""
@@ -108,6 +118,19 @@ def _counted(digits: str, text: str) -> int:
     if len(digits) > len(str(_MOST_UNITS)) or (units := int(digits)) > _MOST_UNITS:
         raise InvalidInput(f"{text} is more than 64 bits can hold", code="bad_amount")
     return units
+
+
+def decimal_text(units: int, decimals: int) -> str:
+    """Return smallest units as a decimal number without separators, such as ``-5012.50``."""
+    if not decimals:
+        return str(units)
+    digits = str(units).zfill(decimals + 1 + (units < 0))
+    return f"{digits[:-decimals]}.{digits[-decimals:]}"
+
+
+def amount_of(units: int, decimals: int) -> Decimal:
+    """Return smallest units as units of the asset, exactly."""
+    return Decimal(f"{units}E-{decimals}")
 
 
 def amount_text(units: int, decimals: int) -> str:

@@ -17,11 +17,11 @@ from p2pledger.ledger.record_proof import ProvedRecord
 from p2pledger.ledger.tables import KEY_WIDTHS, Holding, PartRow, Table
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import PeerFault
+from p2pledger.primitives.text.amounts import amount_of
 from p2pledger.primitives.text.dates import day_text, time_text
 from p2pledger.primitives.text.display import plain_of
 from p2pledger.primitives.text.prices import price_text
 from p2pledger.primitives.text.rates import rate_text
-from p2pledger.reports.names import amount_of
 
 __all__ = ["Change", "FieldChange", "account_text", "change_of"]
 

@@ -12,7 +12,7 @@ from p2pledger.ledger.market.features.exchange.rows import BookRow
 from p2pledger.ledger.market.reading.access import PAGE, NoView, Reading
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.responses.executions import MAX_INTERVAL_S, Bar, BookBars, BookTrades, TapeLine, trade_id
-from p2pledger.primitives.text.amounts import amount_text
+from p2pledger.primitives.text.amounts import decimal_text
 from p2pledger.primitives.text.prices import price_text
 from p2pledger.storage.index_reader import IndexReader
 
@@ -98,5 +98,5 @@ class _Tape:
         return price_text(price, self.row.tick)
 
     def amounts(self, quantity: int, value: int) -> tuple[str, str]:
-        units, money = map(amount_text, (quantity, value), self._decimals)
-        return units.replace(",", ""), money.replace(",", "")
+        units, money = map(decimal_text, (quantity, value), self._decimals)
+        return units, money

@@ -21,7 +21,7 @@ from collections.abc import Iterator
 from fractions import Fraction
 from hashlib import sha256
 from itertools import islice
-from typing import ClassVar, Final, NamedTuple
+from typing import ClassVar, NamedTuple
 
 from p2pledger.ledger.books import Books, Row
 from p2pledger.ledger.market.holdings.buckets import Spot, amount_in
@@ -32,8 +32,7 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.reorganisations import AnnounceReorganisation, Outturn, ReorganisationKind
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.reasons import Reason
-
-PRICE_ONE: Final = 10**8
+from p2pledger.primitives.text.prices import PRICE_SCALE
 
 
 @dataclass(frozen=True, slots=True)
@@ -135,11 +134,11 @@ class Change:
         chosen = [each for each in terms.outturns if each.option == (option or terms.default_option)]
         named = {terms.asset, terms.money or terms.asset, *(each.asset for each in chosen)}
         scale = {asset: 10 ** require_asset(books, asset).decimals for asset in named}
-        money = Fraction(scale[terms.money or terms.asset], PRICE_ONE)
+        money = Fraction(scale[terms.money or terms.asset], PRICE_SCALE)
         self.parts = tuple(
             Term(
                 each.asset,
-                Fraction(each.new * scale[each.asset], PRICE_ONE * each.old * scale[terms.asset])
+                Fraction(each.new * scale[each.asset], PRICE_SCALE * each.old * scale[terms.asset])
                 + (terms.kind is ReorganisationKind.STOCK_DIVIDEND),
                 each.fraction_price * money / scale[each.asset],
                 each,

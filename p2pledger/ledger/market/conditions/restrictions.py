@@ -27,7 +27,7 @@ from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.corporate_actions import ActionRow, ActionStatus
 from p2pledger.ledger.market.conditions.instruments import circulating
 from p2pledger.ledger.market.conditions.parties import holder_of, same_party
-from p2pledger.ledger.market.conditions.reorganisations import PRICE_ONE, Change
+from p2pledger.ledger.market.conditions.reorganisations import Change
 from p2pledger.ledger.market.holdings.buckets import Bucket, Spot
 from p2pledger.ledger.market.holdings.flags import set_asset_flag
 from p2pledger.ledger.market.holdings.movement import Cause, Movement
@@ -41,7 +41,7 @@ from p2pledger.primitives.market.reorganisations import AnnounceReorganisation, 
 from p2pledger.primitives.market.restrictions import ConsentToDrag, OfferSale, RestrictTransfers, TagAlong
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.text.prices import price_text
+from p2pledger.primitives.text.prices import PRICE_SCALE, price_text
 
 MAX_RESTRICTED: Final = 4_096
 """The restricted shares of a network. Registering an account reads its holding of each."""
@@ -160,7 +160,7 @@ def consolidation_signers(books: Books, terms: AnnounceReorganisation) -> tuple[
     """Return the investors' representatives if this is a reverse split: its fractions can be whole holdings."""
     row = restriction_of(books, terms.asset)
     is_reverse = terms.kind is ReorganisationKind.SPLIT and any(
-        each.new < each.old * PRICE_ONE for each in terms.outturns
+        each.new < each.old * PRICE_SCALE for each in terms.outturns
     )
     return row.terms.representatives if row is not None and is_reverse else ()
 

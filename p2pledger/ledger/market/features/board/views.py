@@ -15,7 +15,7 @@ from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.responses.board import PostingLine, Postings
 from p2pledger.primitives.responses.views import TaskLine
-from p2pledger.primitives.text.amounts import amount_text
+from p2pledger.primitives.text.amounts import decimal_text
 from p2pledger.primitives.text.prices import PRICE_SCALE, price_text
 
 PAGE: Final = 250
@@ -68,18 +68,14 @@ def line_of(read: Reading, identifier: bytes, row: PostingRow) -> PostingLine:
         tuple(each for each in row.addressees if knows_all or read.scope.may_read(each)),
         row.side.name.lower(),
         row.security,
-        _plain(row.quantity - row.filled * knows_all, decimals),
-        _plain(row.lot, decimals) if row.lot else "",
+        decimal_text(row.quantity - row.filled * knows_all, decimals),
+        decimal_text(row.lot, decimals) if row.lot else "",
         price_text(row.price, PRICE_SCALE // 10 ** read.decimals(row.money)) if row.price else "",
         row.money,
         row.origin,
         row.posted_ms,
         row.expires_ms,
     )
-
-
-def _plain(units: int, decimals: int) -> str:
-    return amount_text(units, decimals).replace(",", "")
 
 
 def tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:

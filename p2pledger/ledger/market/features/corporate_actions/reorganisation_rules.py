@@ -18,7 +18,7 @@ from p2pledger.ledger.market.conditions.corporate_actions import (
     require_action,
 )
 from p2pledger.ledger.market.conditions.parties import holder_of, same_party
-from p2pledger.ledger.market.conditions.reorganisations import PRICE_ONE, Involved
+from p2pledger.ledger.market.conditions.reorganisations import Involved
 from p2pledger.ledger.market.conditions.restrictions import consolidation_signers, require_reorganisable
 from p2pledger.ledger.market.conditions.retired import require_not_retired
 from p2pledger.ledger.market.features.corporate_actions.reorganisation_rows import (
@@ -39,6 +39,7 @@ from p2pledger.primitives.market.actions import ActionKind, AnnounceAction
 from p2pledger.primitives.market.reorganisations import AnnounceReorganisation, ReorganisationKind
 from p2pledger.primitives.names import AssetKind, asset_text
 from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.text.prices import PRICE_SCALE
 
 MAX_INVOLVED: Final = 16
 """The most unfinished actions that reorganise a security or pay in it."""
@@ -131,7 +132,7 @@ def _require_consistent(books: Books, terms: AnnounceReorganisation) -> None:
     _require(len({each.option for each in outturns}) == terms.options, "an option has no outturn")
     if kind in (kinds.SPLIT, kinds.STOCK_DIVIDEND):
         _require([each.asset for each in outturns] == [terms.asset], "its only outturn must be the asset itself")
-        _require(kind is not kinds.SPLIT or outturns[0].new != outturns[0].old * PRICE_ONE, "a split of 1 for 1")
+        _require(kind is not kinds.SPLIT or outturns[0].new != outturns[0].old * PRICE_SCALE, "a split of 1 for 1")
     else:
         _require(terms.asset not in is_money, "the asset is its own outturn")
     has_choice = kind is kinds.MERGER or kind >= kinds.TENDER

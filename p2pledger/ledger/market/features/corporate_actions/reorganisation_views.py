@@ -33,7 +33,7 @@ from p2pledger.primitives.responses.reorganisations import (
     ReorganisationStatus,
 )
 from p2pledger.primitives.responses.views import TaskLine
-from p2pledger.primitives.text.amounts import amount_text
+from p2pledger.primitives.text.amounts import amount_text, decimal_text
 from p2pledger.primitives.text.dates import time_text
 from p2pledger.primitives.text.prices import price_text
 
@@ -113,7 +113,7 @@ def _units(read: Reading, asset: bytes, units: int) -> str:
 
 
 def _decimal(read: Reading, asset: bytes, units: int) -> str:
-    return _units(read, asset, units).replace(",", "")
+    return decimal_text(units, read.decimals(asset))
 
 
 def _amounts(read: Reading, amounts: Mapping[bytes, int]) -> tuple[AssetAmount, ...]:

@@ -58,7 +58,7 @@ from p2pledger.primitives.responses.trading import (
 from p2pledger.primitives.responses.views import TaskLine
 from p2pledger.primitives.schema.fields import Account
 from p2pledger.primitives.schema.forms import ListOf
-from p2pledger.primitives.text.amounts import amount_text
+from p2pledger.primitives.text.amounts import decimal_text
 from p2pledger.primitives.text.prices import price_text
 from p2pledger.primitives.text.rates import NO_RATE, rate_text
 
@@ -202,7 +202,7 @@ def _page(read: Reading, orders: Iterable[tuple[bytes, bytes, TradingOrder]]) ->
 
 
 def _amount(read: Reading, asset: bytes, units: int) -> str:
-    return amount_text(units, read.decimals(asset)).replace(",", "")
+    return decimal_text(units, read.decimals(asset))
 
 
 def _price(row: BookRow, price: int) -> str:

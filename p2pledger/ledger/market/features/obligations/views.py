@@ -16,7 +16,7 @@ from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.responses.obligations import ObligationLine, Obligations
 from p2pledger.primitives.responses.views import TaskLine
-from p2pledger.primitives.text.amounts import amount_text
+from p2pledger.primitives.text.amounts import amount_text, decimal_text
 from p2pledger.primitives.text.dates import DAY_MS, day_text
 
 _MAX_TASKS: Final = 200
@@ -54,7 +54,7 @@ def obligations(read: Reading, fields: Fields) -> Obligations:
 
 
 def _line(read: Reading, identifier: bytes, row: Obligation) -> ObligationLine:
-    amount = amount_text(row.amount, read.decimals(row.asset)).replace(",", "")
+    amount = decimal_text(row.amount, read.decimals(row.asset))
     return ObligationLine(
         identifier, row.debtor, row.creditor, row.asset, amount, row.cause.name.lower(), row.reference, row.since_ms,
         bool(row.customer),

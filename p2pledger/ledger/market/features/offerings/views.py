@@ -43,16 +43,12 @@ from p2pledger.primitives.responses.offerings import (
     SubscriptionLine,
     Subscriptions,
 )
-from p2pledger.primitives.text.amounts import amount_text
+from p2pledger.primitives.text.amounts import decimal_text
 from p2pledger.primitives.text.prices import PRICE_DECIMALS, PRICE_SCALE, price_text
 from p2pledger.primitives.text.rates import NO_RATE, rate_text
 
 PAGE: Final = 250
 DRAW_PAGE: Final = 5_000
-
-
-def _plain(units: int, decimals: int) -> str:
-    return amount_text(units, decimals).replace(",", "")
 
 
 def _row(read: Reading, identifier: bytes) -> OfferingRow:
@@ -90,7 +86,7 @@ def line_of(read: Reading, identifier: bytes, row: OfferingRow) -> OfferingLine:
     high_rate = limit_of(terms, clearing.rank)
     final_price = _price(read, terms, row.price)
     if has_rate:
-        final_price = _plain(row.price * row.per_hundred, 2 * PRICE_DECIMALS).rstrip("0").rstrip(".")
+        final_price = decimal_text(row.price * row.per_hundred, 2 * PRICE_DECIMALS).rstrip("0").rstrip(".")
     filled = basis_points_filled(clearing.pool, clearing.demand) if clearing.demand else 10_000
     return OfferingLine(
         offering=identifier,
@@ -104,16 +100,16 @@ def line_of(read: Reading, identifier: bytes, row: OfferingRow) -> OfferingLine:
         required=terms.required,
         insiders=terms.insiders,
         witness=terms.witness,
-        quantity=_plain(terms.quantity, decimals),
-        lot=_plain(terms.lot_units, decimals),
-        over_allotment=_plain(terms.over_allotment, decimals) if terms.over_allotment else "",
+        quantity=decimal_text(terms.quantity, decimals),
+        lot=decimal_text(terms.lot_units, decimals),
+        over_allotment=decimal_text(terms.over_allotment, decimals) if terms.over_allotment else "",
         cap_percent=terms.cap_percent,
-        max_noncompetitive=_plain(terms.max_noncompetitive, decimals) if terms.max_noncompetitive else "",
+        max_noncompetitive=decimal_text(terms.max_noncompetitive, decimals) if terms.max_noncompetitive else "",
         price=_price(read, terms, terms.price),
         max_price=_price(read, terms, terms.max_price),
         max_rate=rate_text(terms.max_rate) if terms.method.is_by_rate else "",
         term=terms.term,
-        target=_plain(terms.target, money_decimals) if terms.target else "",
+        target=decimal_text(terms.target, money_decimals) if terms.target else "",
         opened_ms=row.opened_ms,
         withdraw_until_ms=terms.cut_off_ms,
         closes_ms=terms.closes_ms,
@@ -124,15 +120,15 @@ def line_of(read: Reading, identifier: bytes, row: OfferingRow) -> OfferingLine:
         secret_hash=row.secret_due_from and (terms.witness_hash if row.secrets else terms.issuer_hash),
         ended_ms=row.ended_ms,
         subscribers=row.subscribers,
-        demand=_plain(row.demand, decimals),
-        sold=_plain(row.sold, decimals),
-        raised=_plain(row.raised, money_decimals),
+        demand=decimal_text(row.demand, decimals),
+        sold=decimal_text(row.sold, decimals),
+        raised=decimal_text(row.raised, money_decimals),
         final_price=final_price,
         high_rate=rate_text(high_rate) if has_rate else "",
         coupon=rate_text(NO_RATE + coupon_for(high_rate - NO_RATE)) * (terms.method is Method.YIELD_AUCTION) * has_rate,
-        price_per_100=_plain(row.per_hundred, 6) if has_rate else "",
-        percent_filled=_plain(filled, 2) if row.price else "",
-        bid_to_cover=_plain(bid_to_cover(row.demand, row.sold), 2) if row.sold else "",
+        price_per_100=decimal_text(row.per_hundred, 6) if has_rate else "",
+        percent_filled=decimal_text(filled, 2) if row.price else "",
+        bid_to_cover=decimal_text(bid_to_cover(row.demand, row.sold), 2) if row.sold else "",
     )
 
 
@@ -151,12 +147,12 @@ def campaign(read: Reading, fields: Fields) -> Campaign:
         terms.voting_days,
         terms.quorum_percent,
         terms.lead,
-        _plain(terms.lead_quantity, read.decimals(terms.security)) if terms.lead else "",
+        decimal_text(terms.lead_quantity, read.decimals(terms.security)) if terms.lead else "",
         found.backers,
-        _plain(found.released, decimals),
-        _plain(row.raised - found.released - unreleased, decimals),
-        _plain(unreleased, decimals),
-        _plain(found.to_stop.stake, decimals),
+        decimal_text(found.released, decimals),
+        decimal_text(row.raised - found.released - unreleased, decimals),
+        decimal_text(unreleased, decimals),
+        decimal_text(found.to_stop.stake, decimals),
         found.to_stop.voters,
         tuple(_milestones(row, found, decimals)),
         tuple(_report(row, found, each, decimals) for each in found.reports),
@@ -172,7 +168,7 @@ def _milestones(row: OfferingRow, found: CampaignRow, decimals: int) -> Iterator
         else:
             status = "voting" if number == found.reached + 1 and found.open_report else "pending"
         payout = released_after(row, found, number) - released_after(row, found, number - 1)
-        text = _plain(payout, decimals) if row.raised else ""
+        text = decimal_text(payout, decimals) if row.raised else ""
         yield MilestoneLine(number, each.title, each.percent, text, each.due_ms, status)
 
 
@@ -185,9 +181,9 @@ def _report(row: OfferingRow, found: CampaignRow, report: Report, decimals: int)
         report.filed_ms,
         report.decided_ms or row.due_ms,
         "approved" if report.is_approved else "rejected" if report.decided_ms else "voting",
-        _plain(report.in_favour.stake, decimals),
+        decimal_text(report.in_favour.stake, decimals),
         report.in_favour.voters,
-        _plain(against.stake, decimals),
+        decimal_text(against.stake, decimals),
         against.voters,
     )
 
@@ -242,14 +238,14 @@ def _subscription(read: Reading, identifier: bytes, number: int, row: Subscripti
         row.account,
         terms.security,
         terms.money,
-        _plain(row.quantity, decimals),
-        tuple(BidLine(_plain(quantity, decimals), bid(rank) if rank else "") for rank, quantity in row.bids),
-        _plain(row.funds, money_decimals),
+        decimal_text(row.quantity, decimals),
+        tuple(BidLine(decimal_text(quantity, decimals), bid(rank) if rank else "") for rank, quantity in row.bids),
+        decimal_text(row.funds, money_decimals),
         row.result.name.lower(),
         row.reason,
-        _plain(row.awarded * (row.result is Result.ALLOTTED), decimals),
-        _plain(row.paid, money_decimals),
-        _plain(row.repaid, money_decimals),
+        decimal_text(row.awarded * (row.result is Result.ALLOTTED), decimals),
+        decimal_text(row.paid, money_decimals),
+        decimal_text(row.repaid, money_decimals),
         verdict.name.lower() if verdict else "",
     )
 
