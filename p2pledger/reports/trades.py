@@ -1,9 +1,9 @@
 """The consolidated feed: every settled trade, whichever venue it came from.
 
-A trade is a delivery of securities against money that goes the other way. It settles in one of five ways: by an
-instruction, by transfers in one transaction, by taking a standing offer, in an order book, or by a private sale of
-restricted shares. Where several deliveries share their payments (a basket), the ledger does not know the price of each,
-and the line has none.
+A trade is a delivery of securities against money that goes the other way. It settles by an instruction, by
+transfers in one transaction, by taking a standing offer, in an order book, by a private sale of restricted shares, or
+by an allotment in an offering. Drag-alongs and tenders are corporate actions. Where several deliveries share their
+payments (a basket), the ledger does not know the price of each, and the line has none.
 """
 
 from __future__ import annotations
@@ -17,6 +17,7 @@ from typing import Any, Final, NamedTuple
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.parties import holder_of
+from p2pledger.ledger.market.features.offerings.rows import OfferingRow
 from p2pledger.ledger.market.features.offers.rules import OfferRow
 from p2pledger.ledger.market.features.restrictions.reports import PRIVATE_SALE
 from p2pledger.ledger.market.features.restrictions.rows import SaleRow
@@ -34,13 +35,15 @@ from p2pledger.ledger.rule import require_asset
 from p2pledger.primitives.chain.transactions import SignedTransaction, Transfer
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.board import AcceptQuote, SendQuote
+from p2pledger.primitives.market.business_causes import BusinessCause
 from p2pledger.primitives.market.instructions import Origin
 from p2pledger.primitives.market.offers import PlaceOffer, TakeOffer
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.responses.executions import BookLabel, ExecutionEntry, trade_id
+from p2pledger.primitives.text.amounts import amount_of
 from p2pledger.reports.blocks import block_at
 from p2pledger.reports.instructions import Change, Found, Instructions
-from p2pledger.reports.names import amount_of, party_text
+from p2pledger.reports.names import party_text
 from p2pledger.reports.successors import agreed_legs
 from p2pledger.server.index.executions import may_read_trade, trades_at
 from p2pledger.server.index.past import Past
@@ -49,15 +52,18 @@ __all__ = ["Trade", "trades"]
 
 _PRICE_DECIMALS: Final = 8
 _MAX_CACHED: Final = 65_536
+_SALE_CAUSES: Final = BusinessCause.TRADE_SALE, BusinessCause.TRADE_PURCHASE
+"""Other causes may have a detail that a user chose, such as the name of a program."""
 
 
 @dataclass(frozen=True, slots=True)
 class Trade:
     """One settled delivery against payment. ``venue`` is empty where the parties dealt directly.
 
-    ``price`` is ``value`` for one unit, rounded to 8 decimals. ``way`` is instruction, transfer, offer, book or sale.
-    ``id`` names the instruction, the transaction or, for a book or a sale, the block; ``part`` counts its trades from
-    1. ``reference`` identifies the trade in a book, or the sale. Only instructions have a ``trade_day``.
+    ``price`` is ``value`` for one unit, rounded to 8 decimals. ``way`` is instruction, transfer, offer, book, sale or
+    allotment. ``id`` names the instruction, the transaction or, for the last three, the block; ``part`` counts its
+    trades from 1. ``reference`` identifies the trade in a book, the sale or the offering. Only instructions have a
+    ``trade_day``.
     """
 
     time_ms: int
@@ -184,20 +190,26 @@ class Pairing:
                 yield signed.id, found
 
     def of_sales(self, past: Past, height: int) -> Iterator[tuple[bytes, list[Deal]]]:
-        """Yield the identifier and the deals of each private sale that has delivered in a block."""
+        """Yield the identifier and the deals of each private sale or offering that has delivered in a block."""
         if not has_sales(past, height):
             return
-        legs: defaultdict[bytes, list[LegRow]] = defaultdict(list)
+        legs: defaultdict[tuple[bytes, str], list[LegRow]] = defaultdict(list)
         for _, account, own in past.index.entries_between(height, height, explained=True):
             entries: Iterable[Any] = own
-            for _, _, asset, amount, giver, _, _, taker, *_, detail, sale, _ in (
-                each for each in entries if not each[1]
-            ):
-                if detail == PRIVATE_SALE and account == giver:
-                    legs[sale].append(LegRow(giver, taker, asset, amount))
-        for sale in sorted(legs):
-            if found := list(self._deals("sale", legs[sale])):
-                yield sale, found
+            movements = (each for each in entries if not each[1])
+            for _, _, asset, amount, giver, _, _, taker, *_, cause, _, detail, subject, _ in movements:
+                way = (
+                    "allotment"
+                    if cause == BusinessCause.ALLOTMENT
+                    else "sale"
+                    if (cause in _SALE_CAUSES and detail == PRIVATE_SALE)
+                    else ""
+                )
+                if way and account == giver:
+                    legs[subject, way].append(LegRow(giver, taker, asset, amount))
+        for subject, way in sorted(legs):
+            if found := list(self._deals(way, legs[subject, way])):
+                yield subject, found
 
     def _deals(self, way: str, legs: Sequence[LegRow]) -> Iterator[Deal]:
         sides: defaultdict[tuple[bytes, bytes], Deal] = defaultdict(lambda: Deal(way, [], []))
@@ -213,8 +225,9 @@ class Pairing:
 
 
 def has_sales(past: Past, height: int) -> bool:
-    """Return whether a private sale has changed in a block."""
-    return any(past.index.rows_between(SaleRow.table, height, height, SaleRow.prefix()))
+    """Return whether a private sale or an offering has changed in a block."""
+    kinds = SaleRow, OfferingRow
+    return any(any(past.index.rows_between(kind.table, height, height, kind.prefix())) for kind in kinds)
 
 
 def legs_of_sale(sale: ExecutionEntry, book: BookLabel) -> tuple[LegRow, LegRow]:

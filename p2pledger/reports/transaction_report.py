@@ -100,7 +100,11 @@ _TABLE: Final = (
     ("Transmission of order indicator", *_FIRM),
     ("Transmitting firm identification code for the buyer", *_FIRM),
     ("Transmitting firm identification code for the seller", *_FIRM),
-    ("Trading date time", "partly", "the block's time for an offer or an order book; only the day for an instruction"),
+    (
+        "Trading date time",
+        "partly",
+        "only the day for an instruction, and nothing for transfers; else the block's time",
+    ),
     ("Trading capacity", *_FIRM),
     ("Quantity", "yes", "in units"),
     ("Quantity currency", "no", "the ledger counts units, not nominal values"),
@@ -183,7 +187,7 @@ def transaction_report(
     entity = lei_of(party_text(read.known, party)) if party else ""
     for trade in settled:
         buyer, seller, mic = lei_of(trade.buyer), lei_of(trade.seller), mics.get(trade.venue, "")
-        instrument, is_timed = described(trade.security), trade.way in ("offer", "book")
+        instrument, is_timed = described(trade.security), trade.way not in ("instruction", "transfer")
         there: dict[int, object] = {
             3: trade.reference or not trade.venue, 4: entity, 7: buyer, 16: seller, 28: is_timed, 33: trade.money,
             34: trade.money, 36: mic,

@@ -25,6 +25,7 @@ from p2pledger.primitives.market.trading import AdmitTrader, EnterTradingOrder, 
 from p2pledger.primitives.names import account_opened, asset_text
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.text.rates import read_rate
+from tests.closed.secret_company import plant_company, plant_program
 from tests.data.trading_days import CAROL, SSE, made, trading_days
 from tests.ledger.market.market_world import BOND, CASH, SHARE, account
 from tests.ledger.market.netting.house import NET
@@ -50,12 +51,16 @@ VARIANTS = Secrets("alice", "broker", 731, "MARKED-ONE"), Secrets("bob", "dave",
 
 @dataclass(frozen=True)
 class Planted:
-    """``records``: identifiers by kind. ``probes``: operations whose signers follow from secrets."""
+    """``records``: identifiers by kind. ``probes``: operations whose signers follow from secrets.
+
+    ``arguments``: values for the parameters of the views of programs.
+    """
 
     directory: Path
     records: dict[str, list[bytes]]
     probes: list
     heights: range
+    arguments: dict[str, list[str]]
 
 
 def swap(seller: bytes, buyer: bytes, units: int) -> list[Leg]:
@@ -120,14 +125,17 @@ def plant(directory: Path, secrets: Secrets) -> Planted:
         for hour in (10, 14, 16, 23):
             for second in range(2):
                 days.block(at(TODAY, hour, 0, second))
+        of_company = plant_company(days, HIDDEN, secrets.owner, secrets.partner, units)
+        of_program, arguments = plant_program(days, VAULT, HIDDEN, units)
         days.index()
         heights = range(first, days.world.height + 1)
     records = {"instruction": trades, "contract": [loan], "repo": [repo], "draft": [draft], "other": [escrow, order]}
-    records |= {"book": [book], "order": [ask]}
+    records |= {"book": [book], "order": [ask], **of_company, **of_program}
     probes = [
         EndContract(loan.id),
         NovateRepo(repo.id, CAROL),
         PortAccount(VAULT, CAROL, Policy.of(key("carol").public_key)),
         SetLimit(account("icbc"), account("broker"), LimitKind.CREDIT, CASH, 1),
     ]
-    return Planted(directory, {kind: [each.id for each in some] for kind, some in records.items()}, probes, heights)
+    identifiers = {kind: [each.id for each in some] for kind, some in records.items()}
+    return Planted(directory, identifiers, probes, heights, arguments)

@@ -22,15 +22,19 @@ from p2pledger.ledger.market.overview.identifiers import KINDS
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.schema.fields import Blob
 from p2pledger.primitives.schema.forms import Field, ListOf
+from p2pledger.reports.trades import trades
 from p2pledger.reports.trail.replay import trail
 from p2pledger.reports.trail.subject import find_subject
+from p2pledger.reports.transaction_report import transaction_report
 from p2pledger.server.config import load_config
 from p2pledger.server.index.past import Past
 from p2pledger.web.app import RESOURCES
 from p2pledger.web.read_context import Look, refusals
 from p2pledger.web.records import json_of
 from p2pledger.web.resources import Resource
+from tests.closed.secret_company import COMMON, LABELS, PREFERRED
 from tests.closed.secret_market import HIDDEN, VARIANTS, VAULT, Planted, plant
 from tests.ledger.market.market_world import BOND, CASH, ROLES, account
 from tests.ledger.small_market import key
@@ -43,13 +47,6 @@ OF_THE_MACHINE = {"/status", "/network"}
 """They report sizes and ports, and no account."""
 NOT_PLANTED = ("/transactions/{id}", "/records/{record}", "/proposals/{number}", "/views/proposal", "/views/fail_rules")
 """``tests/web/test_tokens.py`` and ``tests/server/test_record_proofs.py`` ask the first two. The others are public."""
-OF_COMPANIES = (
-    *(f"/companies/{{company}}{each}" for each in ("", "/grants", "/vesting", "/chain", "/history")),
-    *(f"/views/{each}" for each in ("cap_table", "cap_table_journal", "share_certificate", "option_grants")),
-    *(f"/views/{each}" for each in ("grant_vesting", "offering", "campaign", "draw", "restrictions", "sale")),
-    *(f"/views/{each}" for each in ("vote", "ballots", "voting_rights", "reorganisation")),
-)
-"""This market has no company. ``tests/web/test_companies.py`` asks about one in a closed network."""
 
 
 @pytest.fixture(scope="module")
@@ -63,8 +60,7 @@ def candidates(field: Field, planted: Planted) -> list[str]:
     accounts = [each.hex() for each in ACCOUNTS]
     heights = [str(height) for height in planted.heights[:5]]
     values = {
-        **dict.fromkeys(("day", "label", "offering", "campaign", "sale", "vote", "action"), ()),
-        **dict.fromkeys(("file", "data", "time_ms", "valid_until", "transaction"), ()),
+        **dict.fromkeys(("day", "time_ms"), ()),
         **records,
         **dict.fromkeys(("after", "limit", "skip", "amount", "days", "assume", "code", "kind"), ()),
         **dict.fromkeys(("all", "removed"), ("yes", "no")),
@@ -72,7 +68,8 @@ def candidates(field: Field, planted: Planted) -> list[str]:
         **dict.fromkeys(("record", "id"), every),
         **dict.fromkeys(("market", "calendar"), ("NET",)),
         **dict.fromkeys(("cycle", "number", "operation", "first", "levels", "interval_s"), ("1",)),
-        **dict.fromkeys(("asset", "security"), (asset_text(BOND), asset_text(CASH))),
+        **dict.fromkeys(("asset", "security"), tuple(map(asset_text, (BOND, CASH, COMMON, PREFERRED)))),
+        "label": LABELS,
         "symbol": ["BOND"],
         "reference": [VARIANTS[0].reference],
         "kind": list(KINDS),
@@ -80,7 +77,11 @@ def candidates(field: Field, planted: Planted) -> list[str]:
         "settlement": ["settled"],
         "text": [*every, *accounts, VARIANTS[0].reference, "MARKED", "alice"],
     }
-    return accounts if type(field).__name__ == "Account" else list(values[field.name])
+    if type(field).__name__ == "Account":
+        return {"company": [account("issuer").hex()], "program": records["program"]}.get(field.name, accounts)
+    if isinstance(field, Blob) and field.name == "operation":
+        return planted.arguments["operation"]
+    return list((planted.arguments | values)[field.name])
 
 
 def requests(resource: Resource, planted: Planted) -> Iterator[dict[str, str]]:
@@ -161,8 +162,37 @@ def test_a_regulator_finds_every_secret_by_the_same_questions(networks: list[Pla
     asked, answered = (
         {question.split()[0] for question in some} for some in (found, [q for q in found if found[q][0] in "[{"])
     )
-    unanswered = {each for each in asked - answered if not each.startswith("/views/program")}  # It has no program.
-    assert unanswered == {*NOT_PLANTED, *OF_COMPANIES}
+    assert asked - answered == {*NOT_PLANTED}
     assert '"alice"' in found["/views/explain " + str({"who": VAULT.hex(), "operation": "1"})]
     for mark in (HIDDEN.hex(), VARIANTS[0].reference, str(VARIANTS[0].units)):
         assert sum(mark in text for text in found.values()) > 20
+
+
+def test_sales_and_allotments_are_trades_for_those_who_may_read_them(networks: list[Planted]) -> None:
+    def listed(reader: str) -> list[tuple]:
+        with closing(Past.beside(networks[0].directory)) as past:
+            height, public = past.index.height, key(reader).public_key
+            read = Look(
+                past,
+                height,
+                key=public,
+                session=reader,
+                config=load_config(networks[0].directory),
+                until_s=time.monotonic() + 3_600,
+            ).read
+            feed = [each for each in trades(past, read) if each.security in (COMMON, PREFERRED)]
+            assert not any(28 in each.missing for each in transaction_report(read, feed)), "each has a trading time"
+            rows = TABLES["trades"].rows(Source(past, Selection(0, height, key=public, reader=reader)))
+            assert [each.way for each in feed] == [way for row in rows for way in ("sale", "allotment") if way in row]
+        return sorted((each.way, each.seller, each.buyer, each.quantity, each.price) for each in feed)
+
+    found = listed("regulator")
+    assert [each for each in found if each[3] > 1] == [
+        ("allotment", "issuer", "alice", 731, 1),
+        ("allotment", "issuer", "broker", 1_269, 1),
+        ("allotment", "issuer", "carol", 10, 1),
+        ("sale", "alice", "broker", 631, 3),
+        ("sale", "alice", "issuer", 100, 3),
+    ]
+    assert len(found) == 7, "the lottery has two winners"
+    assert listed("carol") == [each for each in found if each[2] == "carol"]

@@ -28,7 +28,7 @@ const tradeTable = ({ rows, more }) =>
     rows,
     more,
     columns: [
-      { head: t("time"), cell: (line) => [["book", "sale"].includes(line.way) ? link(address("block", line.height), time(line.time)) : reference(line.way === "instruction" ? line.way : "transaction", line.id, time(line.time)), h("span", { class: "why" }, text(line.reference))] },
+      { head: t("time"), cell: (line) => [["book", "sale", "allotment"].includes(line.way) ? link(address("block", line.height), time(line.time)) : reference(line.way === "instruction" ? line.way : "transaction", line.id, time(line.time)), h("span", { class: "why" }, text(line.reference))] },
       { head: t("venue"), cell: (line) => (line.venue ? party(line.venue) : t("report.direct")) },
       { head: t("asset"), cell: (line) => asset(line.security) },
       { head: t("report.seller"), cell: (line) => party(line.seller) },
