@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from dataclasses import replace
 from decimal import Decimal
+from functools import partial
 from typing import TYPE_CHECKING
 
+from p2pledger.api.paging import all_pages
 from p2pledger.api.references import identifier_named
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.names import asset_text
@@ -56,12 +57,7 @@ async def reorganisation_named(client: Questions, action: str) -> Viewed[Reorgan
 
 async def outturns_of(client: Questions, party: bytes) -> Viewed[Outturns]:
     """Return all pages of a party's outturns."""
-    page = await client.outturns(party)
-    lines = page.statement.lines
-    while page.statement.next:
-        page = await client.outturns(party, after=page.statement.next)
-        lines += page.statement.lines
-    return replace(page, statement=replace(page.statement, lines=lines))
+    return await all_pages(partial(client.outturns, party))
 
 
 def _amounts(amounts: Iterable[AssetAmount]) -> dict[str, Decimal]:

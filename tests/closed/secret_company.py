@@ -82,20 +82,20 @@ def plant_company(days, hidden, owner, partner, units):
     return {"offering": [lottery], "campaign": [campaign], "sale": [sale, offered], "vote": [vote], "action": [tender]}
 
 
-def plant_program(days, vault, hidden, units):
-    """The vault deploys a program, into which the hidden account and Carol pay. Return it, and arguments of views."""
-    program = DeployProgram(vault, SALT, "Purse", assembly.creation(PURSE))
+def plant_program(days, deployer, hidden, units):
+    """Deploy a program, into which the hidden account and Carol pay. Return it, and arguments of views."""
+    program = DeployProgram(deployer, SALT, "Purse", assembly.creation(PURSE))
     calls = [
         CallProgram(by, program.id, assembly.data_of("deposit", amount), allowances=allow(amount))
         for by, amount in ((hidden, units), (CAROL, 5))
     ]
-    days.block(days.world.now_ms + 1, ([program], "csdc vault"), ([calls[0]], "csdc hidden"))
+    days.block(days.world.now_ms + 1, ([program], "csdc deployer"), ([calls[0]], "csdc hidden"))
     valid_until = days.world.height + 1_000
     (own,) = days.block(days.world.now_ms + 1, ([calls[1]], "carol"))
     return {"program": [program]}, {
         "file": ["code"],
         "data": [assembly.data_of("count").hex()],
-        "operation": [encode(replace(calls[1], by=each).values()).hex() for each in (CAROL, vault)],
+        "operation": [encode(replace(calls[1], by=each).values()).hex() for each in (CAROL, deployer)],
         "valid_until": [str(valid_until)],
         "transaction": [SignedTransaction.decode(own, limit_bytes=len(own)).id.hex()],
     }

@@ -1,7 +1,8 @@
 """A closed network with planted secrets. Two variants differ in every secret and in nothing else.
 
-Carol is the outsider. She trades with the account VAULT and must not learn its owner. All other business is between
-the account HIDDEN and one partner. She knows the identifiers of its records, and must learn nothing else about them.
+Carol is the outsider. She trades with the account VAULT and calls a program of the account DEPLOYER, and must not
+learn their owners. All other business is between the account HIDDEN and one partner. She knows the identifiers of its
+records, and must learn nothing else about them.
 """
 
 from dataclasses import dataclass, replace
@@ -33,8 +34,8 @@ from tests.ledger.market.trading import TODAY, at
 from tests.ledger.small_market import key
 
 CSDC, AUDITOR = account("csdc"), account("auditor")
-OPENINGS = [Open(CSDC, bytes(16), Policy.of(key(name).public_key)) for name in ("vault", "hidden")]
-VAULT, HIDDEN = (account_opened(CSDC, each.salt, each.policy.values()) for each in OPENINGS)
+OPENINGS = [Open(CSDC, bytes(16), Policy.of(key(name).public_key)) for name in ("vault", "hidden", "deployer")]
+VAULT, HIDDEN, DEPLOYER = (account_opened(CSDC, each.salt, each.policy.values()) for each in OPENINGS)
 SALT = bytes(16)
 
 
@@ -44,9 +45,10 @@ class Secrets:
     partner: str
     units: int
     reference: str
+    developer: str
 
 
-VARIANTS = Secrets("alice", "broker", 731, "MARKED-ONE"), Secrets("bob", "dave", 857, "MARKED-TWO")
+VARIANTS = Secrets("alice", "broker", 731, "MARKED-ONE", "broker"), Secrets("bob", "dave", 857, "MARKED-TWO", "dealer")
 
 
 @dataclass(frozen=True)
@@ -70,6 +72,7 @@ def swap(seller: bytes, buyer: bytes, units: int) -> list[Leg]:
 def plant(directory: Path, secrets: Secrets) -> Planted:
     owner, partner, units = account(secrets.owner), account(secrets.partner), secrets.units
     everybody = f"csdc vault hidden {secrets.owner} {secrets.partner} issuer icbc sse auditor regulator court dealer"
+    everybody += " deployer"
 
     def trade(name: str, legs: list[Leg], **changes):
         found = made(0, name, legs, **changes)
@@ -100,6 +103,7 @@ def plant(directory: Path, secrets: Secrets) -> Planted:
     standing = [
         *OPENINGS,
         *(RegisterAccount(each, owner, CSDC, Tier.INVESTOR, AccountKind.OWN) for each in (VAULT, HIDDEN)),
+        RegisterAccount(DEPLOYER, account(secrets.developer), CSDC, Tier.INVESTOR, AccountKind.OWN),
         *(Issue(asset, each, 500_000) for asset in (BOND, CASH) for each in (VAULT, HIDDEN, partner)),
         Issue(CASH, CAROL, 500_000),
         *(AuthoriseVenue(each, SSE, True) for each in (VAULT, HIDDEN, partner)),
@@ -126,7 +130,7 @@ def plant(directory: Path, secrets: Secrets) -> Planted:
             for second in range(2):
                 days.block(at(TODAY, hour, 0, second))
         of_company = plant_company(days, HIDDEN, secrets.owner, secrets.partner, units)
-        of_program, arguments = plant_program(days, VAULT, HIDDEN, units)
+        of_program, arguments = plant_program(days, DEPLOYER, HIDDEN, units)
         days.index()
         heights = range(first, days.world.height + 1)
     records = {"instruction": trades, "contract": [loan], "repo": [repo], "draft": [draft], "other": [escrow, order]}
