@@ -119,6 +119,8 @@ def page_of(lines: tuple[_T, ...], after: int, limit: int) -> tuple[tuple[_T, ..
 def views() -> Iterator[Resource]:
     """Yield a resource for each view of the ledger."""
     for name, (_, respond) in VIEWS.items():
+        if name == "program_receipt":  # The states of an index have no receipts, so it would deny every transaction.
+            continue
         form = ARGUMENTS[name]
         defaults = {one.name: _default(one) for one in form if _default(one) is not None}
 

@@ -12,7 +12,6 @@ from p2pledger.api.ledger import signed_by
 from p2pledger.api.queries import Questions
 from p2pledger.api.references import completed, identifier_named, instruction_named, record_kinds
 from p2pledger.contracts.terms import Terms
-from p2pledger.ledger.market.conditions.corporate_actions import require_action
 from p2pledger.ledger.market.overview.identifiers import KINDS
 from p2pledger.ledger.market.overview.views import NoView, view
 from p2pledger.primitives.errors import InvalidInput
@@ -82,9 +81,10 @@ def test_every_identifier_field_of_an_operation_has_a_kind() -> None:
 @pytest.mark.parametrize("kind", ["account", "action", "contract", "draft", "obligation", "order", "proposal"])
 def test_a_prefix_finds_each_record(kind: str) -> None:
     world, row = test_view_pages.market()[0], KINDS[kind]
-    found = [key[len(row.prefix) :][:32] for key, _ in world.version.scan(row.row.table, row.prefix, None, 100)]
+    rows = world.version.scan(row.row.table, row.prefix, None, 100)
     if kind == "action":  # The action that records the holders for a vote is found as the vote.
-        found = [each for each in filter(any, found) if not require_action(world.books, each).is_for_vote]
+        rows = [(key, data) for key, data in rows if not row.row.decode(data).is_for_vote]
+    found = [key[len(row.prefix) :][:32] for key, _ in rows]
     assert len(found) >= 3
     for identifier in filter(any, found):
         assert trio.run(identifier_named, Node(world), kind, identifier.hex()[:9].upper()) == identifier

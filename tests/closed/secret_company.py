@@ -6,7 +6,7 @@ holds no preferred share, whose holders may know its founders and sales.
 
 from dataclasses import replace
 
-from p2pledger.primitives.chain.transactions import Define, Issue, SignedTransaction
+from p2pledger.primitives.chain.transactions import Define, Issue
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.market.ballots import CallVote, CastBallot
 from p2pledger.primitives.market.cap_table import GrantOptions, SetShareClass
@@ -90,12 +90,9 @@ def plant_program(days, deployer, hidden, units):
         for by, amount in ((hidden, units), (CAROL, 5))
     ]
     days.block(days.world.now_ms + 1, ([program], "csdc deployer"), ([calls[0]], "csdc hidden"))
-    valid_until = days.world.height + 1_000
-    (own,) = days.block(days.world.now_ms + 1, ([calls[1]], "carol"))
+    days.block(days.world.now_ms + 1, ([calls[1]], "carol"))
     return {"program": [program]}, {
         "file": ["code"],
         "data": [assembly.data_of("count").hex()],
-        "operation": [encode(replace(calls[1], by=each).values()).hex() for each in (CAROL, deployer)],
-        "valid_until": [str(valid_until)],
-        "transaction": [SignedTransaction.decode(own, limit_bytes=len(own)).id.hex()],
+        "operation": [encode(each.values()).hex() for each in (calls[1], CallProgram(deployer, program.id))],
     }

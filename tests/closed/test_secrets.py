@@ -130,6 +130,7 @@ def blanked(text: str, planted: Planted) -> str:
     """Records are numbered and other hashes blanked, because those of blocks and states depend on everything."""
     numbers = {each.hex(): f"#{number}" for number, each in enumerate(chain(*planted.records.values()))}
     text = re.sub("[0-9a-f]{64}", lambda found: found[0] if found[0] in KNOWN else numbers.get(found[0], "#"), text)
+    text = re.sub("T[0-9A-F]{40}P", "T#P", text)  # The reference number of an allotment names its block.
     return re.sub("-[0-9a-f]{16}-", "-#-", text)  # The cursor of an event has the first bytes of its block.
 
 

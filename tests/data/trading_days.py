@@ -54,8 +54,8 @@ class TradingDays:
         self._last = world.genesis.block
         self.ends: list[int] = []
 
-    def block(self, time_ms: int, *transactions: tuple[Sequence[Operation], str]) -> list[bytes]:
-        """Each transaction is its operations and the names of its signers. All must succeed. Return them as signed."""
+    def block(self, time_ms: int, *transactions: tuple[Sequence[Operation], str]) -> None:
+        """Each transaction is its operations and the names of its signers. All must succeed."""
         world, network_id = self.world, self.world.spec.network_id
         signed = [world.signed(operations, *signers.split()) for operations, signers in transactions]
         batches = []
@@ -74,7 +74,6 @@ class TradingDays:
         self._last = block = Block(made, digests)
         stored = BlockRecord(block.id, block.height, made.view, made.parent, block.encode())
         self._store.commit([*batches, stored, FinalRecord(block.height, block.id)])
-        return signed
 
     def index(self) -> None:
         while self._follower.behind:

@@ -23,7 +23,8 @@ class ProgramLine:
     """A program. ``status`` is active or finished; only a finished one has an ``heir``.
 
     ``source`` and ``abi`` are the hashes that the deployer has stated, or empty. ``has_source`` and ``has_abi``: the
-    view ``program_file`` has that file. ``wake_up`` has at most one item.
+    view ``program_file`` has that file. ``wake_up`` has at most one item. ``party`` is the deployer's account if a
+    closed network hides its owner.
     """
 
     program: bytes

@@ -10,6 +10,7 @@ from collections.abc import Iterator
 from itertools import islice
 
 from p2pledger.ledger import queries
+from p2pledger.ledger.market.conditions.parties import holder_of
 from p2pledger.ledger.market.features.programs.alarms import wake_up_of
 from p2pledger.ledger.market.features.programs.rows import (
     Failing,
@@ -102,13 +103,14 @@ def _line(read: Reading, identifier: bytes, row: ProgramRow) -> ProgramLine:
     has_source, has_abi = (
         read.books.read(Table.PROGRAMS, file_key(identifier, each)) for each in (File.SOURCE, File.ABI)
     )
+    knows_party = read.scope.may_read(identifier) or holder_of(read.known, stated.by) == row.party
     return ProgramLine(
         identifier,
         address_of(identifier),
         stated.name,
         "finished" if row.heir else "active",
         stated.by,
-        row.party,
+        row.party if knows_party else stated.by,
         stated.height,
         stated.time_ms,
         row.rules_version,
