@@ -16,9 +16,11 @@ async def all_pages(
     ask: Callable[..., Awaitable[Viewed[_Page]]], *, key: Callable[[Any], Any] | None = None
 ) -> Viewed[_Page]:
     """Return the last page with the lines of all, sorted by ``key`` if given. ``ask`` takes the cursor as ``after``."""
-    page: Viewed[Any] = await ask(after=b"")
-    lines: list[Any] = [*page.statement.lines]
+    page: Any = await ask(after=b"")
+    lines = [*page.statement.lines]
     while page.statement.next:
         page = await ask(after=page.statement.next)
         lines += page.statement.lines
-    return replace(page, statement=replace(page.statement, lines=tuple(sorted(lines, key=key) if key else lines)))
+    statement = replace(page.statement, lines=tuple(sorted(lines, key=key) if key else lines))
+    whole: Viewed[_Page] = replace(page, statement=statement)
+    return whole

@@ -29,11 +29,12 @@ SALT = bytes(16)
 
 def plant_company(days, hidden, owner, partner, units):
     """Play the company's business over the next midnight, and return its records by kind."""
-    world, signers, other = days.world, f"csdc icbc issuer auditor hidden carol {partner}", account(partner)
+    world, signers, other = days.world, f"csdc icbc issuer auditor hidden {partner}", account(partner)
     parts = {hidden: units, other: 2_000 - units, CAROL: 10}
 
     def do(*operations, at_ms=0):
-        days.block(at_ms or world.now_ms + 1, *(([each], signers) for each in operations))
+        signed = (([each], signers + " carol" * (CAROL in encode(each.values()))) for each in operations)
+        days.block(at_ms or world.now_ms + 1, *signed)
 
     def run_tasks(at_ms):
         for block in range(8):
