@@ -10,8 +10,9 @@ from functools import partial
 from hashlib import sha256
 from typing import Any, Final
 
-from p2pledger.api.book_names import account_of, all_pages, with_books
+from p2pledger.api.book_names import account_of, with_books
 from p2pledger.api.connection import RequestFailed
+from p2pledger.api.paging import all_pages
 from p2pledger.api.prefixes import ambiguous, is_whole
 from p2pledger.api.queries import Questions, Viewed
 from p2pledger.api.retired import NO_ANSWER, history_of
