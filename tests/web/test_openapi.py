@@ -13,6 +13,7 @@ import pytest
 import schemathesis
 
 from p2pledger.primitives.codec import encode
+from p2pledger.programs.compiler import template
 from p2pledger.sync import Cluster
 from tests.sizes import sized
 from tests.web.conftest import Web, bearer, keypair
@@ -27,6 +28,7 @@ def test_every_resource_answers_within_its_schema(market: Cluster, explorer: Web
     draft = market.ledger("broker-1").draft(
         "transfer", source="broker-1", target="broker-2", asset=CASH, amount="99999999"
     )
+    program = market.ledger("broker-1").deploy_program("broker-1", template("blank"), [CASH]).check().made
     posted = market.ledger("broker-1").post(draft, by="broker-1")
     ended = market.ledger("broker-1").decline(posted.id, by="broker-1")
     market.ledger("broker-1").holdings("broker-1", at=ended.line.ended_height)  # Waits for the index.
@@ -51,6 +53,10 @@ def test_every_resource_answers_within_its_schema(market: Cluster, explorer: Web
         if "get" not in methods or path.endswith("/live"):
             continue
         known["id"] = objects["draft" if "drafts" in path else "transaction"]
+        if "/programs/" in path:
+            known["program"] = program
+        else:
+            known.pop("program", None)
         needed = [one for one in methods["get"]["parameters"] if one.get("required")]
         if ("/views/" in path or "/records/" in path or "/companies/" in path) and any(
             one["name"] not in known for one in needed
