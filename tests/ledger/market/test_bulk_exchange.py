@@ -1,7 +1,6 @@
 """The compiled core trades as the rules in Python do, and decides all ordinary business itself."""
 
 from collections import Counter
-from functools import partial
 
 import pytest
 
@@ -22,7 +21,9 @@ pytestmark = pytest.mark.skipif(not core.compiled, reason="the reference core le
 
 
 def limit_matches(monkeypatch, count):
-    monkeypatch.setattr(transition, "BlockContext", partial(BlockContext, matches=MatchBudget(count)))
+    monkeypatch.setattr(
+        transition, "BlockContext", lambda *given, gas: BlockContext(*given, gas=gas, matches=MatchBudget(count))
+    )
 
 
 def run_flows(kind, monkeypatch):

@@ -22,6 +22,7 @@ from p2pledger.ledger.market.reading.indexes import IndexCount, IndexPage, Index
 from p2pledger.ledger.tables import Table
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.codec import encode
+from p2pledger.primitives.market.programs import CallProgram
 from p2pledger.primitives.responses.views import InstructionList, ReasonList, unpack
 from p2pledger.reports.exposure import exposures
 from tests.ledger.market.market_world import BOND, CASH, SHARE, account
@@ -65,11 +66,13 @@ def arguments_of(name, own):
         "instruction": own, "asset": SHARE, "market": NET, "calendar": NET, "limit": 10, "all": True,
         "operation": Transfer.code, "operations": (encode(Transfer(DAVE, ALICE, SHARE, 1).values()),),
         "by": b"", "id": b"", "reference": "", "height": 3, "kind": "instruction", "digits": own.hex()[:4],
-        "security": SHARE, "symbol": "", "accounts": (DAVE,), "label": "CS-1",
+        "security": SHARE, "symbol": "", "accounts": (DAVE,), "label": "CS-1", "file": "code",
     }  # fmt: skip
-    numbers = {"skip", "amount", "cycle", "removed", "number", "levels", "first", "day"}
+    numbers = {"skip", "amount", "cycle", "removed", "number", "levels", "first", "day", "time_ms", "valid_until"}
     if name == "proposals":
         return (0,)
+    if name.startswith("program_"):
+        known["operation"] = encode(CallProgram(DAVE, ALICE).values())
     return tuple(
         known.get(each.name, 0 if each.name in numbers else b"" if each.name == "after" else DAVE)
         for each in ARGUMENTS[name]
