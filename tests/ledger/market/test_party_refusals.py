@@ -205,6 +205,8 @@ ELSEWHERE = {
     ("drop_permission", "already_registered"),
     # It needs a party with 256 accounts under a partial freeze: test_bounded_orders.py.
     ("register_account", "order_stops"),
+    # It needs a restricted share: restrictions/test_paths.py.
+    ("register_account", "transfer_restricted"), ("allocate", "transfer_restricted"),
 }  # fmt: skip
 
 
