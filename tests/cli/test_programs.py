@@ -5,12 +5,13 @@ import subprocess
 import sys
 from dataclasses import replace
 from decimal import Decimal
+from hashlib import sha256
 
 import pytest
 
-from p2pledger import Refused, sync
+from p2pledger import Refused, asset_id, sync
 from p2pledger.api.program_results import ProgramFailed
-from p2pledger.programs.compiler import TEMPLATES, template
+from p2pledger.programs.compiler import TEMPLATE_FOLDER, TEMPLATES, template
 from p2pledger.signers.example import allowed
 
 pytestmark = pytest.mark.slow
@@ -183,3 +184,34 @@ def test_each_template_passes_the_tests_that_come_with_it(p2pledger, tmp_path):
     )
     command = [sys.executable, "-m", "pytest", "-q", "-p", "no:schemathesis"]
     assert "6 passed" in subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False).stdout
+
+
+def test_files_that_do_not_fit_the_deployment_are_published_later(run, ledger):
+    blank = template("blank")
+    long = replace(blank, source=blank.source.ljust(61_000, b"#"))
+    assert ledger.program(ledger.deploy_program("broker-1", long, [CNY]).check().made).source == long.source.decode()
+
+    hashes = {"source": sha256(blank.source).hexdigest(), "abi": sha256(blank.abi).hexdigest()}
+    bytecode = blank.bytecode + asset_id(CNY).ljust(32, b"\0")
+    ledger.do("deploy_program", by="broker-1", name="bare", bytecode=bytecode.hex(), **hashes).check()
+    assert "ABI is not published" in run("program", "read", "bare", "total", code=2)
+    run("program", "publish", "broker-2", "bare", TEMPLATE_FOLDER / "blank.vy")
+    assert run("program", "read", "bare", "total") == "0.00 CNY@ICBC\n"
+
+
+def test_a_counterparty_uses_a_program_in_a_closed_network(cluster, ledger):
+    jar = ledger.deploy_program("broker-1", template("blank"), [CNY]).check().made
+    keepers = "CCDC", "CSDC", "ICBC"
+    claims = [{"issuer": keeper, "subject": keeper, "topic": "readers"} for keeper in keepers]
+    trust = [("trust_issuer", {"by": "CCDC", "topic": "readers", "issuer": keeper, "on": True}) for keeper in keepers]
+    ledger.all_of([*trust, *(("issue_claim", {**each, "value": "entitled"}) for each in claims)]).check()
+    try:
+        other = cluster.ledger("broker-2")
+        assert other.programs() == []
+        paid = other.call_program("broker-2", jar, "pay_in", ["1.50"], allow=f"2 {CNY}").check()
+        assert list(map(str, paid.events)) == ["Paid(payer=broker-2, amount=1.50 CNY@ICBC)"]
+        assert other.program(jar, who="broker-2").state["total"] == Decimal("1.50")
+        assert other.call_program("broker-2", jar, "take_out", ["1"]).failure.line
+        assert other.program_events(jar, who="broker-2") == list(paid.events)
+    finally:
+        ledger.all_of([("revoke_claim", each) for each in claims]).check()
