@@ -261,5 +261,47 @@ def test_a_wake_up_has_gas_for_the_most_backers_of_a_guarded_asset(world):
     program = revenue_share(world, [(each, 1) for each in backers], cap="8")
     world.do(SetHolderRules(account("icbc"), CASH, most_holders=100), "icbc")
     world.do(Transfer(account("alice"), program.id, CASH, 9_000), "alice")
+    ordered(world, by_authority(power=Power.PARTIAL_FREEZE, account=program.id, asset=CASH, quantity=1))
     world.pass_days(2.1)
-    assert program.gains == {"alice": -9_000, "broker": 8_200, **dict.fromkeys(backers, 100)}
+    assert program.gains == {"alice": -9_000, "broker": 8_199, **dict.fromkeys(backers, 100)}
+
+
+def freeze_part(world, program, quantity):
+    return ordered(world, by_authority(power=Power.PARTIAL_FREEZE, account=program.id, asset=CASH, quantity=quantity))
+
+
+def test_the_seller_ranks_first_in_a_partly_frozen_escrow(world):
+    program = escrow(world, "bob")
+    program.call("bob", "dispute")
+    freeze_part(world, program, 5_000)
+    program.call("carol", "rule", "60")
+    assert program.gains == {"broker": -10_000, "bob": 5_000}
+
+
+def test_an_escrow_takes_no_security(world):
+    """A split would give the buyer part of the award, and a merger would strand it."""
+    world.do(Issue(SHARE, account("broker"), 10), "issuer")
+    names = Names({name: account(name) for name in ROLES}, {SHARE: 0})
+    terms = {"seller": "bob", "arbiter": "carol", "money": UNDERLYING, "amount": "10", "deadline": "2d"}
+    prepared = prepare_deployment(names, world.now_ms, "broker", template("escrow"), terms, f"10 {UNDERLYING}")
+    world.refuse("program_reverted", prepared.operation, "broker", rule="the asset is no money")
+
+
+def test_the_investor_ranks_first_in_a_partly_frozen_note(world):
+    program = note(world)
+    freeze_part(world, program, 300)
+    play(world, {3: "90"}, days=5)
+    assert program.gains == {"alice": 100, "broker": -400}
+
+
+def test_the_backers_rank_first_and_share_a_shortfall_however_often_one_collects(world):
+    program = revenue_share(world, "bob,1;carol,1", share="50%", cap="1000")
+    world.do(Transfer(account("alice"), program.id, CASH, 20_000), "alice")
+    freeze = freeze_part(world, program, 14_000)
+    for _ in range(3):
+        program.call("bob", "collect")
+    program.call("broker", "wake")
+    assert program.gains == {"alice": -20_000, "bob": 3_000, "carol": 3_000}
+    ordered(world, release(freeze))
+    world.pass_days(2.1)
+    assert program.gains == {"alice": -20_000, "bob": 5_000, "carol": 5_000, "broker": 10_000}

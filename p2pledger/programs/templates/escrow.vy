@@ -50,6 +50,8 @@ owed: public(uint256)  # Awarded to the seller, and not paid yet.
 def __init__(seller_: address, arbiter_: address, money_: bytes16, amount_: uint256, deadline: uint256):
     assert seller_ != msg.sender and arbiter_ not in [msg.sender, seller_], "it needs three different accounts"
     assert amount_ > 0, "the amount is zero"
+    # A currency has three letters. A security can be reorganised, and `amount` would not follow.
+    assert convert(money_, uint128) % 2**32 == convert(money_, uint128) % 2**104, "the asset is no money"
     assert deadline > block.timestamp, "the deadline has passed"
     buyer = msg.sender
     seller = seller_
@@ -58,6 +60,7 @@ def __init__(seller_: address, arbiter_: address, money_: bytes16, amount_: uint
     amount = amount_
     self.deadline = deadline
     extcall Ledger(LEDGER).pay(money_, seller_, 0)  # It moves nothing, but fails if there is no such account.
+    extcall Ledger(LEDGER).pay(money_, arbiter_, 0)
     extcall Ledger(LEDGER).take(money_, amount_)
     extcall Ledger(LEDGER).wake_at(deadline)
 

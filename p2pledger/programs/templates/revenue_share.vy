@@ -95,11 +95,13 @@ def pay_in(amount: uint256):
 def wake():
     """@notice Distribute. The ledger calls it in each period, and anybody else may call it at any time."""
     self._count()
-    claims: uint256 = self._claims()
     held: uint256 = self._held()
+    covered: uint256 = self._covered(held)
     for backer: Backer in backers:
-        self._pay_backer(backer, held, claims)
-    claims = self._claims()
+        amount: uint256 = self._payable(backer, covered, held)
+        if self._try_pay(backer.account, amount):
+            held -= amount
+    claims: uint256 = self._claims()
     held = self._held()
     self._try_pay(company, held - min(claims, held))
     if self.has_ended and claims == 0:
@@ -114,7 +116,9 @@ def collect():
     self._count()
     for backer: Backer in backers:
         if backer.account == msg.sender:
-            assert self._pay_backer(backer, self._held(), self._claims()), "the ledger refuses the payment"
+            held: uint256 = self._held()
+            amount: uint256 = self._payable(backer, self._covered(held), held)
+            assert self._try_pay(backer.account, amount), "the ledger refuses the payment"
             return
     raise "only a backer collects"
 
@@ -157,11 +161,20 @@ def _claims() -> uint256:
 
 
 @internal
-def _pay_backer(backer: Backer, held: uint256, claims: uint256) -> bool:
-    amount: uint256 = self._owed(backer)
-    if held < claims:  # A regulatory order has frozen or taken some, and the backers bear that in proportion.
-        amount = amount * held // claims
-    return self._try_pay(backer.account, amount)
+@view
+def _covered(held: uint256) -> uint256:
+    """Return the pool, less what a regulatory order has frozen or taken of it. The backers bear that in proportion."""
+    covered: uint256 = held
+    for backer: Backer in backers:
+        covered += self.paid[backer.account]
+    return min(covered, self.pool)
+
+
+@internal
+@view
+def _payable(backer: Backer, covered: uint256, held: uint256) -> uint256:
+    due: uint256 = covered * backer.weight // total_weight
+    return min(due - min(due, self.paid[backer.account]), held)
 
 
 @internal

@@ -15,6 +15,7 @@ from p2pledger import core
 from p2pledger.contracts.decimals import ONE
 from p2pledger.ledger.books import Books, Mark
 from p2pledger.ledger.market.conditions import permissions
+from p2pledger.ledger.market.conditions.held import disposable
 from p2pledger.ledger.market.conditions.programs import require_no_program
 from p2pledger.ledger.market.conditions.published import Published, assets_named
 from p2pledger.ledger.market.conditions.reorganisations import Involved, lineage, outturn_since
@@ -34,7 +35,7 @@ from p2pledger.ledger.market.holdings.due import DueKind, schedule
 from p2pledger.ledger.market.holdings.movement import Cause, Movement, Purpose
 from p2pledger.ledger.market.move import move
 from p2pledger.ledger.rule import BlockContext, Refused, require_account, require_asset
-from p2pledger.ledger.tables import Account, AccountFlag, Table
+from p2pledger.ledger.tables import Account, AccountFlag, AssetFlag, Table
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
@@ -210,12 +211,19 @@ class Host:
         move(books, self._place, Movement(asset, *route, amount, Cause.OWNER, self._operation, purpose))
 
     def holding(self, call: _Call) -> bytes:
-        require_asset(self.books, asset := _asset(call, 0))
-        return _word(self.books.holding(asset, self.programs[call.sender]).free)
+        return _word(self._disposable(_asset(call, 0), self.programs[call.sender]))
 
     def encumbered(self, call: _Call) -> bytes:
-        require_asset(self.books, asset := _asset(call, 0))
-        return _word(self.books.holding(asset, self.programs[call.sender]).locked)
+        asset, program = _asset(call, 0), self.programs[call.sender]
+        return _word(self.books.holding(asset, program).total - self._disposable(asset, program))
+
+    def _disposable(self, asset: bytes, program: bytes) -> int:
+        """Frozen units stay in the free bucket, so only the orders can tell how many a program may pay."""
+        books = self.books
+        is_ordered = require_asset(books, asset).flags & AssetFlag.ORDERED
+        if is_ordered or require_account(books, program).flags & AccountFlag.ORDERED:
+            self._charge(GUARD_GAS)
+        return disposable(books, self._place, asset, program)
 
     def allowance(self, call: _Call) -> bytes:
         return _word(0 if call.depth else self._allowances.get(_asset(call, 0), 0))
