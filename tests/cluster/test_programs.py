@@ -54,6 +54,9 @@ async def test_four_nodes_agree_on_programs_and_the_index_traces_them():
         freeze = Order(*map(account_named, regulators), bytes(16), Power.FREEZE, account=CALLER, asset=CASH)
         (await client.transact([freeze], freeze.authority, map(people.keypair, regulators))).check()
         assert (await send(fund)).rule.startswith("order_stops: ")
+        lost = DeployProgram(DEPLOYER, bytes([2] * 16), "Lost", asm.creation("0 0 REVERT"), 500_000)
+        both = [lost, CallProgram(DEPLOYER, lost.id)]
+        assert (await client.transact(both, DEPLOYER, [people.keypair("broker-1")])).reason.title == "program_reverted"
         await cluster.fast_forward("2h")  # The wake-up pays the frozen account.
 
         [slot] = (await client.view(ProgramStorage, "program_storage", bell, b"")).statement.lines
@@ -84,5 +87,8 @@ async def test_four_nodes_agree_on_programs_and_the_index_traces_them():
             for line in (lines[0], lines[1], lines[3], lines[6], lines[8]):
                 trace = await past.view(ProgramTrace, "past_program_trace", program, line.height, line.number, 0)
                 assert (trace.statement.steps[-1].pc, trace.statement.next) == (line.run.pc, 0)
+            [line] = (await runs(lost.id, b"", True, 1, b"")).lines
+            with pytest.raises(RequestFailed, match="its failed transaction had deployed"):
+                await past.view(ProgramTrace, "past_program_trace", lost.id, line.height, line.number, 0)
             with pytest.raises(RequestFailed, match="has no run 9"):
                 await past.view(ProgramTrace, "past_program_trace", program, lines[1].height, 9, 0)

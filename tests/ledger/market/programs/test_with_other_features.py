@@ -5,6 +5,7 @@ import pytest
 from p2pledger import core
 from p2pledger.ledger.gas import MIN_BLOCK_GAS
 from p2pledger.ledger.market.features.corporate_actions.reorganisation_rows import Step
+from p2pledger.ledger.market.reading.access import NoView
 from p2pledger.primitives.chain.transactions import Issue, Lock, Pay, Transfer
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction
 from p2pledger.primitives.market.credit import LimitKind, SetLimit
@@ -91,3 +92,9 @@ def test_a_trace_does_not_hash_in_python(world, monkeypatch):
     program = deploy(world, "again: 100000 0 KECCAK256 POP @again JUMP")
     monkeypatch.setattr("p2pledger._reference.keccak.keccak_f", None)
     assert trace(world, call(program, "any", gas=3_000_000)).steps[-1].name == "KECCAK256"
+
+
+def test_a_trace_copies_a_bounded_amount_of_call_data(world):
+    program = deploy(world, "again: 0 0 600000 0 4 0 STATICCALL POP @again JUMP")
+    with pytest.raises(NoView, match="too large"):
+        trace(world, call(program, "any", gas=3_000_000), 250_000)

@@ -50,7 +50,11 @@ MAX_FIRST_STEP: Final = 250_000
 TRACE_PAGE: Final = 2_048
 _STACK_WORDS: Final = 7
 _MAX_WORDS: Final = 8_000_000
-"""Of the stacks of all steps up to a page's end. The machine copies its stack for each step."""
+"""Of the stacks and call data of all steps up to a page's end. The tracing machine copies them, and no gas pays."""
+_DATA_SIZE_AT: Final = {"CALL": 5, "CALLCODE": 5, "DELEGATECALL": 4, "STATICCALL": 4}
+"""Counted from the top of the stack."""
+_MAX_MEMORY_WORDS: Final = 2**16
+"""More than a transaction's gas buys."""
 
 
 def program_read(read: Reading, fields: Fields) -> ProgramRun:
@@ -116,8 +120,10 @@ class Tracer:
 
     def step(self, step: core.evm.Step) -> None:
         self._count, self._words = self._count + 1, self._words + len(step.stack)
+        if 0 < (at := _DATA_SIZE_AT.get(step.name, 0)) <= len(step.stack):
+            self._words += min(step.stack[-at] // 32, _MAX_MEMORY_WORDS)
         if self._words > _MAX_WORDS:
-            raise NoView("too_large", "the stack of this run is too deep to trace so many steps")
+            raise NoView("too_large", "the stack or the call data of this run is too large to trace so many steps")
         if len(self._steps) == TRACE_PAGE:
             raise PageFull
         if self._count > self._first:
