@@ -155,7 +155,7 @@ class _Run:
         for what, given, known in (("stakeholder", parties, stakeholders), ("class", isins, classes)):
             for identifier in given.keys() - known.keys():
                 raise InvalidInput(f"the package has no {what} with the id {identifier}", code="usage")
-        if market.rules_version < ImportHistory.rules_version:
+        if not ImportHistory.exists_in(market.rules_version):
             raise InvalidInput(f"cap tables need rules version {ImportHistory.rules_version}", code="needs_newer_rules")
         if not market.own:
             hint = "Put the key file of a registered party into keys/"
