@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from hashlib import sha256
 
 from p2pledger.ledger.books import Books
-from p2pledger.ledger.market.conditions.corporate_actions import ActionRow
+from p2pledger.ledger.market.conditions.corporate_actions import ActionRow, ActionStatus
 from p2pledger.ledger.market.conditions.custody import Beneficiary
 from p2pledger.ledger.market.features.corporate_actions.reorganisation_rows import Election, Reorganisation, Step
 from p2pledger.ledger.market.holdings.buckets import Bucket, Encumbrance
@@ -194,7 +194,16 @@ class Reorganisations:
                 self.events[act.action].is_withdrawn = True
             elif isinstance(act, Elect):
                 self.events[act.action].elections[act.by, act.option] = act.units
-        for event in self.events.values():
+        # A drag-along announces its own merger, and withdraws the other actions that name the share.
+        dragged = {
+            now.terms.asset
+            for key, was, now in block.changed(Reorganisation)
+            if was is None and not self.events[key[1:33]].is_signed
+        }
+        for identifier, event in self.events.items():
+            if dragged & {event.terms.asset, *(each.asset for each in event.terms.outturns)} and not event.tasks:
+                status = block.after.row(ActionRow, ActionRow.key(identifier)).status
+                event.is_withdrawn |= status is ActionStatus.WITHDRAWN
             if event.is_withdrawn:
                 continue
             if not event.tasks:
