@@ -19,6 +19,7 @@ NO_LISTS = {
     "import, captable import, audit check, audit acknowledge, verify, node doctor, "
     "network validators propose, network validators approve, market venue apply, market venue conformance",
     "they describe one thing": "company ballot show, company campaign show, "
+    "program show, program trace, program verify, "
     "instruction show, contract show, contract diff, contract status, node status, "
     "network rulebook, network readers show, network capacity, network block show, network fork compare",
 }
