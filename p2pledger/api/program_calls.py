@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence, Sized
 from contextlib import suppress
 from dataclasses import astuple, dataclass, replace
 from functools import partial
@@ -162,7 +162,7 @@ async def prepare_call(
     files = line.program, program_name(line, names), opened.source, opened.coder
     if function is None:
         return Prepared(WakeProgram(caller, line.program), *files)
-    entry = opened.interface.function(function, len(arguments))
+    entry = opened.interface.function(function, len(arguments) if isinstance(arguments, Sized) else 0)
     if len(data := opened.coder.encode(entry, arrange(entry, arguments))) > MAX_DATA_BYTES:
         raise InvalidInput(f"the arguments exceed {MAX_DATA_BYTES:,} bytes", code="bad_field")
     return Prepared(CallProgram(caller, line.program, data, gas, allowances_of(allow, names)), *files, entry)
@@ -176,6 +176,13 @@ async def read(client: Questions, prepared: Prepared) -> Any:
         raise InvalidInput(f"{entry.name if entry else 'a wake-up'} is not a view", hint=hint, code="not_a_view")
     run = await read_data(client, operation.program, operation.by, operation.data, prepared.coder.now_ms)
     if run.status != "returned":
+        if not operation.by:
+            # Only a call with a caller can be traced. The deployer stands in, if its read fails in the same way.
+            with suppress(RequestFailed):
+                deployer = (await client.view(ProgramLine, "program", operation.program)).statement.party
+                again = await read_data(client, operation.program, deployer, operation.data, prepared.coder.now_ms)
+                if (again.pc, again.gas_used) == (run.pc, run.gas_used):
+                    prepared = replace(prepared, operation=replace(operation, by=deployer))
         raise ProgramFailed(await _failure(client, prepared, run.failure, run.pc))
     return prepared.result(run.output)
 

@@ -17,7 +17,10 @@ __all__ = ["Failure", "Program", "ProgramFailed", "ProgramOutcome", "Run", "Simu
 
 _HINTS = {
     "allowance_exceeded": "Allow the program to take more, with --allow or allow=, such as '100.00 CNY@ICBC'",
+    "insufficient_free": "The caller lacks the units that the line takes, or the program those that it pays",
     "out of gas": "Raise the gas limit, with --gas or gas=",
+    "reverted at position": "The program gave no reason. Look for an assert without a message, an overflow, "
+    "an unsigned result below zero, a division by zero or an index out of range",
     "storage is full": "The deployer can reserve more, with 'p2pledger program grow'",
 }
 

@@ -172,6 +172,8 @@ def say_refusal(code: int, rule: str, operation: str = "", lacks: Iterable[str] 
         rule = re.sub(r"^leg \d+$", "", rule)  # the number of a leg says nothing beside that
     if rule:
         say(f"  rule:  {rule}")
+    if code in (Reason.PROGRAM_REVERTED, Reason.OUT_OF_GAS, Reason.PROGRAM_FAULT, Reason.PROGRAM_LIMIT):
+        return  # The program's source explains it, and the reference does not.
     otherwise = f"docs/reference/operations.md lists the preconditions and refusals of {operation or 'each operation'}"
     say(f"  next:  {_NEXT.get(Reason(code).title, otherwise)}")
 

@@ -12,12 +12,14 @@ It applies to every parameter, struct member and event field of that name, and t
 
 from __future__ import annotations
 
+import codecs
 import json
 import os
 import re
 import subprocess
 import sys
 from collections.abc import Iterator
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import lru_cache
 from importlib import metadata
@@ -68,7 +70,7 @@ def compile_file(path: str | os.PathLike[str]) -> Compiled:
     """Compile a file, and name it by its stem. Raises InvalidInput ``no_file``, or as ``compile_source``."""
     path = Path(path)
     try:
-        source = read_bounded(path)
+        source = _normalised(read_bounded(path))
     except OSError as error:
         raise InvalidInput(f"{path} cannot be read", why=error.strerror or str(error), code="no_file") from None
     for shipped in map(template, TEMPLATES):
@@ -89,15 +91,23 @@ def compile_source(source: bytes, name: str) -> Compiled:
     try:
         if len(source) > MAX_FILE_BYTES:
             raise ValueError(f"it has more than {MAX_FILE_BYTES:,} bytes")
-        source.decode()
+        if "\r" in source.decode():  # It could hide code in what looks like a comment.
+            raise ValueError("it has a carriage return; its lines must end with a line feed alone")
         found = parse_json(_run_vyper(source))
         if "error" in found:
             where = place_text(name, source, found["line"])
             why, hint = (visible(" ".join(str(found[key] or "").split()))[:400] for key in ("message", "hint"))
+            why = re.sub(r" \(<unknown>, line \d+\)$", "", why)
             if found["error"] == "ModuleNotFound":
                 why, hint = f"it imports {why}", "A program is one file. Copy the module's code into it"
             raise InvalidInput("the program does not compile", where=where, why=why, hint=hint, code="compile_error")
         _add_units(found["abi"], found.pop("units"))
+    except UnicodeDecodeError as error:
+        where = place_text(name, source, source.count(b"\n", 0, error.start) + 1)
+        why, hint = "it is not UTF-8 text", "Save it as UTF-8"
+        raise InvalidInput(
+            "the program does not compile", where=where, why=why, hint=hint, code="compile_error"
+        ) from None
     except ValueError as error:
         where, why = place_text(name, source, 0), visible(str(error))[:400]
         raise InvalidInput("the program does not compile", where=where, why=why, code="compile_error") from None
@@ -116,6 +126,14 @@ def place_text(name: str, source: bytes, line: int) -> str:
     """Such as ``escrow, line 62: assert msg.sender == buyer``."""
     text = source_line(source, line)
     return visible(name) + (f", line {line}" if line else "") + (f": {text}" if text else "")
+
+
+def _normalised(source: bytes) -> bytes:
+    """Return a file as UTF-8 with line feeds and no byte order mark, so that it compiles alike on every system."""
+    if source.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
+        with suppress(UnicodeDecodeError):
+            source = source.decode("utf-16").encode()
+    return re.sub(rb"\r\n?", b"\n", source.removeprefix(codecs.BOM_UTF8))
 
 
 @lru_cache(maxsize=16)

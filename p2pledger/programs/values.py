@@ -15,7 +15,7 @@ A unit that names an asset is a ``bytes16`` beside the amount, else a getter of 
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence, Set
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from datetime import UTC, date, datetime
@@ -277,8 +277,8 @@ def known_asset(text: str, names: Names) -> bytes:
 def allowances_of(given: str | Sequence[str], names: Names) -> tuple[Allowance, ...]:
     """Parse allowances such as ``5012.50 CNY@ICBC``."""
     found = []
-    for text in [given] if isinstance(given, str) else given:
-        amount, _, name = str(text).strip().rpartition(" ")
+    for text in given if isinstance(given, list | tuple | Set) else [given]:
+        amount, _, name = text.strip().rpartition(" ") if isinstance(text, str) else ("", "", "")
         if not amount or "@" not in name:
             hint = "Write the amount and the asset, such as '5012.50 CNY@ICBC'"
             raise InvalidInput(f"{text!r} is not an allowance", hint=hint, code="bad_field")

@@ -10,6 +10,7 @@ import resource
 import sys
 import warnings
 from contextlib import suppress
+from copy import copy
 from importlib import import_module
 from pathlib import PurePath
 from typing import Any, Final
@@ -24,6 +25,7 @@ _BLOCK_ENDS: Final = (0x00, 0x56, 0xF3, 0xFD, 0xFE)
 def compiled(source: str) -> dict[str, Any]:
     vyper, inputs = import_module("vyper"), import_module("vyper.compiler.input_bundle")
     settings = import_module("vyper.compiler.settings").Settings(evm_version="cancun")
+    _separate_uses_of_arguments()
     no_files = inputs.JSONInputBundle({}, [PurePath(".")])
     try:
         found = vyper.compile_code(
@@ -41,6 +43,16 @@ def compiled(source: str) -> dict[str, Any]:
         "constructor_lines": _lines(found["bytecode"], found["source_map"], source),
         "lines": _lines(found["bytecode_runtime"], found["source_map_runtime"], source),
     }
+
+
+def _separate_uses_of_arguments() -> None:
+    """Vyper shares one IR node among all uses of an argument, so its source map gives them all the line of the last.
+
+    A copy for each use keeps its own line. The bytecode stays the same.
+    """
+    record = import_module("vyper.codegen.context").VariableRecord
+    shared = record.as_ir_node
+    record.as_ir_node = lambda variable: copy(shared(variable))
 
 
 def _lines(code: str, source_map: dict[str, Any], source: str) -> list[int]:

@@ -45,6 +45,12 @@ def add(amount: uint256, memo: String[32] = "") -> uint256:
 @external
 def remove(amount: uint256):
     self.total -= amount
+    self.total += amount // 100
+
+@external
+@view
+def share(parts: uint256) -> uint256:
+    return self.total // parts
 
 @external
 @view
@@ -105,6 +111,8 @@ def test_the_library_gives_results_events_and_lines(ledger, file):
     assert ledger.trace_program_run(pot, ledger.program_runs(pot)[-1].id).failure.line == line_of("-= amount")
     with pytest.raises(ProgramFailed, match=f"line {line_of('raise memo')}"):
         ledger.read_program(pot, "shout", ["no"])
+    with pytest.raises(ProgramFailed, match=f"line {line_of('// parts')}.*a division by zero"):
+        ledger.read_program(pot, "share", [0])
 
     traced = ledger.trace_program("broker-2", pot, "add", ["1"], allow=f"1 {CNY}")
     assert [(each.source, each.amount) for each in traced.payments] == [("broker-2", 1)]
@@ -167,6 +175,9 @@ def test_a_finished_program_keeps_its_events_and_pays_its_heir(run, ledger):
     for _ in range(2):
         ledger.call_program("broker-1", escrow, "release", once="release").check()
     assert str(ledger.program_events(escrow)[-1]) == "Paid(payee=broker-2, amount=5.00 CNY@ICBC)"
+    assert "in quotes" in run(
+        "program", "deploy", "broker-1", TEMPLATE_FOLDER / "blank.vy", CNY, "--allow", "1", CNY, code=2
+    )
     assert "has finished" in run("program", "call", "broker-1", "escrow", "release", code=2)
     ledger.transfer("broker-2", escrow, CNY, 1).check()
     run("program", "sweep", "broker-1", "escrow", CNY)

@@ -31,6 +31,22 @@ def test_an_error_names_its_place_and_no_file_is_read(source, words, tmp_path, m
     assert raised.value.code == "compile_error"
 
 
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+def test_a_file_from_windows_is_the_same_program(encoding, tmp_path):
+    escrow = template("escrow")
+    (tmp_path / "escrow.vy").write_text(escrow.source.decode(), encoding=encoding, newline="\r\n")
+    assert compile_file(tmp_path / "escrow.vy") == escrow
+
+
+@pytest.mark.parametrize(
+    ("source", "words"),
+    [(b"\n# Geb\xfchr\n", "line 2.*not UTF-8"), (b"# a comment\rhidden: uint256\n", "carriage return")],
+)
+def test_a_source_is_utf_8_with_line_feeds(source, words):
+    with pytest.raises(InvalidInput, match=words):
+        compile_source(source, "jar")
+
+
 def test_without_the_extra_only_templates_compile(monkeypatch):
     def missing(name):
         raise metadata.PackageNotFoundError(name)

@@ -46,12 +46,16 @@ def now_ms(directory: Path) -> int:
 
 def arguments_of(entry: Entry, texts: Sequence[str]) -> dict[str, str]:
     """Return the arguments by name. A text without ``NAME=`` is for the first parameter that has none yet."""
+    from p2pledger.programs.values import signature_text
+
     found, known = dict[str, str](), [each.name for each in entry.inputs]
     for text in texts:
         if named := re.fullmatch(r"([A-Za-z_]\w*)=(.*)", text, re.DOTALL):
             name, text = named.groups()
         elif not (name := next((each for each in known if each not in found), "")):
-            raise InvalidInput(f"{entry.name} takes {len(known)} arguments, not {len(texts)}", code="usage")
+            message = f"{entry.name} takes {len(known)} argument{'s' * (len(known) != 1)}, not {len(texts)}"
+            hint = "Put an allowance in quotes, such as --allow '100.00 CNY@ICBC'" if "@" in text else ""
+            raise InvalidInput(message, where=signature_text(entry), hint=hint, code="usage")
         if name in found:
             raise InvalidInput(f"{name} is given twice", code="usage")
         found[name] = text
@@ -79,10 +83,10 @@ def print_run(run: Simulation | ProgramOutcome) -> None:
         print(f"result  {value_text(run.result)}")
     for event in run.events or ():
         print(f"event  {event}")
-    if run.gas_used:
-        print(f"gas  {run.gas_used:,}")
     if run.failure is not None:
         _say_failure(run.failure)
+    if run.gas_used:
+        print(f"gas  {run.gas_used:,}")
 
 
 def _say_failure(failure: Failure) -> None:
