@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Awaitable, Callable, Sequence, Sized
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from dataclasses import astuple, dataclass, replace
 from functools import partial
 from hashlib import sha256
+from operator import length_hint
 from typing import Any, Final, TypeAlias
 
 import trio
@@ -162,7 +163,7 @@ async def prepare_call(
     files = line.program, program_name(line, names), opened.source, opened.coder
     if function is None:
         return Prepared(WakeProgram(caller, line.program), *files)
-    entry = opened.interface.function(function, len(arguments) if isinstance(arguments, Sized) else 0)
+    entry = opened.interface.function(function, length_hint(arguments))  # The coder refuses what is no list.
     if len(data := opened.coder.encode(entry, arrange(entry, arguments))) > MAX_DATA_BYTES:
         raise InvalidInput(f"the arguments exceed {MAX_DATA_BYTES:,} bytes", code="bad_field")
     return Prepared(CallProgram(caller, line.program, data, gas, allowances_of(allow, names)), *files, entry)

@@ -11,6 +11,7 @@ import pytest
 
 from p2pledger import Refused, asset_id, sync
 from p2pledger.api.program_results import ProgramFailed
+from p2pledger.primitives.errors import InvalidInput
 from p2pledger.programs.compiler import TEMPLATE_FOLDER, TEMPLATES, template
 from p2pledger.signers.example import allowed
 
@@ -113,6 +114,10 @@ def test_the_library_gives_results_events_and_lines(ledger, file):
         ledger.read_program(pot, "shout", ["no"])
     with pytest.raises(ProgramFailed, match=f"line {line_of('// parts')}.*a division by zero"):
         ledger.read_program(pot, "share", [0])
+
+    for arguments, allow in (5, ()), ([5], {CNY: 5}):
+        with pytest.raises(InvalidInput, match=r"is not (a list|an allowance)"):
+            ledger.call_program("broker-2", pot, "add", arguments, allow=allow)
 
     traced = ledger.trace_program("broker-2", pot, "add", ["1"], allow=f"1 {CNY}")
     assert [(each.source, each.amount) for each in traced.payments] == [("broker-2", 1)]
