@@ -188,7 +188,8 @@ class Host:
         if amount > allowed:
             raise Refused(Reason.ALLOWANCE_EXCEEDED)
         self._move(self._program, asset, self._origin, self._program, amount)
-        self._allowances = {**self._allowances, asset: allowed - amount}
+        if amount:  # An inner frame that takes nothing must leave the allowance as it is.
+            self._allowances = {**self._allowances, asset: allowed - amount}
         return b""
 
     def pay(self, call: _Call) -> bytes:
