@@ -163,6 +163,8 @@ class Branch:
     def matches_left(self) -> int: ...
     @property
     def rules_named(self) -> tuple[tuple[int, str], ...]: ...
+    @property
+    def calls_run(self) -> tuple[int, int, bytes, bytes]: ...
     def execute_plain(
         self,
         columns: Columns,
@@ -175,6 +177,7 @@ class Branch:
         rules_version: int = 1,
         surcharges: int = 0,
         matches: int = 0,
+        gas: tuple[int, int, int, int, int, int, bytes] | None = None,
     ) -> int: ...
     def settle_due(self, height: int, time_ms: int, budget: int, rules_version: int = 1) -> tuple[int, bytes]: ...
     def record_holders(

@@ -23,6 +23,7 @@ from os import urandom as _urandom
 from p2pledger._reference import codec as _reference_codec
 from p2pledger._reference.arguments import (
     as_codes,
+    as_gas,
     as_index,
     as_limit,
     as_range,
@@ -229,8 +230,17 @@ cdef extern from "p2l.h" nogil:
         uint64_t matches_left
         p2l_named_rule *rules
         size_t count, capacity
+    struct p2l_buffer:
+        uint8_t *data "bytes"
+        size_t size
+    struct p2l_calls:
+        uint64_t chain_id, limit, makers, spent, maker_spent, work_limit
+        p2l_span emitted_before
+        uint64_t count, used
+        p2l_buffer emitted, records
     int p2l_execute(p2l_state *state, const p2l_columns *columns, size_t start, const p2l_place *place, uint8_t *codes,
-                    uint64_t *collected, p2l_written *written, p2l_moved *moved, p2l_trading *trading, size_t *next)
+                    uint64_t *collected, p2l_written *written, p2l_moved *moved, p2l_trading *trading,
+                    p2l_calls *calls, size_t *next)
     int p2l_check_trades(const p2l_state *state, uint64_t time_ms, const uint8_t *venue, size_t count,
                          const uint8_t *accounts, const uint8_t *assets, const uint8_t *amounts, uint8_t *verdicts,
                          uint8_t *available)
@@ -1562,6 +1572,7 @@ cdef class Branch(_State):
     cdef object _fees_taken
     cdef uint64_t _matches_left
     cdef tuple _rules_named
+    cdef tuple _calls_run
     cdef bytes _dealings_written
     cdef bytes _dealings_moved
 
@@ -1714,8 +1725,24 @@ cdef class Branch(_State):
         """The index and the rule of each transaction that the last execute_plain refused by name."""
         return self._rules_named or ()
 
+    @property
+    def calls_run(self):
+        """The calls of programs that the last execute_plain ran: their number, gas, event bytes and records."""
+        return self._calls_run or (0, 0, b"", b"")
+
     def execute_plain(
-        self, columns, start, height, replay_window, fee, codes, time_ms=None, rules_version=1, surcharges=0, matches=0
+        self,
+        columns,
+        start,
+        height,
+        replay_window,
+        fee,
+        codes,
+        time_ms=None,
+        rules_version=1,
+        surcharges=0,
+        matches=0,
+        gas=None,
     ):
         """Executes the maximal run of transactions of the bulk path from index `start`; returns the first that it cannot
         decide."""
@@ -1728,9 +1755,13 @@ cdef class Branch(_State):
         cdef p2l_written written
         cdef p2l_moved moved
         cdef p2l_trading trading
+        cdef p2l_calls calls
+        cdef p2l_calls *given = NULL
+        cdef bytes emitted
         cdef Py_buffer view
         cdef int status
         memset(&trading, 0, sizeof(trading))
+        memset(&calls, 0, sizeof(calls))
         memset(&written, 0, sizeof(written))
         memset(&moved, 0, sizeof(moved))
         try:
@@ -1747,6 +1778,11 @@ cdef class Branch(_State):
             place.rules_version = as_uint64(rules_version, "rules_version")
             place.surcharges = as_index(surcharges, 3, "surcharges")
             trading.matches_left = as_uint64(matches, "matches")
+            if gas is not None:
+                as_gas(gas)
+                calls.chain_id, calls.limit, calls.makers, calls.spent, calls.maker_spent, calls.work_limit, emitted = gas
+                calls.emitted_before = span_of(emitted)
+                given = &calls
             if not isinstance(codes, bytearray):
                 raise TypeError(f"codes must be a bytearray, not {type(codes).__name__}")
             PyObject_GetBuffer(codes, &view, PyBUF_WRITABLE)
@@ -1756,7 +1792,7 @@ cdef class Branch(_State):
                 with nogil:
                     status = p2l_execute(
                         state, native, first, &place, <uint8_t *> view.buf, &collected, &written, &moved,
-                        &trading, &next_index
+                        &trading, given, &next_index
                     )
             finally:
                 PyBuffer_Release(&view)
@@ -1770,8 +1806,14 @@ cdef class Branch(_State):
             self._rules_named = tuple([
                 (trading.rules[i].transaction, trading.rules[i].rule.decode("ascii")) for i in range(trading.count)
             ])
+            self._calls_run = None
+            if calls.count:
+                emitted = copied(calls.emitted.data, calls.emitted.size) if calls.emitted.size else b""
+                self._calls_run = calls.count, calls.used, emitted, copied(calls.records.data, calls.records.size)
             return next_index
         finally:
+            free(calls.emitted.data)
+            free(calls.records.data)
             free(trading.rules)
             free(written.rows)
             free(moved.movements)

@@ -126,3 +126,11 @@ def check_batch_arguments(
     signed = [as_bytes(message, "messages") for message in messages]
     keys = as_width(public_keys, 32 * len(signed), "public_keys")
     return keys, as_width(signatures, 64 * len(signed), "signatures"), signed
+
+
+def as_gas(gas: object) -> None:
+    """Check the argument ``gas`` of ``execute_plain``: six numbers, and entries of 40 bytes."""
+    if type(gas) is not tuple or len(gas) != 7 or type(gas[6]) is not bytes or len(gas[6]) % 40:
+        raise TypeError("gas must be a tuple of six numbers and the event bytes of parties")
+    for number in gas[:6]:
+        as_uint64(number, "gas")

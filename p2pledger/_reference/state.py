@@ -11,7 +11,7 @@ from contextlib import contextmanager
 from types import TracebackType
 from typing import Self
 
-from p2pledger._reference.arguments import as_bytes, as_index, as_limit, as_uint64, as_width
+from p2pledger._reference.arguments import as_bytes, as_gas, as_index, as_limit, as_uint64, as_width
 from p2pledger._reference.codec import decode_value, encode_value, has_shape
 from p2pledger._reference.execute import (
     PLAIN_WIDTHS,
@@ -333,6 +333,11 @@ class Branch:
         """The index and the rule of each transaction that the last execute_plain refused by name. None here."""
         return ()
 
+    @property
+    def calls_run(self) -> tuple[int, int, bytes, bytes]:
+        """The calls of programs that the last execute_plain ran: their number, gas, event bytes and records."""
+        return 0, 0, b"", b""
+
     def execute_plain(
         self,
         columns: Columns,
@@ -345,6 +350,7 @@ class Branch:
         rules_version: int = 1,
         surcharges: int = 0,
         matches: int = 0,
+        gas: tuple[int, int, int, int, int, int, bytes] | None = None,
     ) -> int:
         """Executes the maximal run of plain transactions from index `start` by the protocol's rules.
 
@@ -363,6 +369,7 @@ class Branch:
         `block_full` where the rules would.
 
         `matches` is what is left of the block's budget for trading orders (`MatchBudget` in ledger/rule.py).
+        With `gas` (`GasBudget.for_core` in ledger/gas.py) the compiled core also executes plain calls of programs.
         """
         with self._owned() as tables:
             if not isinstance(columns, Columns):
@@ -375,6 +382,8 @@ class Branch:
             rules = as_uint64(rules_version, "rules_version")
             has_surcharges = as_index(surcharges, 3, "surcharges") != 0
             self._matches_left = as_uint64(matches, "matches")
+            if gas is not None:
+                as_gas(gas)
             if not isinstance(codes, bytearray):
                 raise TypeError(f"codes must be a bytearray, not {type(codes).__name__}")
             if len(codes) < 4 * columns.count:

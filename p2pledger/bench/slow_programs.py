@@ -65,6 +65,8 @@ def _arithmetic() -> Iterator[SlowProgram]:
 def _memory() -> Iterator[SlowProgram]:
     yield _loop("KECCAK256, 32 bytes", "32 0 KECCAK256 POP " * 20)
     yield _loop("KECCAK256, 16 KiB", "16384 0 KECCAK256 POP", reserve=5_000)
+    hashing = _loop("reverted KECCAK256, 16 KiB", "16384 0 KECCAK256 POP", reserve=5_000)
+    yield SlowProgram(hashing.name, hashing.code + assemble("0 0 REVERT"))
     yield _loop("SHA-256, 16 KiB", "0 0 16384 0 2 GAS STATICCALL POP", reserve=10_000)
     yield _loop("MCOPY, 128 KiB", "131072 0 131073 MCOPY", reserve=30_000)
     yield _loop("TSTORE", "GAS GAS TSTORE " * 10)
@@ -106,6 +108,8 @@ def _short() -> Iterator[SlowProgram]:
     yield SlowProgram("reverted calls", assemble("16384 0 REVERT"), False)
     yield SlowProgram("calls with 64 events", assemble("0 0 LOG0 " * 64), False)
     yield SlowProgram("calls of one large program", LARGE_CODE, False)
+    # The core abandons a call that reverts, and Python runs it again.
+    yield SlowProgram("reverted calls of one large program", _largest("@end JUMP end: 0 0 REVERT"), False)
     yield SlowProgram("calls that hash large code", _largest(f"ADDRESS EXTCODEHASH {_JUMP_TO_END}"), False)
 
 

@@ -12,6 +12,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from struct import Struct
 from typing import Final
 
 from p2pledger import core
@@ -24,10 +25,12 @@ GAS_PER_MS: Final = 10_000
 (``p2pledger bench programs``)."""
 MIN_BLOCK_GAS: Final = MAX_GAS + WAKE_UP_GAS
 GAS_PER_WORK: Final = 4 * GAS_PER_MS // 1_000
-_PREPAID_GAS: Final = WORK["call_program"][0] * GAS_PER_WORK
+PREPAID_GAS: Final = WORK["call_program"][0] * GAS_PER_WORK
 """A call's static work covers this much, so that a block that is full of ordinary calls can run them all."""
 MAX_EVENT_BYTES_PER_PARTY: Final = 262_144
 """Once the programs of one party have emitted so much in a block, further calls to them wait for the next block."""
+
+_EMITTED: Final = Struct(">32sQ")
 
 Observer = Callable[[core.evm.Step], None]
 
@@ -49,13 +52,26 @@ class GasBudget:
     event_bytes: Counter[bytes] = field(default_factory=Counter)
 
     def admit(self, gas: int) -> bool:
-        """Return whether the current maker's next transaction may run with this gas limit."""
+        """Return whether the current maker's next transaction may run with this gas limit. The core does the same."""
         is_within_share = 2 * self.makers * self.by_maker[self.maker] < self.limit
         may_go_on = is_within_share or self.makers == 1 or 2 * self.spent < self.limit
         if not may_go_on or self.spent + gas > min(self.limit, self.work_limit):
             return False
-        self.work_limit += _PREPAID_GAS
+        self.work_limit += PREPAID_GAS
         return True
+
+    def for_core(self, chain_id: int) -> tuple[int, int, int, int, int, int, bytes]:
+        """Return the argument ``gas`` of ``Branch.execute_plain``."""
+        emitted = b"".join([_EMITTED.pack(*each) for each in self.event_bytes.items()])
+        spent = self.spent, self.by_maker.get(self.maker, 0)
+        return chain_id, self.limit, self.makers, *spent, min(self.work_limit, self.limit), emitted
+
+    def count_calls(self, count: int, gas: int, emitted: bytes) -> None:
+        """Count the calls that the core has admitted and run (``Branch.calls_run``)."""
+        self.work_limit += count * PREPAID_GAS
+        self.charge(gas)
+        for party, size in _EMITTED.iter_unpack(emitted):
+            self.event_bytes[party] += size
 
     def fit_into(self, work: int) -> None:
         """Limit the transactions to the work that their block has left. One of any size always fits."""

@@ -33,6 +33,7 @@ from p2pledger.ledger.market.conditions.retired import RetiredIds
 from p2pledger.ledger.market.features.contracts.rows import ContractRow
 from p2pledger.ledger.market.features.exchange.rows import BookRow, FinishedOrder, OpenOrder, Trader
 from p2pledger.ledger.market.features.offers.ended import EndedOffer
+from p2pledger.ledger.market.features.programs.bulk import records_in
 from p2pledger.ledger.market.features.retention.feature import RETENTION
 from p2pledger.ledger.market.features.retention.rows import RetiredRoot
 from p2pledger.ledger.market.holdings.packed import Page
@@ -173,8 +174,9 @@ def row_marks(
 def transaction_marks(
     outcome: Outcome, batches: Sequence[core.Columns], states: Sequence[core.Version]
 ) -> Iterator[Mark]:
-    """Yield marks for the instructions that transactions name, if they were refused or ran outside the bulk path."""
+    """Yield marks for the instructions named by calls, refused transactions and those outside the bulk path."""
     wanted, first = set(outcome.told), 0
+    wanted.update(start + index for start, records in outcome.calls for index, _ in records_in(records))
     if any(outcome.codes[::4]) or any(outcome.codes[1::4]):
         wanted.update(index for index in range(len(outcome)) if outcome.codes[4 * index : 4 * index + 2] != b"\0\0")
     for columns in batches if wanted else ():

@@ -10,12 +10,14 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Container, Iterator, Sequence
+from heapq import merge
 from operator import itemgetter
 from struct import Struct
 from typing import Final
 
 from p2pledger import core
 from p2pledger.ledger.books import Written
+from p2pledger.ledger.market.features.programs.bulk import records_in, told_by
 from p2pledger.ledger.market.holdings.buckets import FREE_SPOT, Spot
 from p2pledger.ledger.market.holdings.bulk_tasks import MovedForHolders
 from p2pledger.ledger.market.holdings.movement import Cause, MovedInBulk, Movement, moved_in_bulk
@@ -69,7 +71,7 @@ def told(outcome: Outcome, batches: Sequence[core.Columns]) -> Iterator[tuple[in
             yield None, each
     first = 0
     apart = deque(outcome.told)  # in the order of execution, which is that of the indexes
-    dealings = deque(_dealings(outcome))
+    dealings = deque(merge(_dealings(outcome), _calls(outcome), key=itemgetter(0)))
     for columns in batches:
         codes = outcome.codes[4 * first : 4 * (first + columns.count)]
         at = 0
@@ -103,6 +105,14 @@ def _dealings(outcome: Outcome) -> Iterator[tuple[int, object]]:
         told += [(index, Written(Table(table), key)) for index, table, key in _WRITTEN.iter_unpack(written)]
         for index, item in sorted(told, key=itemgetter(0)):
             yield first + index, item
+
+
+def _calls(outcome: Outcome) -> Iterator[tuple[int, object]]:
+    """The movements and runs of the programs that the core called, in the order of the transactions."""
+    for first, records in outcome.calls:
+        for index, record in records_in(records):
+            for item in told_by(record):
+                yield first + index, item
 
 
 def movement_of(plain: core.PlainMovement) -> Movement:

@@ -16,9 +16,9 @@ Before the transactions the engine's own rows are kept (``elections/``), and the
 are updated (``market/features/indexes/``).
 
 Rule by rule in Python is slow. So a block is executed in runs: the core executes transfers, locks, releases, standing
-offers, instructions and trading orders by the very same rules, those about holders, permissions and calendars included,
-until it meets a transaction that it cannot decide; that one is executed here, over the same tree, and the core resumes
-behind it. It runs scheduled tasks in the same way. The result is that of strict order, transaction after transaction,
+offers, instructions, trading orders and plain calls of programs by the same rules, those about holders, permissions and
+calendars included, until it meets a transaction that it cannot decide; that one is executed here, over the same tree,
+and the core resumes after it. It runs scheduled tasks in the same way. The result is that of strict order,
 which ``execute_block_in_python`` shows to the tests.
 
 By which rules a block is executed its header says (``rules_in_force.py``); by which parameters, the state after its
@@ -126,6 +126,8 @@ class Outcome:
     each time behind the number of transactions before those that it counts."""
     faults: tuple[Fault, ...] = ()
     """The faults that were contained, in scheduled tasks and then in transactions. Each is a bug."""
+    calls: tuple[tuple[int, bytes], ...] = ()
+    """The core's records of calls of programs (``programs/bulk.py``), each time after a number as in ``dealings``."""
 
     def __len__(self) -> int:
         """The number of transactions."""
@@ -215,6 +217,8 @@ def _execute(
         rules: dict[int, str] = {}
         told: dict[int, tuple[object, ...]] = {}
         dealings: list[tuple[int, bytes, bytes]] = []
+        calls: list[tuple[int, bytes]] = []
+        chain_id = int.from_bytes(spec.network_id, "big")
         done = 0
         fees = 0
         works = [sum(columns.work(costs_in(place.rules_version))) if most_work else 0 for columns in batches]
@@ -234,8 +238,12 @@ def _execute(
                     mode = 0 if surcharges is None else surcharges.mode(columns.maker)
                     at = branch.execute_plain(
                         *(columns, at, place.height, window, least_fee, codes, place.time_ms, place.rules_version),
-                        *(mode, place.matches.left),
+                        *(mode, place.matches.left, gas.for_core(chain_id)),
                     )
+                    count, used, emitted, records = branch.calls_run
+                    if count:
+                        gas.count_calls(count, used, emitted)
+                        calls.append((done, records))
                     place.matches.left = branch.matches_left
                     for index, rule in branch.rules_named:
                         rules[done + index] = rule
@@ -283,7 +291,7 @@ def _execute(
     joined = b"".join(all_codes)
     named = MappingProxyType(rules) if rules else _NO_RULES
     roots = version.root(), core.receipts_root(ids, joined)
-    return Outcome(version, ids, joined, *roots, named, due, told, tuple(dealings), tuple(faults.found))
+    return Outcome(version, ids, joined, *roots, named, due, told, tuple(dealings), tuple(faults.found), tuple(calls))
 
 
 def reward_at(height: int, parameters: Parameters) -> int:

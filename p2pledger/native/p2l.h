@@ -98,6 +98,7 @@ struct p2l_row {
     uint32_t first_signature, signature_count;
     uint32_t plain; /* transfers, locks and releases alone */
     uint32_t bulk;  /* these, standing offers, instructions and trading orders */
+    uint32_t call;  /* one call of a program, and nothing else */
     uint32_t rules_version; /* the first that knows all of its operations */
 };
 
@@ -297,11 +298,24 @@ struct p2l_trading {
     } *rules; /* of the refusals that name one; to be freed by the caller */
     size_t count, capacity;
 };
+struct p2l_buffer {
+    uint8_t *bytes;
+    size_t size, capacity;
+};
+/* What calls of programs take from a block and add to its report. Event bytes are counted in entries of P2L_EMITTED bytes: a
+ * party and a big-endian number. */
+enum { P2L_EMITTED = 32 + 8 };
+struct p2l_calls {
+    uint64_t chain_id, limit, makers, spent, maker_spent, work_limit; /* in: GasBudget in ledger/gas.py */
+    struct p2l_span emitted_before;
+    uint64_t count, used;               /* out: the calls that ran, and their gas */
+    struct p2l_buffer emitted, records; /* out, to be freed by the caller */
+};
 /* Executes transactions from index `start` (execute.c); *next is the first that it did not decide, *collected what the
- * payers paid. */
+ * payers paid. Without `calls`, it decides no call of a program. */
 int p2l_execute(struct p2l_state *state, const struct p2l_columns *columns, size_t start, const struct p2l_place *place,
                 uint8_t *codes, uint64_t *collected, struct p2l_written *written, struct p2l_moved *moved,
-                struct p2l_trading *trading, size_t *next);
+                struct p2l_trading *trading, struct p2l_calls *calls, size_t *next);
 
 /* Answers `count` pre-trade checks (pretrade.c): accounts of 32 bytes, assets of 16, amounts of 8, big-endian; for each a
  * verdict of 1 byte and what is available, of 8. Returns 0 if the rows of the market cannot be read, else 1. */

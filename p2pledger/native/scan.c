@@ -216,6 +216,7 @@ static int read_operation(struct p2l_reader *reader, struct p2l_row *row, uint32
     if (schema != SCHEMAS[number] && number != TAKE_OFFER) /* of the others, the bulk path reads the first schema only */
         row->plain = row->bulk = *only_dealings = 0;
     row->plain &= number <= RELEASE;
+    row->call = number == CALL_PROGRAM && row->operation_count == 1 && schema == SCHEMAS[number];
     *only_dealings &= number == INSTRUCT || number == AFFIRM || number == SETTLE || number == ENTER_TRADING_ORDER ||
                       number == CANCEL_TRADING_ORDER;
     row->bulk &= number <= RELEASE || number == PLACE_OFFER || number == INSTRUCT || number == AFFIRM ||

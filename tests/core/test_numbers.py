@@ -7,6 +7,8 @@ from dataclasses import fields
 from pathlib import Path
 
 import p2pledger
+from p2pledger import core
+from p2pledger.ledger import gas
 from p2pledger.ledger.containment import BULK_OPERATIONS
 from p2pledger.ledger.market.conditions.corporate_actions import ClaimDays, Entitled, MarketClaim
 from p2pledger.ledger.market.conditions.markets import MarketRow, Member
@@ -18,6 +20,8 @@ from p2pledger.ledger.market.features.netting import cycles
 from p2pledger.ledger.market.features.netting.defaults import DefaultRow
 from p2pledger.ledger.market.features.netting.guarantees import Guarantee
 from p2pledger.ledger.market.features.offers.ended import EndedOffer
+from p2pledger.ledger.market.features.programs import host, receipts, running
+from p2pledger.ledger.market.features.programs.rows import File, FileRow, ProgramRow, Slot
 from p2pledger.ledger.market.features.retention.feature import PAGE_COST
 from p2pledger.ledger.market.features.retention.instructions import CORE_ROW_COST, MAX_CYCLES
 from p2pledger.ledger.market.features.settlement import indexes
@@ -49,6 +53,7 @@ from p2pledger.primitives.market.credit import LimitKind
 from p2pledger.primitives.market.instructions import Origin
 from p2pledger.primitives.market.netting import DeclareDefault, NettingMode
 from p2pledger.primitives.market.parties import RoleNumber
+from p2pledger.primitives.market.programs import MAX_ALLOWANCES, MAX_DATA_BYTES
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.responses.credit import CheckVerdict
 from p2pledger.primitives.schema.forms import growth_of, operation_name
@@ -138,6 +143,28 @@ def rendered() -> str:
     }
     exchange |= {f"{prefix}_{each.name}": int(each) for prefix, kind in choices.items() for each in kind}
     actions = {"ACTIONS_ENTITLED": Entitled.kind, **{f"ROUNDING_{each.name}": int(each) for each in Rounding}}
+    programs = {
+        "PROGRAM_ROW": ProgramRow.kind,
+        "PROGRAM_FILE": FileRow.kind,
+        "PROGRAM_SLOT": Slot.kind,
+        "PROGRAM_CODE_FILE": int(File.CODE),
+        "PROGRAM_RETURNED": int(core.evm.Status.RETURNED),
+        "PROGRAM_CALL_GAS": running.CALL_GAS,
+        "PROGRAM_BYTE_GAS": running.BYTE_GAS,
+        "PROGRAM_READ_GAS": host.READ_GAS,
+        "PROGRAM_MOVE_GAS": host.MOVE_GAS,
+        "PROGRAM_PREPAID_GAS": gas.PREPAID_GAS,
+        "PROGRAM_MAX_ALLOWANCES": MAX_ALLOWANCES,
+        "PROGRAM_MAX_DATA_BYTES": MAX_DATA_BYTES,
+        "PROGRAM_MAX_EVENTS": running.MAX_EVENTS,
+        "PROGRAM_MAX_EVENT_BYTES": running.MAX_EVENT_BYTES,
+        "PROGRAM_MAX_EVENT_BYTES_PER_PARTY": gas.MAX_EVENT_BYTES_PER_PARTY,
+        "PROGRAM_MAX_STORED_OUTPUT": receipts.MAX_STORED_OUTPUT,
+    }
+    selectors = {
+        f"SYSTEM_{name.partition('(')[0].upper()}": int.from_bytes(core.keccak256(name.encode())[:4], signed=True)
+        for name in host.SYSTEM_FUNCTIONS
+    }
     groups = (
         ("The first rules version of each gate", {f"GATE_{gate.name}": gate.since for gate in Gate}),
         ("Operations", {name: kind.code for name, kind in operations.items()}),
@@ -162,6 +189,8 @@ def rendered() -> str:
         ("The layout of indexes, and the numbers of those of instructions", indexed),
         ("The exchange: kinds of rows, limits, and the values of its enumerations", exchange),
         ("Corporate actions: the kind of the rows of holders, and ways of rounding", actions),
+        ("Programs: kinds of rows, gas and limits", programs),
+        ("The selectors of the system functions, as signed numbers", selectors),
         ("Who instructs", {f"ORIGIN_{origin.name}": int(origin) for origin in Origin}),
         ("Where an instruction stands", {status.name: int(status) for status in _STATUSES}),
         ("Limits of instructions, the version of their rules, and the kind of rows with days of market claims", limits),

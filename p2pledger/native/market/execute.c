@@ -15,6 +15,7 @@
  * Where the time of the block is known, offers and assets with rules about holders or permissions are judged as well
  * (conditions.c), and instructions enter and settle (trades.h), as in ledger/market/. What a rule of the market refuses is left
  * undecided: Python names the rule. Only the everyday refusals of trading orders are decided here (exchange/exchange.h).
+ * Given the block's gas, plain calls of programs run here too (calls.h).
  *
  * Where work is counted, a simple transaction that meets flags may bear a surcharge (ledger/surcharges.py). Python counts those, so
  * this path leaves it each transaction that bears one. Once the budget is spent, it answers block_full itself. */
@@ -22,6 +23,7 @@
 #include "allocator.h"
 #include "exchange/exchange.h"
 #include "market/assets.h"
+#include "market/calls.h"
 #include "market/trades.h"
 #include "market/holders.h"
 #include "market/offers.h"
@@ -49,6 +51,7 @@ union terms {
     struct p2l_settle settle;
     struct p2l_take take;
     struct p2l_order_operation order;
+    struct p2l_call call;
 };
 
 /* One transaction of the window. */
@@ -86,6 +89,7 @@ struct execution {
     struct p2l_assets assets;
     struct p2l_exchange exchange;
     struct p2l_trading *trading;
+    struct p2l_calls *calls; /* or NULL */
 };
 
 /* Windows ------------------------------------------------------------------------------------------------------- */
@@ -129,6 +133,12 @@ static int next_operation(struct p2l_reader *reader, struct operation *operation
         if (!p2l_order_operation_read(reader, operation->number, &terms->order))
             return 0;
         operation->account = operation->other = terms->order.by;
+        return 1;
+    }
+    if (operation->number == CALL_PROGRAM) {
+        if (!p2l_call_read(reader, &terms->call))
+            return 0;
+        operation->account = operation->other = terms->call.by;
         return 1;
     }
     if (operation->number == PLACE_OFFER) {
@@ -226,12 +236,13 @@ static uint32_t target_row(struct p2l_books *books, const struct operation *oper
 /* Whether a transaction is one for this path, as far as its operations tell. */
 static int is_for_bulk(const struct execution *execution, const struct p2l_row *row)
 {
-    return (row->plain || (row->bulk && execution->conditions != NULL)) &&
+    const int is_known = row->bulk || (row->call && execution->calls != NULL);
+    return (row->plain || (is_known && execution->conditions != NULL)) &&
            row->rules_version <= execution->place->rules_version;
 }
 
 /* Takes the transactions for this path from `start` on, as many as the window has room for, and finds what they will look at.
- * A step that cannot be read ends the window. */
+ * A step that cannot be read ends the window. So does a call, which may well be for Python. */
 static int window_open(struct execution *execution, size_t start)
 {
     const struct p2l_columns *columns = execution->columns;
@@ -251,6 +262,8 @@ static int window_open(struct execution *execution, size_t start)
         if (!window_reserve(execution, operations > OPERATIONS_MAX ? operations : OPERATIONS_MAX))
             return P2L_NO_MEMORY;
         window->count++;
+        if (columns->rows[i].call)
+            break;
     }
     if (!p2l_books_reserve(books, 2 * (operations > OPERATIONS_MAX ? operations : OPERATIONS_MAX) +
                                       (execution->place->fee != 0 ? STEPS_MAX : 0)) ||
@@ -282,7 +295,7 @@ static int window_open(struct execution *execution, size_t start)
                 p2l_order_identify(&terms->order);
             if (is_trading(operation) && order_count < OPERATIONS_MAX)
                 orders[order_count++] = &terms->order;
-            if (is_dealing(operation))
+            if (is_dealing(operation) || row->call)
                 continue;
             operation->source = p2l_books_row(books, HOLDINGS, operation->asset, operation->account, NULL);
             operation->target = target_row(books, operation, &terms->offer);
@@ -615,6 +628,7 @@ static int execute_one(struct execution *execution, size_t start, size_t index, 
     struct window *window = &execution->window;
     struct step *step = &window->steps[index];
     const struct operation *operations = window->operations + step->operations_at;
+    const struct p2l_call *call = &window->terms[step->operations_at].call; /* if row->call */
     struct p2l_exchange *exchange = &execution->exchange;
     struct p2l_books_row *payer = NULL;
     const uint64_t allowed = flags_of_signers(operations, row->operation_count);
@@ -666,13 +680,19 @@ static int execute_one(struct execution *execution, size_t start, size_t index, 
             return refuse(code, P2L_REASON_CANNOT_PAY_FEE, WHOLE_TRANSACTION, guarding);
     }
 
+    if (row->call && !p2l_call_fits(execution->calls, call->gas))
+        return refuse(code, P2L_REASON_BLOCK_FULL, WHOLE_TRANSACTION, guarding);
+
     /* Rule 6. From here on the transaction is remembered, whether it succeeds or fails. */
     execution->dealings.journal.transaction = (uint32_t)(start + index);
     moved = execution->dealings.moved->size;
     exchange->rule = NULL;
     exchange->has_begun_work = 0;
     for (i = 0; i < row->operation_count; i++) {
-        reason = apply(execution, &operations[i]);
+        if (row->call)
+            reason = p2l_call_run(&execution->dealings, execution->calls, call, step->replay_key) ? P2L_REASON_OK : UNDECIDED;
+        else
+            reason = apply(execution, &operations[i]);
         if (reason != P2L_REASON_OK)
             break;
     }
@@ -700,14 +720,17 @@ static int execute_one(struct execution *execution, size_t start, size_t index, 
         payer->changed = 1;
         execution->collected += due;
     }
-    p2l_memory_add(&execution->memory, step->replay_key, execution->place->height, reason, i, exchange->rule);
+    if (row->call)
+        p2l_memory_add_written(&execution->memory, step->replay_key);
+    else
+        p2l_memory_add(&execution->memory, step->replay_key, execution->place->height, reason, i, exchange->rule);
     decide(code, reason, i);
     return P2L_OK;
 }
 
 int p2l_execute(struct p2l_state *state, const struct p2l_columns *columns, size_t start, const struct p2l_place *place,
                 uint8_t *codes, uint64_t *collected, struct p2l_written *written, struct p2l_moved *moved,
-                struct p2l_trading *trading, size_t *next)
+                struct p2l_trading *trading, struct p2l_calls *calls, size_t *next)
 {
     const uint64_t fee = place->fee, failed_before = p2l_failed_allocations();
     struct step steps[STEPS_MAX];
@@ -736,13 +759,14 @@ int p2l_execute(struct p2l_state *state, const struct p2l_columns *columns, size
     execution.dealings.time_ms = place->time_ms;
     execution.dealings.rules_version = place->rules_version;
     execution.trading = trading;
+    execution.calls = calls;
     execution.exchange.dealings = &execution.dealings;
     execution.exchange.matches_left = trading->matches_left;
     execution.window.steps = steps;
     execution.books.secret = execution.memory.secret = execution.assets.secret = execution.secret;
     p2l_random((uint8_t *)execution.secret, sizeof execution.secret); /* without it the prints are no secret */
     for (size_t i = start; i < columns->count && expected < EXPECTED_MAX; i++) {
-        if (!is_for_bulk(&execution, &columns->rows[i]))
+        if (!is_for_bulk(&execution, &columns->rows[i]) || columns->rows[i].call)
             break;
         expected += 2 * columns->rows[i].operation_count + (fee != 0);
     }

@@ -245,6 +245,12 @@ void p2l_memory_add(struct p2l_memory *memory, const uint8_t key[40], uint64_t h
     *memory_slot(memory, key) = (uint32_t)++memory->count;
 }
 
+void p2l_memory_add_written(struct p2l_memory *memory, const uint8_t key[40])
+{
+    p2l_memory_add(memory, key, 0, 0, 0, NULL);
+    memory->rows[memory->count - 1].size = 0;
+}
+
 /* A row with the name of a rule has version 2, and one field more. */
 static int named_write(const struct p2l_remembered *row, struct p2l_state *state)
 {
@@ -273,7 +279,7 @@ int p2l_memory_write(const struct p2l_memory *memory, struct p2l_state *state)
         const struct p2l_remembered *row = &memory->rows[i];
         if (row->rule != NULL)
             status = named_write(row, state);
-        else
+        else if (row->size > 0)
             rows[count++] = (struct p2l_change){row->key, row->value, row->size};
     }
     if (status == P2L_OK)

@@ -45,7 +45,7 @@ struct p2l_memory {
     const uint64_t *secret;
     struct p2l_remembered {
         const char *rule; /* the name of the rule that refused it, or NULL */
-        uint8_t key[40], value[2 + 9 + 3 + 3], size; /* reasons and operations have 16 bits (Limits) */
+        uint8_t key[40], value[2 + 9 + 3 + 3], size; /* reasons and operations have 16 bits (Limits); size 0: written */
     } *rows;
     size_t count, capacity;
     uint32_t *slots;
@@ -111,6 +111,8 @@ int p2l_memory_holds(const struct p2l_memory *memory, const uint8_t key[40]);
 enum { P2L_RULE_NAME_MAX = 64 };
 void p2l_memory_add(struct p2l_memory *memory, const uint8_t key[40], uint64_t height, int reason, uint32_t operation,
                     const char *rule);
+/* The same for a row that is in the tree already. */
+void p2l_memory_add_written(struct p2l_memory *memory, const uint8_t key[40]);
 int p2l_memory_write(const struct p2l_memory *memory, struct p2l_state *state);
 void p2l_memory_free(struct p2l_memory *memory);
 

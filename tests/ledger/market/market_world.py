@@ -25,6 +25,9 @@ from p2pledger import core
 from p2pledger.ledger.books import Books, Row, Written
 from p2pledger.ledger.chainspec import Chainspec
 from p2pledger.ledger.genesis_state import genesis_state
+from p2pledger.ledger.market.features.programs.host import ProgramPayment
+from p2pledger.ledger.market.features.programs.running import Run
+from p2pledger.ledger.market.holdings.movement import Purpose
 from p2pledger.ledger.market.sweep import next_work_ms
 from p2pledger.ledger.parameters_in_force import change_parameters
 from p2pledger.ledger.queries import check_conservation
@@ -187,6 +190,7 @@ class World:
             assert (result.due.cost, result.due.dropped) == (witness.due.cost, witness.due.dropped)
             assert replace(result.due.swept, in_python=0) == replace(witness.due.swept, in_python=0)
             assert list(movements(result, columns)) == list(movements(witness, columns))
+            assert not result.calls or runs(result, columns) == runs(witness, columns)
             assert writers(result, columns) == writers(witness, columns)
         assert self.due_may_refuse or not result.due.dropped, result.due.dropped
         assert self.may_fault or not result.faults, result.faults[0].traceback
@@ -306,6 +310,16 @@ def writers(outcome: Outcome, batches: Sequence[core.Columns]) -> dict[bytes, in
         elif isinstance(item, core.PlainMovement) and item.code == PlaceOffer.code:
             found[item.controller] = index
     return found
+
+
+def runs(outcome: Outcome, batches: Sequence[core.Columns]) -> list[tuple[int | None, object]]:
+    """The runs of programs and the purposes of their movements, in order."""
+    items = ((index, getattr(item, "purpose", item)) for index, item in told(outcome, batches))
+    return [
+        (index, item)
+        for index, item in items
+        if isinstance(item, Run) or (isinstance(item, Purpose) and isinstance(item.record, ProgramPayment))
+    ]
 
 
 def in_bulk(world: World, operation: Operation | Sequence[Operation], *signers: str) -> bool:

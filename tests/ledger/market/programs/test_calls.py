@@ -93,6 +93,13 @@ def test_only_the_outermost_frame_takes_and_only_what_is_allowed(world):
     world.do(call(program, "twice", allowances=allow(120)), "alice")
 
 
+def test_an_inner_frame_that_takes_nothing_leaves_the_allowance(world):
+    for inner in ("ADDRESS", deploy(world, take(CASH, 0))):
+        program = deploy(world, functions(inner=take(CASH, 0), outer=f"{asm.invoke(inner, 'inner()')} {take(CASH, 5)}"))
+        world.do(call(program, "outer", allowances=allow(5)), "alice")
+        assert held(world, program, CASH) == 5
+
+
 def test_a_failed_frame_undoes_its_own_movements_only(world):
     inner = f"{pay(CASH, BOB, 10)} {COUNT} {asm.wake_at(1)} {asm.finish(BOB)} 0 0 REVERT"
     outer = f"{take(CASH, 100)} {pay(CASH, BOB, 1)} {asm.attempt('ADDRESS', 'inner()')} {pay(CASH, BOB, 2)}"
@@ -168,14 +175,17 @@ def raising(error):
 def test_a_lack_of_memory_is_never_a_receipt(world, monkeypatch, where):
     program = purse(world)
     monkeypatch.setattr(where, raising(MemoryError))
-    with pytest.raises(MemoryError):
-        world.block(world.signed(call(program, "send", BOB, 1), "alice"))
+    with pytest.raises(MemoryError):  # The core leaves two calls to Python.
+        world.block(world.signed([call(program, "send", BOB, 1)] * 2, "alice"))
 
 
 def test_a_fault_of_a_rule_under_a_program_is_contained(world, monkeypatch):
     program, world.may_fault = purse(world), True
     monkeypatch.setattr(host, "move", raising(KeyError))
-    world.refuse("internal_fault", call(program, "send", BOB, 1), "alice")
+    send = call(program, "send", BOB, 1)
+    world.refuse("internal_fault", [send, GrowProgram(BROKER, program, 2_000)], "alice", "broker")
+    with pytest.raises(KeyError):  # Without the compiled core, nobody knows whether that core would have run it.
+        world.block(world.signed(send, "alice"))
 
 
 def test_callers_fill_only_the_reservation_of_one_program(world):

@@ -104,7 +104,8 @@ def test_a_program_cannot_catch_a_guard_s_deferral(world, monkeypatch):
     world.do(call(program, "set", 1), "alice")
     for guarded in (seizing, raising(Refused(Reason.BLOCK_FULL))):
         monkeypatch.setattr(host, "move", guarded)
-        world.refuse("block_full", call(program, "wake"), "alice", at_ms=world.now_ms + 60_000)
+        in_python = [call(program, "wake")] * 2
+        world.refuse("block_full", in_python, "alice", at_ms=world.now_ms + 60_000)
         assert (slot(world, program, 0), tasks_of(world, "alice")) == (0, [])
     monkeypatch.undo()
     world.pass_days(1)
