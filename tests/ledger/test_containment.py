@@ -201,8 +201,10 @@ def test_no_rule_catches_errors_of_the_machine():
     for path in (path for folder in (*folders, package.parent / "contracts") for path in folder.rglob("*.py")):
         text = path.read_text()
         for node in ast.walk(ast.parse(text)) if "except" in text and any(name in text for name in broad) else ():
-            # ``contain`` raises the errors of the machine again.
-            if isinstance(node, ast.ExceptHandler) and f"contain({node.name}," not in ast.unparse(node.body[0]):
+            # ``contain`` raises the errors of the machine again, and a ``HostError`` is unwrapped and raised.
+            if isinstance(node, ast.ExceptHandler) and not any(
+                f"{name}({node.name}," in ast.unparse(node.body[0]) for name in ("contain", "raise HostError")
+            ):
                 assert node.type is not None, path
                 assert not broad & {each.id for each in ast.walk(node.type) if isinstance(each, ast.Name)}, path
 
