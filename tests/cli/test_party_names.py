@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 import typer
 
-from p2pledger import sync
+from p2pledger import programs, sync
 from p2pledger.cli.app import app
 from p2pledger.cluster.keyfiles import KeyFile, development_keypair, key_path
 from tests.cli.commands import Command, Done
@@ -103,6 +103,11 @@ def test_every_option_that_takes_a_party_resolves_its_name(
         ledger.market.set_venue(by="CSDC", asset=BOND, venue="broker-8", on=True).check()
         ledger.market.set_book(venue="broker-8", symbol="1", security=BOND, money=CASH, tick="1", lot=1).check()
         samples["order"] = ledger.buy("broker-2", "1", 1, price="1").check().made
+        blank = Path(programs.__file__).with_name("templates") / "blank.vy"
+        samples["program"] = ledger.deploy_program("broker-1", blank, [CASH]).check().made
+    special |= {"program deploy": {"file": str(blank)}, "program call": {"function": "pay_in"}}
+    special |= {"program read": {"function": "total"}}
+    more |= {"program deploy": [CASH], "program call": ["0"]}
     more |= {f"book {verb}": ["--price", "2"] for verb in ("buy", "sell", "replace")}
     special |= {"book phase": {"phase": "call"}}
     special |= {"contract diff": {"first": "terms.json"}, "audit trail": {"what": BOND}}

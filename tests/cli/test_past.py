@@ -4,11 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta
+from pathlib import Path
 from typing import Any
 
 import pytest
 from typer.main import get_command
 
+from p2pledger import programs
 from p2pledger.cli.app import app
 from p2pledger.contracts.terms import Terms
 from p2pledger.primitives.market.ballots import CallVote
@@ -25,6 +27,7 @@ pytestmark = pytest.mark.slow
 
 BOND, CASH = "CND100000017@CSDC", "CNY@ICBC"
 _VOTE = object_id(CallVote.code, account_named("CCDC"), bytes(16)).hex()
+_BLANK = Path(programs.__file__).with_name("templates") / "blank.vy"
 _PRIVATE = "US88160R1014@CSDC"
 ASKED = {
     "holdings": ("broker-1",),
@@ -85,6 +88,10 @@ ASKED = {
     "captable chain": ("broker-7", "CS-1"),
     "captable grants": ("broker-7",),
     "captable vesting": ("broker-7", "EC-1"),
+    "program list": (),
+    "program show": (),  # as the next two: with the identifier of the one that is made
+    "program read": (),
+    "program verify": (),
     "market board list": (BOND,),
     "market board negotiations": ("broker-1",),
 }
@@ -187,10 +194,8 @@ def test_every_command_says_at_a_height_what_it_said_then(p2pledger: Command, cl
     campaign = ledger.market.open_campaign(by="CCDC", upfront_percent=0, **offered, **times).check().made
     ledger.market.subscribe(investor="broker-1", offering=campaign, quantity=2).check()
     asked |= {"company offering show": (campaign,), "company campaign show": (campaign,)}
-    tender = ledger.market.announce_reorganisation(
-        by="broker-2", kind="tender", asset=BOND, record_day=str(day), outturns=f"{CASH},101,1"
-    )
-    asked["asset action show"] = (tender.check().made,)
+    program = ledger.deploy_program("broker-1", _BLANK, [CASH]).check().made
+    asked |= {"program show": (program,), "program read": (program, "total"), "program verify": (program,)}
 
     def ask(name: str, *more: object) -> Done:
         done = p2pledger(*name.split(), *asked[name], *more, "--json", *place)
@@ -207,6 +212,9 @@ def test_every_command_says_at_a_height_what_it_said_then(p2pledger: Command, cl
     ledger.market.cancel(by="broker-1", instruction="T-1").check()
     for name, values in then.items():
         found = ask(name, "--at", height)
+        if name in ("program show", "program read", "program verify"):  # Their JSON has only the program's values.
+            assert found.values == values, name
+            continue
         time = found.values["time"]
         assert found.values == {**values, "height": height, "time": time}, name
         assert f"after the block of height {height}, {time[:10]}" in found.talk

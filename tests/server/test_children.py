@@ -15,6 +15,6 @@ def test_a_child_does_not_import_from_the_working_folder(tmp_path, monkeypatch):
 
 def test_every_child_is_started_that_way():
     package = Path(p2pledger.__file__).parent
-    direct = [path for path in package.rglob("*.py") if re.search(r'sys\.executable, (?!"-I")', path.read_text())]
+    direct = [path for path in package.rglob("*.py") if re.search(r'sys\.executable, (?!"-[IP]")', path.read_text())]
     # The runner's released default is replaced when it is used.
     assert {path.relative_to(package).as_posix() for path in direct} == {"server/children.py", "bench/runner.py"}

@@ -203,6 +203,7 @@ class _Year:
             "repo": self.business.last_repo,
             "operation": Transfer.code,
             "operations": (encode(transfer.values()),),
+            **dict.fromkeys(("program_simulation.operation", "program_trace.operation"), encode(transfer.values())),
             "height": height,
             "limit": _PAGE,
             "removed": 0,  # This switch travels as a number.

@@ -16,13 +16,17 @@ from p2pledger.primitives.codec import Value
 
 @dataclass(frozen=True, slots=True)
 class Question:
-    """The reader's key, and arguments by their name in a view's schema. Others get the least value of their kind."""
+    """The reader's key, and arguments by their name in a view's schema. Others get the least value of their kind.
+
+    A name with its view's name and a dot before it counts for that view alone.
+    """
 
     reader: bytes
     values: Mapping[str, Value]
 
     def arguments(self, name: str) -> tuple[Value, ...]:
-        return tuple(self.values.get(field.name, _least(field.shape)) for field in ARGUMENTS[name])
+        given = self.values
+        return tuple(given.get(f"{name}.{x.name}", given.get(x.name, _least(x.shape))) for x in ARGUMENTS[name])
 
 
 def _least(shape: tuple[Any, ...]) -> Value:

@@ -232,6 +232,9 @@ class Walker:
 
 
 BEYOND = {
+    # They need a restricted share: restrictions/.
+    ("allocate", "transfer_restricted"),
+    ("register_account", "transfer_restricted"),
     # Only an expelled keeper is refused: governance/test_latecomers.py.
     ("revoke_claim", "expelled"),
     # It needs a party with 256 accounts under a partial freeze: test_bounded_orders.py.

@@ -395,7 +395,7 @@ def test_a_node_that_is_rebuilt_from_a_snapshot_goes_on_where_it_was() -> None:
 def test_many_holders_are_paid_within_a_bounded_share_of_each_block() -> None:
     world = market()
     world.checked = False
-    count, expected_blocks = sized((5_000, 10), full=(100_000, 196))
+    count, expected_blocks = sized((5_000, 30), full=(100_000, 587))
     every = int(os.environ.get("P2PLEDGER_WITNESS_EVERY", sized("4", full="16")))
 
     def cost_of_next_block() -> int:
@@ -424,9 +424,9 @@ def test_many_holders_are_paid_within_a_bounded_share_of_each_block() -> None:
     world.wait_until(at(TODAY + 1))
     blocks = 1
     while blocks < 1_000 and row_of(world, action).status is not ActionStatus.PAID:
-        assert 0 < cost_of_next_block() < 1_024 + 128
+        assert 0 < cost_of_next_block() < 1_024 + 4 * 128
         blocks += 1
-    assert blocks == expected_blocks, "1,024 of them in a block, first written down, then paid"
+    assert blocks == expected_blocks, "a block records 512 holders, or pays 256"
     assert gains(world, before) == {"alice": 15_500, "bob": 15_500}
     for holder, units in holders.items():
         assert world.books.holding(CASH, holder).total == units * 155 // 10
