@@ -6,6 +6,7 @@ The walk finds the options that take a party by their names and help texts, so a
 import re
 import shutil
 from collections.abc import Iterator
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
 
@@ -34,8 +35,10 @@ NOT_PARTIES = {
 NOT_REACHED = {
     *("network validators submit: payer", "network rules submit: payer", "account recovery cancel: by"),
     *("contract flows: reader", "contract lint: reader", "contract diff: reader"),
+    *("company offering reveal: who", "company offering reveal: sign", "captable import: company"),
+    *("captable import: party", "program publish: who"),
 }
-"""These are read only with an approved file, a pending recovery, or terms that name a calendar of the ledger."""
+"""These are read only with a file of their own, a pending recovery, or terms that name a calendar of the ledger."""
 UNKNOWN = re.compile(r"there is no (member|account|party|instrument, party|such key)|is not here|no member of|spelling")
 
 
@@ -105,8 +108,16 @@ def test_every_option_that_takes_a_party_resolves_its_name(
         samples["order"] = ledger.buy("broker-2", "1", 1, price="1").check().made
         blank = Path(programs.__file__).with_name("templates") / "blank.vy"
         samples["program"] = ledger.deploy_program("broker-1", blank, [CASH]).check().made
+        ledger.market.issue(asset=BOND, target="CCDC", amount=10).check()
+        offered = {"security": BOND, "quantity": 10, "price": 1, "money": CASH, "target": 1, "registration": "C-1"}
+        times = {"withdraw_until_ms": "99d", "closes_ms": "100d", "milestones": "launch,100,200d"}
+        campaign = ledger.market.open_campaign(by="CCDC", upfront_percent=0, **offered, **times).check().made
+        dates = {"record_day": str(datetime.now(UTC).date() + timedelta(days=9)), "closes_ms": "20d"}
+        vote = ledger.market.call_vote(by="CCDC", question="Extend?", assets=BOND, **dates).check().made
+    samples |= {"offering": campaign, "campaign": campaign, "vote": vote}
     special |= {"program deploy": {"file": str(blank)}, "program call": {"function": "pay_in"}}
     special |= {"program read": {"function": "total"}}
+    more |= {"program trace": ["total"], "company ballot cast": ["--withdraw"]}
     more |= {"program deploy": [CASH], "program call": ["0"]}
     more |= {f"book {verb}": ["--price", "2"] for verb in ("buy", "sell", "replace")}
     special |= {"book phase": {"phase": "call"}}
