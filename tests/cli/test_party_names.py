@@ -114,7 +114,7 @@ def test_every_option_that_takes_a_party_resolves_its_name(
         campaign = ledger.market.open_campaign(by="CCDC", upfront_percent=0, **offered, **times).check().made
         dates = {"record_day": str(datetime.now(UTC).date() + timedelta(days=9)), "closes_ms": "20d"}
         vote = ledger.market.call_vote(by="CCDC", question="Extend?", assets=BOND, **dates).check().made
-    samples |= {"offering": campaign, "campaign": campaign, "vote": vote}
+    samples |= {"rate": "1%", "offering": campaign, "campaign": campaign, "vote": vote}
     special |= {"program deploy": {"file": str(blank)}, "program call": {"function": "pay_in"}}
     special |= {"program read": {"function": "total"}}
     more |= {"program trace": ["total"], "company ballot cast": ["--withdraw"]}

@@ -193,8 +193,8 @@ def test_every_page_shows_and_fits(
     queries = [*PAGES, *(f"?{kind}={identifier}" for kind, identifier in objects.items())]
     names = [re.split("[=&]", query[1:])[0] or "overview" for query in queries]
     pages = set(re.findall(r'^  (\w+): "\w+",$', (STATIC / "app.js").read_text(), re.MULTILINE))
-    # This market retires nothing, and has no company: see test_retired.py and test_company.py.
-    assert {*names, "record", "company", "offering", "reorganisation", "sale", "vote"} == pages
+    # This market retires nothing, and has no company or program: other files test those pages.
+    assert {*names, "record", "company", "offering", "reorganisation", "sale", "vote", "program", "programs"} == pages
     page.resize(width, 700)
     page.emulate(prefers_color_scheme=colours)
     page.open(f"?lang={language}")
