@@ -1,6 +1,6 @@
 """Batches of signatures beside ed25519-dalek, in the same rounds.
 
-    python benchmarks/peer_dalek.py                     # needs cargo; dalek comes from crates.io, and is no dependency
+    python benchmarks/peer_dalek.py                     # needs cargo; dalek is built here, and is no dependency
     python benchmarks/peer_dalek.py --sizes 64 --level portable --rounds 200
 
 Every contender runs once a round, in one thread, and begins every second round: whoever is first finds the caches cold.

@@ -1,6 +1,6 @@
 """The interpreter of programs beside revm: seeded programs must agree, and then compiled Vyper is timed.
 
-    python benchmarks/peer_revm.py      # needs cargo and vyper; revm comes from crates.io, and is no dependency
+    python benchmarks/peer_revm.py      # needs cargo and vyper; revm is built here, and is no dependency
     python benchmarks/peer_revm.py --programs 0 --rounds 101
 
 Both run each workload once a round, in one thread, and each begins every second round. Times are medians of processor
