@@ -13,7 +13,7 @@ from p2pledger.data.source import Owners, Source, pages
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.parties import holder_of
 from p2pledger.ledger.market.features.settlement.causes import given_reference
-from p2pledger.ledger.market.features.settlement.rows import InstructionRow, LegRow, Matched, legs_of, reference_of_side
+from p2pledger.ledger.market.features.settlement.rows import InstructionRow, LegRow, legs_of, reference_of_side
 from p2pledger.ledger.market.reading.days import calendar_of
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.frozen_records import replace
@@ -113,7 +113,7 @@ class _Trades:
         """Yield the trade of each instruction once. One that not all sides have agreed to is no trade."""
         seen: set[bytes] = set()
         for piece in pieces:
-            if piece.row.matched is not Matched.MATCHED or piece.row.affirmed < piece.row.participants:
+            if not piece.row.is_agreed:
                 continue
             trade = self.instructions.trade_of(piece, self.shows)
             if trade is None or trade.key in seen:

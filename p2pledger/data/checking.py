@@ -32,6 +32,8 @@ __all__ = ["check_part", "compare", "indexed", "ledger_parts", "stored"]
 
 _NO_KEY: Final = bytes(32)
 _RECORDS_AT_ONCE: Final = 256
+_CORRECTED: Final = (("reason", "CYCL", "OTHR"), ("reason", "FUTU", "OTHR"))
+"""(column, value in a file of an earlier release, present value). Such a file is still genuine."""
 
 
 def ledger_parts(out: Path) -> list[Part]:
@@ -134,8 +136,8 @@ def compare(path: Path, table: DataTable, rows: Iterable[Row]) -> None:
         for number, (found, right) in enumerate(pairs, 1):
             if found is None or right is None:
                 raise PeerFault(f"row {number} is {'missing' if found is None else 'one too many'}", code="wrong_row")
-            if found != right:
-                name, value = next((c.name, b) for c, a, b in zip(table.columns, found, right, strict=True) if a != b)
-                raise PeerFault(f"in row {number}, {name} should be {value}", code="wrong_row")
+            for column, stated, value in zip(table.columns, found, right, strict=True) if found != right else ():
+                if stated != value and (column.name, stated, value) not in _CORRECTED:
+                    raise PeerFault(f"in row {number}, {column.name} should be {value}", code="wrong_row")
     except ValueError as error:
         raise PeerFault("it cannot be read", why=str(error), code="malformed") from None

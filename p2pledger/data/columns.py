@@ -91,7 +91,7 @@ _MEANINGS: Final = {
         "processing": "the processing status",
         "matching": "the matching status",
         "settlement": "the settlement status",
-        "reason": "the ISO 20022 reason code, as the ledger stores it",
+        "reason": "the ISO 20022 reason code, as the ledger stores it; OTHR while a matched one awaits an affirmation",
         "asset_kind": "security or money",
         "asset_name": "as the issuer gave it",
         "roles": "of the party, with commas between",

@@ -265,11 +265,18 @@ def _instructed(source: Source, shown: Iterable[tuple[int, bytes, bytes]]) -> It
                 height, key.hex(), row.reference, row.by.hex(), owners.name(row.by, height),
                 row.counterparty.hex() or None, owners.name(row.counterparty, height),
                 *(status.name.lower() for status in (row.origin, row.processing, row.matched, row.settlement)),
-                row.reason.value or None, row.rule or None,
+                _reason(source, height, row) or None, row.rule or None,
                 *(day if day <= LAST_DAY else None for day in (row.trade_day, row.settle_day)),
                 *(moment.time_ms or None for moment in (row.entry, row.irrevocable, row.final)),
                 row.leg_count, row.pair.hex() or None, row.is_principal,
             )  # fmt: skip
+
+
+def _reason(source: Source, height: int, row: InstructionRow) -> str:
+    """Return the reason code. If a third party takes part in a pair, only the principal counts its affirmation."""
+    if row.is_open and not row.is_principal and row.participants > 2:
+        row = require_instruction(Books(source.index.at(height)), row.pair)
+    return row.reported_reason
 
 
 def _shows_instruction(source: Source, height: int, identifier: bytes, read_at: int = 0) -> bool:

@@ -63,7 +63,8 @@ _PAIR: Final = _POSITIONS["pair"]
 _LEG_SIDES: Final = Struct("4x32s2x32s").unpack_from
 """The two accounts with which the row of a leg begins."""
 _STANDING: Final = itemgetter(*itemgetter("processing", "matched", "settlement", "reason")(_POSITIONS))
-_STATUSES: Final[dict[tuple[Value, bool], str]] = {}
+_PARTICIPANTS, _AFFIRMED, _IS_PRINCIPAL = itemgetter("participants", "affirmed", "is_principal")(_POSITIONS)
+_STATUSES: Final[dict[tuple[Value, bool, bool], str]] = {}
 """The status of an instruction, by the few values that decide it."""
 _STATUS_EVENTS: Final = {
     each.row.table: each
@@ -251,7 +252,8 @@ def _instruction(change: _Change, state: core.Version) -> tuple[str, list[str], 
 
 
 def _status(row: bytes, values: Any) -> str:
-    standing = _STANDING(values), any(values[_LOCKED])
+    lacks_affirmation = values[_IS_PRINCIPAL] and values[_AFFIRMED] != values[_PARTICIPANTS]
+    standing = _STANDING(values), any(values[_LOCKED]), lacks_affirmation
     if standing not in _STATUSES:
         _STATUSES[standing] = _STATUS_EVENTS[Table.INSTRUCTIONS].status(InstructionRow.decode(row))
     return _STATUSES[standing]

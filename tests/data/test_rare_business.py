@@ -1,16 +1,23 @@
 """Causes, references and trades in the rarer paths: orders, close-outs, novated pairs and cancelled remainders."""
 
+from contextlib import closing
 from dataclasses import replace
 
 import pytest
 
+from p2pledger.data.checking import check_part
+from p2pledger.data.export import export
+from p2pledger.data.source import Selection, Source
+from p2pledger.data.tables import TABLES
 from p2pledger.ledger.market.features.netting.novation import side_id
 from p2pledger.primitives.chain.transactions import Issue
+from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.market.fails import AllocateBlock, Allocation, SettlePart, part_id
-from p2pledger.primitives.market.instructions import Cancel, SetHold
+from p2pledger.primitives.market.instructions import AuthoriseVenue, Cancel, SetHold
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.reorganisations import ReorganisationKind as Kind
 from p2pledger.primitives.names import asset_text
+from p2pledger.server.index.past import Past
 from tests.data.test_business import pick, read
 from tests.data.trading_days import ALICE, BOB, CAROL, DAVE, made, trading_days
 from tests.ledger.market import test_contracts
@@ -18,7 +25,7 @@ from tests.ledger.market.authority import by_authority
 from tests.ledger.market.market_world import BOND, CASH, SHARE, account
 from tests.ledger.market.netting.house import NET
 from tests.ledger.market.reorganising import outturn, terms_of
-from tests.ledger.market.trading import TODAY, at, dvp, leg, state
+from tests.ledger.market.trading import TODAY, affirm, at, dvp, leg, state
 from tests.ledger.small_market import key
 
 pytestmark = pytest.mark.slow
@@ -121,3 +128,31 @@ def test_trades_are_exported_across_a_reorganisation(days, kind):
         ("0-BLOCK", "10", "10", "10.00", "settled"),
         ("0-NET", "10", "10", "10.00", "settled"),
     }
+
+
+def test_an_instruction_that_lacks_an_affirmation_does_not_only_wait_for_its_time(days, tmp_path):
+    venues = made(0, "VENUE", dvp())
+    halves = [
+        made(0, "PAIR", [*dvp(), leg("dealer", "carol", CASH, 1)], *sides)
+        for sides in (("alice", "bob"), ("bob", "alice"))
+    ]
+    entered = ([venues], "sse"), ([halves[0]], "alice"), ([halves[1]], "bob")
+    days.block(at(TODAY, 9), ([AuthoriseVenue(BOB, account("sse"), False)], "bob"), *entered)
+    before = days.world.height
+    days.block(at(TODAY, 9, 1), ([affirm(venues, "bob")], "bob"), ([affirm(halves[0], "dealer")], "dealer"))
+    days.index()
+    for height, code in (before, "OTHR"), (days.world.height, "CYCL"):
+        assert pick(read(days, "latest_instructions", last=height), "matching reason") == [("matched", code)] * 3
+    assert pick(read(days, "instructions"), "reason", reference="0-VENUE") == [("OTHR",), ("CYCL",)]
+
+    with closing(Past.beside(days.directory)) as past:
+        own = (entry for _, _, entries in past.index.entries_between(before, before + 1, [BOB]) for entry in entries)
+        assert [entry[6] for entry in own if entry[3] == venues.id] == ["matched (OTHR)", "matched (CYCL)"]
+        table = TABLES["latest_instructions"]
+        [(part, _)] = export(Source(past, Selection(0, before)), table, tmp_path / "out", "csv")
+        text = part.path.read_bytes()
+        part.path.write_bytes(text.replace(b"OTHR", b"CYCL"))  # As earlier releases wrote it.
+        assert check_part(past, before, table, part) == "all rows"
+        part.path.write_bytes(text.replace(b"OTHR", b"LACK"))
+        with pytest.raises(PeerFault, match="reason should be OTHR"):
+            check_part(past, before, table, part)

@@ -7,7 +7,9 @@ from dataclasses import replace
 import pytest
 
 from p2pledger.ledger.market.features.settlement.reasons import COUNTERPARTY_CODES, MEANINGS
+from p2pledger.ledger.market.features.settlement.reports import cash_flows, exposure, matched_legs
 from p2pledger.ledger.market.features.settlement.rows import IsoReason
+from p2pledger.ledger.market.reading.access import Reading
 from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.market.instructions import Cancel, Instruct, Origin, SetHold
@@ -43,6 +45,7 @@ from tests.ledger.market.test_fails import run
 from tests.ledger.market.test_mirrors import mirrored
 from tests.ledger.market.test_views import seen
 from tests.ledger.market.trading import TODAY, affirm, calendar, dvp, instruct, leg, lock, matched, settle
+from tests.ledger.small_market import key
 
 _TOLD = {"NMAT": "OTHR", "NARR": "OTHR"}
 ALICE, BOB, CAROL = (account(name) for name in ("alice", "bob", "carol"))
@@ -136,6 +139,20 @@ def test_a_venues_instruction_names_who_has_not_affirmed_it(world: World, days: 
         assert (told.told.line.matching, told.told.line.code, told.why) == ("matched", "OTHR", why)
         world.do(affirm(made, who), who)
     assert reasons(world, made.id).told.line.code == code
+
+
+def test_a_venues_instruction_is_no_debt_until_all_have_affirmed_it(world: World) -> None:
+    def counted() -> tuple[int, int, int]:
+        read, own = Reading(world.version, world.place, key("csdc").public_key), {account("bob")}
+        agreed = [flow for flow in cash_flows(read, own) if flow.is_agreed]
+        return len(list(exposure(read))), len(agreed), len(list(matched_legs(read, own)))
+
+    made = instruct("sse", dvp(), origin=Origin.VENUE)
+    world.do([SetVenue(account("csdc"), BOND, account("sse"), True), made], "csdc", "sse")
+    for who in ("alice", "bob"):
+        assert counted() == (0, 0, 0)
+        world.do(affirm(made, who), who)
+    assert counted() == (2, 2, 2)
 
 
 def test_what_the_counterparty_took_back_is_compared_no_more(world: World) -> None:

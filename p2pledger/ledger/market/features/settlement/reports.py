@@ -164,7 +164,7 @@ def status(row: InstructionRow) -> str:
         word = "failing"
     else:
         word = "matched" if row.matched is Matched.MATCHED else "unmatched"
-    return f"{word} ({row.reason})" if row.reason else word
+    return f"{word} ({row.reported_reason})" if row.reason else word
 
 
 def accounts_concerned(books: Books, key: bytes, row: InstructionRow) -> Iterator[bytes]:
@@ -176,9 +176,9 @@ def accounts_concerned(books: Books, key: bytes, row: InstructionRow) -> Iterato
 
 
 def exposure(read: Reading) -> Iterator[Receivable]:
-    """Yield the legs of matched, unsettled instructions, and unpaid penalties. A locked leg is secured."""
+    """Yield the legs of agreed, unsettled instructions, and unpaid penalties. A locked leg is secured."""
     for key, row in _open_instructions_of_subjects(read):
-        if row.matched is Matched.MATCHED and concerns(read, key, row):
+        if row.is_agreed and concerns(read, key, row):
             for leg in visible_legs(read.scope, read.books, key, row):
                 yield Receivable(leg.taker, leg.giver, leg.asset, "trades", leg.amount)
                 if row.is_locked:
@@ -198,8 +198,8 @@ def _open_instructions_of_subjects(read: Reading) -> Iterator[tuple[bytes, Instr
 
 
 def matched_legs(read: Reading, accounts: set[bytes]) -> Iterator[tuple[InstructionRow, LegRow]]:
-    """Yield the legs of matched, open instructions that these accounts deliver or receive."""
-    return ((row, leg) for _, row, legs in _own_sides(read, accounts) if row.matched is Matched.MATCHED for leg in legs)
+    """Yield the legs of agreed, open instructions that these accounts deliver or receive."""
+    return ((row, leg) for _, row, legs in _own_sides(read, accounts) if row.is_agreed for leg in legs)
 
 
 def _own_sides(read: Reading, accounts: set[bytes]) -> Iterator[tuple[bytes, InstructionRow, list[LegRow]]]:
@@ -226,14 +226,14 @@ def _expected_day(books: Books, row: InstructionRow) -> int:
 def cash_flows(read: Reading, accounts: set[bytes]) -> Iterator[CashFlow]:
     """Yield the legs of open instructions, the money committed to them, and unpaid penalties."""
     for identifier, row, legs in _own_sides(read, accounts):
-        day, is_matched = _expected_day(read.books, row), row.matched is Matched.MATCHED
+        day, is_agreed = _expected_day(read.books, row), row.is_agreed
         for leg in legs:
             yield CashFlow(
-                leg.asset, day, direction(accounts, leg.taker, leg.giver) * leg.amount, "instruction", is_matched
+                leg.asset, day, direction(accounts, leg.taker, leg.giver) * leg.amount, "instruction", is_agreed
             )
         for (account, asset), amount in () if row.is_locked else committed_to(read.books, identifier, row).items():
             if account in accounts:
-                yield CashFlow(asset, day, amount, "committed", is_matched)
+                yield CashFlow(asset, day, amount, "committed", is_agreed)
     for penalty in _unpaid_penalties(read, accounts):
         sign = direction(accounts, penalty.creditor, penalty.debtor)
         yield CashFlow(penalty.money, 0, sign * (penalty.amount - penalty.paid), "penalty")

@@ -248,6 +248,17 @@ class InstructionRow(TableRow):
         """Whether it is irrevocable, so that only a regulatory order can stop it."""
         return self.irrevocable != NEVER
 
+    @property
+    def is_agreed(self) -> bool:
+        """Whether a principal is matched and fully affirmed. A venue's instruction is matched on entry."""
+        return self.matched is Matched.MATCHED and self.affirmed == self.participants
+
+    @property
+    def reported_reason(self) -> str:
+        """The stored code, but OTHR if a principal waits for an affirmation and not only for its time."""
+        is_waiting = self.is_principal and self.reason in (IsoReason.FUTU, IsoReason.CYCL)
+        return "OTHR" if is_waiting and not self.is_agreed else self.reason.value
+
 
 # Reading and writing --------------------------------------------------------------------------------------------------
 
