@@ -192,6 +192,11 @@ def test_somebody_new_signs_with_his_own_key(p2pledger: Command, place: tuple[st
     forced = p2pledger(*give, 1, "--source", other["object"], "--target", "broker-1", "--sign", "broker-1", *place)
     assert (forced.code, "unauthorised" in forced.data) == (1, True)
     assert "rule:  who signs transfer\n  next:  Omit --sign" in forced.talk
+    # A refused operation has created nothing.
+    unsigned = ("market", "open", "--opener", "CSDC", "--policy", f"1 of {'cd' * 32}", "--sign", "broker-1", "--json")
+    for simulate in ((), ("--simulate",)):
+        refused = p2pledger(*unsigned, *simulate, *place).values
+        assert (refused["reason"], refused["object"]) == ("unauthorised", "")
 
 
 def test_who_may_do_what_and_which_rule_says_so(p2pledger: Command, place: tuple[str, str]) -> None:

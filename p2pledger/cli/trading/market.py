@@ -282,7 +282,7 @@ def send_operation(
             )
 
     operation, ending, found, order = trio.run(run)
-    called, made = name.replace("-", "_"), object_of(operation)
+    called, made = name.replace("-", "_"), "" if ending.code else object_of(operation)
     if as_json:
         more = {"order": plain_of(order)} if order else {}
         emit("p2pledger.market/1", {"operation": called, "object": made, **ending.values, **more})
