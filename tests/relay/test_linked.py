@@ -260,8 +260,14 @@ def test_two_clusters_link_and_trade_by_commands(tmp_path: Path, monkeypatch):
         assert "b has refused" in link("show", "two")
         assert "returned" in link("finish", "two", "--by", "broker-3")
 
+        link("terms", "three", *legs)
+        link("earmark", "three", "--by", "broker-2")
+
     with sync.Cluster(directory="a", **SMALL):
         told = link("status", "one")
         assert "no node of b answers" in told
         assert "settled" in told
         link("finish", "one", code=4)
+        told = link("refuse", "three", "--by", "broker-2")
+        assert "refused on a" in told
+        assert "Not connected to b, where an earmark may still wait" in told

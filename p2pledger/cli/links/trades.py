@@ -163,7 +163,8 @@ def refuse(
         say(f"refused on {ledger}")
         _tell(await (linked.wait(terms, timeout_s=timeout) if wait else linked.status(terms)), as_json)
 
-    with_ledgers(directories, work)
+    # A party needs its refusal most while its own ledger is down. Only waiting needs every ledger.
+    with_ledgers(directories, work, needs_all=wait)
 
 
 async def _ledgers_of(
@@ -235,6 +236,10 @@ def _tell(found: TradeStatus, as_json: bool) -> None:
     ]
     print(f"trade {found.trade}\n{found.status}" + f": it waits for {found.waits_for}" * bool(found.waits_for))
     print(table(("ledger", "status", ""), rows))
+    if found.status in ("settled", "returned") and (
+        unknown := [x.ledger for x in found.parts if x.status == "unknown"]
+    ):
+        say(f"Not connected to {' and '.join(unknown)}, where an earmark may still wait for the proof.")
     if found.status == "retired":
         say("The records of its time have left the state. Your statements show whether it settled.")
 
