@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from p2pledger.sim.assumptions import ASSUMPTIONS
-from p2pledger.sim.byzantine import PRIVATE_CHAIN, TWINS, villains_of
+from p2pledger.sim.byzantine import FORGER, PRIVATE_CHAIN, TWINS, villains_of
 from p2pledger.sim.byzantine.base import Villain
 from p2pledger.sim.checkers import judge, judge_beyond
 from p2pledger.sim.checkers.agreement import check_agreement
@@ -46,7 +46,7 @@ class Attack:
 
 def behaviours_of(engine: str) -> tuple[str, ...]:
     """Return the behaviours that apply to an engine."""
-    return (*villains_of(engine), PRIVATE_CHAIN)
+    return (*villains_of(engine), PRIVATE_CHAIN, *[FORGER] * (engine == "simplex"))
 
 
 def attack(engine: str, behaviour: str, seeds: range, *, is_above: bool) -> Attack:

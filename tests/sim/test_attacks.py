@@ -5,6 +5,7 @@ import json
 import pytest
 from typer.testing import CliRunner
 
+from p2pledger import core
 from p2pledger.cli.app import app
 from p2pledger.sim import attacks
 from p2pledger.sim.byzantine.forgers import Replayer
@@ -56,6 +57,14 @@ def test_a_run_that_fails_another_check_has_not_held(monkeypatch, checker, is_ab
     monkeypatch.setattr(attacks, "judge", lambda evidence: [violation])
     found = attacks.attack("simplex", "replayer", range(1, 2), is_above=is_above)
     assert (found.results, found.violations) == ({"broken": 1}, (violation,))
+
+
+def test_only_the_check_of_signatures_keeps_a_forged_transaction_out_of_the_chain(monkeypatch):
+    assert attacks.attack("simplex", "forger", range(1, 2), is_above=False).results == {"held": 1}
+    monkeypatch.setattr(core.Verdict, "valid", True)
+    found = attacks.attack("simplex", "forger", range(1, 2), is_above=False)
+    assert found.results == {"broken": 1}
+    assert any("has a forged signature" in each.detail for each in found.violations)
 
 
 def test_an_attacker_that_does_nothing_proves_nothing(monkeypatch):

@@ -7,6 +7,7 @@ nuller         refuses every block and votes to nullify every view
 silent         takes part in nothing: hears everything, says nothing
 withholder     votes and proposes, but keeps its batches to itself and answers no question for data
 impersonator   votes, proves and seals in the names of others, with signatures that do not hold; replays handshakes
+forger         proposes blocks with a transaction that its owner never signed (simplex)
 replayer       says again what others said, to anybody, at any time
 stale voter    votes in views and epochs that are over, or not yet begun
 twins          no disguise at all: two machines run honest code with one key (S. Bano et al., "Twins: BFT Systems Made
@@ -30,16 +31,18 @@ from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.keys import Keypair
 from p2pledger.sim.byzantine.base import Villain
 from p2pledger.sim.byzantine.equivocator import Equivocator
-from p2pledger.sim.byzantine.forgers import Impersonator, Replayer, StaleVoter
+from p2pledger.sim.byzantine.forgers import Forger, Impersonator, Replayer, StaleVoter
 from p2pledger.sim.byzantine.omissions import Nuller, Silent, Withholder
 from p2pledger.sim.byzantine.producers import BlockForger, DoubleProducer, Grinder, LongRangeStaker, SelfishMiner
 from p2pledger.sim.world import PeerLike
 
-__all__ = ["PRIVATE_CHAIN", "TWINS", "VILLAINS", "disguise", "villains_of"]
+__all__ = ["FORGER", "PRIVATE_CHAIN", "TWINS", "VILLAINS", "disguise", "villains_of"]
 
 TWINS: Final = "twins"
 PRIVATE_CHAIN: Final = "private chain"
 """Unchanged nodes that disconnect together, extend their own chain, and return. Only ``sim/attacks.py`` uses it."""
+FORGER: Final = "forger"
+"""Only ``sim/attacks.py`` uses it, so that the seeds of random runs keep their scenarios."""
 _ANYWHERE: Final[dict[str, type[Villain]]] = {"silent": Silent, "withholder": Withholder, "replayer": Replayer}
 _VOTING: Final[dict[str, type[Villain]]] = {
     "equivocator": Equivocator,
@@ -74,7 +77,7 @@ def disguise(kind: str, inner: PeerLike, genesis: Genesis, keypair: Keypair, cha
     """Wrap an honest peer in the named Byzantine behaviour. Twins and a private chain need no wrapper."""
     if kind in (TWINS, PRIVATE_CHAIN):
         return inner
-    villain = VILLAINS[genesis.engine].get(kind)
+    villain = Forger if kind == FORGER else VILLAINS[genesis.engine].get(kind)
     if villain is None:
         raise ValueError(f"there is no Byzantine node of kind {kind!r}")
     return villain(inner, genesis, keypair, chance)

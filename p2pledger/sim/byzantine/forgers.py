@@ -1,4 +1,4 @@
-"""Byzantine nodes that impersonate others, replay their messages, or vote in stale views."""
+"""Byzantine nodes that impersonate others, forge their transactions, replay their messages, or vote in stale views."""
 
 from __future__ import annotations
 
@@ -8,17 +8,28 @@ from collections.abc import Iterable
 from dataclasses import replace
 from typing import Final
 
+from p2pledger import core
 from p2pledger.network.effects import Effect, Received, Send
+from p2pledger.primitives.chain.blocks import Block, sign_batch
 from p2pledger.primitives.chain.genesis import Genesis
-from p2pledger.primitives.chain.messages import CertificateMessage, Message, VoteMessage
+from p2pledger.primitives.chain.messages import (
+    BatchForLeader,
+    BatchMessage,
+    CertificateMessage,
+    Message,
+    ProposalMessage,
+    VoteMessage,
+    decode_message,
+)
+from p2pledger.primitives.chain.transactions import SignedTransaction
 from p2pledger.primitives.chain.votes import VoteKind
-from p2pledger.primitives.codec import encode
+from p2pledger.primitives.codec import decode, encode
 from p2pledger.primitives.hashing import ZERO_HASH
 from p2pledger.primitives.keys import Keypair
 from p2pledger.sim.byzantine.base import Villain
 from p2pledger.sim.world import PeerLike
 
-__all__ = ["Impersonator", "Replayer", "StaleVoter"]
+__all__ = ["Forger", "Impersonator", "Replayer", "StaleVoter"]
 
 _KEPT_FRAMES: Final = 256
 _KEPT_VIEWS: Final = 64
@@ -58,6 +69,40 @@ class Impersonator(Villain):
         signature = self.vote(view, kind, block).signature
         pairs = tuple((signer, signature) for signer in signers)
         return CertificateMessage(encode((1, self.epoch, view, int(kind), block, pairs)))
+
+
+class Forger(Villain):
+    """A leader that repeats a client's transaction without its consent, and proposes a block with that copy.
+
+    The copy has a new salt and the original's signatures. Its batch and block are valid in every other respect.
+    """
+
+    def __init__(self, inner: PeerLike, genesis: Genesis, keypair: Keypair, chance: random.Random) -> None:
+        super().__init__(inner, genesis, keypair, chance)
+        self._copy = b""
+
+    def add(self, heard: Received) -> Iterable[Effect]:
+        message = decode_message(heard.payload)
+        if isinstance(message, BatchMessage | BatchForLeader):
+            batch, _ = decode(message.data, limit_bytes=len(message.data), what="batch")
+            original = SignedTransaction.decode(encode(batch[-1][0]))
+            self._copy = replace(original.transaction, salt=self.chance.randbytes(16)).signed(dict(original.signatures))
+        return ()
+
+    def answer(self, send: Send) -> Iterable[Effect]:
+        message = decode_message(send.payload)
+        if not self._copy or not isinstance(message, ProposalMessage):
+            return (send,)
+        block = Block.decode(message.block)
+        header, own = block.header, self.keypair.public_key
+        if header.proposer != own:
+            return (send,)
+        self.epoch = header.epoch
+        batch = core.encode_batch(header.network_id, own, header.epoch, header.view, [self._copy])
+        digests = (*block.digests, core.batch_digest(batch))
+        forged = Block(replace(header, batches_root=core.merkle_root(digests)), digests)
+        proposal = ProposalMessage(forged.encode(), self.vote(header.view, VoteKind.NOTARISE, forged.id).encode())
+        return [Send(send.session, each.encode()) for each in (proposal, BatchMessage(sign_batch(batch, self.keypair)))]
 
 
 class Replayer(Villain):
