@@ -3,6 +3,9 @@
 A stake is a separate row (``tables.Stake``). Staked money is not free, so nothing else can spend, lock or restrict it,
 and no securities transfer affects its age. Only its owner can withdraw it, and only producing a block with it (pos)
 resets its age. The table STAKED sums the stakes of each key, and under dpos ``elections/ranking.py`` orders them.
+
+A freeze of everything keeps an account from staking, and from paying its money to another that would. Existing
+stakes go on: regulators who could switch stakes off would choose the producers, and the voters who can dismiss them.
 """
 
 from __future__ import annotations
@@ -11,10 +14,15 @@ from collections.abc import Iterator
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.elections.ranking import rerank
+from p2pledger.ledger.market.conditions.orders import OrderOver, OrderRow, name_of
+from p2pledger.ledger.market.conditions.parties import holder_of
 from p2pledger.ledger.market.conditions.programs import require_no_program
 from p2pledger.ledger.rule import BlockContext, Refused, require_account, require_amount, require_native, require_room
-from p2pledger.ledger.tables import Issued, Stake, Staked, engine_key
+from p2pledger.ledger.tables import AccountFlag, Issued, Stake, Staked, engine_key
 from p2pledger.primitives.chain import transactions as tx
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.market.buckets import Bucket
+from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.reasons import Reason
 
 __all__ = ["STAKED_ENGINES", "PayRule", "StakeRule", "UnstakeRule", "issue_native"]
@@ -32,14 +40,30 @@ def issue_native(books: Books, account: bytes, amount: int) -> None:
     books.put_native(account, books.native(account) + amount)
 
 
+def _require_unfrozen(books: Books, place: BlockContext, account: bytes) -> None:
+    """Refuse with ``order_stops`` if a freeze of all assets stands over the account or its party."""
+    if place.spec.engine not in STAKED_ENGINES or not place.has(Gate.FROZEN_MONEY_CANNOT_STAKE):
+        return
+    for subject in dict.fromkeys((account, holder_of(books, account))):
+        if not require_account(books, subject).flags & AccountFlag.ORDERED:
+            continue
+        for identifier in dict.fromkeys(key[48:] for key, _ in books.rows(OrderOver, subject)):
+            order = books.row(OrderRow, identifier)
+            assert order is not None, "the state is broken: what lies over a holding is no order"
+            is_whole = order.power is Power.FREEZE and not order.asset and Bucket.FREE in order.buckets
+            if is_whole and order.account in (b"", account) and order.stands_at(place.time_ms):
+                raise Refused(Reason.ORDER_STOPS, rule=name_of(identifier))
+
+
 class PayRule:
     """Moves native money from one account to another.
 
     who may     the owner of the native money
     signed by   source
-    needs       an existing target; enough native money in the source
+    needs       an existing target; enough native money in the source; under pos and dpos from rules version 5 on, no
+                freeze of all its assets
     changes     the amount moves from the source to the target
-    refuses     zero_amount, same_account, unknown_account, program_account, insufficient_native
+    refuses     zero_amount, same_account, unknown_account, program_account, order_stops, insufficient_native
     """
 
     def must_sign(self, books: Books, operation: tx.Pay) -> Iterator[bytes]:
@@ -52,6 +76,7 @@ class PayRule:
             raise Refused(Reason.SAME_ACCOUNT)
         require_account(books, target)
         require_no_program(books, target)  # It has no way to spend native money.
+        _require_unfrozen(books, place, source)
         free, there = require_native(books, source, amount), books.native(target)
         require_room(there, amount)
         books.put_native(source, free - amount)
@@ -63,10 +88,11 @@ class StakeRule:
 
     who may     the owner of the native money
     signed by   account
-    needs       an engine that uses stakes; an unused identifier; enough native money
+    needs       an engine that uses stakes; an unused identifier; enough native money; from rules version 5 on, no
+                freeze of all the account's assets
     changes     the amount moves from the account into a new stake, dated at this height; the key's total stake
                 increases
-    refuses     wrong_engine, zero_amount, stake_exists, insufficient_native
+    refuses     wrong_engine, zero_amount, stake_exists, order_stops, insufficient_native
     """
 
     def must_sign(self, books: Books, operation: tx.Stake) -> Iterator[bytes]:
@@ -79,6 +105,7 @@ class StakeRule:
         require_amount(amount)
         if books.stake(operation.id) is not None:
             raise Refused(Reason.STAKE_EXISTS)
+        _require_unfrozen(books, place, account)
         free = require_native(books, account, amount)
         behind = books.staked(key)
         require_room(behind.amount, amount)
