@@ -104,6 +104,7 @@ _RANGES: Final[Mapping[str, tuple[int, int]]] = MappingProxyType(
         "retention_days": (0, MAX_RETENTION_DAYS),
         "duplicate_window_days": (0, MAX_RETENTION_DAYS),
         "voted_powers": (0, 1),
+        "accredited_issuers": (0, 1),
         "program_gas": (0, _LARGEST),
     }
 )

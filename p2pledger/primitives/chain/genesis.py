@@ -25,12 +25,13 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import field, fields, replace
 from functools import cached_property
+from itertools import accumulate
 from types import MappingProxyType
 from typing import Final
 
 from p2pledger.primitives.chain.activation import FIRST_RULES, RULES_VERSIONS
 from p2pledger.primitives.chain.blocks import Block, Header, genesis_block
-from p2pledger.primitives.chain.parameters import OPTIONAL_NAMES, Parameters
+from p2pledger.primitives.chain.parameters import OPTIONAL_GROUPS, Parameters
 from p2pledger.primitives.chain.restarts import MAX_RESTARTS, Restart
 from p2pledger.primitives.chain.validators import Validator, Validators
 from p2pledger.primitives.chain.versions import Gate
@@ -147,10 +148,13 @@ class Genesis:
             why = f"this program knows {', '.join(map(str, RULES_VERSIONS))}"
             hint = "Install a newer version"
             raise BadConfiguration(f"the genesis begins with rules version {self.rules}", why=why, hint=hint)
-        if self.parameters.retention_days and not Gate.RETENTION.applies(self.rules):
-            raise BadConfiguration(f"retention_days needs rules version {Gate.RETENTION.since}, not {self.rules}")
-        if self.parameters.voted_powers and not Gate.VOTED_POWERS.applies(self.rules):
-            raise BadConfiguration(f"voted_powers needs rules version {Gate.VOTED_POWERS.since}, not {self.rules}")
+        for name, gate in (
+            ("retention_days", Gate.RETENTION),
+            ("voted_powers", Gate.VOTED_POWERS),
+            ("accredited_issuers", Gate.ACCREDITED_ISSUERS),
+        ):
+            if getattr(self.parameters, name) and not gate.applies(self.rules):
+                raise BadConfiguration(f"{name} needs rules version {gate.since}, not {self.rules}")
         _ = self.validator_set
         most = _MAX_NAME_BYTES if Gate.LONG_GENESIS_NAMES.applies(self.rules) else _MAX_FIRST_NAME_BYTES
         texts = [(member.name, most) for member in self.members]
@@ -312,7 +316,7 @@ class Genesis:
         )
         time_ms = entry.integer("time_ms")
         numbers = entry.array("parameters", most=len(fields(Parameters)))
-        if len(fields(Parameters)) - len(numbers) not in (0, 1, len(OPTIONAL_NAMES)):
+        if len(fields(Parameters)) - len(numbers) not in (0, *accumulate(map(len, reversed(OPTIONAL_GROUPS)))):
             raise BadConfiguration(f"the genesis has {len(numbers)} parameters instead of {len(fields(Parameters))}")
         validators = []
         for row in entry.array("validators", most=1_024):

@@ -20,7 +20,7 @@ __all__ = ["BATCH_OVERHEAD_BYTES", "MAY_BE_ZERO", "MOST_BLOCK_BATCHES", "Paramet
 BATCH_OVERHEAD_BYTES: Final = 160
 """What a signed batch holds at most beside its transactions."""
 OF_RETENTION: Final = ("retention_days", "duplicate_window_days")
-OPTIONAL_GROUPS: Final = (OF_RETENTION, ("voted_powers",))
+OPTIONAL_GROUPS: Final = (OF_RETENTION, ("voted_powers",), ("accredited_issuers",))
 """The last parameters. A genesis omits trailing groups of zeros, so that earlier networks keep their identifiers."""
 OPTIONAL_NAMES: Final = tuple(name for group in OPTIONAL_GROUPS for name in group)
 MAX_RETENTION_DAYS: Final = 3_660
@@ -65,6 +65,7 @@ _BOUNDS: Final = (
     ("retention_days", MAX_RETENTION_DAYS, "0 keeps finished records for ever"),
     ("duplicate_window_days", MAX_RETENTION_DAYS, "every identifier in the window takes memory"),
     ("voted_powers", 1, "1 is on, and 0 is off"),
+    ("accredited_issuers", 1, "1 is on, and 0 is off"),
 )
 """(parameter, the most that it may be, why)."""
 
@@ -139,6 +140,8 @@ class Parameters:
     """Calendar days for which the identifier of a retired record is refused; 0 = 30."""
     voted_powers: Annotated[int, since(5)] = 0
     """1 = only a vote grants an office, and time locks also bind node keys and decrees. Founding files set 1."""
+    accredited_issuers: Annotated[int, since(5)] = 0
+    """1 = a security is issued only once it is described, and so only by an accredited issuer."""
 
     def check(self) -> None:
         """Raise BadConfiguration if the limits are inconsistent."""

@@ -100,6 +100,7 @@ class Gate(Enum):
     HASH_LOCKS_KEEP_DEADLINE = 5, "No order extends a hash lock, and a claim in time is paid once its units may move."
     RIGHTS_END_AT_MATURITY = 5, "An exercise or call after a contract's maturity date is refused."
     FROZEN_MONEY_CANNOT_STAKE = 5, "Under pos and dpos, a freeze of everything stops new stakes and native payments."
+    ACCREDITED_ISSUERS = 5, "Under `accredited_issuers`, a security without a description cannot be issued."
 
     def __init__(self, since: int, description: str) -> None:
         self.since = since

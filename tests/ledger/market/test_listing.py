@@ -19,7 +19,9 @@ from p2pledger.ledger.market.conditions.lookalikes import Lookalike, NameKind
 from p2pledger.ledger.market.conditions.venues import Venue, is_on, require_on, venues_of
 from p2pledger.ledger.rule import Refused
 from p2pledger.ledger.tables import AssetFlag
+from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.transactions import Define, Issue, Lock, Redeem, Release, Transfer
+from p2pledger.primitives.errors import BadConfiguration
 from p2pledger.primitives.market.instruments import (
     Accredit,
     Describe,
@@ -29,9 +31,9 @@ from p2pledger.primitives.market.instruments import (
     SetVenue,
 )
 from p2pledger.primitives.market.lookalikes import skeleton_key
-from p2pledger.primitives.names import AssetKind, asset_id
+from p2pledger.primitives.names import AssetKind, asset_id, asset_text
 from p2pledger.primitives.reasons import Reason
-from tests.ledger.market.market_world import BOND, BOND_ACROSS, SHARE, World, account, founded
+from tests.ledger.market.market_world import BOND, BOND_ACROSS, CASH, SHARE, World, account, founded, genesis
 
 CSDC, CCDC, OPERATOR, REGULATOR, ISSUER, ALICE, BOB, SSE = (
     account(name) for name in ("csdc", "ccdc", "operator", "regulator", "issuer", "alice", "bob", "sse")
@@ -294,3 +296,29 @@ def test_each_refusal_of_set_venue(world: World) -> None:
     world.refuse("not_permitted", SetVenue(SSE, BOND, SSE, True), "sse", rule=REGISTERS_ONLY)
     world.refuse("unknown_party", SetVenue(CSDC, BOND, bytes(31) + b"x", True), "csdc")
     world.refuse("bad_party", SetVenue(CSDC, BOND, ALICE, True), "csdc", rule="role venue")
+
+
+# Accredited issuers only
+
+
+def test_a_network_of_accredited_issuers_issues_no_security_that_is_only_defined(world: World) -> None:
+    issue = Issue(BOND, ALICE, 1)
+    world.do(issue, "issuer")
+    world.set_parameters(accredited_issuers=1)
+    world.do(Accredit(REGULATOR, ISSUER, 0), "regulator")  # Without a description its name would go unchecked.
+    rule = f"accredited_issuers: {asset_text(BOND)} has no description"
+    assert world.judged(issue, "issuer") == ("not_accredited", 0, rule)
+    world.do([Transfer(ALICE, BOB, BOND, 1), Issue(CASH, ALICE, 1)], "alice", "icbc")
+    activated(world).do(issue, "issuer")
+    assert world.judged(Issue(SHARE, ALICE, 1), "issuer")[0] == "not_accredited"
+    world.set_parameters(accredited_issuers=0)
+    world.do(Issue(SHARE, ALICE, 1), "issuer")
+
+
+def test_accredited_issuers_needs_rules_version_5() -> None:
+    made = replace(genesis(), parameters=replace(genesis().parameters, accredited_issuers=1))
+    assert Genesis.decode(replace(made, rules=5).encode()).parameters == made.parameters
+    with pytest.raises(BadConfiguration, match="accredited_issuers needs rules version 5"):
+        replace(made, rules=4).check()
+    with pytest.raises(Refused):
+        founded(rules_version=4).set_parameters(accredited_issuers=1)

@@ -1,22 +1,25 @@
 """Instruments: an asset's reference data, status and issuer accreditation.
 
-An undescribed asset is plain: active, without a class or an issue size. A described asset is *active* only once its
-depository activates it. Its issuer must be accredited at activation and at every issue. Suspension blocks new
-transfers, locks and issues. Irrevocable instructions still settle, locked units may be released, and regulatory orders
-still apply.
+An undescribed asset is plain: active, without a class or an issue size. Under the parameter ``accredited_issuers`` a
+plain security cannot be issued. A described asset is *active* only once its depository activates it. Its issuer must be
+accredited at activation and at every issue. Suspension blocks new transfers, locks and issues. Irrevocable instructions
+still settle, locked units may be released, and regulatory orders still apply.
 
 The asset's flag INACTIVE mirrors the status, so plain transactions need no extra lookup.
 """
 
 from __future__ import annotations
 
-from typing import ClassVar, Self
+from dataclasses import fields
+from typing import ClassVar, Final, Self
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.parties import holder_of
 from p2pledger.ledger.market.holdings.movement import Cause, Movement
 from p2pledger.ledger.rule import BlockContext, Refused, require_asset
-from p2pledger.ledger.tables import Asset, AssetFlag, Flow, Table, TableRow
+from p2pledger.ledger.tables import Asset, AssetFlag, Flow, ParameterRow, Table, TableRow, parameter_key
+from p2pledger.primitives.chain.parameters import Parameters
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.instruments import InstrumentStatus, Nature
@@ -37,6 +40,8 @@ __all__ = [
     "judge",
     "outstanding",
 ]
+
+_ACCREDITED_ISSUERS: Final = parameter_key(1 + [item.name for item in fields(Parameters)].index("accredited_issuers"))
 
 
 @dataclass(frozen=True, slots=True)
@@ -143,10 +148,15 @@ class InstrumentGuard:
         pass
 
 
+def _needs_description(books: Books, place: BlockContext) -> bool:
+    row = books.row(ParameterRow, _ACCREDITED_ISSUERS) if place.has(Gate.ACCREDITED_ISSUERS) else None
+    return row is not None and bool(row.value)
+
+
 class IssueGuard:
     """Lets only an accredited issuer issue a described instrument, up to its issue size across all registers.
 
-    asks        when units are issued
+    asks        when units are issued; under accredited_issuers, a security must be described
     refuses     not_accredited, above_issue_size
     """
 
@@ -154,9 +164,12 @@ class IssueGuard:
         if movement.cause is not Cause.CREATION:
             return
         instrument = books.row(InstrumentRow, movement.asset)
-        if instrument is None:
-            return
         row = require_asset(books, movement.asset)
+        if instrument is None:
+            if row.kind is AssetKind.SECURITY and _needs_description(books, place):
+                rule = f"accredited_issuers: {asset_text(movement.asset)} has no description"
+                raise Refused(Reason.NOT_ACCREDITED, rule=rule)
+            return
         if not is_accredited(books, place, holder_of(books, row.issuer)):
             raise Refused(Reason.NOT_ACCREDITED, rule=f"accreditation for {asset_text(movement.asset)}")
         if instrument.issue_size and outstanding(books, movement.asset) + movement.amount > instrument.issue_size:

@@ -4,6 +4,7 @@ from dataclasses import replace
 
 from p2pledger.ledger.market.conditions.membership import is_expelled
 from p2pledger.ledger.market.features.governance.rows import operator_at
+from p2pledger.ledger.parameters_in_force import settings
 from p2pledger.ledger.tables import Register
 from p2pledger.primitives.chain.transactions import Lock, Transfer
 from p2pledger.primitives.market import changes as to
@@ -29,6 +30,9 @@ def draw_governance(room, kind):
     if kind in (PortAccount, PortHolding):
         return _porting(room, kind)
     change = to.SetParameter("due_per_block", room.pick((0, 30, 40, 50)))
+    is_on = settings(room.books).get("accredited_issuers", 0)
+    if room.stage.rules_version >= 5 and (is_on or change.value == 40):
+        change = to.SetParameter("accredited_issuers", 1 - is_on)
     if kind is Decree:
         if operator_at(room.books, room.now_ms) is None and not room.one_in(4):
             return carried(room, to.DesignateOperator(OPERATOR, (to.Question.PARAMETERS,), room.now_ms + 60 * DAY_MS))

@@ -6,9 +6,13 @@ from collections import Counter
 from collections.abc import Iterator
 
 from p2pledger.ledger.books import Books
+from p2pledger.ledger.market.conditions.instruments import InstrumentRow
 from p2pledger.ledger.market.conditions.orders import OrderRow
+from p2pledger.ledger.market.holdings.movement import Cause
+from p2pledger.ledger.parameters_in_force import settings
 from p2pledger.primitives.chain.transactions import Pay, Stake
 from p2pledger.primitives.market.orders import Power
+from p2pledger.primitives.names import AssetKind
 from tests.ledger.market.walk.books.records import Block
 
 
@@ -28,3 +32,14 @@ def _freezes(books: Books, account: bytes, time_ms: int) -> set[bytes]:
         if row.power is Power.FREEZE and not row.asset and not row.consumes and row.stands_at(time_ms)
         if any(subject == account for subject, _ in row.over)
     }
+
+
+def undescribed_issues(block: Block, counts: Counter[str]) -> Iterator[str]:
+    states = block.before, block.after
+    if not all(settings(books).get("accredited_issuers") for books in states):
+        return
+    counts["blocks under accredited_issuers"] += 1
+    for each in block.movements:
+        if each.cause is Cause.CREATION and each.operation and block.after.asset(each.asset).kind is AssetKind.SECURITY:
+            if block.after.row(InstrumentRow, each.asset) is None:
+                yield f"a security without a description was issued: {each}"

@@ -32,7 +32,7 @@ from p2pledger.ledger.tables import AssetFlag
 from p2pledger.ledger.transition import Outcome
 from p2pledger.primitives.market.repos import CloseOutRepos
 from p2pledger.primitives.schema.forms import Operation
-from tests.ledger.market.walk.books.admissions import frozen_stakes
+from tests.ledger.market.walk.books.admissions import frozen_stakes, undescribed_issues
 from tests.ledger.market.walk.books.ballots import Ballots
 from tests.ledger.market.walk.books.board import Board
 from tests.ledger.market.walk.books.cap_table import CapTables
@@ -198,6 +198,7 @@ class Auditor:
         self._findings += self._rscoin.block(block)
         self._findings += self._restrictions.block(block)
         self._findings += self._stops.block(block)
+        self._findings += undescribed_issues(block, self.counts)
         if place.spec.engine in ("pos", "dpos"):
             self._findings += frozen_stakes(block, self.counts)
         found, self._findings = self._findings, []
