@@ -96,6 +96,13 @@ class Facts:
         assert isinstance(response, kind), "a view has one type of response"
         return response
 
+    def pages(self, kind: type[_T], name: str, start: Value = b"") -> list[_T]:
+        """Return all pages of a view whose only argument is its cursor."""
+        pages: list[Any] = [self.view(kind, name, start)]
+        while pages[-1].next:
+            pages.append(self.view(kind, name, pages[-1].next))
+        return pages
+
     def section(self, name: str) -> dict[str, dict[str, Any]]:
         return self.rules.get(name, {})
 
@@ -142,10 +149,7 @@ class Facts:
 
     @cached_property
     def proposals(self) -> tuple[ProposalLine, ...]:
-        pages = [self.view(Proposals, "proposals", 0)]
-        while pages[-1].next:
-            pages.append(self.view(Proposals, "proposals", pages[-1].next))
-        return tuple(line for page in pages for line in page.lines)
+        return tuple(line for page in self.pages(Proposals, "proposals", 0) for line in page.lines)
 
     # Evidence
 

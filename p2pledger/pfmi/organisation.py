@@ -142,9 +142,7 @@ def custody(facts: Facts) -> Iterator[Statement]:
         "Holdings are book entries under their accounts' keys. A transaction signed with stolen keys is final.",
         facts.cite_rule("transfer"),
     )
-    pages = [facts.view(Pools, "pools", b"")]
-    while pages[-1].next:
-        pages.append(facts.view(Pools, "pools", pages[-1].next))
+    pages = facts.pages(Pools, "pools")
     if pools := [line for page in pages for line in page.pools if line.status != "closed"]:
         assets = listed(asset_text(line.asset) for line in pools)
         value = listed(f"{asset_text(line.asset)} {line.status}" for line in pools)
@@ -178,9 +176,7 @@ def operational_risk(facts: Facts) -> Iterator[Statement]:
         yield risk("This engine has no procedure to restart the network after the permanent loss of a quorum.", engine)
     if facts.section("next_validators"):
         yield fact("A change of validators is scheduled.", facts.cite_section("next_validators"))
-    pages = [facts.view(EvidenceList, "evidence", b"")]
-    while pages[-1].next:
-        pages.append(facts.view(EvidenceList, "evidence", pages[-1].next))
+    pages = facts.pages(EvidenceList, "evidence")
     if reported := [line for page in pages for line in page.lines]:
         names = listed(dict.fromkeys(line.name or f"key {line.key.hex()[:16]}" for line in reported))
         yield risk(
