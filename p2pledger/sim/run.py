@@ -50,7 +50,7 @@ __all__ = ["Outcome", "Run", "run_scenario", "run_seed"]
 
 _SLICE_US: Final = 100_000
 _GRACE_S: Final = 30
-_GRACE_AFTER_VILLAINS_S: Final = 1_800
+_GRACE_AFTER_ATTACK_S: Final = 1_800
 _MOST_EVENTS: Final = 400_000
 _TABLES: Final = max(Table) + 1
 _ALL_ROWS: Final = 1_000_000
@@ -109,16 +109,16 @@ class Run:
         self.genesis = self.market.genesis
         self._chance = stream(seed, "run")
         self.world = World(seed, self.genesis, self._weather(), build=self._build, trace=Trace(transcript))
-        self._villains = dict(scenario.villains)
+        self._behaviours = dict(scenario.villains)
         places = [(name, name) for name in self.market.node_names]
-        places += [(twin_of(name), name) for name in self.market.node_names if self._villains.get(name) == TWINS]
+        places += [(twin_of(name), name) for name in self.market.node_names if self._behaviours.get(name) == TWINS]
         for index, (name, owner) in enumerate(places):
             self.world.add_machine(
                 Machine(
                     self.world,
                     name,
                     self.market.node_keys[owner],
-                    is_honest=owner not in self._villains,
+                    is_honest=owner not in self._behaviours,
                     skew_ms=scenario.skew_ms[index % len(scenario.skew_ms)],
                     drift_ppm=scenario.drift_ppm[index % len(scenario.drift_ppm)] if scenario.drift_ppm else 0,
                     sends_early=scenario.sends_early,
@@ -135,7 +135,7 @@ class Run:
         gone = {name for fault in scenario.faults if fault.kind == "leave" for name in fault.places}
         self.honest = [machine for machine in self.machines if machine.is_honest and machine.name not in gone]
         """Those who are honest and still there at the end."""
-        self.evidence.has_villains = bool(self._villains)
+        self.evidence.has_villains = bool(self._behaviours)
         self.evidence.honest = {item.keypair.public_key: item.name for item in self.machines if item.is_honest}
         self.clients: list[Client] = []
         for index in range(scenario.clients):
@@ -193,12 +193,12 @@ class Run:
             inline_us=INLINE_US if self.scenario.turn_us else 0,
             routing=ROUTINGS[self.scenario.routing_of(name)],
         )
-        kind = self._villains.get(name)
+        kind = self._behaviours.get(name)
         if kind is None:
             return peer
-        villain = disguise(kind, peer, self.genesis, keypair, stream(self.scenario.seed, "villain", name))
-        self.villains[name] = villain
-        return villain
+        disguised = disguise(kind, peer, self.genesis, keypair, stream(self.scenario.seed, "villain", name))
+        self.villains[name] = disguised
+        return disguised
 
     # Orders
 
@@ -376,7 +376,7 @@ class Run:
     def _watch_idleness(self) -> None:
         world, evidence = self.world, self.world.evidence
         # For a while all nodes keep asking for data that a Byzantine node has announced and withheld.
-        grace_s = _GRACE_AFTER_VILLAINS_S if self._villains else _GRACE_S
+        grace_s = _GRACE_AFTER_ATTACK_S if self._behaviours else _GRACE_S
         self._advance_to(world.now_us + grace_s * 1_000_000)
         frames, timers = world.frames, world.timers
         evidence.idle_s = self.scenario.idle_s

@@ -178,11 +178,11 @@ class Scenario:
         chance = stream(seed, "scenario") if engine == "simplex" else stream(seed, "scenario", engine)
         assumption = ASSUMPTIONS[engine]
         planted = PLANTS[plant] if plant else None
-        needs_villain = beyond or (planted is not None and planted.villain)
+        needs_byzantine = beyond or (planted is not None and planted.villain)
         duration_us = seconds * 1_000_000
-        validators = 4 if needs_villain else chance.choice(_SIZES)
+        validators = 4 if needs_byzantine else chance.choice(_SIZES)
         names = [f"node-{index}" for index in range(validators)]
-        villains, spare = _villains(names, assumption, planted, chance, beyond=beyond)
+        byzantine, spare = _byzantine_nodes(names, assumption, planted, chance, beyond=beyond)
         latency_us = chance.choice(_LATENCIES_US if assumption.delay is None else _LATENCIES_US[:4])
         heavy = assumption.delay is None
         scenario = cls(
@@ -193,7 +193,7 @@ class Scenario:
             jitter_us=chance.choice((0, latency_us // 4, latency_us)),
             skew_ms=tuple(_skew(assumption, chance) for _ in names),
             sync_us=chance.choice((300, 800, 800, 4_000, 20_000)),
-            villains=villains,
+            villains=byzantine,
             faults=(),
             orders=(4 if engine != "simplex" else seconds) * chance.choice((2, 4, 8)),
             clients=2 if beyond or planted is not None else 1 + chance.randrange(3),
@@ -258,7 +258,7 @@ def _skew(assumption: Assumption, chance: random.Random) -> int:
     return chance.choice([skew_ms for skew_ms in _SKEWS_MS if widest_ms is None or skew_ms < widest_ms])
 
 
-def _villains(
+def _byzantine_nodes(
     names: list[str], assumption: Assumption, plant: Plant | None, chance: random.Random, *, beyond: bool
 ) -> tuple[tuple[tuple[str, str], ...], int]:
     """Who is one, and of which kind; and how many validators more could be faulty."""

@@ -221,7 +221,7 @@ class World(Schedule):
             if isinstance(place, Machine):
                 refusal = place.refusal_of(stranger)
                 if refusal is not None:
-                    if place.is_honest and not self._is_villain(stranger):
+                    if place.is_honest and not self._is_byzantine(stranger):
                         self.evidence.breaches.append(
                             ("admission", place.name, f"refused {stranger.name}: {refusal[0]}, {refusal[1]}")
                         )
@@ -248,10 +248,10 @@ class World(Schedule):
         self.attach(one, connection)
         return connection
 
-    def _is_villain(self, identity: Identity) -> bool:
+    def _is_byzantine(self, identity: Identity) -> bool:
         """Byzantine nodes may be shut out: equivocators lose their seats, and public networks ban repeat offenders."""
-        villains = (machine for machine in self.machines.values() if not machine.is_honest)
-        return any(machine.keypair.public_key == identity.node_key for machine in villains)
+        byzantine = (machine for machine in self.machines.values() if not machine.is_honest)
+        return any(machine.keypair.public_key == identity.node_key for machine in byzantine)
 
     def attach(self, client: Place, connection: Connection) -> None:
         """Remember the session of a client."""

@@ -77,10 +77,10 @@ def disguise(kind: str, inner: PeerLike, genesis: Genesis, keypair: Keypair, cha
     """Wrap an honest peer in the named Byzantine behaviour. Twins and a private chain need no wrapper."""
     if kind in (TWINS, PRIVATE_CHAIN):
         return inner
-    villain = Forger if kind == FORGER else VILLAINS[genesis.engine].get(kind)
-    if villain is None:
+    behaviour = Forger if kind == FORGER else VILLAINS[genesis.engine].get(kind)
+    if behaviour is None:
         raise ValueError(f"there is no Byzantine node of kind {kind!r}")
-    return villain(inner, genesis, keypair, chance)
+    return behaviour(inner, genesis, keypair, chance)
 
 
 if not TYPE_CHECKING:
