@@ -789,7 +789,7 @@ class ChainEngine(Engine):
             if note is None:
                 continue
             for base in self._orphans.children(parent):
-                branch = self._longest(base)
+                branch = self._best_branch(base, note)
                 if self._weighed.get(base.block.id) == branch[-1].id:
                     lighter[base.block.id] = branch[-1].id
                 else:
@@ -807,21 +807,27 @@ class ChainEngine(Engine):
         self._weighed = lighter
         self._look_for_rivals = len(rivals) > _WEIGHED_AT_ONCE
 
-    def _longest(self, base: Orphan) -> list[Block]:
-        """The path upwards among the orphans that gets highest, with form that fits all the way."""
-        best: list[Block] = []
-        waiting = [(base.block, 1)]
-        path: list[Block] = []
+    def _best_branch(self, base: Orphan, note: object) -> list[Block]:
+        """Return the well-formed path upwards among the orphans that has most credible blocks, and then most blocks.
+
+        ``note`` is that of the fork. Length alone costs nothing, so it could hide a real chain on the same base.
+        """
+        best, best_rank = base.block, (0, 1)
+        waiting = [(best, best_rank)]
         while waiting:
-            block, length = waiting.pop()
-            del path[length - 1 :]
-            if path and self._follow_fault(block.header, BlockRef.of(path[-1].header)) is not None:
-                continue
-            path.append(block)
-            if len(path) > len(best):
-                best = list(path)
-            waiting.extend((child.block, length + 1) for child in self._orphans.children(block.id))
-        return best
+            block, (credible, length) = waiting.pop()
+            if (credible, length) > best_rank:
+                best, best_rank = block, (credible, length)
+            ref = BlockRef.of(block.header)
+            waiting += [
+                (child.block, (credible + self._rule.is_credible(child.block.header, note), length + 1))
+                for child in self._orphans.children(block.id)
+                if self._follow_fault(child.block.header, ref) is None
+            ]
+        path = [best]
+        while path[-1] is not base.block and (parent := self._orphans.get(path[-1].header.parent)):
+            path.append(parent.block)
+        return path[::-1]
 
     def _should_have_won(self, branch: Sequence[Block], fork: Past) -> bool | None:
         """None where that cannot be told yet."""
@@ -839,10 +845,12 @@ class ChainEngine(Engine):
         unknown = max(0, self._start.height - fork.ref.height)
         unknown += max(0, self._root.ref.height + self._finality_depth - self._head.ref.height)
         if unknown:
-            usual_weight = self._rule.usual_weight(fork.note)
-            if usual_weight is None:
+            # The difficulty may have changed since the fork. An estimate that is too low would be a false alarm.
+            notes = (fork.note, self._root.note)
+            usual_weights = [None if note is None else self._rule.usual_weight(note) for note in notes]
+            if None in usual_weights:
                 return None
-            own_weight += unknown * usual_weight
+            own_weight += unknown * max(filter(None, usual_weights))
         own = [node for node in self._chain(self._head) if node is not self._root]
         past = [fork, *(each for each in self._past.values() if each.ref.height > fork.ref.height)]
         past += [Past(node.ref, node.note) for node in reversed(own)]

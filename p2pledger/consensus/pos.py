@@ -134,6 +134,9 @@ class PosRule:
     def usual_weight(self, note: object) -> int | None:
         return None
 
+    def is_credible(self, header: Header, note: object) -> bool:
+        return True  # A lot cannot be checked without the blocks before it.
+
     def rival_weight(self, branch: Sequence[Header], past: Sequence[Past], standing: Standing) -> int:
         """The coin-age that rows known here have consumed on the branch, each with a lot that wins.
 

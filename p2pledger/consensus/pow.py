@@ -95,6 +95,10 @@ class PowRule:
         assert isinstance(note, int)
         return weight_of_target(note)
 
+    def is_credible(self, header: Header, note: object) -> bool:
+        assert isinstance(note, int)
+        return work_hash(header) <= note
+
     def rival_weight(self, branch: Sequence[Header], past: Sequence[Past], standing: Standing) -> int:
         """Work that was certainly done: only hashes that meet the target at the fork count, each with its weight.
 

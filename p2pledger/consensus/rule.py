@@ -108,6 +108,10 @@ class Rule(Protocol):
         """What a block above the noted one weighs, if that can be told without its state."""
         ...
 
+    def is_credible(self, header: Header, note: object) -> bool:
+        """Whether a header of a rival chain may count, by the note of the fork. Most made-up headers must not."""
+        ...
+
     def rival_weight(self, branch: Sequence[Header], past: Sequence[Past], standing: Standing) -> int:
         """The weight of a chain that leaves ours above ``past[0]``, told from its headers alone.
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
-from itertools import pairwise
+from itertools import count, pairwise
 from typing import Any
 
 import pytest
@@ -39,6 +39,7 @@ from p2pledger.consensus.engine import (
 )
 from p2pledger.consensus.orphans import Orphans
 from p2pledger.consensus.poa import poa_proof
+from p2pledger.consensus.pow import work_hash
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.records import Record
 from p2pledger.primitives.keys import Keypair
@@ -555,6 +556,47 @@ def test_a_branch_that_lost_long_ago_is_no_alarm_after_a_restart_or_on_the_way_t
     catching_up.feed(*trunk[:24])
     catching_up.step(FinalReached(final))
     assert not kinds(catching_up.feed(*lost), Contradiction)
+
+
+def test_blocks_that_were_skipped_are_not_weighed_at_the_low_difficulty_of_the_fork() -> None:
+    trunk = chain_on(START, 30)
+    desk = Desk()
+    desk.toys[trunk[-1].id] = PowToy(1_000)
+    desk.step(FinalReached(BlockRef.of(trunk[-1].header)))
+    assert not kinds(desk.feed(*chain_on(START, 50, nonce=1)), Contradiction)
+
+
+def mined_on(parent: BlockRef | Block, length: int, first_nonce: int, toy: PowToy, *, wins: bool = True) -> list[Block]:
+    blocks: list[Block] = []
+    for _ in range(length):
+        tries = (block_on(parent, nonce) for nonce in count(first_nonce))
+        blocks.append(parent := next(each for each in tries if (work_hash(each.header) <= toy.target) is wins))
+    return blocks
+
+
+def test_a_longer_branch_without_work_does_not_hide_a_heavier_rival() -> None:
+    desk = Desk(toy := PowToy(2))
+    desk.feed(*mined_on(START, DEPTH + 2, 0, toy))
+    rival = mined_on(START, DEPTH + 3, 1_000, toy)
+    assert not kinds(desk.feed(rival[0], *mined_on(rival[0], 30, 0, toy, wins=False), sender=OTHER), Contradiction)
+    assert kinds(desk.feed(*rival[1:]), Contradiction)
+
+
+def test_a_longer_branch_of_a_stranger_does_not_hide_a_confirmed_rival() -> None:
+    def sealed(parent: BlockRef, slots: range, keys: Sequence[Keypair]) -> list[Block]:
+        blocks = []
+        for slot in slots:
+            proof = poa_proof(max(1, parent.height - 2))
+            blocks.append(make_block(parent, keys[slot % len(keys)], proof, slot=slot))
+            parent = BlockRef.of(blocks[-1].header)
+        return blocks
+
+    desk = Desk(PoaToy(KEYS))
+    desk.feed(*sealed(START, range(1, 10), KEYS))
+    rival = sealed(START, range(21, 33), KEYS)
+    made_up = sealed(BlockRef.of(rival[0].header), range(22, 52), [Keypair.from_seed(b"x" * 32)])
+    assert not kinds(desk.feed(rival[0], *made_up, sender=OTHER), Contradiction)
+    assert kinds(desk.feed(*rival[1:]), Contradiction)
 
 
 def test_blocks_older_than_all_that_is_remembered_are_passed_over() -> None:
