@@ -20,6 +20,7 @@ from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.responses.ballots import Ballots, HoldersVote, Votes
 from p2pledger.primitives.responses.board import Postings
 from p2pledger.primitives.responses.credit import MOST_CHECKS, ChecksAnswer, Limits
+from p2pledger.primitives.responses.escrow import HashLock
 from p2pledger.primitives.responses.evidence import EvidenceList
 from p2pledger.primitives.responses.fails import FailRules, Penalties
 from p2pledger.primitives.responses.faults import ParkedTasks
@@ -600,6 +601,11 @@ class Questions(Failover):
     async def voting_rights(self, vote: Reference, party: Account, *, after: bytes = b"") -> Viewed[Ballots]:
         """The votes that a party has as a holder, a customer or a proxy, with their ballots, in pages of about 200."""
         return await self.view(Ballots, "voting_rights", vote, party, after)
+
+    @checked
+    async def hash_lock(self, escrow: Reference) -> Viewed[HashLock]:
+        """The status of a hash-locked escrow, and its secret once that is revealed."""
+        return await self.view(HashLock, "hash_lock", escrow)
 
     @checked
     async def restrictions(self, asset: AssetName) -> Viewed[Restrictions]:

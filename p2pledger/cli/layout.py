@@ -308,6 +308,7 @@ _ACCOUNT: Final = _group(
         _send("open", "open_escrow", "Put units in escrow."),
         _send("fulfil", "fulfil_escrow", "Meet the conditions, and pay the beneficiary."),
         _send("return", "return_escrow", "As the beneficiary, return the units."),
+        Entry("secret", "Show a hash lock's status and revealed secret.", "holdings.escrow:secret"),
     ),
     _group(
         "orders",

@@ -85,13 +85,13 @@ def transactions_told(query: Query, node: Node, reader: Reader) -> tuple[Callabl
 
 
 def concerns(reader: Reader, data: bytes) -> bool:
-    """Whether one has signed a transaction, needs its secret, or may read some operation of it and all its fees."""
+    """Whether one has signed a transaction, owns all that it fulfils, or may read an operation and all its fees."""
     if reader.reads_all:
         return True
     signed = SignedTransaction.decode(data, limit_bytes=len(data))
     if reader.key in signed.signers or reader.may_read(signed.transaction.fee_payer):
         return True
-    if any(_opens_hash_lock(reader, operation) for operation in signed.transaction.operations):
+    if all(_opens_hash_lock(reader, operation) for operation in signed.transaction.operations):
         return True
     if any(reveals_fees(reader, operation) for operation in signed.transaction.operations):
         return False
@@ -104,7 +104,7 @@ def concerns(reader: Reader, data: bytes) -> bool:
 
 
 def _opens_hash_lock(reader: Reader, operation: Operation) -> bool:
-    """Return whether an operation fulfils the reader's hash lock. Its owner needs the secret on the other ledger."""
+    """Return whether an operation fulfils the reader's hash lock. Before rules version 5 no row has the secret."""
     row = reader.books.row(EscrowRow, operation.escrow) if isinstance(operation, FulfilEscrow) else None
     return row is not None and bool(row.preimage_hash) and bool(reader.may_read(row.account))
 

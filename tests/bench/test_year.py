@@ -77,7 +77,7 @@ def test_after_the_duplicate_window_only_prices_coupons_and_programs_grow(tmp_pa
     assert set(after["views"]) == set(VIEWS)
     unplayed = {"identifiers", "proposal", "posted_draft", "contract", "contract_with_progress", "draw"}
     refused = {name for name, view in after["views"].items() if view["refusal"]}
-    assert refused == {*unplayed, "reorganisation"}  # The split of day 10 has retired.
+    assert refused == {*unplayed, "hash_lock", "reorganisation"}  # The split of day 10 has retired.
     read = {name: view["rows"] - before["views"][name]["rows"] for name, view in after["views"].items()}
     assert read["netting"] == 0
     assert max(read.values()) < 10, read

@@ -85,6 +85,7 @@ ASKED = {
     "company ballot ballots": (_VOTE,),
     "company restrictions show": (_PRIVATE,),
     "company sale list": ("broker-1",),
+    "account escrow secret": (),  # with the identifier of the one that is made
     "company sale show": (),  # with the identifier of the one that is made
     "captable show": ("broker-7",),
     "captable chain": ("broker-7", "CS-1"),
@@ -184,8 +185,11 @@ def test_every_command_says_at_a_height_what_it_said_then(p2pledger: Command, cl
     tender = ledger.market.announce_reorganisation(
         by="broker-2", kind="tender", asset=BOND, record_day=str(day), outturns=f"{CASH},101,1", units=5
     )
+    lock = {"preimage_hash": bytes(32), "expires_ms": "1d"}
+    escrow = ledger.market.open_escrow(account="broker-1", beneficiary="broker-2", asset=CASH, amount=1, **lock)
     asked = {
         **ASKED,
+        "account escrow secret": (escrow.check().made,),
         "asset action show": (tender.check().made,),
         "company sale show": (sale.check().made,),
         "contract status": (deal(ledger),),
@@ -211,6 +215,7 @@ def test_every_command_says_at_a_height_what_it_said_then(p2pledger: Command, cl
 
     height = cluster.portal.call(wait_at_rest, cluster.inner)
     then = {name: ask(name).values for name in asked}
+    assert "none is recorded" in p2pledger("account", "escrow", "secret", escrow.made[:12], *place).data
     for name in asked:
         if "--csv" in p2pledger(*name.split(), "--help").data:
             rows_of(p2pledger, *name.split(), *asked[name], *place)

@@ -87,7 +87,7 @@ def plant(directory: Path, secrets: Secrets) -> Planted:
     }  # fmt: skip
     loan = AgreeContract(HIDDEN, partner, SALT, Terms.read(terms).encode())
     repo = OpenRepo(HIDDEN, partner, SALT, RepoKind.TITLE_TRANSFER, BOND, units, CASH, end_day=TODAY + 3)
-    escrow = OpenEscrow(HIDDEN, SALT, BOND, units, partner, after_height=10**6, expires_ms=at(TODAY + 5, 9))
+    escrow = OpenEscrow(HIDDEN, SALT, BOND, units, partner, preimage_hash=bytes(32), expires_ms=at(TODAY + 5, 9))
     draft = PostDraft(HIDDEN, SALT, (encode(Transfer(partner, HIDDEN, BOND, units).values()),), at(TODAY + 5, 9))
     order = Order(account("regulator"), account("court"), SALT, Power.FREEZE, b"", HIDDEN, SHARE, catches_later=True)
     limit = SetLimit(account("icbc"), partner, LimitKind.CREDIT, CASH, 10**9 + units)
@@ -138,8 +138,8 @@ def plant(directory: Path, secrets: Secrets) -> Planted:
         plant_notes(days, HIDDEN, secrets.owner)
         days.index()
         heights = range(first, days.world.height + 1)
-    records = {"instruction": trades, "contract": [loan], "repo": [repo], "draft": [draft], "other": [escrow, order]}
-    records |= {"book": [book], "order": [ask], "trade": [across], **of_company, **of_program}
+    records = {"instruction": trades, "contract": [loan], "repo": [repo], "draft": [draft], "other": [order]}
+    records |= {"book": [book], "order": [ask], "escrow": [escrow], "trade": [across], **of_company, **of_program}
     probes = [
         EndContract(loan.id),
         NovateRepo(repo.id, CAROL),

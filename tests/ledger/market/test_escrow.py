@@ -13,7 +13,6 @@ from p2pledger.ledger.market.holdings.buckets import Bucket, Spot, amount_in
 from p2pledger.ledger.market.holdings.due import next_due_ms
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.market.escrow import FulfilEscrow, OpenEscrow, ReturnEscrow
-from p2pledger.primitives.market.instruments import SetHolderRules
 from p2pledger.primitives.market.orders import Order, Power
 from tests.ledger.market.authority import by_authority, release
 from tests.ledger.market.market_world import BOND, DAY_MS, START_MS, World, account, founded
@@ -216,7 +215,7 @@ def test_a_hash_lock_claimed_under_an_order_is_paid_after_it(world: World, scope
     world.refuse("order_stops", claim, "bob")
     assert (row_of(world, opened).is_claimed, world.free("bob", BOND)) == (True, 1_000)
     world.do(release(order), "regulator", "court")
-    world.pass_days(1 / 24)
+    world.pass_days(2 / 4)
     assert (world.free("bob", BOND), next_due_ms(world.version)) == (1_300, None)
 
 
@@ -227,19 +226,6 @@ def test_rules_version_4_refuses_the_claim_and_extends_the_hash_lock() -> None:
     world.refuse("order_stops", FulfilEscrow(opened.id, (), SECRET), "bob")
     world.pass_days(1.5)
     assert (row_of(world, opened).status, row_of(world, opened).is_claimed) == (EscrowStatus.OPEN, False)
-
-
-def test_a_claim_of_a_beneficiary_that_may_not_hold_the_units_ends_a_day_after_the_order(world: World) -> None:
-    world.do(opened := hashed(), "alice")
-    order = frozen(world)
-    world.do(FulfilEscrow(opened.id, (), SECRET), "bob")
-    world.do(SetHolderRules(account("csdc"), BOND, required=("kyc",)), "csdc")
-    world.pass_days(1.5)
-    world.do(release(order), "regulator", "court")
-    world.pass_days(0.9)
-    world.refuse("ineligible", FulfilEscrow(opened.id, (), SECRET), "bob")
-    world.pass_days(0.1)
-    assert (row_of(world, opened).status, world.free("alice", BOND)) == (EscrowStatus.EXPIRED, 1_000)
 
 
 def test_the_parts_of_an_escrow_go_back_to_whose_they_are(world: World) -> None:

@@ -1,4 +1,4 @@
-"""A hash lock that is claimed while its units are suspended goes to its beneficiary, whatever happens meanwhile."""
+"""A hash lock that is claimed while its units cannot move goes to its beneficiary, whatever happens meanwhile."""
 
 from dataclasses import replace
 from types import SimpleNamespace
@@ -9,8 +9,10 @@ from p2pledger.ledger.history import history_of
 from p2pledger.ledger.market.catalogue import check_invariants
 from p2pledger.ledger.market.features.escrow.rules import EscrowStatus
 from p2pledger.ledger.market.holdings.due import next_due_ms
+from p2pledger.ledger.market.overview.views import NoView
 from p2pledger.ledger.market.reading.readers import Reader
 from p2pledger.network.contents import concerns
+from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.market.actions import ActionKind
 from p2pledger.primitives.market.escrow import FulfilEscrow, ReturnEscrow
 from p2pledger.primitives.market.instruments import (
@@ -23,14 +25,17 @@ from p2pledger.primitives.market.instruments import (
 )
 from p2pledger.primitives.market.money import AuthoriseMoney, MoneyKind, Quarantine, SetPaymentPolicy
 from p2pledger.primitives.market.orders import Power
+from p2pledger.primitives.market.parties import Effect, RoleNumber, SetPermission
 from p2pledger.primitives.market.reorganisations import ReorganisationKind
+from p2pledger.primitives.responses.escrow import HashLock
 from tests.ledger.market import reorganising
 from tests.ledger.market import test_servicing as servicing
 from tests.ledger.market.authority import by_authority, release
 from tests.ledger.market.closing import close
 from tests.ledger.market.market_world import BASE_CASH, BOND, CASH, DAY_MS, SHARE, account, founded, with_money
 from tests.ledger.market.test_escrow import ALICE, BOB, CAROL, SECRET, frozen, hashed, row_of
-from tests.ledger.market.trading import TODAY
+from tests.ledger.market.test_fees import asked
+from tests.ledger.market.trading import TODAY, instruct, leg
 from tests.ledger.small_market import header, key
 
 REGULATORS = "regulator", "court"
@@ -74,7 +79,7 @@ def test_a_claim_outlasts_a_suspension_and_its_deadline(suspension):
     world.pass_days(2.5)
     assert world.free("bob", asset) == before
     suspend(False)
-    world.pass_days(1 / 24)
+    world.pass_days(2.5 / 4)
     assert (world.free("bob", asset), check_invariants(world.version)) == (before + 300, [])
 
 
@@ -103,7 +108,7 @@ def test_a_claim_has_priority_over_a_seizure(power):
     world.do(by_authority(power=power, account=ALICE, asset=BOND, target=CAROL), *REGULATORS)
     world.pass_days(1.5)
     world.do(release(order), *REGULATORS)
-    world.pass_days(1 / 24)
+    world.pass_days(1.5 / 4)
     assert [world.free(name, BOND) for name in ("alice", "bob", "carol")] == [0, 1_300, 700]
     assert check_invariants(world.version) == []
 
@@ -115,7 +120,7 @@ def test_a_claim_follows_a_split():
     reorganising.announce(world, reorganising.terms_of(ReorganisationKind.SPLIT, reorganising.outturn(SHARE, 2)))
     world.pass_days(3)
     world.do(release(order), *REGULATORS)
-    world.pass_days(1 / 24)
+    world.pass_days(3 / 4)
     assert (world.free("bob", SHARE), check_invariants(world.version)) == (600, [])
 
 
@@ -150,15 +155,59 @@ def test_the_owner_reads_the_secret_in_a_closed_network(is_frozen):
     assert (receipt.succeeded, [concerns(each, signed) for each in readers]) == (True, [True, False])
 
 
-def test_an_old_claim_is_tried_daily_and_still_leaves_a_day_to_cure():
+def test_the_beneficiary_cannot_hide_the_secret_behind_a_fee_and_the_owner_does_not_read_the_fee():
     world = founded()
-    opened, order = locked(world), frozen(world)
+    close(world)
+    opened = locked(world)
+    legs = [leg("carol", "bob", SHARE, 1), leg("bob", "carol", CASH, 9), leg("bob", "sse", CASH, 1)]
+    operations = [FulfilEscrow(opened.id, (), SECRET), instruct("bob", legs, "carol")]
+    assert asked(world, "alice", HashLock, "hash_lock", opened.id).preimage == b""
+    [receipt] = world.block(signed := world.signed(operations, "bob"))
+    assert (receipt.succeeded, concerns(Reader(world.version, key("alice").public_key), signed)) == (True, False)
+    found = asked(world, "alice", HashLock, "hash_lock", opened.id)
+    assert (found.status, found.preimage) == ("fulfilled", SECRET)
+    with pytest.raises(NoView):
+        asked(world, "carol", HashLock, "hash_lock", opened.id)
+
+
+def test_an_owner_that_fills_the_holder_limit_does_not_get_both_sides():
+    world = founded()
+    world.do(Transfer(BOB, ALICE, BOND, 1_000), "bob")
+    holders = sum(world.free(name, BOND) > 0 for name in ("issuer", "alice", "carol", "dave"))
+    world.do(SetHolderRules(CSDC, BOND, most_holders=holders + 1), "csdc")
+    opened = locked(world)
+    world.do(Transfer(ALICE, CAROL, BOND, 1), "alice")
+    world.refuse("holder_limit", Transfer(ALICE, BOB, BOND, 1), "alice")
     claim(world, opened)
+    world.pass_days(3)
+    world.refuse("holder_limit", FulfilEscrow(opened.id), "bob")
+    world.do(Transfer(CAROL, ALICE, BOND, 1), "carol")
+    world.refuse("conditions_unmet", FulfilEscrow(opened.id, (), b"guess"), "bob")
+    world.do(FulfilEscrow(opened.id), "bob")
+    assert (world.free("bob", BOND), next_due_ms(world.version), check_invariants(world.version)) == (300, None, [])
+
+
+def test_a_permission_delays_a_claim_and_is_not_bypassed():
+    world = founded()
+    opened, until_ms = locked(world), world.now_ms + 2 * DAY_MS
+    terms = {"party": BOB, "operations": (FulfilEscrow.code,), "until_ms": until_ms}
+    world.do(SetPermission(account("operator"), "no escrows", Effect.DENY, RoleNumber.ANYBODY, **terms), "operator")
+    claim(world, opened)
+    world.pass_days(1.9)
+    world.refuse("not_permitted", FulfilEscrow(opened.id, (), SECRET), "bob")
+    assert world.free("bob", BOND) == 1_000
+    world.pass_days(0.6)
+    assert world.free("bob", BOND) == 1_300
+
+
+def test_a_claim_that_stands_for_ten_years_costs_fifty_tasks():
+    world = founded()
+    opened = locked(world)
     world.do(SetHolderRules(CSDC, BOND, required=("kyc",)), "csdc")
-    world.wait_until(world.now_ms + 8 * DAY_MS)
-    assert len(world.pass_days(10.99)) == 10
-    world.do(release(order), *REGULATORS)
-    world.pass_days(0.9)
+    claim(world, opened)
+    for _ in range(50):
+        world.wait_until(next_due_ms(world.version))
+    assert world.now_ms > opened.expires_ms + 3_650 * DAY_MS
     world.do(SetHolderRules(CSDC, BOND), "csdc")
-    world.pass_days(0.2)
+    world.wait_until(next_due_ms(world.version))
     assert world.free("bob", BOND) == 1_300

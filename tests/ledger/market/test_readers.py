@@ -165,7 +165,8 @@ def test_no_view_tells_a_stranger_of_trades_orders_and_holdings(closed: World) -
     row = closed.row(InstructionRow, trade.id)
     assert row is not None
     assert row.final.height, "it has settled"
-    closed.do(OpenEscrow(ALICE, bytes(16), BOND, 7, BOB, after_height=1, expires_ms=closed.now_ms + DAY_MS), "alice")
+    held = OpenEscrow(ALICE, bytes(16), BOND, 7, BOB, preimage_hash=bytes(32), expires_ms=closed.now_ms + DAY_MS)
+    closed.do(held, "alice")
     closed.do(by_authority(power=Power.FREEZE, account=ALICE, asset=SHARE), "regulator", "court")
     closed.do([calendar("NET"), SetNetting(account("operator"), "NET", NettingMode.BOTH, money=CASH)], "operator")
     netted = instruct("alice", dvp(), "bob", calendar="NET", settle_day=closed.now_ms // DAY_MS)
@@ -200,6 +201,7 @@ def test_no_view_tells_a_stranger_of_trades_orders_and_holdings(closed: World) -
         "program_simulation": (trial, 0),
         "program_trace": (trial, 0, 0),
         "sale": (sale.id,),
+        "hash_lock": (held.id,),
         "cross_trade": (bytes(32),),  # cross_ledger/test_views.py asks as a party and as a stranger
         "cross_trades": (ALICE, b""),
         "sales": (ALICE, b""),

@@ -129,6 +129,18 @@ def test_an_action_that_is_funded_within_the_grace_period_leaves_no_task_for_its
     assert (row_of(world, action).paid, next_due_ms(world.version)) == (30_000, None)
 
 
+def test_an_unfunded_distribution_of_securities_earns_income_once_it_is_an_obligation() -> None:
+    world = market()
+    announced(world, kind=ActionKind.RIGHTS, asset=SHARE, money=BOND, per=10, amount=1)
+    for day, income in ((5, 0), (35, 100 * 15)):
+        run_to(world, at(TODAY + day))
+        fund(world, announced(world, salt=bytes([day]) * 16, record_day=TODAY + day, payment_day=TODAY + day + 1))
+        before = money_of(world)
+        for later in (1, 2, 3):
+            run_to(world, at(TODAY + day + later))
+        assert gains(world, before)["alice"] == 1_000 * 15 + income
+
+
 def test_a_wholly_unfunded_action_is_owed_in_full_also_beyond_64_bits() -> None:
     world = founded(due_per_block=1)
     action = announced(world, per=1, amount=U64_MAX)

@@ -183,6 +183,15 @@ def test_a_mintette_is_expelled_by_its_own_signatures(offence, first, second):
     world.do(period(2, mintettes=MINTETTES[1:]), "pboc")
 
 
+def test_a_later_scheme_may_name_an_expelled_key_and_the_old_evidence_expels_it_again():
+    world = with_money(founded(retention_days=1))
+    evidence = ExpelMintette(CMBC, BASE_CASH, CHEAT.public_key, vote(1, 0), vote(2, 1))
+    world.do([period(1), evidence, EndRscoin(BANK, BASE_CASH)], "pboc", "cmbc")
+    world.pass_days(4)
+    world.do([period(2), evidence], "pboc", "cmbc")
+    world.refuse("bad_period", period(3), "pboc")
+
+
 def test_an_expelled_bank_still_closes_periods_pays_its_notes_and_ends_them():
     world = with_money(council())
     world.do([period(1), IssueRscoin(ICBC, BASE_CASH, 700, OWNER)], "pboc", "icbc")

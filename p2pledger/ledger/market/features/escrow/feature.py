@@ -9,16 +9,19 @@ from p2pledger.ledger.market.feature import (
     Feature,
     NotApplicable,
     StatusEvents,
+    View,
 )
-from p2pledger.ledger.market.features.escrow import indexes, reports
+from p2pledger.ledger.market.features.escrow import indexes, reports, views
 from p2pledger.ledger.market.features.escrow.causes import CAUSES
 from p2pledger.ledger.market.features.escrow.invariants import check_escrows
 from p2pledger.ledger.market.features.escrow.reorganisation import FOLLOWERS
 from p2pledger.ledger.market.features.escrow.retention import RETENTIONS
 from p2pledger.ledger.market.features.escrow.rules import RULES, EscrowRow, expire_escrow, pass_on
 from p2pledger.ledger.market.holdings.due import DueKind
+from p2pledger.ledger.market.reading.readers import Tells
 from p2pledger.ledger.tables import Table
 from p2pledger.primitives.market.buckets import Bucket
+from p2pledger.primitives.schema.fields import Reference
 
 _CONDITIONAL: Final = NotApplicable("nothing is owed until the conditions are met, and the units are set aside")
 
@@ -27,7 +30,7 @@ ESCROW: Final = Feature(
     rows=(EscrowRow,),
     rules=RULES,
     scheduled_tasks={DueKind.ESCROW_EXPIRY: expire_escrow},
-    views=(),
+    views=(View("hash_lock", views.hash_lock, (Reference("escrow"),), Tells.OWN),),
     indexes=(indexes.OPEN_ESCROWS, indexes.FULFILLED_ESCROWS),
     invariants=(check_escrows,),
     encumbrancers=(Encumbrancer("escrow", Bucket.ESCROWED, Table.ESCROWS, pass_title=pass_on),),

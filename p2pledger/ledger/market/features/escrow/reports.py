@@ -20,7 +20,7 @@ def tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
             what = f"escrow {identifier.hex()[:8]} can be fulfilled, when its conditions are met"
             if row.is_claimed:
                 what = f"escrow {identifier.hex()[:8]} is claimed, and is delivered when its units may move"
-            yield TaskLine("fulfil_escrow", identifier, account, row.expires_ms, what)
+            yield TaskLine("fulfil_escrow", identifier, account, 0 if row.is_claimed else row.expires_ms, what)
 
 
 def status_of(row: EscrowRow) -> str:

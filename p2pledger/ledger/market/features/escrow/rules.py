@@ -16,8 +16,9 @@ stopped.
 A market-wide stop also gives an escrow another day.
 
 Neither extends a hash lock, because the holder of the secret could wait for the refund on the other ledger, and then
-take both sides. Instead, a proof before the deadline *claims* an escrow whose units are suspended: by an order, a stop,
-a quarantine, a status or a closed register. The secret is public then, so the claim stands until the units may move.
+take both sides. Instead, a proof before the deadline *claims* a hash lock whose units cannot move, for whatever reason.
+The owner then has the secret, and with it the other side. So a claim never expires: the owner could arrange an obstacle
+such as a holder limit, and take both sides.
 
 After a reorganisation an escrow may hold several assets (``reorganisation.py``). They all move together.
 """
@@ -57,12 +58,8 @@ from p2pledger.primitives.schema.forms import Formed, Operation, since
 __all__ = ["RULES", "EscrowRow", "EscrowStatus", "expire_escrow", "pass_on"]
 
 _RETRY_MS: Final = 3_600_000
-_HOURLY_MS: Final = 7 * DAY_MS
-"""A claim on an older escrow is tried only daily, since a suspension may last for ever."""
-_SUSPENSIONS: Final = frozenset(
-    {Reason.ORDER_STOPS, Reason.QUARANTINED, Reason.UNAPPROVED_MONEY, Reason.INACTIVE, Reason.BLOCK_FULL}
-)
-"""The refusals that are beyond the beneficiary's control."""
+_BACKOFF: Final = 4
+"""A claim waits this fraction of its age for its next attempt. It may stand for ever, yet costs few tasks in all."""
 
 
 class EscrowStatus(IntEnum):
@@ -88,8 +85,7 @@ class EscrowRow(TableRow):
     """ESCROWS: an escrow as it was opened, and what has become of it. It is kept when it has ended.
 
     ``parts`` says whose the units are, (account, amount) by account, and is empty when it has ended. ``expires_ms``
-    moves after an order or a stop, but for a hash lock only once it is claimed. ``ended_`` is 0 while it
-    is open.
+    moves after an order or a stop, unless it has a hash lock. ``ended_`` is 0 while it is open.
     """
 
     table: ClassVar[Table] = Table.ESCROWS
@@ -114,10 +110,13 @@ class EscrowRow(TableRow):
     """The parts in assets other than ``asset``, which reorganisations have added."""
     retry_ms: Annotated[int, since(5)] = 0
     """The time of the next attempt to deliver a claimed hash lock; 0 if it is not claimed."""
+    claimed_ms: Annotated[int, since(5)] = 0
+    preimage: Annotated[bytes, since(5)] = b""
+    """The revealed secret. In a closed network the owner may be unable to read the transaction that had it."""
 
     @property
     def is_claimed(self) -> bool:
-        """Whether its conditions were proved while its units were suspended."""
+        """Whether its conditions were proved while its units could not move."""
         return self.retry_ms > 0
 
     @property
@@ -225,10 +224,10 @@ class FulfilEscrowRule:
 
     who may     anybody, since the units go to the beneficiary
     signed by   the signers that the operation names
-    needs       an open escrow that has not expired; every condition met; a beneficiary that may hold the asset; no
-                regulatory order over its units, unless it has a hash lock
+    needs       an open escrow that is claimed, or has not expired and has every condition met; except for a first
+                claim, a beneficiary that may hold the asset, and no regulatory order over its units
     changes     the escrowed units become the beneficiary's free units; the escrow is fulfilled. A hash lock whose
-                units are suspended is only claimed, and a scheduled task delivers it afterwards
+                units cannot move is only claimed, and is delivered afterwards
     refuses     unknown_escrow, escrow_ended, not_permitted, conditions_unmet (naming the condition), the guards
     """
 
@@ -237,21 +236,32 @@ class FulfilEscrowRule:
 
     def execute(self, books: Books, operation: FulfilEscrow, place: BlockContext) -> None:
         identifier, row = operation.escrow, _require_escrow(books, operation.escrow)
+        if row.preimage_hash and not row.is_claimed and place.has(Gate.HASH_LOCKS_KEEP_DEADLINE):
+            _require_conditions(row, operation, place)
+            _claim(books, place, identifier, replace(row, preimage=operation.preimage))
+            return
         permissions.require(books, place, row.beneficiary, operation.code, asset=row.asset, amount=row.amount)
-        _require_conditions(row, operation, place)
-        for each in row.outturns:
-            permissions.require(books, place, row.beneficiary, operation.code, asset=each.asset, amount=each.amount)
-        may_claim = bool(row.preimage_hash) and not row.is_claimed and place.has(Gate.HASH_LOCKS_KEEP_DEADLINE)
-        if (stop := current_stop(books)) is not None and not may_claim:
+        if not row.is_claimed:
+            _require_conditions(row, operation, place)
+        elif operation.preimage not in (b"", row.preimage):
+            raise Refused(Reason.CONDITIONS_UNMET, rule="preimage")
+        _require_permissions(books, place, row.beneficiary, [(each.asset, each.amount) for each in row.outturns])
+        if (stop := current_stop(books)) is not None:
             raise Refused(Reason.MARKET_STOPPED, name_of(stop.order))
-        if not may_claim:
-            _deliver(books, place, identifier, row, operation.code)
-        elif stop is not None or _is_closed(books, row):
-            _reschedule(books, identifier, row, replace(row, retry_ms=place.time_ms))
-        elif (refusal := _try_delivery(books, place, identifier, row)) is not None:
-            if refusal.reason not in _SUSPENSIONS:
-                raise refusal
-            _retry_later(books, place, identifier, row, is_excused=True)
+        _deliver(books, place, identifier, row)
+
+
+def _require_permissions(books: Books, place: BlockContext, beneficiary: bytes, units: list[tuple[bytes, int]]) -> None:
+    for asset, amount in units:
+        permissions.require(books, place, beneficiary, FulfilEscrow.code, asset=asset, amount=amount)
+
+
+def _claim(books: Books, place: BlockContext, identifier: bytes, row: EscrowRow) -> None:
+    """Deliver a hash lock whose conditions are met, or record the claim."""
+    is_paused = current_stop(books) is not None or _is_closed(books, row)
+    if is_paused or not _try_delivery(books, place, identifier, row):
+        retry_ms = place.time_ms + (0 if is_paused else _RETRY_MS)  # A pause postpones the task until its end.
+        _reschedule(books, identifier, row, replace(row, claimed_ms=place.time_ms, retry_ms=retry_ms))
 
 
 def _is_closed(books: Books, row: EscrowRow) -> bool:
@@ -259,26 +269,20 @@ def _is_closed(books: Books, row: EscrowRow) -> bool:
     return any(books.row(Closure, Closure.key(asset)) is not None for asset, _ in row.contents)
 
 
-def _try_delivery(books: Books, place: BlockContext, identifier: bytes, row: EscrowRow) -> Refused | None:
-    """Deliver all the units, or change nothing and return the refusal."""
-    mark = books.mark()
+def _try_delivery(books: Books, place: BlockContext, identifier: bytes, row: EscrowRow) -> bool:
+    """Deliver all the units, or change nothing and return False."""
+    mark, units = books.mark(), [(row.asset, row.amount), *((each.asset, each.amount) for each in row.outturns)]
     try:
-        _deliver(books, place, identifier, row, FulfilEscrow.code)
-    except Refused as refusal:
+        _require_permissions(books, place, row.beneficiary, units)
+        _deliver(books, place, identifier, row)
+    except Refused:
         books.back_to(mark)
-        return refusal
-    return None
+        return False
+    return True
 
 
-def _retry_later(books: Books, place: BlockContext, identifier: bytes, row: EscrowRow, *, is_excused: bool) -> None:
-    """Keep a claim. After a suspension the beneficiary has about a day to cure an obstacle of its own."""
-    next_ms = place.time_ms + (_RETRY_MS if place.time_ms < row.opened_ms + _HOURLY_MS else DAY_MS)
-    expires_ms = max(row.expires_ms, next_ms + DAY_MS - _RETRY_MS) if is_excused else row.expires_ms
-    _reschedule(books, identifier, row, replace(row, expires_ms=expires_ms, retry_ms=min(next_ms, expires_ms + 1)))
-
-
-def _deliver(books: Books, place: BlockContext, identifier: bytes, row: EscrowRow, operation: int) -> None:
-    spot = Spot(Bucket.ESCROWED, identifier)
+def _deliver(books: Books, place: BlockContext, identifier: bytes, row: EscrowRow) -> None:
+    spot, operation = Spot(Bucket.ESCROWED, identifier), FulfilEscrow.code
     for (asset, owner), amount in row.contents.items():
         move(books, place, Movement(asset, owner, spot, row.beneficiary, FREE_SPOT, amount, Cause.OWNER, operation))
     books.put(EscrowRow, identifier, row.ended(place, EscrowStatus.FULFILLED))
@@ -366,13 +370,9 @@ def expire_escrow(books: Books, place: BlockContext, reference: bytes) -> int:
 
 
 def _serve_claim(books: Books, place: BlockContext, identifier: bytes, row: EscrowRow) -> None:
-    if (refusal := _try_delivery(books, place, identifier, row)) is None:
-        return
-    is_excused = refusal.reason in _SUSPENSIONS or stopped_ms(books, place, row.retry_ms) > 0
-    if is_excused or place.time_ms <= row.expires_ms:
-        _retry_later(books, place, identifier, row, is_excused=is_excused)
-    else:
-        give_back(books, place, identifier, row, EscrowStatus.EXPIRED, 0)
+    if not _try_delivery(books, place, identifier, row):
+        wait_ms = max(_RETRY_MS, (place.time_ms - row.claimed_ms) // _BACKOFF)
+        _reschedule(books, identifier, row, replace(row, retry_ms=place.time_ms + wait_ms))
 
 
 def _is_extended(books: Books, place: BlockContext, identifier: bytes, row: EscrowRow) -> bool:

@@ -182,7 +182,7 @@ class ExpelMintetteRule:
     signed by   by
     needs       a mintette of this or an earlier period that is not expelled; two statements under its signature, of
                 one period: votes for two spends of a note, two entries at one position, or a seal and a later entry
-    changes     no later period can name the mintette
+    changes     no later period of this scheme can name the mintette
     refuses     not_permitted, no_rscoin, bad_evidence
     """
 

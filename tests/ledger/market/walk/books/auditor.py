@@ -41,6 +41,7 @@ from tests.ledger.market.walk.books.customers import Customers
 from tests.ledger.market.walk.books.cycles import Cycles
 from tests.ledger.market.walk.books.debts import Debts
 from tests.ledger.market.walk.books.exchange import Exchange
+from tests.ledger.market.walk.books.hash_locks import HashLocks
 from tests.ledger.market.walk.books.income import Income
 from tests.ledger.market.walk.books.offerings import Offerings
 from tests.ledger.market.walk.books.outturns import is_mandatory
@@ -78,6 +79,7 @@ class Auditor:
         self._reorganisations, self._must_wait = Reorganisations(self.counts), False
         self._restrictions = Restrictions(self.counts)
         self._stops = Stops(self.counts)
+        self._hash_locks = HashLocks(self.counts)
         close_out = SimpleNamespace(must_sign=RULES[CloseOutRepos].must_sign, execute=self._close_out)
         self._rules = {**RULES, CloseOutRepos: close_out}
         self._handlers = {kind: partial(self._run, kind, handler) for kind, handler in agenda.HANDLERS.items()}
@@ -201,6 +203,7 @@ class Auditor:
         self._findings += undescribed_issues(block, self.counts)
         if place.spec.engine in ("pos", "dpos"):
             self._findings += frozen_stakes(block, self.counts)
+        self._findings += self._hash_locks.block(block)
         found, self._findings = self._findings, []
         return found if place.rules_version >= 5 else []
 

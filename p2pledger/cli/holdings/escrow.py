@@ -1,0 +1,42 @@
+"""p2pledger account escrow secret: the status and secret of a hash lock."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
+from p2pledger.cli.output import command
+from p2pledger.cli.shared.views import AtOption, LookOption, emit_statement, read_view, time_text
+
+if TYPE_CHECKING:
+    from p2pledger.api.queries import Questions, Viewed
+    from p2pledger.primitives.notation.operations import Names
+    from p2pledger.primitives.responses.escrow import HashLock
+
+
+@command
+def secret(
+    escrow: Annotated[str, typer.Argument(metavar="ESCROW", help="The escrow's identifier, or a unique prefix of it.")],
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    node: NodeOption = "",
+    as_json: JsonOption = False,
+    reader: LookOption = "",
+    at: AtOption = "",
+) -> None:
+    """Show the status of a hash-locked escrow, and its secret once it is claimed or fulfilled (rules version 5)."""
+    from p2pledger.api.references import identifier_named
+
+    async def ask(client: Questions, _: Names) -> Viewed[HashLock]:
+        return await client.hash_lock(await identifier_named(client, "escrow", escrow))
+
+    answer, _ = read_view(directory, node, ask, reader, at=at)
+    if as_json:
+        emit_statement("hash_lock", answer)
+        return
+    lock = answer.statement
+    print(f"status    {lock.status}")
+    print(f"deadline  {time_text(lock.expires_ms)}")
+    print(f"hash      {lock.preimage_hash.hex()}")
+    print(f"secret    {lock.preimage.hex() or 'none is recorded'}")

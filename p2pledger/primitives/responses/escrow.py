@@ -1,0 +1,16 @@
+"""The response of the view of a hash lock."""
+
+from __future__ import annotations
+
+from p2pledger.primitives.deferred import dataclass
+
+
+@dataclass(frozen=True, slots=True)
+class HashLock:
+    """``status`` is open, claimed, fulfilled, returned or expired. ``preimage`` is recorded from rules version 5 on."""
+
+    escrow: bytes
+    status: str
+    expires_ms: int
+    preimage_hash: bytes
+    preimage: bytes
