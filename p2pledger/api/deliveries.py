@@ -282,8 +282,11 @@ class Deliveries(Submissions):
                 return {kept.id: kept.completed(found[kept.id]) for kept in given}
         finally:
             await self._outbox.settle(found.values())
+        subject = (
+            "the transaction was not" if len(transactions) == 1 else f"not all {len(transactions):,} transactions were"
+        )
         late = NotFinalInTime(
-            f"not all of {len(transactions)} transactions were final within {of_s or timeout_s:g} s",
+            f"{subject} final within {of_s or timeout_s:g} s",
             why=self.why_late,
             hint="They may still become final: look before sending them again",
         )

@@ -501,7 +501,7 @@ async def test_what_is_not_final_in_time_may_still_become_so(mock_clock: MockClo
     mock_clock.autojump_threshold = 0.05
     async with client_of(FakeNode(keeps_all)) as client:
         for waiting in (client.submit_and_wait([data], timeout_s=5), settle(client, [data], timeout_s=5)):
-            with pytest.raises(TimedOut, match="not all of 1 transactions were final within 5 s") as caught:
+            with pytest.raises(TimedOut, match="the transaction was not final within 5 s") as caught:
                 await waiting
             assert isinstance(caught.value, InvalidInput)  # as which callers of ``settle`` know it
             assert (caught.value.code, caught.value.exit_code) == ("timeout", 5)
