@@ -8,6 +8,7 @@ of the runs or more, has no figures: the row says what was wrong instead.
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass, replace
 from pathlib import Path
@@ -80,13 +81,39 @@ def measure_finality(settings: Settings, folder: Path, progress: Progress) -> Re
         if row["p50_ms"] is not None
         for line in stage_rows(row["arrivals"], group)
     ]
-    results.finish(rows, {"stages": stages} if stages else None)
+    summary = {"stages": stages, "broadcast": broadcast_rows(runs)}
+    results.finish(rows, {name: lines for name, lines in summary.items() if lines})
     return results
 
 
 def rows_of(runs: Sequence[Mapping[str, Any]]) -> list[dict[str, Any]]:
     """One row for each way of arrival, in the order in which they first came."""
     return [_row(group) for group in _by_arrivals(runs)]
+
+
+def broadcast_rows(runs: Sequence[Mapping[str, Any]]) -> list[dict[str, Any]]:
+    """The broadcast latency of batches and of blocks to each node, for each load whose runs were traced and correct.
+
+    The clock starts at the node that made the item, so a late generator does not invalidate these figures.
+    """
+    rows = []
+    for group in _by_arrivals(runs):
+        if any(run["faults"] for run in group):
+            continue
+        plan = group[0]["plan"]
+        delays: defaultdict[tuple[str, str], list[int | None]] = defaultdict(list)
+        for block in (block for run in group for block in run["block_times"]):
+            for kind, by_node in block.get("broadcast_us", {}).items():
+                for node, delays_us in by_node.items():
+                    delays[kind, node] += delays_us
+        for (kind, node), delays_us in sorted(delays.items()):
+            histogram = Histogram.of(round(1_000_000 * plan["limit_s"]), (us for us in delays_us if us is not None))
+            histogram.add_missing(delays_us.count(None))
+            rows.append(
+                {"arrivals": plan["arrivals"], "item": kind, "node": node, "samples": len(histogram)}
+                | {"p50_ms": histogram.milliseconds(0.50), "p99_ms": histogram.milliseconds(0.99)}
+            )
+    return rows
 
 
 def _by_arrivals(runs: Sequence[Mapping[str, Any]]) -> list[list[Mapping[str, Any]]]:

@@ -67,7 +67,9 @@ _UNITS: Final = (
 _PERCENT: Final = frozenset({"fill", "share", "upper_bound", "last_pass", "first_fail"})
 """Shares of 1 whose names do not end so."""
 _VERDICTS: Final = ("correct", "sustained", "passed")
-TEXTS: Final = frozenset({"arrivals", "check", "faults", "figure", "near", "refusal", "stage", "what", "why"})
+TEXTS: Final = frozenset(
+    {"arrivals", "check", "faults", "figure", "item", "near", "node", "refusal", "stage", "what", "why"}
+)
 """Columns of words: they are read from the left, and may take several lines."""
 
 

@@ -15,7 +15,7 @@ latency dominates. Nothing is said outside of the sizes that were measured.
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from math import ceil, exp
 from typing import Any, Final
 
@@ -41,6 +41,8 @@ class BlockTimes:
 
     ``times_ms["data"][67]``; a share that was not reached is missing. ``informed``: (milliseconds, share of the weight
     that has executed it from then on), ascending; it ends below 1 where somebody never did.
+    ``broadcast_us["batch"][node]``: for each batch that another node made, the time until this node had validated it,
+    or None if it never did; ``broadcast_us["block"]`` has the same for the block itself.
     """
 
     size_bytes: int
@@ -48,11 +50,13 @@ class BlockTimes:
     made_us: int
     times_ms: dict[str, dict[int, float]]
     informed: tuple[tuple[float, float], ...] = ()
+    broadcast_us: dict[str, dict[str, list[int | None]]] = field(default_factory=dict)
 
     def values(self) -> dict[str, Any]:
         times = {clock: {str(share): ms for share, ms in shares.items()} for clock, shares in self.times_ms.items()}
         plain = {"size_bytes": self.size_bytes, "batches": self.batches, "made_us": self.made_us}
-        return {**plain, "times_ms": times, "informed": [list(step) for step in self.informed]}
+        informed = [list(step) for step in self.informed]
+        return {**plain, "times_ms": times, "informed": informed, "broadcast_us": self.broadcast_us}
 
     @classmethod
     def of(cls, values: Mapping[str, Any]) -> BlockTimes:
@@ -60,7 +64,8 @@ class BlockTimes:
             clock: {int(share): ms for share, ms in shares.items()} for clock, shares in values["times_ms"].items()
         }
         informed = tuple((ms, share) for ms, share in values.get("informed", ()))
-        return cls(values["size_bytes"], values["batches"], values["made_us"], times, informed)
+        broadcast_us = values.get("broadcast_us", {})
+        return cls(values["size_bytes"], values["batches"], values["made_us"], times, informed, broadcast_us)
 
 
 def distinct_shares(weights: Mapping[str, int]) -> tuple[int, ...]:
@@ -100,8 +105,26 @@ def block_times(timelines: Timelines, weights: Mapping[str, int]) -> list[BlockT
             )
         size_bytes = sum(timelines.sizes.get(batch, 0) for batch in batches)
         informed = _informed(timelines, weights, block, min(made))
-        found.append(BlockTimes(size_bytes, len(batches), min(made), times, informed))
+        broadcast_us = {
+            kind: {name: _broadcast_us(timelines, name, items) for name in weights}
+            for kind, items in (("batch", batches), ("block", (block,)))
+        }
+        found.append(BlockTimes(size_bytes, len(batches), min(made), times, informed, broadcast_us))
     return found
+
+
+def _broadcast_us(timelines: Timelines, name: str, items: Sequence[bytes]) -> list[int | None]:
+    """The time from the making of each item until the node had validated it, leaving out the node's own items.
+
+    Execution also counts as validation: a node that fetches a block late executes it without marking it as checked.
+    """
+    delays: list[int | None] = []
+    for item in items:
+        maker = timelines.made_by.get(item, name)
+        if maker != name and (made_us := timelines.first(maker, Stage.MADE, item)) is not None:
+            times = (timelines.first(name, stage, item) for stage in (Stage.CHECKED, Stage.EXECUTED))
+            delays.append(min((time_us - made_us for time_us in times if time_us is not None), default=None))
+    return delays
 
 
 def _informed(

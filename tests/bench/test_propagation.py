@@ -7,6 +7,7 @@ import random
 
 import pytest
 
+from p2pledger.bench.finality import broadcast_rows
 from p2pledger.bench.propagation import BlockTimes, block_times, distinct_shares, fit_times, stale_share
 from p2pledger.network.tracing import Moment, Timelines, Trace
 from p2pledger.primitives.errors import InvalidInput
@@ -59,6 +60,25 @@ def test_a_share_that_was_not_reached_is_missing() -> None:
     cut = [Trace(trace.name, trace.key, trace.moments if trace.name != "D" else ()) for trace in traces()]
     [block] = block_times(Timelines(cut), dict.fromkeys(NAMES, 1))
     assert set(block.times_ms["final"]) == {50, 67}
+
+
+def test_broadcast_latency_is_reported_for_each_node() -> None:
+    cut = [Trace(trace.name, trace.key, trace.moments if trace.name != "D" else ()) for trace in traces()]
+    times = [block.values() for block in block_times(Timelines(cut), dict.fromkeys(NAMES, 1))]
+    run = {"plan": {"arrivals": "fixed:1", "limit_s": 5.0}, "faults": [], "block_times": times}
+    rows = broadcast_rows([run, run])
+    found = {(row["item"], row["node"]): (row["samples"], row["p50_ms"], row["p99_ms"]) for row in rows}
+    assert found == {
+        ("batch", "A"): pytest.approx((2, 2, 2), rel=0.002),  # A node's own batch is no sample.
+        ("batch", "B"): pytest.approx((2, 2, 2), rel=0.002),
+        ("batch", "C"): pytest.approx((4, 3, 4), rel=0.002),
+        ("batch", "D"): (4, "> 5000", "> 5000"),  # What never arrived is not left out.
+        ("block", "A"): (0, None, None),
+        ("block", "B"): pytest.approx((2, 22, 22), rel=0.002),  # Executed, and never marked as checked.
+        ("block", "C"): pytest.approx((2, 23, 23), rel=0.002),
+        ("block", "D"): (2, "> 5000", "> 5000"),
+    }
+    assert broadcast_rows([run, run | {"faults": ["the nodes do not agree"]}]) == []
 
 
 def test_the_fit_finds_floor_and_slope_and_says_nothing_beyond() -> None:

@@ -103,6 +103,8 @@ def measure_capacity(settings: Settings, folder: Path, progress: Progress) -> Re
         done += 1
         progress.say(f"run {done}: blocks of {run.parameters['block_bytes']:,} bytes, {run.arrivals}")
         values = fresh_run("settling", asdict(run), progress, within_s)
+        for block in values["block_times"]:  # A sample for each batch and node would make long runs too large to read.
+            block.pop("broadcast_us", None)
         results.add_run(values)
         return values
 

@@ -376,12 +376,16 @@ def bench_finality(
     stages: Annotated[
         bool, typer.Option("--stages/--no-stages", help="Trace the nodes, and split the latency into stages.")
     ] = True,
+    broadcast: Annotated[
+        bool, typer.Option("--broadcast", help="Also report the broadcast latency of batches and blocks to each node.")
+    ] = False,
 ) -> None:
     """Measure the time to finality by offered load, and its stages.
 
     \b
     Examples: p2pledger bench finality --rates 500,5000 --runs 5
               p2pledger bench finality --rates 500 --set block_interval_ms=40
+              p2pledger bench finality --rates 200 --network network.toml --broadcast
               p2pledger bench finality --arrivals poisson:300 --arrivals burst:300,50 --workload hot-account --json
     """
     from p2pledger.bench.finality import Settings, measure_finality
@@ -402,6 +406,7 @@ def bench_finality(
         parameters=read_overrides(set_options),
         tries_again=retries,
         stages=stages,
+        trace=broadcast,
     )
     ways = list(arrivals or [])
     if not ways:
