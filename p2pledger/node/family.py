@@ -141,8 +141,11 @@ class Family(Protocol):
         """Whether a block is being agreed on or executed. Streaming batches again would then only add to the load."""
         ...
 
-    def build_due_ms(self, parent: Entry, asked_ms: int) -> int:
-        """When to build on this block, for which the engine has asked at ``asked_ms``."""
+    def build_due_ms(self, parent: Entry, asked_ms: int, *, is_empty: bool = False) -> int:
+        """When to build on this block, for which the engine has asked at ``asked_ms``.
+
+        ``is_empty``: the new block would only carry the roots of its parent.
+        """
         ...
 
     def change_waits(self, entry: Entry) -> bool:

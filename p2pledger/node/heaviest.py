@@ -96,7 +96,7 @@ class Heaviest(Family):
     def batch_delay_ms(self, parameters: Parameters) -> int:
         return parameters.batch_delay_ms
 
-    def build_due_ms(self, parent: Entry, asked_ms: int) -> int:
+    def build_due_ms(self, parent: Entry, asked_ms: int, *, is_empty: bool = False) -> int:
         return asked_ms
 
     def adopt(self, parameters: Parameters) -> None:

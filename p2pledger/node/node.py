@@ -489,13 +489,14 @@ class Node:
         parent = self.chain.get(build.parent.id)
         if parent is None or parent.outcome is None:
             return False
-        due_ms = self._family.build_due_ms(parent, self._build_asked_ms)
+        is_needed = build.needed or self._change_waits(parent) or self._is_due(parent)
+        is_empty = not is_needed and not self._intake.holds_unordered(parent)
+        due_ms = self._family.build_due_ms(parent, self._build_asked_ms, is_empty=is_empty)
         if self.out.now_ms < due_ms:
             self._build_timer_ms = due_ms
             return False
         self._build = None
         self._build_timer_ms = None
-        is_needed = build.needed or self._change_waits(parent) or self._is_due(parent)
         past_ms = None if build.time_ms else self._skipped_time_ms(parent)  # A slot fixes its block's time.
         time_ms = self.out.now_ms if past_ms is None else past_ms
         block = self._proposals.build(

@@ -6,7 +6,8 @@ final. So the tip is the newest notarised block, and hardly anything that was ex
 What follows from that:
 
 * **Pace.** A leader builds when the interval since the last block has passed. Batches leave just before, so that they
-  are checked by then, and travel together with all that came meanwhile.
+  are checked by then, and travel together with all that came meanwhile. Under steady load a block that would only carry
+  its parent's roots waits a little longer: the next batch is near, and would otherwise queue for a whole view.
 * **Verdicts** are for the present view: who answers later has nothing to vote for any more.
 * **A certified block binds everybody.** Voters hold its batches, so they are kept and fetched whatever their maker's
   lane. Who cannot execute it, or gets another root, is not of one mind with a quorum, and stops.
@@ -44,6 +45,8 @@ MANY_VALIDATORS: Final = 16
 """From this many validators on, a node avoids messages to everybody even at the price of latency."""
 _UNDER_WAY_MS: Final = 6
 """What a batch may take until the next leader has checked it. (Half of the block interval where that is less.)"""
+_STEADY_MS: Final = 25
+"""The longest time between blocks with batches that counts as steady load, and the pause before an empty block then."""
 _MOST_CLOSING: Final = 64
 """Most blocks above the last one of an epoch that are shown to prove it final."""
 
@@ -58,9 +61,12 @@ class Voting(Family):
         self._home = home
         self._chain = home.chain
         self._interval_ms = home.genesis.parameters.block_interval_ms
+        self._empty_pause_ms = 0
         self.tip = home.chain.root
         self._tip_ms = 0
         """When it became so."""
+        self._loaded_ms = 0, 0
+        """The times of the last two blocks with batches."""
         self.may_produce = True
         self._quorum, self._faults = quorum, faults
         self._recovery = _since_last_restart(replace(recovery, state=None, batches=()), home.genesis)
@@ -152,12 +158,16 @@ class Voting(Family):
     def is_ordering(self) -> bool:
         return self.engine.is_ordering or self.tip.outcome is None
 
-    def build_due_ms(self, parent: Entry, asked_ms: int) -> int:
-        """Never longer than the interval: the parent's proposer may have a clock that is ahead."""
-        return min(parent.block.header.time_ms, asked_ms) + self._interval_ms
+    def build_due_ms(self, parent: Entry, asked_ms: int, *, is_empty: bool = False) -> int:
+        """Never later than a pause after ``asked_ms``: the parent's proposer may have a clock that is ahead."""
+        parent_ms, pause_ms = parent.block.header.time_ms, self._interval_ms
+        if is_empty and parent_ms - self._loaded_ms[0] <= _STEADY_MS:
+            pause_ms = max(pause_ms, self._empty_pause_ms)
+        return min(parent_ms, asked_ms) + pause_ms
 
     def adopt(self, parameters: Parameters) -> None:
         self._interval_ms = parameters.block_interval_ms
+        self._empty_pause_ms = min(_STEADY_MS, parameters.view_timeout_ms // 8)
         self.engine.set_timeouts(parameters.view_timeout_ms, parameters.view_timeout_cap_ms)
 
     def roots_wait(self) -> bool:
@@ -194,6 +204,8 @@ class Voting(Family):
     def accepted(self, entry: Entry) -> None:
         if entry.block.header.view > self.tip.block.header.view and not self._is_closing(entry.block.height):
             self.tip, self._tip_ms = entry, self._home.out.now_ms
+            if entry.digests:
+                self._loaded_ms = self._loaded_ms[1], entry.block.header.time_ms
 
     def executed(self, entry: Entry) -> None:
         header, head = entry.block.header, self._home.head.entry.block.header

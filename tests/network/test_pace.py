@@ -11,6 +11,7 @@ import pytest
 from p2pledger.network.effects import Compute, Computed, Disconnect, Received, Send, TimerFired
 from p2pledger.network.sync import SYNC_BLOCKS
 from p2pledger.node import effects as node_effects
+from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.messages import BatchMessage, Submit, Submitted, WantBatches, WantChain, decode_message
 from p2pledger.primitives.chain.parameters import Parameters
 from tests.network.small_network import CLIENT_SESSION, NODE_KEYS, SmallNetwork, genesis_of
@@ -120,6 +121,24 @@ def test_a_check_that_takes_long_holds_a_batch_back_but_not_beyond_the_delay_and
     network.run(2 * INTERVAL_MS)
     assert own_batches(network, 2) == before + 2
     assert len(network.settled()) == 1 + 1 + 32
+
+
+@pytest.mark.parametrize(("gap_ms", "blocks", "last_pause_ms"), [(15, 12, 25), (100, 20, 5)])
+def test_an_empty_block_waits_for_the_next_trade_only_under_steady_load(gap_ms, blocks, last_pause_ms):
+    network = SmallNetwork(genesis_of(4, Parameters(block_interval_ms=5)))
+    network.found()
+    network.run(5_000)
+    node, first = network.peers[0].node, network.peers[0].final_height
+    for number in range(10):
+        network.submit(number % 4, network.transfer())
+        network.run(gap_ms)
+        assert len(network.settled()) == number + 1
+    network.run(100)
+    assert node.at_rest
+    assert node.final_height - first == blocks
+    last_trade = Block.decode(node.block(node.final_block.header.parent))
+    assert last_trade.digests
+    assert node.final_block.header.time_ms == last_trade.header.time_ms + last_pause_ms
 
 
 # --- what must not be missed, and what must not be done for nothing --------------------------------------------------
