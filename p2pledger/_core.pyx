@@ -20,21 +20,19 @@ from libc.string cimport memcpy, memset
 
 from os import urandom as _urandom
 
+from p2pledger._reference import arguments as _arguments
 from p2pledger._reference import codec as _reference_codec
 from p2pledger._reference.arguments import (
     as_challenge_size,
     as_codes,
     as_gas,
-    as_index,
     as_inner_product,
     as_items,
-    as_limit,
     as_proofs,
     as_range,
     as_search,
     as_terms,
     as_uint64,
-    as_width,
     check_int,
     check_limits,
     flatten_proof,
@@ -336,6 +334,22 @@ cdef bytes as_bytes(object value, str name):
         return memoryview(value).tobytes()
     except TypeError:
         raise TypeError(f"{name} must be bytes-like, not {type(value).__name__}") from None
+
+
+# The next three accept the usual argument at once, and leave conversions and errors to the shared checks.
+
+cdef bytes as_width(object value, object width, str name):
+    if type(value) is bytes and PyBytes_GET_SIZE(value) == width:
+        return <bytes> value
+    return _arguments.as_width(value, width, name)
+
+
+cdef object as_index(object value, object size, str name):
+    return value if PyLong_CheckExact(value) and 0 <= value < size else _arguments.as_index(value, size, name)
+
+
+cdef object as_limit(object value):
+    return value if PyLong_CheckExact(value) and 0 <= value < 2**31 else _arguments.as_limit(value)
 
 
 cdef list as_bytes_list(object values, str name):
