@@ -12,6 +12,7 @@ counts, which is exact; averaging percentiles of runs is not done anywhere.
 
 from __future__ import annotations
 
+from bisect import bisect_right
 from collections import Counter
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
@@ -69,6 +70,17 @@ class Histogram:
         else:
             self.counts[bucket_of(max(0, microseconds))] += count
 
+    def add_all(self, latencies_us: Iterable[int]) -> None:
+        """As ``add`` for each. Sorted values need one step for each bucket."""
+        ordered = sorted(latencies_us)
+        start, end = 0, bisect_right(ordered, self.limit_us)
+        self.over += len(ordered) - end
+        while start < end:
+            bucket = bucket_of(max(0, ordered[start]))
+            stop = bisect_right(ordered, ceiling_of(bucket), start, end)
+            self.counts[bucket] += stop - start
+            start = stop
+
     def add_missing(self, count: int = 1) -> None:
         """Counts what was due and was not seen to end within the limit."""
         self.over += count
@@ -76,8 +88,7 @@ class Histogram:
     @classmethod
     def of(cls, limit_us: int, latencies_us: Iterable[int]) -> Self:
         histogram = cls(limit_us)
-        for latency in latencies_us:
-            histogram.add(latency)
+        histogram.add_all(latencies_us)
         return histogram
 
     def merge(self, other: Histogram) -> None:

@@ -17,7 +17,6 @@ from base64 import b64encode
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager, closing
 from dataclasses import asdict, dataclass, field, replace
-from functools import partial
 from itertools import islice
 from math import ceil, floor, isfinite
 from pathlib import Path
@@ -49,7 +48,7 @@ from p2pledger.load.arrivals import Arrivals
 from p2pledger.load.books import Books
 from p2pledger.load.chain import UNREACHABLE, wait_agreement
 from p2pledger.load.cluster_queries import holdings_of, look_up, open_world, supply_of
-from p2pledger.load.generator import Flight, Generator, Session, percentile
+from p2pledger.load.generator import Ended, Generator, Session, percentile
 from p2pledger.load.orders import Order, OrderDesk
 from p2pledger.load.session import ClientSession
 from p2pledger.load.spool import Spool
@@ -293,6 +292,9 @@ async def _run_on(
         else:
             desk = OrderDesk(cluster.consortium, plan.seed)
             orders = (desk.sign(trade, valid_until) for trade in source.trades)
+        books = Books(source.world)
+        if flow is None:
+            orders = _entered(orders, books)
         progress.say(f"signing {count:,} orders")
         if count > _IN_MEMORY:
             spool = stack.enter_context(closing(Spool(orders, count, cluster.directory)))
@@ -312,17 +314,21 @@ async def _run_on(
             tries_again=plan.tries_again,
             sleep_until=sleep_until,
         )
-        books, tally = Books(source.world), Tally(plan.warmup_s, plan.seconds, plan.limit_s)
+        tally = Tally(plan.warmup_s, plan.seconds, plan.limit_s)
         waits = _Waits(cluster.genesis, load, plan.warmup_s)
 
-        def on_ended(flight: Flight, code: int, ended_s: float) -> None:
-            tally.add(flight, code, ended_s)
+        def on_ended(ended: Ended) -> None:
+            tally.add(ended)
             if recorder is not None:
-                recorder.ended(flight, code, ended_s)
+                recorder.ended(ended)
+            if flow is None and (venue is not None or any(ended.codes)):
+                for flight, code in zip(ended.flights, ended.codes, strict=True):
+                    if code:
+                        _reverse(flight.order, books)
+                    elif venue is not None:
+                        venue.count(flight.order.trade)
 
         load.on_ended, load.on_lag = on_ended, tally.add_lag
-        if flow is None:
-            load.on_final = partial(_enter, books, venue)
         if plan.engine in ("dpos", "poa"):
             tally.on_wait = waits.add
         await load.sign_ahead()
@@ -368,14 +374,17 @@ def _final_s(plan: Plan) -> float:
     return finality_s(plan.engine, plan.cluster_parameters())
 
 
-def _enter(books: Books, venue: _Desk | None, order: Order, code: int) -> None:
-    """What became final, into the books."""
-    if code == 0:
-        books.settle(order.trade)
-        for trade in order.more:
+def _entered(orders: Iterator[Order], books: Books) -> Iterator[Order]:
+    """Enter each order when it is signed, which is mostly before the window. Those that do not settle are reversed."""
+    for order in orders:
+        for trade in (order.trade, *order.more):
             books.settle(trade)
-        if venue is not None:
-            venue.count(order.trade)
+        yield order
+
+
+def _reverse(order: Order, books: Books) -> None:
+    for trade in (order.trade, *order.more):
+        books.reverse(trade)
 
 
 class _Waits:
@@ -462,6 +471,9 @@ async def _judge(
             await load.find_late(lambda orders: look_up(client, orders))
             if flow is not None:
                 faults += await flow.recount(client, books, range(first_height + 1, height + 1), tally.committed)
+            else:
+                for flight in load.flights.values():
+                    _reverse(flight.order, books)
             supply, findings = await supply_of(client)
             holdings = await holdings_of(client, cluster.consortium.member_keys, list(supply))
             faults += [*findings, *books.compare(supply, holdings)]

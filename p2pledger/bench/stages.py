@@ -30,7 +30,7 @@ import trio
 
 from p2pledger.api.client import Client
 from p2pledger.cluster.consortium import node_directory
-from p2pledger.load.generator import Flight, Outcome, Session
+from p2pledger.load.generator import Ended, Outcome, Session
 from p2pledger.load.orders import Order
 from p2pledger.network.tracing import Timelines
 from p2pledger.node.effects import Stage
@@ -78,9 +78,11 @@ class Recorder:
             if record.sent_s is None:
                 record.sent_s = trio.current_time()
 
-    def ended(self, flight: Flight, code: int, ended_s: float) -> None:
-        if not code and (record := self.records.get(flight.order.data)):
-            record.due_s, record.latency_s, record.height = flight.due_s, ended_s - flight.due_s, flight.height or 0
+    def ended(self, ended: Ended) -> None:
+        for flight, code in zip(ended.flights, ended.codes, strict=True):
+            if not code and (record := self.records.get(flight.order.data)):
+                record.due_s, record.latency_s = flight.due_s, ended.ended_s - flight.due_s
+                record.height = ended.height or 0
 
 
 class RecordingSession:

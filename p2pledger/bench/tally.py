@@ -7,7 +7,7 @@ from collections.abc import Callable
 from typing import Final
 
 from p2pledger.bench.histogram import Histogram
-from p2pledger.load.generator import Flight
+from p2pledger.load.generator import Ended
 from p2pledger.primitives.reasons import Reason
 
 _RECENT: Final = 500
@@ -29,22 +29,24 @@ class Tally:
         self.on_wait: Callable[[float, float], None] | None = None
         """Told when each committed order fell due, and when it ended."""
 
-    def add(self, flight: Flight, code: int, ended_s: float) -> None:
-        """Count an order that ended so many seconds after the opening of the window."""
-        due_s = flight.due_s
-        self.ended += 1
-        self.order_bytes += len(flight.order.data)
-        if code:
-            if due_s >= self._warmup_s:
-                self.rejected[Reason(code).title] += 1
-            return
-        self.committed += 1
-        self.committed_in_window += self._warmup_s <= ended_s < self._seconds
-        self.recent_s.append(ended_s - due_s)
-        if due_s >= self._warmup_s:
-            self.latencies.add(round(1_000_000 * (ended_s - due_s)))
+    def add(self, ended: Ended) -> None:
+        flights, ended_s, warmup_s = ended.flights, ended.ended_s, self._warmup_s
+        self.ended += len(flights)
+        self.order_bytes += sum([len(flight.order.data) for flight in flights])
+        moments = [flight.due_s for flight in flights]
+        if any(ended.codes):
+            pairs = list(zip(moments, ended.codes, strict=True))
+            for code, count in Counter(code for due_s, code in pairs if code and due_s >= warmup_s).items():
+                self.rejected[Reason(code).title] += count
+            moments = [due_s for due_s, code in pairs if not code]
+        self.committed += len(moments)
+        if warmup_s <= ended_s < self._seconds:
+            self.committed_in_window += len(moments)
+        self.recent_s.extend([ended_s - due_s for due_s in moments[-_RECENT:]])
+        self.latencies.add_all([round(1_000_000 * (ended_s - due_s)) for due_s in moments if due_s >= warmup_s])
         if self.on_wait is not None:
-            self.on_wait(due_s, ended_s)
+            for due_s in moments:
+                self.on_wait(due_s, ended_s)
 
     def add_lag(self, lag_s: float) -> None:
         self.lags.add(round(1_000_000 * lag_s))

@@ -30,13 +30,20 @@ class Books:
 
     def settle(self, trade: Trade) -> None:
         """One trade is final and succeeded."""
-        self.holdings[trade.source, trade.seller] -= trade.quantity
-        self.holdings[trade.target, trade.buyer] += trade.quantity
-        self.holdings[trade.money, trade.buyer] -= trade.price
-        self.holdings[trade.money, trade.seller] += trade.price
+        self._move(trade, trade.quantity, trade.price)
+
+    def reverse(self, trade: Trade) -> None:
+        """Undo ``settle`` for a trade that was entered in advance and did not succeed."""
+        self._move(trade, -trade.quantity, -trade.price)
+
+    def _move(self, trade: Trade, quantity: int, price: int) -> None:
+        self.holdings[trade.source, trade.seller] -= quantity
+        self.holdings[trade.target, trade.buyer] += quantity
+        self.holdings[trade.money, trade.buyer] -= price
+        self.holdings[trade.money, trade.seller] += price
         if trade.is_cross:
-            self.crossed[trade.source] -= trade.quantity
-            self.crossed[trade.target] += trade.quantity
+            self.crossed[trade.source] -= quantity
+            self.crossed[trade.target] += quantity
 
     def compare(
         self,

@@ -27,10 +27,10 @@ from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass
 from enum import IntEnum
 from heapq import heappop, heappush
-from itertools import takewhile
+from itertools import repeat, takewhile
 from struct import iter_unpack
 from time import perf_counter
-from typing import Final, Protocol, overload
+from typing import Final, NamedTuple, Protocol, overload
 
 import trio
 
@@ -163,8 +163,15 @@ class Flight:
     due_s: float
     gateway: _Gateway | None = None
     is_given_up: bool = False
-    height: int | None = None
-    """Of its block, once it is final."""
+
+
+class Ended(NamedTuple):
+    """Orders that ended together, so many seconds after the opening of the window. Refusals have no ``height``."""
+
+    flights: Sequence[Flight]
+    codes: Sequence[int]
+    height: int | None
+    ended_s: float
 
 
 class _Gateway:
@@ -226,10 +233,8 @@ class Generator:
         """The orders that were sent and have not ended, by number."""
         self._by_id: dict[bytes, Flight] = {}
         self.gateways = [_Gateway(i, i % nodes) for i in range(gateways)]
-        self.on_final: Callable[[Order, int], None] = lambda order, code: None
-        """Called once for each trade that is final on the ledger, with its code."""
-        self.on_ended: Callable[[Flight, int, float], None] = lambda flight, code, ended_s: None
-        """The same, also for refusals at the edge, with the seconds since the opening of the window."""
+        self.on_ended: Callable[[Ended], None] = lambda ended: None
+        """Told of each order once, in groups: the generator shares its processors with the nodes that it measures."""
         self.on_lag: Callable[[float], None] = lambda lag_s: None
         """Called for each message, with the seconds by which its first order left late."""
         self.started_s = 0.0
@@ -251,22 +256,25 @@ class Generator:
     async def sign_ahead(self) -> None:
         """Signs the first orders, so that signing does not compete with the ledger while it is measured."""
         while self._signed < min(self.count, self._signed_ahead):
-            for _ in range(min(100, self.count - self._signed)):
-                self._sign_one()
+            self._sign(100)
             await trio.lowlevel.checkpoint()
 
-    def _sign_one(self) -> None:
-        self._waiting.append(Flight(self._signed, next(self._source), next(self._moments)))
-        self._signed += 1
+    def _sign(self, count: int) -> list[Flight]:
+        numbers = range(self._signed, min(self.count, self._signed + count))
+        flights = list(map(Flight, numbers, self._source, self._moments))
+        assert len(flights) == len(numbers), "there are fewer orders or moments than were announced"
+        self._waiting += flights
+        self._signed = numbers.stop
+        return flights
 
     async def _sign_the_rest(self) -> None:
         ahead = max(self._signed_ahead, _MIN_SIGNED_AHEAD)
+        step = 1
         while self._signed < self.count:
-            until_s = perf_counter() + _SIGNING_SLICE_S
-            while len(self._waiting) < ahead and self._signed < self.count:
-                self._sign_one()
-                if perf_counter() >= until_s:
-                    break
+            if (lacking := ahead - len(self._waiting)) > 0:
+                began_s = perf_counter()
+                signed = len(self._sign(min(step, lacking)))
+                step = max(1, min(2 * step, int(signed * _SIGNING_SLICE_S / max(perf_counter() - began_s, 1e-6))))
             await trio.sleep(0 if len(self._waiting) < ahead else _SIGNING_PAUSE_S)
 
     # --- the window -------------------------------------------------------------------------------------------------
@@ -346,31 +354,37 @@ class Generator:
         ids = [identifier for (identifier,) in iter_unpack("32s", outcomes.ids)]
         self._seen(ids, [code for code, _ in iter_unpack(">HH", outcomes.codes)], outcomes.height)
 
-    def _seen(self, ids: Iterable[bytes], codes: Iterable[int], height: int) -> None:
-        now, awaited = trio.current_time(), 0
-        elapsed_s = now - self.started_s
-        again: dict[_Gateway, list[int]] = {}
-        for flight, code in zip(map(self._by_id.get, ids), codes, strict=True):
-            if flight is None:
-                continue
-            if code == _BLOCK_FULL and self._tries_again and flight.gateway is not None:
-                again.setdefault(flight.gateway, []).append(flight.number)
-                continue
-            self._end(flight, code, height, elapsed_s)
-            self.last_final_s = now
-            self.on_final(flight.order, code)
-            awaited += not flight.is_given_up
+    def _seen(self, ids: Iterable[bytes], codes: Sequence[int], height: int) -> None:
         self.last_height = max(self.last_height, height)
-        self._count_ended(awaited)
+        found = list(map(self._by_id.pop, ids, repeat(None)))
+        flights = list(filter(None, found))
+        if len(flights) < len(found):
+            codes = [code for flight, code in zip(found, codes, strict=True) if flight]
+        if self._tries_again and _BLOCK_FULL in codes:
+            flights, codes = self._without_deferred(flights, codes)
+        if flights:
+            self.last_final_s = trio.current_time()
+            self._end(Ended(flights, codes, height, self.last_final_s - self.started_s))
+
+    def _without_deferred(self, flights: list[Flight], codes: Sequence[int]) -> tuple[list[Flight], list[int]]:
+        """Schedule the orders that a full block deferred for another attempt, and return the others."""
+        again: dict[_Gateway, list[int]] = {}
+        others, their_codes = [], []
+        for flight, code in zip(flights, codes, strict=True):
+            if code == _BLOCK_FULL and flight.gateway is not None:
+                self._by_id[flight.order.id] = flight
+                again.setdefault(flight.gateway, []).append(flight.number)
+            else:
+                others.append(flight)
+                their_codes.append(code)
         for gateway, numbers in again.items():
             gateway.retry(numbers, 0)
+        return others, their_codes
 
-    def _end(self, flight: Flight, code: int, height: int | None, ended_s: float) -> None:
-        """``height`` is None for a refusal at the edge."""
-        del self.flights[flight.number]
-        self._by_id.pop(flight.order.id, None)
-        flight.height = height
-        self.on_ended(flight, code, ended_s)
+    def _end(self, ended: Ended) -> None:
+        flights = self.flights
+        self._count_ended([flights.pop(flight.number).is_given_up for flight in ended.flights].count(False))
+        self.on_ended(ended)
 
     # --- gateways ---------------------------------------------------------------------------------------------------
 
@@ -418,14 +432,16 @@ class Generator:
 
     def _refused(self, gateway: _Gateway, numbers: Sequence[int], codes: Sequence[int], retry_after_ms: int) -> None:
         """A node did not take all of a submission. Each refused order is sent again later, or ends as rejected."""
-        again, awaited = [], 0
+        again, refused, reasons = [], [], []
         for number, code in zip(numbers, codes, strict=True):
             if self._tries_again and code in _LATER:
                 again.append(number)
             elif code not in _ON_ITS_WAY and (flight := self.flights.get(number)) is not None:
-                self._end(flight, code, None, trio.current_time() - self.started_s)
-                awaited += not flight.is_given_up
-        self._count_ended(awaited)
+                self._by_id.pop(flight.order.id, None)
+                refused.append(flight)
+                reasons.append(code)
+        if refused:
+            self._end(Ended(refused, reasons, None, trio.current_time() - self.started_s))
         if again:
             gateway.retry(again, retry_after_ms)
 
@@ -477,25 +493,30 @@ class Load(Generator):
         self.number_of: dict[bytes, int] = {}
         self.lags_s: list[float] = []
         self.on_lag = self.lags_s.append
+        self.on_final: Callable[[Order, int], None] = lambda order, code: None
+        """Called once for each trade that is final on the ledger, with its code."""
 
-    def _sign_one(self) -> None:
-        super()._sign_one()
-        order = self._waiting[-1].order
-        self.number_of[order.id] = len(self.orders)
-        self.orders.append(order)
+    def _sign(self, count: int) -> list[Flight]:
+        flights = super()._sign(count)
+        for flight in flights:
+            self.number_of[flight.order.id] = flight.number
+            self.orders.append(flight.order)
+        return flights
 
     def _note_state(self, numbers: Sequence[int], state: State) -> None:
         for number in numbers:
             self.states[number] = state
 
-    def _end(self, flight: Flight, code: int, height: int | None, ended_s: float) -> None:
-        number = flight.number
-        self.states[number], self.codes[number] = _REJECTED if code else _COMMITTED, code
-        if height is not None:
-            self.heights[number] = height
-        if not code:
-            self.latencies_s[number] = ended_s - flight.due_s
-        super()._end(flight, code, height, ended_s)
+    def _end(self, ended: Ended) -> None:
+        for flight, code in zip(ended.flights, ended.codes, strict=True):
+            number = flight.number
+            self.states[number], self.codes[number] = _REJECTED if code else _COMMITTED, code
+            if not code:
+                self.latencies_s[number] = ended.ended_s - flight.due_s
+            if ended.height is not None:
+                self.heights[number] = ended.height
+                self.on_final(flight.order, code)
+        super()._end(ended)
 
     @property
     def window_s(self) -> float:

@@ -71,3 +71,15 @@ def test_the_bytes_bring_back_the_histogram() -> None:
 def test_the_curve_ends_below_one_where_something_is_missing() -> None:
     histogram = Histogram.of(100, [10, 20, 200])
     assert list(histogram.curve()) == [(10, 1 / 3), (20, 2 / 3)]
+
+
+def test_adding_many_equals_adding_each():
+    dice = random.Random(5)
+    values = [-3, 0, 2_047, 2_048, 50_000, 50_001, *(round(dice.lognormvariate(9, 1.5)) for _ in range(5_000))]
+    each, together = Histogram(50_000), Histogram(50_000)
+    for value in values:
+        each.add(value)
+    together.add_all(values[:100])
+    together.add_all(values[100:])
+    assert together == each
+    assert 0 < each.over < len(values)

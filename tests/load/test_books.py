@@ -42,6 +42,12 @@ def test_an_honest_ledger_agrees() -> None:
     assert books.compare(*ledger_of(books)) == []
 
 
+def test_a_reversed_trade_leaves_no_trace() -> None:
+    books = after(PLAIN, CROSS)
+    books.reverse(CROSS)
+    assert books.compare(*ledger_of(after(PLAIN))) == []
+
+
 def test_a_trade_that_the_ledger_lost_is_found() -> None:
     findings = after(PLAIN, CROSS).compare(*ledger_of(after(PLAIN)))
     assert any("ann holds 90 of BOND@CSDC on the ledger, 85 by the recount" in finding for finding in findings)

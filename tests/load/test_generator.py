@@ -176,7 +176,7 @@ async def test_a_generator_holds_a_bounded_number_of_orders(autojump_clock: trio
     load = Generator(
         source(), moments=moments, count=2_500, nodes=1, gateways=1, connect=ledger.connect, signed_ahead=0
     )
-    load.on_final = lambda order, code: ended.append(code)
+    load.on_ended = lambda group: ended.extend(group.codes)
     async with trio.open_nursery() as ledger.nursery:
         await load.run()
     assert (len(ended), load.flights) == (2_500, {})
