@@ -8,10 +8,11 @@ beside the node's main loop, over bytes that it has handed out.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
+from hashlib import sha256
 from typing import Any, Final
 
 from p2pledger import core
-from p2pledger.ledger.market.features.escrow.rules import EscrowRow
+from p2pledger.ledger.market.features.escrow.rules import EscrowRow, EscrowStatus
 from p2pledger.ledger.market.features.settlement.fees import reveals_fees
 from p2pledger.ledger.market.reading.readers import Reader
 from p2pledger.node.node import Node
@@ -85,13 +86,15 @@ def transactions_told(query: Query, node: Node, reader: Reader) -> tuple[Callabl
 
 
 def concerns(reader: Reader, data: bytes) -> bool:
-    """Whether one has signed a transaction, owns all that it fulfils, or may read an operation and all its fees."""
+    """Whether one has signed a transaction, needs its secret, or may read some operation of it and all its fees."""
     if reader.reads_all:
         return True
     signed = SignedTransaction.decode(data, limit_bytes=len(data))
     if reader.key in signed.signers or reader.may_read(signed.transaction.fee_payer):
         return True
-    if all(_opens_hash_lock(reader, operation) for operation in signed.transaction.operations):
+    # No row records a secret before rules version 5, so the beneficiary could hide it by adding another operation.
+    locks = [_opened_hash_lock(reader, operation) for operation in signed.transaction.operations]
+    if all(locks) or any(row and not row.preimage for row in locks):
         return True
     if any(reveals_fees(reader, operation) for operation in signed.transaction.operations):
         return False
@@ -103,10 +106,16 @@ def concerns(reader: Reader, data: bytes) -> bool:
     )
 
 
-def _opens_hash_lock(reader: Reader, operation: Operation) -> bool:
-    """Return whether an operation fulfils the reader's hash lock. Before rules version 5 no row has the secret."""
-    row = reader.books.row(EscrowRow, operation.escrow) if isinstance(operation, FulfilEscrow) else None
-    return row is not None and bool(row.preimage_hash) and bool(reader.may_read(row.account))
+def _opened_hash_lock(reader: Reader, operation: Operation) -> EscrowRow | None:
+    """Return the reader's claimed or fulfilled hash lock whose secret an operation has, if there is one.
+
+    The secret of a refused or deferred claim stays hidden, since the owner could take both sides with it.
+    """
+    if not isinstance(operation, FulfilEscrow) or (row := reader.books.row(EscrowRow, operation.escrow)) is None:
+        return None
+    is_opened = row.is_claimed or row.status is EscrowStatus.FULFILLED
+    has_secret = sha256(operation.preimage).digest() == row.preimage_hash
+    return row if is_opened and has_secret and reader.may_read(row.account) else None
 
 
 def named_together(form: Form, record: Any) -> Iterator[tuple[list[bytes], list[bytes]]]:
