@@ -7,13 +7,15 @@ import pytest
 
 from p2pledger.ledger.history import history_of
 from p2pledger.ledger.market.catalogue import check_invariants
-from p2pledger.ledger.market.features.escrow.rules import EscrowStatus
+from p2pledger.ledger.market.features.escrow.rules import EscrowRow, EscrowStatus
+from p2pledger.ledger.market.features.instruments import holder_rules
 from p2pledger.ledger.market.holdings.due import next_due_ms
 from p2pledger.ledger.market.overview.views import NoView
 from p2pledger.ledger.market.reading.readers import Reader
 from p2pledger.network.contents import concerns
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.market.actions import ActionKind
+from p2pledger.primitives.market.calendars import CloseDay
 from p2pledger.primitives.market.escrow import FulfilEscrow, ReturnEscrow
 from p2pledger.primitives.market.instruments import (
     Accredit,
@@ -24,6 +26,7 @@ from p2pledger.primitives.market.instruments import (
     SetStatus,
 )
 from p2pledger.primitives.market.money import AuthoriseMoney, MoneyKind, Quarantine, SetPaymentPolicy
+from p2pledger.primitives.market.netting import DeclareDefault
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import Effect, RoleNumber, SetPermission
 from p2pledger.primitives.market.reorganisations import ReorganisationKind
@@ -33,9 +36,10 @@ from tests.ledger.market import test_servicing as servicing
 from tests.ledger.market.authority import by_authority, release
 from tests.ledger.market.closing import close
 from tests.ledger.market.market_world import BASE_CASH, BOND, CASH, DAY_MS, SHARE, account, founded, with_money
+from tests.ledger.market.netting import house
 from tests.ledger.market.test_escrow import ALICE, BOB, CAROL, SECRET, frozen, hashed, row_of
 from tests.ledger.market.test_fees import asked
-from tests.ledger.market.trading import TODAY, instruct, leg
+from tests.ledger.market.trading import TODAY, at, calendar, instruct, leg
 from tests.ledger.small_market import header, key
 
 REGULATORS = "regulator", "court"
@@ -124,6 +128,77 @@ def test_a_claim_follows_a_split():
     assert (world.free("bob", SHARE), check_invariants(world.version)) == (600, [])
 
 
+@pytest.mark.parametrize(
+    ("merger", "outturns"), [("merger", {reorganising.NEW_SHARE: 120, CASH: 35_000}), ("cash_merger", {CASH: 70_000})]
+)
+def test_a_claim_follows_a_merger(merger, outturns):
+    world = reorganising.with_outturns(founded())
+    world.do(opened := replace(hashed(amount=280), asset=SHARE), "alice")
+    order, before = frozen(world), {asset: world.free("bob", asset) for asset in outturns}
+    claim(world, opened)
+    reorganising.reorganise(world, reorganising.MANDATORY[merger])
+    world.pass_days(3)
+    world.do(release(order), *REGULATORS)
+    world.pass_days(1)
+    assert {asset: world.free("bob", asset) - before[asset] for asset in outturns} == outturns
+    assert (row_of(world, opened).status, check_invariants(world.version)) == (EscrowStatus.FULFILLED, [])
+
+
+def test_a_calendar_change_moves_no_deadline_and_ends_no_claim():
+    world = founded()
+    world.do(calendar("CSDC", by="csdc"), "csdc")
+    claimed, unclaimed = hashed(1), hashed(2)
+    world.do([claimed, unclaimed], "alice")
+    order = frozen(world)
+    claim(world, claimed)
+    world.do([CloseDay(CSDC, "CSDC", day, "typhoon") for day in (TODAY + 1, TODAY + 2)], "csdc")
+    world.refuse("escrow_ended", FulfilEscrow(unclaimed.id, (), SECRET), "bob", at_ms=unclaimed.expires_ms + 1)
+    world.do(release(order), *REGULATORS)
+    world.pass_days(0.5)
+    assert (world.free("alice", BOND), world.free("bob", BOND), check_invariants(world.version)) == (700, 1_300, [])
+
+
+@pytest.mark.parametrize("is_claimed_first", [True, False])
+def test_the_default_of_the_owner_does_not_take_a_hash_lock(is_claimed_first):
+    world = house.house(alice={BOND: 300})
+    house.join(world, "alice")
+    world.do(opened := hashed(expires_ms=at(TODAY + 1)), "alice")
+    order = frozen(world, asset=BOND)
+    if is_claimed_first:
+        claim(world, opened)
+    world.do(DeclareDefault(ALICE, house.NET), "sse")
+    world.pass_days(0.25)
+    if not is_claimed_first:
+        claim(world, opened)
+    world.pass_days(2)
+    world.do(release(order), *REGULATORS)
+    world.pass_days(1)
+    assert (world.free("bob", BOND), check_invariants(world.version)) == (300, [])
+
+
+def test_a_count_of_holders_does_not_defer_a_claim_past_its_deadline(monkeypatch):
+    monkeypatch.setattr(holder_rules, "HOLDING_PAGE", 1)
+    world = founded(due_per_block=1)
+    world.do([Transfer(ALICE, account(name), BOND, 1) for name in ("carol", "dave", "dealer")], "alice")
+    opened = locked(world)
+    world.do(SetHolderRules(CSDC, BOND, most_holders=100), "csdc", at_ms=opened.expires_ms - 2_000)
+    world.refuse("block_full", Transfer(ALICE, BOB, BOND, 1), "alice")
+    claim(world, opened)
+    world.pass_days(0.1)
+    assert (world.free("bob", BOND), check_invariants(world.version)) == (1_300, [])
+
+
+def test_retention_keeps_the_secret_until_after_the_deadline():
+    world = founded(retention_days=1)
+    close(world)
+    world.do(opened := hashed(expires_ms=world.now_ms + 7 * DAY_MS), "alice")
+    world.do(FulfilEscrow(opened.id, (), SECRET), "bob")
+    world.pass_days(7.9)
+    assert asked(world, "alice", HashLock, "hash_lock", opened.id).preimage == SECRET
+    world.pass_days(0.2)
+    assert world.row(EscrowRow, opened.id) is None
+
+
 def test_the_beneficiary_may_renounce_its_claim():
     world = founded()
     opened, _ = locked(world), frozen(world)
@@ -168,6 +243,27 @@ def test_the_beneficiary_cannot_hide_the_secret_behind_a_fee_and_the_owner_does_
     assert (found.status, found.preimage) == ("fulfilled", SECRET)
     with pytest.raises(NoView):
         asked(world, "carol", HashLock, "hash_lock", opened.id)
+
+
+@pytest.mark.parametrize("preimage", [SECRET, b"guess"])
+def test_another_operation_does_not_hide_a_secret_that_no_row_records(preimage):
+    world = founded(rules_version=4)
+    close(world)
+    opened = locked(world)
+    operations = [FulfilEscrow(opened.id, (), preimage), Transfer(BOB, CAROL, BOND, 1)]
+    [receipt] = world.block(signed := world.signed(operations, "bob"))
+    owner, stranger = (concerns(Reader(world.version, key(name).public_key), signed) for name in ("alice", "dave"))
+    assert (receipt.succeeded, owner, stranger) == (preimage == SECRET, preimage == SECRET, False)
+
+
+@pytest.mark.parametrize("others", [[], [Transfer(BOB, CAROL, BOND, 1)]])
+def test_the_owner_does_not_read_the_secret_of_a_refused_claim(others):
+    world = founded()
+    close(world)
+    opened = locked(world)
+    signed = world.signed([FulfilEscrow(opened.id, (), SECRET), *others], "bob")
+    [receipt] = world.block(signed, at_ms=opened.expires_ms + 1)
+    assert (receipt.succeeded, concerns(Reader(world.version, key("alice").public_key), signed)) == (False, False)
 
 
 def test_an_owner_that_fills_the_holder_limit_does_not_get_both_sides():

@@ -1,4 +1,8 @@
-"""An escrow is finished when it is fulfilled, returned or expired."""
+"""An escrow is finished when it is fulfilled, returned or expired.
+
+A fulfilled hash lock is finished no earlier than its deadline. Its owner may look for the secret only then, and needs
+it to take the other side of the swap.
+"""
 
 from __future__ import annotations
 
@@ -13,6 +17,8 @@ from p2pledger.primitives.text.dates import DAY_MS
 
 
 def _finished_ms(books: Books, key: bytes, row: EscrowRow) -> int | None:
+    if row.status is EscrowStatus.FULFILLED and row.preimage_hash:
+        return max(row.ended_ms, row.expires_ms)
     return None if row.status is EscrowStatus.OPEN else row.ended_ms
 
 

@@ -272,11 +272,13 @@ def _is_closed(books: Books, row: EscrowRow) -> bool:
 def _try_delivery(books: Books, place: BlockContext, identifier: bytes, row: EscrowRow) -> bool:
     """Deliver all the units, or change nothing and return False."""
     mark, units = books.mark(), [(row.asset, row.amount), *((each.asset, each.amount) for each in row.outturns)]
+    was_deferred = books.is_deferred
     try:
         _require_permissions(books, place, row.beneficiary, units)
         _deliver(books, place, identifier, row)
     except Refused:
         books.back_to(mark)
+        books.is_deferred = was_deferred  # A count of holders must not defer a claim: it may outlast the deadline.
         return False
     return True
 

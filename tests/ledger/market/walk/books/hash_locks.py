@@ -11,10 +11,11 @@ from tests.ledger.market.walk.books.records import Block
 
 @dataclass
 class HashLocks:
-    """``revealed`` has the secrets of the hash locks that wait for delivery."""
+    """``revealed`` has the secrets of the hash locks that wait for delivery, and ``delivered`` their deadlines."""
 
     counts: Counter[str]
     revealed: dict[bytes, bytes] = field(default_factory=dict)
+    delivered: dict[bytes, int] = field(default_factory=dict)
 
     def block(self, block: Block) -> Iterator[str]:
         for act in block.operations if block.rules_version >= 5 else ():
@@ -22,6 +23,10 @@ class HashLocks:
                 self.revealed.setdefault(act.escrow, act.preimage)
             elif isinstance(act, ReturnEscrow):
                 self.revealed.pop(act.escrow, None)
+        self.delivered = {key: until_ms for key, until_ms in self.delivered.items() if block.time_ms <= until_ms}
+        for identifier in self.delivered:
+            if block.after.row(EscrowRow, identifier) is None:
+                yield f"hash lock {identifier.hex()[:8]} retired with its secret before its deadline"
         for identifier, secret in list(self.revealed.items()):
             row = block.after.row(EscrowRow, identifier)
             if row.preimage != secret:
@@ -29,6 +34,8 @@ class HashLocks:
             if row.status is EscrowStatus.OPEN:
                 continue
             del self.revealed[identifier]
+            if row.status is EscrowStatus.FULFILLED:
+                self.delivered[identifier] = row.expires_ms
             self.counts["hash locks: claims that ended"] += row.is_claimed
             if row.status is not EscrowStatus.FULFILLED and row.amount:  # A reorganisation may leave nothing.
                 yield f"hash lock {identifier.hex()[:8]} went back to its owner after its secret was revealed"
