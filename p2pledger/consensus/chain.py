@@ -20,7 +20,8 @@ Whoever is heavier by one block takes over, however deep the fork: ``HeadMoved``
 final. The tree begins at the last final block. What leaves it out is never followed: this, and not the weight, is what
 a long-range attacker runs against. But if such a chain shows, by its headers alone, that it should have won (more work
 than ours, a quorum's confirmations for another block), then the assumption of this engine is broken, and so is
-finality: ``Contradiction``, and the node stops instead of choosing silently.
+finality: ``Contradiction``, and the node stops instead of choosing silently. More weight proves this only if our own
+chain is complete, so that verdict waits while the node may be catching up (``_defer_or_stop``).
 
 **Own blocks** are asked for in their turn, or searched for (``producer.py``). They are judged like those of others
 before they are sealed, and a promise is on the disk before one leaves.
@@ -104,6 +105,19 @@ _FEW_NEW: Final = 16
 """Many orphans: more than ``_FEW``. Few new ones: less than one in ``_FEW_NEW``."""
 _WEIGHED_AT_ONCE: Final = 16
 """Chains below the last final block that are weighed in one look."""
+_MAX_DEFERRAL_MS: Final = 30_000
+"""The longest wait for progress of our own chain before a heavier rival stops the node."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Deferral:
+    """A rival that outweighs our chain so far. It is held here, because a flood could evict it from the orphans."""
+
+    branch: Sequence[Block]
+    fork: Past
+    until_ms: int
+    final_time_ms: int
+    """If the last final block is later than this by then, the node is catching up."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -207,6 +221,7 @@ class ChainEngine(Engine):
         self._looked_ms = 0
         self._weighed: dict[bytes, bytes] = {}
         """Rival chains that were found lighter: the lowest block of each, and the highest."""
+        self._deferral: _Deferral | None = None
         self._contradicted = False
 
         self._producer: Producer | None = None
@@ -253,6 +268,11 @@ class ChainEngine(Engine):
         # The block after one that orders something carries its roots, so that is what must get final.
         unfinished = head.loaded_height >= max(0, self._root.ref.height)
         return not self._rule.rests or self._node_has_work or unfinished
+
+    @property
+    def is_in_doubt(self) -> bool:
+        """Whether a rival outweighs our chain, and the verdict waits for the node to catch up."""
+        return self._deferral is not None
 
     @property
     def size(self) -> int:
@@ -312,6 +332,8 @@ class ChainEngine(Engine):
         self._admit_early()
         may_look = self._may_look()
         self._seek_ancestors(may_look)
+        if self._deferral is not None and self._now_ms >= self._deferral.until_ms:
+            may_look = self._look_for_rivals = True
         if may_look:
             self._judge_rivals()
         wake_at_ms = self._produce()
@@ -778,6 +800,10 @@ class ChainEngine(Engine):
         if not self._look_for_rivals or self._contradicted:
             return
         self._look_for_rivals = False
+        held = self._deferral
+        if held and held.fork.ref.id in self._past and self._should_have_won(held.branch, held.fork):
+            self._defer_or_stop(held.branch, held.fork)
+            return
         lighter: dict[bytes, bytes] = {}
         rivals: list[tuple[list[Block], Past]] = []
         for parent in self._orphans.parents():
@@ -798,14 +824,32 @@ class ChainEngine(Engine):
         for branch, fork in rivals[:_WEIGHED_AT_ONCE]:
             should_have_won = self._should_have_won(branch, fork)
             if should_have_won:
-                self._contradicted = True
-                self._out.append(Contradiction(self._root.ref, BlockRef.of(branch[-1].header)))
+                self._defer_or_stop(branch, fork)
                 return
             if should_have_won is False:
                 lighter[branch[0].id] = branch[-1].id
                 self.counters["lighter_rival"] += 1
-        self._weighed = lighter
+        self._weighed, self._deferral = lighter, None
         self._look_for_rivals = len(rivals) > _WEIGHED_AT_ONCE
+
+    def _defer_or_stop(self, branch: Sequence[Block], fork: Past) -> None:
+        """Report a rival that should have won, unless the rest of our own chain may still be coming.
+
+        The node waits, and waits again whenever its final block has advanced a tenth faster than the clock. Only
+        validated blocks do that, and only until they reach the present, so no peer can put the verdict off for ever.
+        A quorum's confirmations are proof however far behind the node is.
+        """
+        held, final = self._deferral, self._root.ref
+        if held is not None and self._now_ms < held.until_ms:
+            self._deferral = replace(held, branch=branch, fork=fork)
+            return
+        wait_ms = min(_MAX_DEFERRAL_MS, self._now_ms - final.time_ms)
+        if not self._rule.ranged and wait_ms > 0 and (held is None or final.time_ms > held.final_time_ms):
+            self.counters["verdict_deferred"] += 1
+            self._deferral = _Deferral(branch, fork, self._now_ms + wait_ms, final.time_ms + wait_ms * 11 // 10)
+            return
+        self._contradicted, self._deferral = True, None
+        self._out.append(Contradiction(final, BlockRef.of(branch[-1].header)))
 
     def _best_branch(self, base: Orphan, note: object) -> list[Block]:
         """Return the well-formed path upwards among the orphans that has most credible blocks, and then most blocks.
@@ -865,7 +909,8 @@ class ChainEngine(Engine):
         standing = self._ask(head.ref.id) if producer is not None and head.executed else None
         if producer is None or standing is None or self._contradicted:
             return None
-        if not self.has_work:
+        # Own blocks would settle more trades on a chain in doubt, and could outgrow the rival and so hide the fork.
+        if not self.has_work or self.is_in_doubt:
             producer.rest()
             return None
         return producer.look(head, self._root.ref.height, standing, self._now_ms)
@@ -920,6 +965,8 @@ class ChainEngine(Engine):
         times = [] if wake_at_ms is None else [wake_at_ms]
         times += [orphan.block.header.time_ms for name in self._early if (orphan := self._orphans.get(name))]
         times += self._wanted_ms.values()
+        if self._deferral is not None:
+            times.append(self._deferral.until_ms)
         if self._look_for_missing or self._look_for_rivals:
             times.append(self._looked_ms + _LOOK_MS)
         at_ms = min(times, default=None)

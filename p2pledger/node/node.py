@@ -187,6 +187,11 @@ class Node:
         return self._family.engine.view
 
     @property
+    def is_in_doubt(self) -> bool:
+        """Whether the verdict on a heavier rival chain is deferred. (Chain family.)"""
+        return isinstance(self._family, Heaviest) and self._family.engine.is_in_doubt
+
+    @property
     def tip(self) -> Entry:
         """The block on which the next one will stand."""
         return self._family.tip

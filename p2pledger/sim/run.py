@@ -50,6 +50,7 @@ __all__ = ["Outcome", "Run", "run_scenario", "run_seed"]
 
 _SLICE_US: Final = 100_000
 _GRACE_S: Final = 30
+_VERDICT_S: Final = 60
 _GRACE_AFTER_ATTACK_S: Final = 1_800
 _MOST_EVENTS: Final = 400_000
 _TABLES: Final = max(Table) + 1
@@ -348,6 +349,8 @@ class Run:
         deadline_us = scenario.duration_us + scenario.bound_s * 1_000_000
         while is_alive and not self._is_done() and world.now_us < deadline_us:
             is_alive = self._advance_to(min(deadline_us, world.now_us + _SLICE_US))
+        while is_alive and self._is_in_doubt() and world.now_us < deadline_us + _VERDICT_S * 1_000_000:
+            is_alive = self._advance_to(world.now_us + _SLICE_US)
         if not is_alive:
             evidence.breaches.append(("livelock", "world", f"more than {_MOST_EVENTS} events before the work was done"))
         if self._to_open[0] > 0 or self._to_open[1] > 0:
@@ -408,6 +411,10 @@ class Run:
         if len(heights) > 1 or self.world.now_us < self._last_order_us:
             return False
         return all(not self.world.evidence.blocks or self._rests(machine) for machine in self.honest)
+
+    def _is_in_doubt(self) -> bool:
+        """An honest node has yet to decide whether a rival chain stops it."""
+        return any(isinstance(machine.peer, Peer) and machine.peer.node.is_in_doubt for machine in self.honest)
 
     def _rests(self, machine: Machine) -> bool:
         """The newest final block is empty, so that nothing waits to be certified, and no work is due some day."""

@@ -22,6 +22,7 @@ from p2pledger.consensus.engine import (
     BlockArrived,
     BlockRef,
     BranchArrived,
+    Build,
     Check,
     Checked,
     Contradiction,
@@ -33,6 +34,7 @@ from p2pledger.consensus.engine import (
     Input,
     Offence,
     Persist,
+    SetTimer,
     TimerFired,
     VoteArrived,
     WantBranch,
@@ -65,6 +67,7 @@ START = BlockRef.of(GENESIS.header)
 PEER = b"p" * 32
 OTHER = b"q" * 32
 NOW_MS = 10_000_000
+DEFERRAL_MS = 30_000
 
 
 def block_on(parent: BlockRef | Block, nonce: int = 0, keypair: Keypair = KEYS[1], **changes: Any) -> Block:
@@ -120,6 +123,15 @@ class Desk:
 
     def feed(self, *blocks: Block, sender: bytes = PEER) -> list[Effect]:
         return [effect for block in blocks for effect in self.step(BlockArrived(block, sender))]
+
+    def wait(self, time_ms: int = DEFERRAL_MS) -> list[Effect]:
+        """Let time pass; by default as long as the verdict on a heavier rival waits."""
+        self.now_ms += time_ms
+        return self.step(TimerFired())
+
+    def stops_for(self, *blocks: Block, sender: bytes = PEER) -> bool:
+        """Whether these blocks raise the alarm if nothing else comes."""
+        return bool(kinds([*self.feed(*blocks, sender=sender), *self.wait(1_000), *self.wait()], Contradiction))
 
     def execute(self, ref: BlockRef) -> list[Effect]:
         self.toys[ref.id] = self.toys[ref.parent].after(self.blocks[ref.id])
@@ -339,7 +351,7 @@ def test_a_longer_fork_at_every_height(fork_height: int) -> None:
         assert [final.block.height for final in kinds(effects, Finalised)] == [7]
     else:
         assert not kinds(effects, HeadMoved)
-        [contradiction] = kinds(effects, Contradiction)
+        [contradiction] = kinds(desk.wait(), Contradiction)
         assert contradiction.first == before
         assert contradiction.second.id == last.id
         assert desk.engine.final == before
@@ -350,7 +362,7 @@ def test_a_lighter_fork_below_the_final_block_is_no_alarm() -> None:
     trunk = chain_on(START, 20)
     desk.feed(*trunk)
     effects = desk.feed(*chain_on(trunk[3], 16, nonce=1))
-    assert not kinds(effects, Contradiction, HeadMoved)
+    assert not kinds([*effects, *desk.wait()], Contradiction, HeadMoved)
     assert not offences(effects), "an honest peer may have lived in another part of the world"
 
 
@@ -539,8 +551,8 @@ def test_after_a_restart_a_heavier_chain_below_the_final_block_is_still_noticed(
     past = tuple(BlockRef.of(block.header) for block in trunk[: final.height - 1])
     second = Desk(recovered=replace(Recovered.of(final, records_of(first)), past=past))
     rival = chain_on(trunk[9], 20, nonce=1)
-    assert not kinds(second.feed(*rival), Contradiction)
-    assert kinds(second.feed(block_on(rival[-1], 1)), Contradiction)
+    assert not second.stops_for(*rival)
+    assert second.stops_for(block_on(rival[-1], 1))
 
 
 def test_a_branch_that_lost_long_ago_is_no_alarm_after_a_restart_or_on_the_way_to_the_head() -> None:
@@ -550,12 +562,12 @@ def test_a_branch_that_lost_long_ago_is_no_alarm_after_a_restart_or_on_the_way_t
     past = tuple(BlockRef.of(block.header) for block in trunk[:23])
     lost = chain_on(trunk[21], DEPTH + 2, nonce=1)
     desk = Desk(recovered=Recovered(final, blocks=tuple(lost), past=past))
-    assert not kinds(desk.effects, Contradiction)
-    assert kinds(desk.feed(block_on(lost[-1], 1)), Contradiction), "one more is more than there can have been"
+    assert not kinds([*desk.effects, *desk.wait()], Contradiction)
+    assert desk.stops_for(block_on(lost[-1], 1)), "one more is more than there can have been"
     catching_up = Desk()
     catching_up.feed(*trunk[:24])
     catching_up.step(FinalReached(final))
-    assert not kinds(catching_up.feed(*lost), Contradiction)
+    assert not catching_up.stops_for(*lost)
 
 
 def test_blocks_that_were_skipped_are_not_weighed_at_the_low_difficulty_of_the_fork() -> None:
@@ -563,7 +575,57 @@ def test_blocks_that_were_skipped_are_not_weighed_at_the_low_difficulty_of_the_f
     desk = Desk()
     desk.toys[trunk[-1].id] = PowToy(1_000)
     desk.step(FinalReached(BlockRef.of(trunk[-1].header)))
-    assert not kinds(desk.feed(*chain_on(START, 50, nonce=1)), Contradiction)
+    assert not desk.stops_for(*chain_on(START, 50, nonce=1))
+
+
+def behind_a_minority(**changes: Any) -> tuple[Desk, list[Block], list[Block]]:
+    """A node that has 10 of its chain's 400 blocks is shown a rival of 200. Returns it, the rest and the rival."""
+    trunk, rival = chain_on(START, 400), chain_on(START, 200, nonce=1)
+    desk = Desk(**changes)
+    desk.feed(*trunk[:10])
+    desk.step(BranchArrived(tuple(rival), OTHER))
+    return desk, trunk[10:], rival
+
+
+def test_a_minority_chain_does_not_stop_a_node_that_is_catching_up() -> None:
+    desk, rest, _ = behind_a_minority()
+    for at in range(0, len(rest), 39):  # 39 seconds of the chain in every 30
+        desk.wait(DEFERRAL_MS - 1)
+        desk.step(BranchArrived(tuple(rest[at : at + 39]), PEER))
+        desk.wait(1)
+    desk.wait()
+    assert not kinds(desk.effects, Contradiction)
+    assert desk.engine.head.id == rest[-1].id
+
+
+def test_a_rival_that_is_still_heavier_after_catching_up_stops_the_node() -> None:
+    desk, rest, rival = behind_a_minority()
+    desk.feed(*rest[:150])
+    assert not kinds(desk.wait(), Contradiction)
+    assert [each.second.id for each in kinds(desk.wait(), Contradiction)] == [rival[-1].id]
+
+
+@pytest.mark.parametrize("excuse", ["silence", "unlinked blocks", "blocks in real time", "a growing rival"])
+def test_only_catching_up_puts_off_the_verdict(excuse: str) -> None:
+    desk, rest, rival = behind_a_minority()
+    assert kinds(desk.effects, SetTimer)[-1] == SetTimer(desk.now_ms + DEFERRAL_MS)
+    desk.wait(DEFERRAL_MS - 1)
+    shown = {"unlinked blocks": rest[1:], "blocks in real time": rest[:30], "a growing rival": chain_on(rival[-1], 20)}
+    desk.feed(*shown.get(excuse, ()))
+    assert kinds(desk.wait(1), Contradiction)
+
+
+def test_a_flood_of_orphans_does_not_cancel_a_deferred_verdict(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(chain_module, "_SENDER_BYTES", 210 * 1_024)
+    desk, _, rival = behind_a_minority()
+    assert desk.stops_for(*(block_on(START, nonce) for nonce in range(2, 202)), sender=OTHER)
+    assert not desk.engine.knows(rival[-1].id)
+
+
+def test_a_node_makes_no_blocks_while_a_rival_is_heavier() -> None:
+    desk, rest, _ = behind_a_minority(keypair=KEYS[0])
+    assert not kinds([*desk.feed(*rest[:100]), *desk.wait(1_000)], Build)
+    assert kinds([*desk.feed(*rest[100:]), *desk.wait(1_000)], Build)[-1].parent.id == rest[-1].id
 
 
 def mined_on(parent: BlockRef | Block, length: int, first_nonce: int, toy: PowToy, *, wins: bool = True) -> list[Block]:
@@ -578,8 +640,8 @@ def test_a_longer_branch_without_work_does_not_hide_a_heavier_rival() -> None:
     desk = Desk(toy := PowToy(2))
     desk.feed(*mined_on(START, DEPTH + 2, 0, toy))
     rival = mined_on(START, DEPTH + 3, 1_000, toy)
-    assert not kinds(desk.feed(rival[0], *mined_on(rival[0], 30, 0, toy, wins=False), sender=OTHER), Contradiction)
-    assert kinds(desk.feed(*rival[1:]), Contradiction)
+    assert not desk.stops_for(rival[0], *mined_on(rival[0], 30, 0, toy, wins=False), sender=OTHER)
+    assert desk.stops_for(*rival[1:])
 
 
 def test_a_longer_branch_of_a_stranger_does_not_hide_a_confirmed_rival() -> None:
@@ -595,8 +657,8 @@ def test_a_longer_branch_of_a_stranger_does_not_hide_a_confirmed_rival() -> None
     desk.feed(*sealed(START, range(1, 10), KEYS))
     rival = sealed(START, range(21, 33), KEYS)
     made_up = sealed(BlockRef.of(rival[0].header), range(22, 52), [Keypair.from_seed(b"x" * 32)])
-    assert not kinds(desk.feed(rival[0], *made_up, sender=OTHER), Contradiction)
-    assert kinds(desk.feed(*rival[1:]), Contradiction)
+    assert not desk.stops_for(rival[0], *made_up, sender=OTHER)
+    assert desk.stops_for(*rival[1:])
 
 
 def test_blocks_older_than_all_that_is_remembered_are_passed_over() -> None:

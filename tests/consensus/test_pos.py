@@ -163,7 +163,7 @@ def test_a_partition_beyond_the_finality_depth_ends_with_the_alarm(before_ms: in
     world.start()
     world.run(before_ms + 60_000)
     world.greet()
-    world.run(10_000)
+    world.run(40_000)
     assert disagreement(world.seats) is not None
     assert {seat.index // 2 for seat in world.seats if seat.contradictions} in ({0}, {1})
 
@@ -198,6 +198,7 @@ def test_a_long_range_attacker_is_neither_followed_nor_believed() -> None:
     world.deliver(world.seats[0], victim, tuple(branch[:20]))
     world.deliver(world.seats[0], victim, tuple(branch[20:]))
     assert victim.head == head
+    world.run(40_000)
     assert not victim.contradictions
     assert victim.engine is not None
     assert victim.engine.counters["lighter_rival"] > 0
@@ -217,6 +218,7 @@ def test_a_rival_with_forged_lots_weighs_nothing() -> None:
         parent = BlockRef.of(blocks[-1].header)
     assert parent.height > victim.head.height, "with the keys of all, but without their luck"
     world.deliver(world.seats[0], victim, tuple(blocks))
+    world.run(40_000)
     assert not victim.contradictions
 
 

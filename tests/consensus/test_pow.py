@@ -219,7 +219,7 @@ def test_a_partition_beyond_the_finality_depth_ends_with_the_alarm(seed: int) ->
     world.run(40_000)
     assert min(seat.finals[-1].height for seat in world.seats) >= 1
     world.greet()
-    world.run(10_000)
+    world.run(40_000)
     assert disagreement(world.seats) is not None
     alarmed = [seat for seat in world.seats if seat.contradictions]
     assert {seat.index // 2 for seat in alarmed} in ({0}, {1}), "the half with less work knows that it was wrong"

@@ -190,7 +190,7 @@ def test_two_parts_that_were_apart_for_longer_than_finality_stop_with_the_alarm(
     network.cut = {frozenset((one, other)) for one in (0, 1) for other in (2, 3)}
     network.run(ROUND_MS)
     network.cut = set()
-    network.run(ROUND_MS)
+    network.run(3 * ROUND_MS)
     assert network.halted
     assert {halt.code for _, halt in network.halted} == {"finality_violated"}
 
@@ -207,7 +207,7 @@ def test_a_rival_chain_on_the_genesis_block_raises_the_alarm(restarts: bool) -> 
         network.restart(0)
     assert network.disks[0].finals[1] != network.disks[1].finals[1]
     network.cut = set()
-    network.run(ROUND_MS)
+    network.run(3 * ROUND_MS)
     assert [(number, halt.code) for number, halt in network.halted] == [(0, "finality_violated")]
 
 
