@@ -64,6 +64,7 @@ from p2pledger.ledger.market.conditions.membership import require_may_sign
 from p2pledger.ledger.market.conditions.reorganisations import require_none_closed
 from p2pledger.ledger.market.features.confidential.legs import verify_ahead
 from p2pledger.ledger.market.features.drafts.rules import signed_before
+from p2pledger.ledger.market.features.escrow.claims import claims_in, only_claims
 from p2pledger.ledger.market.features.exchange.order_rules import forget_finished_orders
 from p2pledger.ledger.market.features.governance.seats import voters_of
 from p2pledger.ledger.market.features.indexes.maintenance import update_indexes
@@ -241,9 +242,12 @@ def _execute(
             codes = bytearray(4 * columns.count)
             at, gas.maker = 0, columns.maker
             if work > most_work or due.defers_transactions:
-                codes, at = bytearray(_BLOCK_FULL * columns.count), columns.count
+                codes, at = bytearray(_BLOCK_FULL * columns.count), columns.count if work > most_work else 0
+            claims = claims_in(branch, columns) if due.defers_transactions else None
             while at < columns.count:
-                if in_bulk and not is_stopped(branch):
+                if claims is not None:
+                    at = next(claims, columns.count)
+                elif in_bulk and not is_stopped(branch):
                     mode = 0 if surcharges is None else surcharges.mode(columns.maker)
                     at = branch.execute_plain(
                         *(columns, at, place.height, window, least_fee, codes, place.time_ms, place.rules_version),
@@ -355,7 +359,7 @@ def simulate(
     else:
         with version.branch() as branch:
             receipt, rule = Receipt(signed.id, int(Reason.BLOCK_FULL), WHOLE_TRANSACTION), ""
-            if not run_due(branch, place).defers_transactions:
+            if not run_due(branch, place).defers_transactions or only_claims(branch, signed):
                 receipt, _, _, rule = _execute_one(branch, signed, place, budget, faults)
     return Simulation(receipt, height, time_ms, version.generation, version.root(), rule)
 

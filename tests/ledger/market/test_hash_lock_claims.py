@@ -7,8 +7,10 @@ import pytest
 
 from p2pledger.ledger.history import history_of
 from p2pledger.ledger.market.catalogue import check_invariants
+from p2pledger.ledger.market.features.corporate_actions import record_dates
 from p2pledger.ledger.market.features.escrow.rules import EscrowRow, EscrowStatus
 from p2pledger.ledger.market.features.instruments import holder_rules
+from p2pledger.ledger.market.features.orders import stop as stop_rules
 from p2pledger.ledger.market.holdings.due import next_due_ms
 from p2pledger.ledger.market.overview.views import NoView
 from p2pledger.ledger.market.reading.readers import Reader
@@ -39,6 +41,7 @@ from tests.ledger.market.market_world import BASE_CASH, BOND, CASH, DAY_MS, SHAR
 from tests.ledger.market.netting import house
 from tests.ledger.market.test_escrow import ALICE, BOB, CAROL, SECRET, frozen, hashed, row_of
 from tests.ledger.market.test_fees import asked
+from tests.ledger.market.test_stop import stopped
 from tests.ledger.market.trading import TODAY, at, calendar, instruct, leg
 from tests.ledger.small_market import header, key
 
@@ -186,6 +189,43 @@ def test_a_count_of_holders_does_not_defer_a_claim_past_its_deadline(monkeypatch
     claim(world, opened)
     world.pass_days(0.1)
     assert (world.free("bob", BOND), check_invariants(world.version)) == (1_300, [])
+
+
+def overdue_record_dates(world, monkeypatch):
+    monkeypatch.setattr(record_dates, "MAX_STEPS", 1)
+    for _ in range(6):
+        servicing.announced(world)
+
+
+def end_of_a_stop(world, monkeypatch):
+    monkeypatch.setattr(stop_rules, "RESUME_PAGE", 1)
+    world.do([hashed(10 + n, amount=1, expires_ms=world.now_ms + 60_000) for n in range(6)], "alice")
+    stopped(world, at(TODAY + 1) - 1)
+    world.pass_days(0.01)
+
+
+@pytest.mark.parametrize("pause", [overdue_record_dates, end_of_a_stop])
+def test_a_block_that_defers_its_transactions_records_a_claim(pause, monkeypatch):
+    world = servicing.market()
+    world.do(opened := hashed(expires_ms=at(TODAY + 1) + 2_000), "alice")
+    pause(world, monkeypatch)
+    proof, other = FulfilEscrow(opened.id, (), SECRET), Transfer(BOB, CAROL, BOND, 1)
+    sent = [world.signed(each, "bob") for each in (other, [proof, other], proof, proof, other)]
+    first = [each.reason.title for each in world.block(*sent, at_ms=at(TODAY + 1))]
+    assert world.free("bob", BOND) == 1_000
+    while world.block(sent[2])[0].reason.title == "block_full":
+        pass
+    world.pass_days(0.1)
+    assert (row_of(world, opened).status, world.free("bob", BOND)) == (EscrowStatus.FULFILLED, 1_300)
+    assert (first, check_invariants(world.version)) == (["block_full"] * 2 + ["ok"] + ["block_full"] * 2, [])
+
+
+def test_a_simulation_foresees_a_claim_in_such_a_block(monkeypatch):
+    world = servicing.market()
+    opened = locked(world)
+    overdue_record_dates(world, monkeypatch)
+    world.do(FulfilEscrow(opened.id, (), SECRET), "bob", at_ms=at(TODAY + 1))
+    world.refuse("block_full", FulfilEscrow(opened.id), "bob")
 
 
 def test_retention_keeps_the_secret_until_after_the_deadline():

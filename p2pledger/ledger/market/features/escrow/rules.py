@@ -40,6 +40,7 @@ from p2pledger.ledger.market.conditions.orders import name_of
 from p2pledger.ledger.market.conditions.pools import require_no_pool_account
 from p2pledger.ledger.market.conditions.reorganisations import Closure
 from p2pledger.ledger.market.conditions.retired import missing, require_not_retired
+from p2pledger.ledger.market.features.corporate_actions.record_dates import is_record_date_overdue
 from p2pledger.ledger.market.holdings.buckets import FREE_SPOT, Spot
 from p2pledger.ledger.market.holdings.due import DueKind, schedule, unschedule
 from p2pledger.ledger.market.holdings.movement import Cause, Movement
@@ -258,7 +259,7 @@ def _require_permissions(books: Books, place: BlockContext, beneficiary: bytes, 
 
 def _claim(books: Books, place: BlockContext, identifier: bytes, row: EscrowRow) -> None:
     """Deliver a hash lock whose conditions are met, or record the claim."""
-    is_paused = current_stop(books) is not None or _is_closed(books, row)
+    is_paused = current_stop(books) is not None or _is_closed(books, row) or is_record_date_overdue(books, place)
     if is_paused or not _try_delivery(books, place, identifier, row):
         retry_ms = place.time_ms + (0 if is_paused else _RETRY_MS)  # A pause postpones the task until its end.
         _reschedule(books, identifier, row, replace(row, claimed_ms=place.time_ms, retry_ms=retry_ms))
