@@ -32,13 +32,14 @@ bytes and per sender; identifiers of the last final blocks; a few thousand ident
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections import Counter, OrderedDict, deque
 from collections.abc import Iterable, Iterator, Sequence, Set
 from dataclasses import dataclass, replace
 from typing import Final
 
 from p2pledger import core
-from p2pledger.consensus.confirmation import Tally
+from p2pledger.consensus.confirmation import Tally, is_rival_justified
 from p2pledger.consensus.eligibility import Ask, Standing
 from p2pledger.consensus.engine import (
     Accepted,
@@ -113,7 +114,7 @@ _MAX_DEFERRAL_MS: Final = 30_000
 class _Deferral:
     """A rival that outweighs our chain so far. It is held here, because a flood could evict it from the orphans."""
 
-    branch: Sequence[Block]
+    tree: Sequence[Header]
     fork: Past
     until_ms: int
     final_time_ms: int
@@ -219,8 +220,10 @@ class ChainEngine(Engine):
         self._strays = 0
         """Orphans that came since all of them were looked at, which was at ``_looked_ms``."""
         self._looked_ms = 0
-        self._weighed: dict[bytes, bytes] = {}
-        """Rival chains that were found lighter: the lowest block of each, and the highest."""
+        self._weighed: dict[bytes, list[bytes]] = {}
+        """Rivals that were found lighter: the lowest block of each, and all its blocks."""
+        self._unweighed: list[bytes] = []
+        """The lowest blocks of the rivals that wait to be weighed, in order."""
         self._deferral: _Deferral | None = None
         self._contradicted = False
 
@@ -795,17 +798,18 @@ class ChainEngine(Engine):
     def _judge_rivals(self) -> None:
         """Orphans that stand on a final block below the last one: a chain that we shall not follow. Should we have?
 
-        A chain that was found lighter stays so until it grows, for ours only gets heavier. The highest come first.
+        A chain that was found lighter stays so until it grows, for ours only gets heavier. Rivals take turns, so
+        that made-up ones cannot keep a real one waiting; of new ones the largest come first.
         """
         if not self._look_for_rivals or self._contradicted:
             return
         self._look_for_rivals = False
         held = self._deferral
-        if held and held.fork.ref.id in self._past and self._should_have_won(held.branch, held.fork):
-            self._defer_or_stop(held.branch, held.fork)
+        if held and held.fork.ref.id in self._past and self._should_have_won(held.tree, held.fork):
+            self._defer_or_stop(held.tree, held.fork)
             return
-        lighter: dict[bytes, bytes] = {}
-        rivals: list[tuple[list[Block], Past]] = []
+        lighter: dict[bytes, list[bytes]] = {}
+        rivals: dict[bytes, tuple[list[Header], Past]] = {}
         for parent in self._orphans.parents():
             fork = self._past.get(parent)
             if fork is None or parent == self._root.ref.id:
@@ -815,24 +819,28 @@ class ChainEngine(Engine):
             if note is None:
                 continue
             for base in self._orphans.children(parent):
-                branch = self._best_branch(base, note)
-                if self._weighed.get(base.block.id) == branch[-1].id:
-                    lighter[base.block.id] = branch[-1].id
+                tree = self._tree_on(base)
+                if self._weighed.get(base.block.id) == (names := [header.id for header in tree]):
+                    lighter[base.block.id] = names
                 else:
-                    rivals.append((branch, Past(fork.ref, note)))
-        rivals.sort(key=lambda rival: -rival[0][-1].height)
-        for branch, fork in rivals[:_WEIGHED_AT_ONCE]:
-            should_have_won = self._should_have_won(branch, fork)
+                    rivals[base.block.id] = (tree, Past(fork.ref, note))
+        waiting = [held.tree[0].id, *self._unweighed] if held else self._unweighed
+        largest = sorted(rivals, key=lambda name: -len(rivals[name][0]))
+        queue = [name for name in dict.fromkeys([*waiting, *largest]) if name in rivals]
+        self._unweighed = queue[_WEIGHED_AT_ONCE:]
+        for name in queue[:_WEIGHED_AT_ONCE]:
+            tree, fork = rivals[name]
+            should_have_won = self._should_have_won(tree, fork)
             if should_have_won:
-                self._defer_or_stop(branch, fork)
+                self._defer_or_stop(tree, fork)
                 return
             if should_have_won is False:
-                lighter[branch[0].id] = branch[-1].id
+                lighter[name] = [header.id for header in tree]
                 self.counters["lighter_rival"] += 1
         self._weighed, self._deferral = lighter, None
-        self._look_for_rivals = len(rivals) > _WEIGHED_AT_ONCE
+        self._look_for_rivals = bool(self._unweighed)
 
-    def _defer_or_stop(self, branch: Sequence[Block], fork: Past) -> None:
+    def _defer_or_stop(self, tree: Sequence[Header], fork: Past) -> None:
         """Report a rival that should have won, unless the rest of our own chain may still be coming.
 
         The node waits, and waits again whenever its final block has advanced a tenth faster than the clock. Only
@@ -841,48 +849,37 @@ class ChainEngine(Engine):
         """
         held, final = self._deferral, self._root.ref
         if held is not None and self._now_ms < held.until_ms:
-            self._deferral = replace(held, branch=branch, fork=fork)
+            self._deferral = replace(held, tree=tree, fork=fork)
             return
         wait_ms = min(_MAX_DEFERRAL_MS, self._now_ms - final.time_ms)
         if not self._rule.ranged and wait_ms > 0 and (held is None or final.time_ms > held.final_time_ms):
             self.counters["verdict_deferred"] += 1
-            self._deferral = _Deferral(branch, fork, self._now_ms + wait_ms, final.time_ms + wait_ms * 11 // 10)
+            self._deferral = _Deferral(tree, fork, self._now_ms + wait_ms, final.time_ms + wait_ms * 11 // 10)
             return
         self._contradicted, self._deferral = True, None
-        self._out.append(Contradiction(final, BlockRef.of(branch[-1].header)))
+        # Name the header with which the rival wins: the last one listed may be made up.
+        at = bisect_left(range(len(tree)), True, key=lambda at: bool(self._should_have_won(tree[: at + 1], fork)))
+        self._out.append(Contradiction(final, BlockRef.of(tree[at])))
 
-    def _best_branch(self, base: Orphan, note: object) -> list[Block]:
-        """Return the well-formed path upwards among the orphans that has most credible blocks, and then most blocks.
+    def _tree_on(self, base: Orphan) -> list[Header]:
+        """Return an orphan and its well-formed descendants, depth first.
 
-        ``note`` is that of the fork. Length alone costs nothing, so it could hide a real chain on the same base.
+        All paths are weighed: any cheaper way to pick one would let a made-up branch hide a real one.
         """
-        best, best_rank = base.block, (0, 1)
-        waiting = [(best, best_rank)]
+        tree, waiting = [], [base.block.header]
         while waiting:
-            block, (credible, length) = waiting.pop()
-            if (credible, length) > best_rank:
-                best, best_rank = block, (credible, length)
-            ref = BlockRef.of(block.header)
-            waiting += [
-                (child.block, (credible + self._rule.is_credible(child.block.header, note), length + 1))
-                for child in self._orphans.children(block.id)
-                if self._follow_fault(child.block.header, ref) is None
-            ]
-        path = [best]
-        while path[-1] is not base.block and (parent := self._orphans.get(path[-1].header.parent)):
-            path.append(parent.block)
-        return path[::-1]
+            tree.append(header := waiting.pop())
+            ref = BlockRef.of(header)
+            children = (child.block.header for child in self._orphans.children(header.id))
+            waiting += [child for child in children if self._follow_fault(child, ref) is None]
+        return tree
 
-    def _should_have_won(self, branch: Sequence[Block], fork: Past) -> bool | None:
-        """None where that cannot be told yet."""
-        headers = [block.header for block in branch]
+    def _should_have_won(self, tree: Sequence[Header], fork: Past) -> bool | None:
+        """Return whether any path of a rival tree beats our chain; None where that cannot be told yet."""
         if self._rule.ranged:
             # Less than a third of dishonest weight cannot justify anything at or above the height of our final block.
             assert isinstance(fork.note, Members)
-            tally = Tally.at(fork.ref.height)
-            for header in headers:
-                tally = tally.extended(header.height, header.proposer, self._rule.confirm_from(header), fork.note)
-            return tally.justified >= self._root.ref.height
+            return is_rival_justified(tree, self._rule, fork.note, self._root.ref.height)
         own_weight = self._head.ref.weight - max(fork.ref.weight, self._start.weight)
         # Weights below the start of this engine are not known, nor is, after a restart or while the node catches up,
         # what made our final block final: as many blocks as finality is deep, which weigh about the same.
@@ -899,7 +896,7 @@ class ChainEngine(Engine):
         past = [fork, *(each for each in self._past.values() if each.ref.height > fork.ref.height)]
         past += [Past(node.ref, node.note) for node in reversed(own)]
         standing = self._ask(self._head.ref.id)
-        return standing is not None and self._rule.rival_weight(headers, past, standing) > own_weight
+        return standing is not None and self._rule.rival_weight(tree, past, standing) > own_weight
 
     # --- own blocks -------------------------------------------------------------------------------------------------
 

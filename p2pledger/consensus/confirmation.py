@@ -45,12 +45,18 @@ what they have in common.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
+from itertools import accumulate
+from typing import Final
 
-from p2pledger.consensus.rule import Members
+from p2pledger.consensus.rule import Members, Rule, with_depths
+from p2pledger.primitives.chain.blocks import Header
 
 __all__ = ["Tally"]
+
+_MAX_RIVAL_RANGES: Final = 16
+"""So many separate ranges of one key, the newest, count on a rival's path. Honest keys rarely leave gaps."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -125,3 +131,29 @@ class Tally:
             for first, members in self.sets
             if first <= height
         )
+
+
+def is_rival_justified(tree: Iterable[Header], rule: Rule, members: Members, min_height: int) -> bool:
+    """Return whether a quorum confirms a block at ``min_height`` or above on one path of a tree, listed depth first.
+
+    The headers are not validated, so the work for each is bounded, which that of a ``Tally`` is not.
+    """
+    weights, quorum = dict(members.seats), members.quorum
+    path: list[Mapping[bytes, tuple[tuple[int, int], ...]]] = [{}]
+    for depth, header in with_depths(tree):
+        ranges, key = path[depth], header.proposer
+        if key in weights and (first := max(rule.confirm_from(header), min_height)) <= header.height:
+            held = list(ranges.get(key, ()))
+            while held and held[-1][1] + 1 >= first:
+                first = min(first, held.pop()[0])
+            ranges = {**ranges, key: (*held, (first, header.height))[-_MAX_RIVAL_RANGES:]}
+            edges = sorted(
+                edge
+                for signer, spans in ranges.items()
+                for low, high in spans
+                for edge in ((low, weights[signer]), (high + 1, -weights[signer]))
+            )
+            if max(accumulate(change for _, change in edges)) >= quorum:
+                return True
+        path[depth + 1 :] = [ranges]
+    return False

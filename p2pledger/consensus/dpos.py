@@ -127,10 +127,6 @@ class DposRule:
     def usual_weight(self, note: object) -> int | None:
         return None
 
-    def is_credible(self, header: Header, note: object) -> bool:
-        assert isinstance(note, Members)
-        return any(key == header.proposer for key, _ in note.seats)
-
     def rival_weight(self, branch: Sequence[Header], past: Sequence[Past], standing: Standing) -> int:
         return 0
 

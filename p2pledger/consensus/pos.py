@@ -32,7 +32,7 @@ from typing import Final
 
 from p2pledger.consensus.eligibility import PosStanding, Stake, Standing
 from p2pledger.consensus.engine import BlockRef
-from p2pledger.consensus.rule import Clock, Members, Past, Turn
+from p2pledger.consensus.rule import Clock, Members, Past, Turn, with_depths
 from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.hashing import KERNEL_TAG, MODIFIER_TAG, ZERO_HASH, tagged_hash
 from p2pledger.primitives.keys import Keypair
@@ -68,6 +68,17 @@ class _Note:
     coin_age_cap: int
     stake_id: bytes
     stake: Stake | None
+
+
+@dataclass(frozen=True, slots=True)
+class _Step:
+    """A header on a rival's path. ``consumed`` is its stake row as it was before, ``total`` the weight so far."""
+
+    modifier: bytes
+    lot: bytes
+    stake_id: bytes
+    consumed: Stake | None
+    total: int
 
 
 class PosRule:
@@ -134,9 +145,6 @@ class PosRule:
     def usual_weight(self, note: object) -> int | None:
         return None
 
-    def is_credible(self, header: Header, note: object) -> bool:
-        return True  # A lot cannot be checked without the blocks before it.
-
     def rival_weight(self, branch: Sequence[Header], past: Sequence[Past], standing: Standing) -> int:
         """The coin-age that rows known here have consumed on the branch, each with a lot that wins.
 
@@ -159,27 +167,32 @@ class PosRule:
             stake = rows[name] if name in rows else standing.stake(name)
             return stake if stake is not None and stake.since_height <= fork else None
 
-        kernels: list[bytes] = []
-        modifier = notes[0].modifier
+        path: list[_Step] = []
         moved: dict[bytes, Stake] = {}
-        total = 0
-        for at, header in enumerate(branch):
-            if at >= self._modifier_depth:
-                modifier = next_modifier(modifier, kernels[at - self._modifier_depth])
-            elif at < len(notes):
-                modifier = notes[at].modifier
+        best = 0
+        for depth, header in with_depths(branch):
+            while len(path) > depth:
+                if (step := path.pop()).consumed is not None:
+                    moved[step.stake_id] = step.consumed
+            if len(notes) <= min(depth, self._modifier_depth - 1):
+                continue  # Our own chain is too short to tell.
+            if depth < self._modifier_depth:
+                modifier = notes[depth].modifier
             else:
-                break  # Our own chain is too short to tell.
+                modifier = next_modifier(path[-1].modifier, path[depth - self._modifier_depth].lot)
             lot = kernel(modifier, header.proof, header.view)
-            kernels.append(lot)
+            total = path[-1].total if path else 0
             stake = moved.get(header.proof) or as_it_was(header.proof)
-            if stake is None or stake.key != header.proposer:
-                continue
-            age = coin_age(stake, header.height, notes[0].coin_age_cap)
-            moved[header.proof] = Stake(stake.amount, header.height, stake.key)
-            if kernel_wins(lot, notes[0].base_target * _EASIER, age):
-                total += age
-        return total
+            if stake is not None and stake.key == header.proposer:
+                age = coin_age(stake, header.height, notes[0].coin_age_cap)
+                moved[header.proof] = Stake(stake.amount, header.height, stake.key)
+                if kernel_wins(lot, notes[0].base_target * _EASIER, age):
+                    total += age
+            else:
+                stake = None
+            path.append(_Step(modifier, lot, header.proof, stake, total))
+            best = max(best, total)
+        return best
 
 
 def next_modifier(modifier: bytes, lot: bytes) -> bytes:

@@ -16,7 +16,6 @@ The header's view is its height: there are no slots, and two blocks of one key a
 
 from __future__ import annotations
 
-from bisect import bisect_right
 from collections.abc import Sequence
 from hashlib import sha256
 from math import isqrt
@@ -24,7 +23,7 @@ from typing import Final
 
 from p2pledger.consensus.eligibility import PowStanding, Standing
 from p2pledger.consensus.engine import BlockRef
-from p2pledger.consensus.rule import Members, Past, Turn
+from p2pledger.consensus.rule import Members, Past, Turn, with_depths
 from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.keys import Keypair
 
@@ -95,10 +94,6 @@ class PowRule:
         assert isinstance(note, int)
         return weight_of_target(note)
 
-    def is_credible(self, header: Header, note: object) -> bool:
-        assert isinstance(note, int)
-        return work_hash(header) <= note
-
     def rival_weight(self, branch: Sequence[Header], past: Sequence[Past], standing: Standing) -> int:
         """Work that was certainly done: only hashes that meet the target at the fork count, each with its weight.
 
@@ -110,8 +105,20 @@ class PowRule:
         """
         target = past[0].note
         assert isinstance(target, int)
-        hashes = sorted(map(work_hash, branch))
-        weight = weight_of_target(target) * bisect_right(hashes, target)
-        while (target := target // 2) and (count := bisect_right(hashes, target)) >= self._min_samples:
-            weight = max(weight, weight_of_target(target) * (count - 3 * isqrt(count)))
-        return weight
+        path: list[int] = []  # For each header, how many of the targets its hash meets.
+        counts = [0] * 256  # For each target, how many hashes of the path meet it.
+        best = 0
+        for depth, header in with_depths(branch):
+            while len(path) > depth:
+                for halvings in range(path.pop()):
+                    counts[halvings] -= 1
+            work, halvings = work_hash(header), 0
+            while (harder := target >> halvings) and work <= harder:
+                counts[halvings] = count = counts[halvings] + 1
+                if halvings == 0:
+                    best = max(best, weight_of_target(target) * count)
+                elif count >= self._min_samples:
+                    best = max(best, weight_of_target(harder) * (count - 3 * isqrt(count)))
+                halvings += 1
+            path.append(halvings)
+        return best

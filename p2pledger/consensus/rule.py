@@ -6,7 +6,7 @@ trees. Each rule stands in a file of its own with its theory on top: ``pow.py``,
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Protocol
 
 from p2pledger.consensus.eligibility import Standing
@@ -62,6 +62,15 @@ class Past:
     note: object
 
 
+def with_depths(tree: Iterable[Header]) -> Iterator[tuple[int, Header]]:
+    """Yield each header of a tree that is listed depth first, with the number of its ancestors in the tree."""
+    depths: dict[bytes, int] = {}
+    depth = -1
+    for header in tree:
+        depths[header.id] = depth = depths.get(header.parent, depth) + 1
+        yield depth, header
+
+
 class Rule(Protocol):
     """One way to win a slot. All methods are pure; ``standing`` is always the rule's own kind."""
 
@@ -108,14 +117,12 @@ class Rule(Protocol):
         """What a block above the noted one weighs, if that can be told without its state."""
         ...
 
-    def is_credible(self, header: Header, note: object) -> bool:
-        """Whether a header of a rival chain may count, by the note of the fork. Most made-up headers must not."""
-        ...
-
     def rival_weight(self, branch: Sequence[Header], past: Sequence[Past], standing: Standing) -> int:
         """The weight of a chain that leaves ours above ``past[0]``, told from its headers alone.
 
         The states on it are not known here, so a rule counts only what no small minority can make up. ``past`` is our
         own chain from there up to its head, and ``standing`` the one at that head.
+
+        ``branch`` may be a tree, listed depth first. The result is then the weight of its heaviest path.
         """
         ...

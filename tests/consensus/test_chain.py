@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
+from hashlib import sha256
 from itertools import count, pairwise
 from typing import Any
 
@@ -42,6 +43,7 @@ from p2pledger.consensus.engine import (
 from p2pledger.consensus.orphans import Orphans
 from p2pledger.consensus.poa import poa_proof
 from p2pledger.consensus.pow import work_hash
+from p2pledger.consensus.rule import Past
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.records import Record
 from p2pledger.primitives.keys import Keypair
@@ -59,6 +61,7 @@ from tests.consensus.chain_world import (
     genesis_of,
     keypairs_of,
     make_block,
+    toy_of,
 )
 
 KEYS = keypairs_of(4)
@@ -602,7 +605,7 @@ def test_a_rival_that_is_still_heavier_after_catching_up_stops_the_node() -> Non
     desk, rest, rival = behind_a_minority()
     desk.feed(*rest[:150])
     assert not kinds(desk.wait(), Contradiction)
-    assert [each.second.id for each in kinds(desk.wait(), Contradiction)] == [rival[-1].id]
+    assert [each.second.id for each in kinds(desk.wait(), Contradiction)] == [rival[160].id], "its first heavier block"
 
 
 @pytest.mark.parametrize("excuse", ["silence", "unlinked blocks", "blocks in real time", "a growing rival"])
@@ -644,21 +647,95 @@ def test_a_longer_branch_without_work_does_not_hide_a_heavier_rival() -> None:
     assert desk.stops_for(*rival[1:])
 
 
-def test_a_longer_branch_of_a_stranger_does_not_hide_a_confirmed_rival() -> None:
-    def sealed(parent: BlockRef, slots: range, keys: Sequence[Keypair]) -> list[Block]:
-        blocks = []
-        for slot in slots:
-            proof = poa_proof(max(1, parent.height - 2))
-            blocks.append(make_block(parent, keys[slot % len(keys)], proof, slot=slot))
-            parent = BlockRef.of(blocks[-1].header)
-        return blocks
+def test_a_longer_branch_of_easy_work_does_not_hide_a_rival_after_a_rise_in_difficulty() -> None:
+    hard = PowToy(16)
 
-    desk = Desk(PoaToy(KEYS))
-    desk.feed(*sealed(START, range(1, 10), KEYS))
-    rival = sealed(START, range(21, 33), KEYS)
-    made_up = sealed(BlockRef.of(rival[0].header), range(22, 52), [Keypair.from_seed(b"x" * 32)])
-    assert not desk.stops_for(rival[0], *made_up, sender=OTHER)
+    class Rising(PowToy):
+        def after(self, block: Block) -> PowToy:
+            return hard
+
+    desk = Desk(Rising(1))
+    desk.feed(*mined_on(START, 20, 0, hard))
+    rival = mined_on(START, 70, 1_000, hard)
+    assert not desk.stops_for(rival[0], *chain_on(rival[0], 100), sender=OTHER)
     assert desk.stops_for(*rival[1:])
+    assert kinds(desk.effects, Contradiction)[0].second.id in {block.id for block in rival}
+
+
+def produced(toy: Toy, slots: range, keys: Sequence[Keypair]) -> list[Block]:
+    """A valid chain on the genesis block, with a block in each of the slots that one of the keys wins."""
+    blocks, parent = [], START
+    for slot in slots:
+        standing = toy.standing()
+        for keypair in keys:
+            turn = toy.rule.turn(standing, parent, keypair.public_key, slot, 0)
+            if turn is not None and turn.at_ms == CLOCK.start_ms(slot):
+                proof = toy.rule.prove(standing, turn, parent, max(1, parent.height - 2), keypair)
+                blocks.append(block := make_block(parent, keypair, proof, slot=slot))
+                toy, parent = toy.after(block), BlockRef.of(block.header)
+                break
+    return blocks
+
+
+@pytest.mark.parametrize("engine", ["pos", "dpos", "poa"])
+@pytest.mark.parametrize("forger", [Keypair.from_seed(b"x" * 32), KEYS[0]], ids=["stranger", "member"])
+@pytest.mark.parametrize("comes_first", [True, False])
+def test_a_longer_made_up_branch_does_not_hide_a_rival(engine: str, forger: Keypair, comes_first: bool) -> None:
+    desk = Desk(toy := toy_of(engine, KEYS))
+    desk.feed(*produced(toy, range(1, 25), KEYS))
+    assert desk.engine.final.height > 1
+    rival = produced(toy, range(30, 90), KEYS)
+    made_up = [rival[0]]
+    for slot in range(90, 160):
+        parent = BlockRef.of(made_up[-1].header)
+        made_up.append(make_block(parent, forger, rival[0].header.proof, slot=slot))
+    if not comes_first:
+        desk.feed(*rival[:2])
+    assert not desk.stops_for(*made_up, sender=OTHER)
+    assert desk.stops_for(*rival)
+    assert kinds(desk.effects, Contradiction)[0].second.id in {block.id for block in rival}
+
+
+@pytest.mark.parametrize("engine", ["pow", "pos"])
+def test_a_tree_weighs_as_much_as_its_heaviest_path(engine: str) -> None:
+    toy = toy_of(engine, KEYS)
+    standing = toy.standing()
+    past = [Past(START, toy.rule.note(None, standing, None))] * DEPTH
+    if engine == "pow":
+        trunk = chain_on(START, 600)
+        side = chain_on(trunk[1], 300, nonce=1)
+    else:
+        trunk = produced(toy, range(1, 60), KEYS)
+        side = [
+            make_block(BlockRef.of(trunk[1].header), each, sha256(each.public_key).digest(), slot=70) for each in KEYS
+        ]
+
+    def weight(*blocks: Block) -> int:
+        return toy.rule.rival_weight([block.header for block in blocks], past, standing)
+
+    assert weight(*trunk[:2], *side, *trunk[2:]) == weight(*trunk, *side) == weight(*trunk) > 0
+
+
+def test_confirmations_of_different_branches_or_heights_do_not_add_up() -> None:
+    desk = Desk(toy := PoaToy(KEYS))
+    desk.feed(*produced(toy, range(1, 6), KEYS))
+    assert desk.engine.final.height == 1
+    blocks = [make_block(START, KEYS[0], poa_proof(1), slot=20)]
+    siblings = [make_block(BlockRef.of(blocks[0].header), each, poa_proof(1), slot=21) for each in KEYS[1:]]
+    for at in range(1, 200):  # Each confirms only its own block.
+        blocks.append(make_block(BlockRef.of(blocks[-1].header), KEYS[at % 4], poa_proof(at + 1), slot=20 + at))
+    assert not desk.stops_for(*blocks, *siblings)
+
+
+def test_growing_made_up_rivals_do_not_keep_a_real_one_waiting(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(chain_module, "_WEIGHED_AT_ONCE", 2)
+    desk = Desk(toy := PowToy(2))
+    desk.feed(*mined_on(START, DEPTH + 2, 0, toy))
+    decoys = [mined_on(START, 20, 1_000 * number, toy, wins=False) for number in (1, 2)]
+    blocks = [*mined_on(START, DEPTH + 3, 5_000, toy), *(block for decoy in decoys for block in decoy[:15])]
+    desk.step(BranchArrived(tuple(blocks), OTHER))
+    desk.step(BranchArrived(tuple(decoy[15] for decoy in decoys), OTHER))
+    assert desk.engine.is_in_doubt
 
 
 def test_blocks_older_than_all_that_is_remembered_are_passed_over() -> None:
