@@ -432,16 +432,17 @@ class Generator:
 
     def _refused(self, gateway: _Gateway, numbers: Sequence[int], codes: Sequence[int], retry_after_ms: int) -> None:
         """A node did not take all of a submission. Each refused order is sent again later, or ends as rejected."""
-        again, refused, reasons = [], [], []
+        again = []
+        refused: dict[int, int] = {}  # An order that was deferred twice can stand twice in one submission.
         for number, code in zip(numbers, codes, strict=True):
             if self._tries_again and code in _LATER:
                 again.append(number)
             elif code not in _ON_ITS_WAY and (flight := self.flights.get(number)) is not None:
                 self._by_id.pop(flight.order.id, None)
-                refused.append(flight)
-                reasons.append(code)
+                refused.setdefault(number, code)
         if refused:
-            self._end(Ended(refused, reasons, None, trio.current_time() - self.started_s))
+            flights = [self.flights[number] for number in refused]
+            self._end(Ended(flights, list(refused.values()), None, trio.current_time() - self.started_s))
         if again:
             gateway.retry(again, retry_after_ms)
 

@@ -50,6 +50,11 @@ class FakeLedger:
         self._sessions.append(session)
         yield session
 
+    async def tell_all(self, data: bytes, delay_s: float) -> None:
+        await trio.sleep(delay_s)
+        for session in self._sessions:
+            session.sender.send_nowait(self.final[data])
+
     def kill(self, node: int) -> None:
         self.down.add(node)
         for session in self._sessions:
@@ -162,6 +167,21 @@ async def test_an_order_that_met_a_full_block_is_sent_again(autojump_clock: trio
     load, _ = await play(answer, count=20)
     assert (load.result().committed, load.result().rejected) == (20, {})
     assert min(load.result().latencies_s) >= 0.2
+
+
+async def test_an_order_that_is_refused_twice_in_one_message_ends_once(autojump_clock: trio.testing.MockClock) -> None:
+    """A full block has deferred each of its two copies, so it is sent again twice."""
+
+    def answer(ledger: FakeLedger, data: bytes) -> tuple[int, float | None]:
+        if data in ledger.final:
+            return Reason.EXPIRED, None
+        ledger.final[data] = Outcome(data, 1, Reason.BLOCK_FULL)
+        ledger.nursery.start_soon(ledger.tell_all, data, 0.1)
+        return 0, None
+
+    load, ledger = await play(answer, count=1)
+    assert [count for _, _, count in ledger.submissions] == [1, 2]
+    assert (load.result().rejected, load.pending) == ({"expired": 1}, 0)
 
 
 async def test_a_generator_holds_a_bounded_number_of_orders(autojump_clock: trio.testing.MockClock) -> None:
