@@ -136,14 +136,18 @@ def history_of(block: Block, before: core.Version, outcome: Outcome, batches: Se
                 if table == _INSTRUCTIONS:
                     found.update(_reference_marks(key, _fields(old or b"")[_REFERENCE]))
                 continue
-            said = _instruction(change, after) if table == _INSTRUCTIONS else None
+            said = _instruction(change, before, after) if table == _INSTRUCTIONS else None
             reference, statuses, concerned = said or _dealing(_STATUS_EVENTS[Table(table)], change, *books)
             if old is None:
                 found.update(_reference_marks(key, reference))
-            entry = (writers.get((table, key), 0), _DEALING, table, key, reference, *statuses)
+            named = [(key, reference)]
+            if statuses[0] != statuses[1] and statuses[0].endswith("(OTHR)") and table == _INSTRUCTIONS and new:
+                named += _unchanged_follower(new, before, after)
             changed |= concerned
-            for account in concerned:
-                entries[account].append(entry)
+            for each in named:
+                entry = (writers.get((table, key), 0), _DEALING, table, *each, *statuses)
+                for account in concerned:
+                    entries[account].append(entry)
     for account in changed:
         entries[account].sort(key=itemgetter(0))
     executions = executions_of(before, after, header.time_ms, report) if Table.ORDER_BOOKS in changes else []
@@ -218,7 +222,10 @@ def _dealing(events: StatusEvents, change: _Change, before: Books, after: Books)
     statuses, reference = [], ""
     for data, books in ((change[1], before), (change[2], after)):
         decoded = None if data is None else events.row.decode(data)
-        statuses.append("" if decoded is None else events.status(decoded))
+        counting = decoded
+        if isinstance(decoded, InstructionRow) and not decoded.is_principal:
+            counting = books.row(InstructionRow, decoded.pair) or decoded
+        statuses.append("" if counting is None else events.status(counting))
         if decoded is not None:
             reference = getattr(decoded, "reference", "")
             concerned.update(events.accounts(books, change[0], decoded))
@@ -229,7 +236,9 @@ def _fields(row: bytes) -> Any:
     return decode_own(row, what="row")
 
 
-def _instruction(change: _Change, state: core.Version) -> tuple[str, list[str], set[bytes]] | None:
+def _instruction(
+    change: _Change, before: core.Version, state: core.Version
+) -> tuple[str, list[str], set[bytes]] | None:
     """Like ``_dealing`` for an ordinary instruction, without an object for each row. None for any other.
 
     An instruction never loses an account, so the state after the block names them all.
@@ -242,7 +251,7 @@ def _instruction(change: _Change, state: core.Version) -> tuple[str, list[str], 
     participants = state.scan(_AFFIRMATIONS, key)
     if not 0 < len(legs) < _MANY_ROWS or len(participants) >= _MANY_ROWS:
         return None
-    statuses = [_status(old, _fields(old)) if old else "", _status(new, values)]
+    statuses = [_status(old, _fields(old), before) if old else "", _status(new, values, state)]
     concerned = {values[_BY], values[_COUNTERPARTY]}
     for each, _ in participants:
         concerned.add(each[32:])
@@ -251,7 +260,18 @@ def _instruction(change: _Change, state: core.Version) -> tuple[str, list[str], 
     return values[_REFERENCE], statuses, concerned - {b""}
 
 
-def _status(row: bytes, values: Any) -> str:
+def _unchanged_follower(row: bytes, before: core.Version, after: core.Version) -> list[tuple[bytes, str]]:
+    """Return the key and reference of a principal's follower if its row is unchanged, as after an affirmation."""
+    pair = _fields(row)[_PAIR]
+    follower = after.get(_INSTRUCTIONS, pair) if pair else None
+    is_unchanged = follower is not None and follower == before.get(_INSTRUCTIONS, pair)
+    return [(pair, _fields(follower)[_REFERENCE])] if follower and is_unchanged else []
+
+
+def _status(row: bytes, values: Any, state: core.Version) -> str:
+    if values[_PARTICIPANTS] > 2 and not values[_IS_PRINCIPAL]:  # Only the principal counts a third party.
+        row = state.get(_INSTRUCTIONS, values[_PAIR]) or row
+        values = _fields(row)
     lacks_affirmation = values[_IS_PRINCIPAL] and values[_AFFIRMED] != values[_PARTICIPANTS]
     standing = _STANDING(values), any(values[_LOCKED]), lacks_affirmation
     if standing not in _STATUSES:

@@ -146,8 +146,10 @@ def test_an_instruction_that_lacks_an_affirmation_does_not_only_wait_for_its_tim
     assert pick(read(days, "instructions"), "reason", reference="0-VENUE") == [("OTHR",), ("CYCL",)]
 
     with closing(Past.beside(days.directory)) as past:
-        own = (entry for _, _, entries in past.index.entries_between(before, before + 1, [BOB]) for entry in entries)
-        assert [entry[6] for entry in own if entry[3] == venues.id] == ["matched (OTHR)", "matched (CYCL)"]
+        own = [entry for _, _, entries in past.index.entries_between(before, before + 1, [BOB]) for entry in entries]
+        for each in (venues, *halves):
+            statuses = [tuple(entry[5:7]) for entry in own if entry[3] == each.id]
+            assert statuses == [("", "matched (OTHR)"), ("matched (OTHR)", "matched (CYCL)")]
         table = TABLES["latest_instructions"]
         [(part, _)] = export(Source(past, Selection(0, before)), table, tmp_path / "out", "csv")
         text = part.path.read_bytes()
