@@ -211,6 +211,11 @@ def depositories(facts: Facts) -> Iterator[Statement]:
     registers = listed(f"{code} (kept by {each['keeper']})" for code, each in facts.section("registers").items())
     yield fact(f"The registers are {registers}.", facts.cite_section("registers"))
     yield fact("Only its issuer can issue a security, and no holding can be negative.", facts.cite_rule("issue"))
+    setting = facts.cite_parameters("accredited_issuers")
+    if facts.parameter("accredited_issuers"):
+        yield fact("Only an accredited issuer can issue a security, once its depository has described it.", setting)
+    else:
+        yield risk("A security without a description can be issued by an issuer that is not accredited.", setting)
     findings = len(check_conservation(facts.read.version))
     if findings:
         evidence = facts.cite("recount of all holdings", counted(findings, "difference"), "verify", has_at=False)

@@ -110,6 +110,13 @@ def test_mirrors_their_breaks_and_links_between_registers():
     assert "last statement: DE0005140008@CCDC." in stated(world, 20)
 
 
+def test_whether_issuers_must_be_accredited():
+    world = founded()
+    assert "without a description can be issued by an issuer that is not accredited" in stated(world, 11)
+    world.set_parameters(accredited_issuers=1)
+    assert "Only an accredited issuer can issue a security" in stated(world, 11)
+
+
 def test_confidential_pools():
     assert "Confidential holdings of CNY@ICBC, DE0005140008@CSDC rest on their keeper" in stated(pooled(), 16)
 
