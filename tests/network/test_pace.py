@@ -141,6 +141,26 @@ def test_an_empty_block_waits_for_the_next_trade_only_under_steady_load(gap_ms, 
     assert node.final_block.header.time_ms == last_trade.header.time_ms + last_pause_ms
 
 
+@pytest.mark.parametrize("changes", [{"view_timeout_ms": 64}, {"epoch_blocks": 3}])
+def test_the_pause_outlasts_no_view_and_survives_epoch_ends_and_restarts(changes):
+    network = SmallNetwork(genesis_of(4, Parameters(block_interval_ms=5, **changes)))
+    network.found()
+    network.run(5_000)
+    for restarted in range(4):
+        first = network.peers[0].node.final_block.header
+        for number in range(4):
+            network.submit(number, network.transfer())
+            network.run(12)
+        last = network.peers[0].node.final_block.header
+        assert last.epoch > first.epoch or last.view - first.view == last.height - first.height > 0
+        network.crash(restarted)
+        network.restart(restarted)
+        network.run(5_000)
+        assert len(network.settled()) == 4 * (restarted + 1)
+        assert len(network.roots()) == 1
+        assert all(peer.node.at_rest and not peer.node.final_block.digests for peer in network.peers)
+
+
 # --- what must not be missed, and what must not be done for nothing --------------------------------------------------
 
 
