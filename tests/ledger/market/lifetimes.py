@@ -51,7 +51,7 @@ DELETED_WHEN_FINISHED = {
     "ballots": "VoteRecord Proxy VotesFor PendingVote",
     "offerings": "Participant BidLevel QueueEntry OfferingOf LeadAsset Allotting",
     "payments": "Waiting",
-    "orders": "OrderOver Seizing Restated",
+    "orders": "OrderOver Seizing Restated NativeFreeze",
     "netting": "Short Gives Brings Guarantee GuaranteeSum",
     "contracts": "Pledged MarginRow",
     "corporate actions": "RecordDay OpenAction Entitled Closure Converting Involved Followed Election Postponed",

@@ -32,7 +32,7 @@ from p2pledger.ledger.market.holdings.due import DueKind, unschedule
 from p2pledger.ledger.market.holdings.flags import set_account_flag, set_asset_flag
 from p2pledger.ledger.market.holdings.movement import Cause, Movement, Purpose
 from p2pledger.ledger.rule import BlockContext, Refused
-from p2pledger.ledger.tables import NOBODY, AccountFlag, AssetFlag, Table, TableRow, fields_of
+from p2pledger.ledger.tables import NOBODY, AccountFlag, AssetFlag, PartRow, Table, TableRow, fields_of
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX, Value, encode
 from p2pledger.primitives.deferred import dataclass
@@ -216,6 +216,20 @@ class OrderOver:
         return cls(holds, base, takes, all_hold, all_take, tuple(Attachment(*item) for item in rows))
 
 
+@dataclass(frozen=True, slots=True)
+class NativeFreeze(PartRow):
+    """Under a party or account and a freeze of all its assets, until that ends. Only pos and dpos have these rows.
+
+    They spare ``pay`` and ``stake`` the rows of ORDERS_OVER, which may be thousands, or lie under other accounts.
+    """
+
+    table: ClassVar[Table] = Table.SHARED
+    kind: ClassVar[int] = 214
+
+    all_accounts: bool
+    expires_ms: int
+
+
 def over_key(subject: bytes, asset: bytes, order: bytes) -> bytes:
     """What lies over one subject is together."""
     return subject + asset + order
@@ -353,8 +367,9 @@ def end_order(books: Books, place: BlockContext, identifier: bytes, order: Order
 
 
 def _ended(books: Books, place: BlockContext, identifier: bytes, order: OrderRow, status: OrderStatus) -> OrderRow:
-    if books.row(PoolFreeze, key := PoolFreeze.key(order.account or order.party or NOBODY, identifier)) is not None:
-        books.put(PoolFreeze, key, None)
+    for kind in (PoolFreeze, NativeFreeze):
+        if books.row(kind, key := kind.key(order.account or order.party or NOBODY, identifier)) is not None:
+            books.put(kind, key, None)
     if order.expires_ms:
         unschedule(books, min(order.expires_ms + 1, U64_MAX), DueKind.ORDER_EXPIRY, identifier)
     return replace(order, status=status, ended_height=place.height, ended_ms=place.time_ms)

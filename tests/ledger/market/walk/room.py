@@ -27,7 +27,7 @@ from p2pledger.ledger.market.conditions.calendars import CalendarRow, calendar_k
 from p2pledger.ledger.market.conditions.claims import Claim, Trusted
 from p2pledger.ledger.market.conditions.corporate_actions import ActionRow, ActionStatus
 from p2pledger.ledger.market.conditions.instruments import InstrumentRow
-from p2pledger.ledger.market.conditions.orders import OrderRow, OrderStatus
+from p2pledger.ledger.market.conditions.orders import NativeFreeze, OrderRow, OrderStatus
 from p2pledger.ledger.market.features.contracts.execution import ContractRow, pledges_of
 from p2pledger.ledger.market.features.escrow.rules import EscrowRow, EscrowStatus
 from p2pledger.ledger.market.features.offers.rules import OfferRow
@@ -527,13 +527,22 @@ class Room:
 
     def pay(self) -> Operation:
         one, other = self.two(PEOPLE)
-        return tx.Pay(account(one), account(other), self.pick((1, 100, 10**9)))
+        return tx.Pay(self._frozen_or(account(one)), account(other), self.pick((1, 100, 10**9)))
+
+    def _frozen_or(self, who: bytes) -> bytes:
+        """Freezes of everything are rare and short, so prefer an account that is under one."""
+        frozen = [key[1:33] for key, _ in self.books.rows(NativeFreeze) if key[1:33] in self.signs]
+        return self.pick(frozen) if frozen and not self.one_in(3) else who
 
     def stake(self) -> Operation:
+        if self.stage.spec.engine == "pos" and not any(self.books.rows(NativeFreeze)) and self.one_in(3):
+            terms: dict[str, Any] = {self.pick(("party", "account")): self.person(), "catches_later": self.one_in(2)}
+            regulators, expires_ms = (account("regulator"), account("court")), self.now_ms + 48 * HOUR_MS
+            return orders.Order(*regulators, self.salt(), Power.FREEZE, expires_ms=expires_ms, **terms)
         there = [each for each in self.stakes if self.books.stake(each.id) is not None]
         if there and self.one_in(3):
             return self.pick(there)
-        return tx.Stake(self.person(), self.pick((5, 100, 10**9)), self.salt(), self.pick(SEATS).key)
+        return tx.Stake(self._frozen_or(self.person()), self.pick((5, 100, 10**9)), self.salt(), self.pick(SEATS).key)
 
     def unstake(self) -> Operation:
         people = {account(name) for name in PEOPLE}

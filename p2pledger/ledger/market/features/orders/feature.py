@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from p2pledger.ledger.market.conditions.omnibus import Seizing
-from p2pledger.ledger.market.conditions.orders import OrderOver, OrderRow
+from p2pledger.ledger.market.conditions.orders import NativeFreeze, OrderOver, OrderRow
 from p2pledger.ledger.market.feature import (
     Feature,
     NotApplicable,
@@ -44,7 +44,7 @@ _NO_DEBT: Final = NotApplicable("an order stops or takes units by itself, and cr
 
 ORDERS: Final = Feature(
     name="orders",
-    rows=(OrderRow, OrderOver, Seizing, BucketSum, Summed, Restated, MarketStop),
+    rows=(OrderRow, OrderOver, Seizing, BucketSum, Summed, Restated, MarketStop, NativeFreeze),
     rules={**RULES, StopMarket: StopMarketRule()},
     scheduled_tasks={
         DueKind.ORDER_EXPIRY: expire_order,

@@ -18,6 +18,7 @@ from p2pledger.ledger.market.conditions.orders import (
     EVERYTHING,
     MAX_ACCOUNTS_TOGETHER,
     AppealRow,
+    NativeFreeze,
     OrderOver,
     OrderRow,
     OrderStatus,
@@ -226,6 +227,9 @@ def _freeze(books: Books, place: BlockContext, identifier: bytes, order: OrderRo
             under = accounts_under(books, subject)
             if quantity < EVERYTHING and len(under) > MAX_ACCOUNTS_TOGETHER:
                 raise Refused(Reason.ORDER_TOO_WIDE)
+        is_staked = place.spec.engine in ("pos", "dpos") and place.has(Gate.FROZEN_MONEY_CANNOT_STAKE)
+        if is_staked and not order.asset and Bucket.FREE in order.buckets:
+            books.put(NativeFreeze, NativeFreeze.key(subject, identifier), NativeFreeze(all_accounts, order.expires_ms))
     else:
         subject, all_accounts = NOBODY, True
     if order.catches_later:

@@ -14,15 +14,12 @@ from collections.abc import Iterator
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.elections.ranking import rerank
-from p2pledger.ledger.market.conditions.orders import OrderOver, OrderRow, name_of
+from p2pledger.ledger.market.conditions.orders import NativeFreeze, name_of
 from p2pledger.ledger.market.conditions.parties import holder_of
 from p2pledger.ledger.market.conditions.programs import require_no_program
 from p2pledger.ledger.rule import BlockContext, Refused, require_account, require_amount, require_native, require_room
-from p2pledger.ledger.tables import AccountFlag, Issued, Stake, Staked, engine_key
+from p2pledger.ledger.tables import Issued, Stake, Staked, engine_key
 from p2pledger.primitives.chain import transactions as tx
-from p2pledger.primitives.chain.versions import Gate
-from p2pledger.primitives.market.buckets import Bucket
-from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.reasons import Reason
 
 __all__ = ["STAKED_ENGINES", "PayRule", "StakeRule", "UnstakeRule", "issue_native"]
@@ -41,18 +38,11 @@ def issue_native(books: Books, account: bytes, amount: int) -> None:
 
 
 def _require_unfrozen(books: Books, place: BlockContext, account: bytes) -> None:
-    """Refuse with ``order_stops`` if a freeze of all assets stands over the account or its party."""
-    if place.spec.engine not in STAKED_ENGINES or not place.has(Gate.FROZEN_MONEY_CANNOT_STAKE):
-        return
+    """Refuse with ``order_stops`` if a freeze of all assets stands over the account or its party (pos and dpos)."""
     for subject in dict.fromkeys((account, holder_of(books, account))):
-        if not require_account(books, subject).flags & AccountFlag.ORDERED:
-            continue
-        for identifier in dict.fromkeys(key[48:] for key, _ in books.rows(OrderOver, subject)):
-            order = books.row(OrderRow, identifier)
-            assert order is not None, "the state is broken: what lies over a holding is no order"
-            is_whole = order.power is Power.FREEZE and not order.asset and Bucket.FREE in order.buckets
-            if is_whole and order.account in (b"", account) and order.stands_at(place.time_ms):
-                raise Refused(Reason.ORDER_STOPS, rule=name_of(identifier))
+        for key, row in books.rows(NativeFreeze, NativeFreeze.prefix(subject)):
+            if (row.all_accounts or subject == account) and not 0 < row.expires_ms < place.time_ms:
+                raise Refused(Reason.ORDER_STOPS, rule=name_of(key[33:65]))
 
 
 class PayRule:

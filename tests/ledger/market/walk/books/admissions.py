@@ -5,33 +5,44 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator
 
-from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.instruments import InstrumentRow
-from p2pledger.ledger.market.conditions.orders import OrderRow
+from p2pledger.ledger.market.conditions.parties import party_of
 from p2pledger.ledger.market.holdings.movement import Cause
 from p2pledger.ledger.parameters_in_force import settings
 from p2pledger.primitives.chain.transactions import Pay, Stake
-from p2pledger.primitives.market.orders import Power
+from p2pledger.primitives.market.buckets import Bucket
+from p2pledger.primitives.market.orders import Order, Power
 from p2pledger.primitives.names import AssetKind
 from tests.ledger.market.walk.books.records import Block
 
 
-def frozen_stakes(block: Block, counts: Counter[str]) -> Iterator[str]:
-    for each in block.operations:
-        if isinstance(each, Pay | Stake):
-            counts["stakes and native payments"] += 1
-            account = each.source if isinstance(each, Pay) else each.account
-            if _freezes(block.before, account, block.time_ms) & _freezes(block.after, account, block.time_ms):
-                yield f"frozen native money moved: {each}"
+class FrozenStakes:
+    """Remembers the freezes of everything that were made under rules version 5."""
+
+    def __init__(self, counts: Counter[str]) -> None:
+        self._counts = counts
+        self._freezes: dict[bytes, Order] = {}
+
+    def block(self, block: Block) -> Iterator[str]:
+        for each in block.operations if block.rules_version >= 5 else ():
+            if isinstance(each, Order) and each.power is Power.RELEASE:
+                self._freezes.pop(each.lifts, None)
+            elif isinstance(each, Order) and each.power is Power.FREEZE and not each.asset:
+                if not each.consumes or Bucket.FREE in each.consumes:
+                    self._freezes[each.id] = each
+            elif isinstance(each, Pay | Stake):
+                self._counts["stakes and native payments"] += 1
+                account = each.source if isinstance(each, Pay) else each.account
+                if any(_reaches(block, order, account) for order in self._freezes.values()):
+                    yield f"frozen native money moved: {each}"
 
 
-def _freezes(books: Books, account: bytes, time_ms: int) -> set[bytes]:
-    return {
-        key
-        for key, row in books.rows(OrderRow)
-        if row.power is Power.FREEZE and not row.asset and not row.consumes and row.stands_at(time_ms)
-        if any(subject == account for subject, _ in row.over)
-    }
+def _reaches(block: Block, order: Order, account: bytes) -> bool:
+    if 0 < order.expires_ms < block.time_ms:
+        return False
+    if order.account:
+        return order.account == account
+    return all(party_of(books, account) == order.party for books in (block.before, block.after))
 
 
 def undescribed_issues(block: Block, counts: Counter[str]) -> Iterator[str]:

@@ -32,7 +32,7 @@ from p2pledger.ledger.tables import AssetFlag
 from p2pledger.ledger.transition import Outcome
 from p2pledger.primitives.market.repos import CloseOutRepos
 from p2pledger.primitives.schema.forms import Operation
-from tests.ledger.market.walk.books.admissions import frozen_stakes, undescribed_issues
+from tests.ledger.market.walk.books.admissions import FrozenStakes, undescribed_issues
 from tests.ledger.market.walk.books.ballots import Ballots
 from tests.ledger.market.walk.books.board import Board
 from tests.ledger.market.walk.books.cap_table import CapTables
@@ -79,6 +79,7 @@ class Auditor:
         self._reorganisations, self._must_wait = Reorganisations(self.counts), False
         self._restrictions = Restrictions(self.counts)
         self._stops = Stops(self.counts)
+        self._frozen_stakes = FrozenStakes(self.counts)
         self._hash_locks = HashLocks(self.counts)
         close_out = SimpleNamespace(must_sign=RULES[CloseOutRepos].must_sign, execute=self._close_out)
         self._rules = {**RULES, CloseOutRepos: close_out}
@@ -202,7 +203,7 @@ class Auditor:
         self._findings += self._stops.block(block)
         self._findings += undescribed_issues(block, self.counts)
         if place.spec.engine in ("pos", "dpos"):
-            self._findings += frozen_stakes(block, self.counts)
+            self._findings += self._frozen_stakes.block(block)
         self._findings += self._hash_locks.block(block)
         found, self._findings = self._findings, []
         return found if place.rules_version >= 5 else []
