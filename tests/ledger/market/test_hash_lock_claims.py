@@ -228,12 +228,13 @@ def test_a_simulation_foresees_a_claim_in_such_a_block(monkeypatch):
     world.refuse("block_full", FulfilEscrow(opened.id), "bob")
 
 
-def test_retention_keeps_the_secret_until_after_the_deadline():
+@pytest.mark.parametrize(("deadline_days", "kept_days"), [(7, 8), (100_000, 91)])
+def test_retention_keeps_the_secret_until_after_the_deadline_but_not_for_ever(deadline_days, kept_days):
     world = founded(retention_days=1)
     close(world)
-    world.do(opened := hashed(expires_ms=world.now_ms + 7 * DAY_MS), "alice")
+    world.do(opened := hashed(expires_ms=world.now_ms + deadline_days * DAY_MS), "alice")
     world.do(FulfilEscrow(opened.id, (), SECRET), "bob")
-    world.pass_days(7.9)
+    world.pass_days(kept_days - 0.1)
     assert asked(world, "alice", HashLock, "hash_lock", opened.id).preimage == SECRET
     world.pass_days(0.2)
     assert world.row(EscrowRow, opened.id) is None

@@ -1,7 +1,7 @@
 """An escrow is finished when it is fulfilled, returned or expired.
 
-A fulfilled hash lock is finished no earlier than its deadline. Its owner may look for the secret only then, and needs
-it to take the other side of the swap.
+A fulfilled hash lock is finished at its deadline, or 90 days after the delivery if that is earlier. Its owner may look
+for the secret only at the deadline, and needs it to take the other side of the swap.
 """
 
 from __future__ import annotations
@@ -15,10 +15,12 @@ from p2pledger.ledger.market.features.escrow.rules import EscrowRow, EscrowStatu
 from p2pledger.ledger.rule import BlockContext
 from p2pledger.primitives.text.dates import DAY_MS
 
+_MAX_SECRET_MS: Final = 90 * DAY_MS
+
 
 def _finished_ms(books: Books, key: bytes, row: EscrowRow) -> int | None:
     if row.status is EscrowStatus.FULFILLED and row.preimage_hash:
-        return max(row.ended_ms, row.expires_ms)
+        return max(row.ended_ms, min(row.expires_ms, row.ended_ms + _MAX_SECRET_MS))
     return None if row.status is EscrowStatus.OPEN else row.ended_ms
 
 

@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 
 from p2pledger.ledger.market.features.escrow.rules import EscrowRow, EscrowStatus
 from p2pledger.primitives.market.escrow import FulfilEscrow, ReturnEscrow
+from p2pledger.primitives.text.dates import DAY_MS
 from tests.ledger.market.walk.books.records import Block
 
 
@@ -35,7 +36,7 @@ class HashLocks:
                 continue
             del self.revealed[identifier]
             if row.status is EscrowStatus.FULFILLED:
-                self.delivered[identifier] = row.expires_ms
+                self.delivered[identifier] = min(row.expires_ms, row.ended_ms + 90 * DAY_MS)
             self.counts["hash locks: claims that ended"] += row.is_claimed
             if row.status is not EscrowStatus.FULFILLED and row.amount:  # A reorganisation may leave nothing.
                 yield f"hash lock {identifier.hex()[:8]} went back to its owner after its secret was revealed"
