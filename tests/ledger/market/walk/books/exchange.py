@@ -9,15 +9,18 @@ from __future__ import annotations
 
 from collections import Counter, deque
 from collections.abc import Iterator
+from contextlib import suppress
 from dataclasses import dataclass, field
 from fractions import Fraction
 
+from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.calendars import require_calendar
 from p2pledger.ledger.market.conditions.parties import holder_of
 from p2pledger.ledger.market.features.exchange import rows
 from p2pledger.ledger.market.holdings.buckets import FREE_SPOT, Bucket, Encumbrance, Spot
 from p2pledger.ledger.market.holdings.due import DueKind
 from p2pledger.ledger.market.holdings.movement import Cause, Movement
+from p2pledger.ledger.rule import Refused
 from p2pledger.ledger.tables import AssetFlag, Table
 from p2pledger.primitives.market.trading import (
     AdmitTrader,
@@ -223,13 +226,22 @@ class _Replay:
             book.phase, book.is_halted = BookPhase.CLOSED, False
         if act.timetable and (is_new or (was.calendar, was.timetable) != (act.calendar, act.timetable)):
             book.phase_set_ms = -1
-            book.change_phase(self._timetable(book)[1])
+            book.change_phase(self._first_phase(act.id, book))
         elif is_new:
             book.change_phase(BookPhase.CONTINUOUS)
 
-    def _timetable(self, book: OrderBook) -> tuple[int, BookPhase]:
+    def _first_phase(self, identifier: bytes, book: OrderBook) -> BookPhase:
+        """Return the phase of a new timetable. Its calendar may have changed later in the block."""
+        phase = self._timetable(book, self.block.after)[1]
+        with suppress(Refused):  # The calendar may be new.
+            earlier = self._timetable(book, self.block.before)[1]
+            if earlier is self.block.after.row(rows.BookRow, rows.BookRow.key(identifier)).phase:
+                return earlier
+        return phase
+
+    def _timetable(self, book: OrderBook, books: Books) -> tuple[int, BookPhase]:
         """Return the time and the phase of the timetable's last entry."""
-        calendar, entries = require_calendar(self.block.after, book.terms.calendar), []
+        calendar, entries = require_calendar(books, book.terms.calendar), []
         today = calendar.day_of(self.now_ms)
         for day in (today - 1, today):
             cut_off = calendar.minutes_of(day)[1]
@@ -453,7 +465,7 @@ class _Replay:
         before = block.before.asset(book.terms.security)
         _require(not (before and before.flags & AssetFlag.MATURED), f"book {symbol} outlives its security")
         if book.terms.timetable and not book.terms.calendar and row.next_ms > self.now_ms + 1_000:
-            since_ms, phase = self._timetable(book)
+            since_ms, phase = self._timetable(book, block.after)
             is_set_by_venue = book.phase_set_ms >= since_ms
             _require(phase is book.phase or is_set_by_venue, f"book {symbol} does not follow its timetable")
 
