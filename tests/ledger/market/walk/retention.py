@@ -33,6 +33,7 @@ from p2pledger.ledger.market.features.payments.rules import Payment, PaymentStat
 from p2pledger.ledger.market.features.programs.rows import ProgramRow
 from p2pledger.ledger.market.features.repo.rows import DebtRow, RepoRow
 from p2pledger.ledger.market.features.restrictions.rows import SaleRow
+from p2pledger.ledger.market.features.retention.rows import Sighting, sighting_key
 from p2pledger.ledger.market.features.settlement.fails.parts import PartialConsent, Pieces
 from p2pledger.ledger.market.features.settlement.fails.penalty_rows import Penalty, PenaltyStatus
 from p2pledger.ledger.market.features.settlement.former_legs import FormerLeg
@@ -208,6 +209,10 @@ def _stays(books: Books, kind: type, key: bytes, value: bytes, has_business: boo
         return not later or all(row.difference for row in (kind.decode(value), *later))
     if kind in rscoin.ROWS:
         return rscoin.is_needed(books, kind, key, kind.decode(value))
+    if kind is Sighting:  # It stays as long as its row, which is judged itself.
+        seen = kind.decode(value)
+        row = books.read(Table(seen.row_table), seen.row_key)
+        return row is not None and sighting_key(seen.row_table, seen.row_key, row) == key
     if kind is RetiredIds:
         return all(int.from_bytes(day, "big") >= horizon_day(books) for _, day in kind.decode(value).items())
     return (
