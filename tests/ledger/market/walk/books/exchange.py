@@ -154,10 +154,15 @@ class _Replay:
                 if phase is None:
                     _require(not self.books.pop(identifier).orders, "a book was deleted with its orders")
                 else:
+                    self._expect_halt(self.books[identifier])
                     self.books[identifier].change_phase(phase, is_busy=is_busy)
         for book in self.books.values():
-            if book.uncrossing and not book.was_halted and obstacles.of_book(self.block, book.terms)[1]:
-                book.was_halted = True  # The task may halt it.
+            self._expect_halt(book)
+
+    def _expect_halt(self, book: OrderBook) -> None:
+        """The task of a crossed book may halt it at an obstacle, also just before the timetable's next entry."""
+        if book.uncrossing and not book.was_halted and obstacles.of_book(self.block, book.terms)[1]:
+            book.was_halted = True
 
     def _uncross(self, book: OrderBook) -> None:
         work, pair = book.uncrossing, book.crossing()
