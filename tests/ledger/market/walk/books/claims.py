@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from p2pledger.ledger.books import Books
+from p2pledger.ledger.market.conditions.corporate_actions import payable, redeeming_action
 from p2pledger.ledger.market.conditions.cross_ledger import CrossTradeRow
 from p2pledger.ledger.market.conditions.held import holds_on
 from p2pledger.ledger.market.conditions.orders import OrderRow
@@ -84,6 +85,17 @@ def _origin(books: Books, business: Business) -> tuple | None:
     return debt and (debt.debtor, debt.creditor, debt.cause, debt.reference, debt.customer)
 
 
+def _redeem_lent_outturns(books: Books, due: Counter, old: list[Claim], new: list[Claim]) -> None:
+    """A late reorganisation may deliver a bond that is being redeemed. A repo's buyer then owes its money instead."""
+    if any(each.is_backed or not each.is_firm for each in old):
+        return
+    for (debtor, creditor, asset), units in list(due.items()):
+        action = redeeming_action(books, asset)
+        if units > 0 and action is not None and all(each.asset != asset for each in new):
+            due[debtor, creditor, asset] = 0
+            due[debtor, creditor, action.terms.money] += payable(action.terms, units)
+
+
 @dataclass
 class Claims:
     """The claims and freezes of one mandatory reorganisation, from its funding to its end."""
@@ -121,6 +133,8 @@ class Claims:
                     continue
                 self.counts[f"reorganisations: followed, {key[0]}"] += 1
                 due = self._gains(old, slack)
+                if key[0] == "repo":
+                    _redeem_lent_outturns(task.after, due, old, now[key])
             for claims, sign in ((now[key], 1), (old, -1)):
                 for each in claims:
                     surplus[each[:3]] += sign * each.amount
