@@ -158,12 +158,13 @@ class Claims:
             due = Counter({asset: sum(spots)})
             for units in spots:
                 due.update(self.outturns.of_claim(units))
+            takes_over = account == self.outturns.terms.by  # A buyer gets old units, which its freeze may catch.
             for each, amount in due.items():
                 holds = holds_on(books, place, each, account)
                 held, slack = sum(x.amount for x in holds), len(spots) * self.outturns.rounding()[each]
                 if held < min(amount - slack, books.holding(each, account).total):
                     yield f"orders hold {held} {asset_text(each)} of {name(account)} instead of {amount}"
-                elif each == asset and {x.order for x in holds} == {order} and held > amount + slack:
+                elif each == asset and not takes_over and {x.order for x in holds} == {order} and held > amount + slack:
                     yield f"an order holds {held} {asset_text(each)} of {name(account)} instead of {amount}"
 
     def _gains(self, claims: list[Claim], slack: Counter) -> Counter:
