@@ -30,12 +30,12 @@ from p2pledger import core
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.containment import BULK_TASKS, Fault, contain, is_compiled, is_rule_fault
 from p2pledger.ledger.market.catalogue import HANDLERS
+from p2pledger.ledger.market.conditions.corporate_actions import is_record_date_overdue
 from p2pledger.ledger.market.conditions.reorganisations import must_wait
 from p2pledger.ledger.market.feature import Handler
 from p2pledger.ledger.market.features.corporate_actions.record_dates import (
     detach_record_dates,
     end_record_dates,
-    is_record_date_overdue,
 )
 from p2pledger.ledger.market.features.faults.parties import parties_of
 from p2pledger.ledger.market.features.governance import progress

@@ -63,6 +63,7 @@ __all__ = [
     "brings_claim",
     "end_record_days",
     "holders_behind",
+    "is_record_date_overdue",
     "open_actions_of",
     "part_for",
     "payment_for",
@@ -368,6 +369,12 @@ def holders_behind(books: Books, asset: bytes, mark: bytes) -> Iterator[tuple[by
         yield account, b"", holding.total
         if has_shares and allocated(books, account, asset):
             yield from customers(account, NOBODY)
+
+
+def is_record_date_overdue(books: Books, place: BlockContext) -> bool:
+    """Return whether a record date has passed, and the ledger has not ended it yet."""
+    first = None if books.is_empty(RecordDay.table, RecordDay.prefix()) else next(books.rows(RecordDay), None)
+    return first is not None and int.from_bytes(first[0][1:9], "big") <= place.time_ms
 
 
 def end_record_days(

@@ -18,6 +18,7 @@ from p2pledger.ledger.market.conditions.corporate_actions import (
     ActionStatus,
     RecordDay,
     end_record_days,
+    is_record_date_overdue,
     put_action,
     require_action,
 )
@@ -75,12 +76,6 @@ def _put_off(books: Books, place: BlockContext, identifier: bytes, action: Actio
     unschedule(books, action.record_ms, DueKind.REORGANISE, identifier)
     schedule(books, record_ms, DueKind.REORGANISE, identifier)
     return True
-
-
-def is_record_date_overdue(books: Books, place: BlockContext) -> bool:
-    """Return whether a record date has passed, and the ledger has not ended it yet."""
-    first = None if books.is_empty(RecordDay.table, RecordDay.prefix()) else next(books.rows(RecordDay), None)
-    return first is not None and int.from_bytes(first[0][1:9], "big") <= place.time_ms
 
 
 def detach_record_dates(books: Books, place: BlockContext) -> list[DueItem]:

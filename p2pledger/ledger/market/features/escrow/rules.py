@@ -35,12 +35,12 @@ from typing import Annotated, Any, ClassVar, Final
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions import permissions
 from p2pledger.ledger.market.conditions.calendars import DAY_MS
+from p2pledger.ledger.market.conditions.corporate_actions import is_record_date_overdue
 from p2pledger.ledger.market.conditions.held import holds_on
 from p2pledger.ledger.market.conditions.orders import name_of
 from p2pledger.ledger.market.conditions.pools import require_no_pool_account
 from p2pledger.ledger.market.conditions.reorganisations import Closure
 from p2pledger.ledger.market.conditions.retired import missing, require_not_retired
-from p2pledger.ledger.market.features.corporate_actions.record_dates import is_record_date_overdue
 from p2pledger.ledger.market.holdings.buckets import FREE_SPOT, Spot
 from p2pledger.ledger.market.holdings.due import DueKind, schedule, unschedule
 from p2pledger.ledger.market.holdings.movement import Cause, Movement
