@@ -303,15 +303,19 @@ def test_the_owner_in_a_closed_network_hears_of_a_deferred_claim_and_reads_only_
     assert not concerns(Reader(world.version, key("alice").public_key), sent[1])
 
 
-@pytest.mark.parametrize(("senders", "is_claimed"), [(["carol"], False), (["carol", "bob"], True)])
-def test_a_third_party_keeps_all_or_nothing_in_a_closed_network(senders, is_claimed, monkeypatch):
+def test_the_owner_in_a_closed_network_cannot_read_a_deferred_secret_and_keep_its_units(monkeypatch):
     world = servicing.market()
+    world.do(Transfer(ALICE, CAROL, BOND, 5), "alice")
     close(world)
-    world.do(opened := hashed(expires_ms=at(TODAY + 2)), "alice")
+    world.do(opened := hashed(expires_ms=at(TODAY + 1)), "alice")
     overdue_record_dates(world, monkeypatch)
-    operations = [Transfer(account(senders[-1]), ALICE, BOND, 1), FulfilEscrow(opened.id, (), SECRET)]
-    assert world.block(world.signed(operations, *senders), at_ms=at(TODAY + 1))[0].reason.title == "block_full"
-    assert row_of(world, opened).is_claimed == is_claimed
+    signed = world.signed([Transfer(CAROL, ALICE, BOND, 1), FulfilEscrow(opened.id, (), SECRET)], "carol")
+    assert world.block(signed, at_ms=opened.expires_ms)[0].reason.title == "block_full"
+    assert concerns(Reader(world.version, key("alice").public_key), signed)
+    while world.block(signed)[0].reason.title == "block_full":
+        pass
+    world.pass_days(0.1)
+    assert row_of(world, opened).status is EscrowStatus.FULFILLED
 
 
 def test_a_deferred_transaction_may_name_an_unknown_payer_and_escrow(monkeypatch):

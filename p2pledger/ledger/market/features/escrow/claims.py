@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Iterator
-from functools import cache
 from itertools import compress
 from typing import Final
 
@@ -17,7 +16,6 @@ from p2pledger import core
 from p2pledger.ledger.books import Books, Readable
 from p2pledger.ledger.market.conditions.parties import same_party
 from p2pledger.ledger.market.features.escrow.rules import EscrowRow, EscrowStatus, claim_if_proved
-from p2pledger.ledger.market.reading.readers import is_closed
 from p2pledger.ledger.rule import BlockContext
 from p2pledger.ledger.tables import Table, replay_key
 from p2pledger.primitives.chain.transactions import SignedTransaction
@@ -45,21 +43,16 @@ def claim_deferred(state: Readable, signed: SignedTransaction, place: BlockConte
     """Return books with the claims that a deferred transaction proves.
 
     Of an escrow's signers only the beneficiary counts, since the others may have agreed only in return for the rest of
-    the transaction. An owner that sends the transaction has the secret already, and may rely on the rest likewise. So
-    may a third party in a closed network, where neither the owner nor the beneficiary reads its transaction.
+    the transaction. An owner that sends the transaction has the secret already, and may rely on the rest likewise.
     """
     books, transaction = Books(state), signed.transaction
-    is_private_bundle = cache(lambda: is_closed(books) and not only_claims(state, signed))
     for operation in transaction.operations if place.has(Gate.HASH_LOCKS_KEEP_DEADLINE) else ():
         if not isinstance(operation, FulfilEscrow) or (row := books.row(EscrowRow, operation.escrow)) is None:
             continue
         is_unclaimed = row.status is EscrowStatus.OPEN and not row.is_claimed
-        if not row.preimage_hash or not is_unclaimed or _acts_for_owner(books, transaction.fee_payer, row):
-            continue
-        has_signed = _has_signed(books, row.beneficiary, signed, place)
-        is_ours = has_signed or same_party(books, transaction.fee_payer, row.beneficiary)
-        if is_ours or not is_private_bundle():
-            signers = (row.beneficiary,) if has_signed and row.beneficiary in operation.signers else ()
+        if row.preimage_hash and is_unclaimed and not _acts_for_owner(books, transaction.fee_payer, row):
+            has_signed = row.beneficiary in operation.signers and _has_signed(books, row.beneficiary, signed, place)
+            signers = (row.beneficiary,) if has_signed else ()
             claim_if_proved(books, place, replace(operation, signers=signers), row)
     return books
 
