@@ -10,7 +10,8 @@ follow from its slots. A row that has not moved since the fork stands in our sta
 of our chain since then is remembered in a ``Note``.
 
 A minority can outweigh us with hoarded coin-age, or with a row far larger than ours. So lots count only if the rival's
-winners hold as much as the rows that made our chain since the fork.
+winners hold as much as the rows that made our chain since the fork. A short chain shows only a few of our rows, so the
+winners must also hold a third of all stake.
 
 A header that cannot be verified may be real, with a stake that is unknown here. But a minority can also make such
 headers up, to age its rows and to choose its modifiers. So a lot after it counts only once it is *vouched* for: rows
@@ -62,9 +63,9 @@ def has_majority_left(tree: Sequence[Header], fork_height: int, finality_depth: 
 def proved_coin_age(tree: Sequence[Header], past: Sequence[Past], standing: PosStanding, modifier_depth: int) -> int:
     """Return the greatest coin-age that a path of the tree has provably consumed. See ``Rule.rival_weight``."""
     notes = [each.note for each in past if isinstance(each.note, Note)]
-    if len(notes) < len(past):
+    if len(notes) < len(past) or (total := standing.total_stake() if standing.total_stake else 0) is None:
         return 0
-    path, best = _Path(past[0].ref.height, notes, standing, modifier_depth), 0
+    path, best = _Path(past[0].ref.height, notes, standing, modifier_depth, -(-total // 3)), 0
     for depth, header in with_depths(tree):
         path.cut(depth)
         if len(notes) > min(depth, modifier_depth - 1):  # Otherwise our own chain is too short to tell.
@@ -96,7 +97,9 @@ class _Step:
 class _Path:
     """One path of a rival tree. ``notes`` belong to our own chain, from the fork to the head."""
 
-    def __init__(self, fork_height: int, notes: Sequence[Note], standing: PosStanding, modifier_depth: int) -> None:
+    def __init__(
+        self, fork_height: int, notes: Sequence[Note], standing: PosStanding, modifier_depth: int, min_stake: int
+    ) -> None:
         self._fork_height, self._notes, self._standing = fork_height, notes, standing
         self._modifier_depth = modifier_depth
         self._start = _Step(notes[0].base_target, notes[0].retarget)
@@ -106,7 +109,8 @@ class _Path:
         self._own_rows = {note.stake_id: note.stake for note in reversed(notes[1:])}
         """The rows that made our chain, as they were before their first win."""
         # Our rows count at their larger amount, or a withdrawal would lower the stake that a forger needs.
-        self._own_support = sum(2 * max(row.amount, self._held(name)) for name, row in self._own_rows.items() if row)
+        own_stake = sum(max(row.amount, self._held(name)) for name, row in self._own_rows.items() if row)
+        self._own_support = 2 * max(own_stake, min_stake)
 
     def cut(self, depth: int) -> None:
         """Keep only the first ``depth`` headers."""

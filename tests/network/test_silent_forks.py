@@ -51,6 +51,11 @@ def test_one_large_stake_outweighs_a_capped_majority_and_does_not_stop_it() -> N
     assert stops(network, 800_000) == {0}
 
 
+def test_one_large_stake_does_not_stop_a_majority_of_which_few_stakes_have_won_yet() -> None:
+    network = parted([[2000], [100] * 30, [100] * 30], cap=4)
+    assert stops(network, 80_000) <= {0}
+
+
 def test_a_restarted_minority_stops_although_it_cannot_weigh_the_rival() -> None:
     network = parted([[1000]] * 3, cap=30)
     network.run(300_000)
