@@ -84,7 +84,8 @@ def test_after_the_duplicate_window_only_prices_coupons_and_programs_grow(tmp_pa
     assert after["reports"]["feed"]["rows"] == 30 + 7  # Two in the order book, one on the board, and four other sales.
     assert results.summary["index_disk_per_trade_bytes"] == round(after["index_disk_mib"] * 2**20 / 360)
     text = page(results)
-    assert text.index("Resident memory") < text.index("Day 11 (before)") < text.index("view tasks")
+    # The summary above the plots also names each view whose time happened to grow, so look for the table's cell.
+    assert text.index("Resident memory") < text.index("Day 11 (before)") < text.index(">view tasks (ms)<")
     assert (">shared retired_ids<" in text, ">shared 60<" in text) == (True, False)
 
 
