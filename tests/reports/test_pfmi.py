@@ -18,6 +18,7 @@ from p2pledger.pfmi.principles import PRINCIPLES, Role
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.sync import Cluster, LinkedClusters
 from tests.reports.conftest import BOND, CASH, Market
+from tests.sizes import sized
 
 pytestmark = pytest.mark.slow
 
@@ -126,8 +127,11 @@ def check_evidence(market: Market, *disclosures: pfmi.Disclosure) -> None:
         assert done.code == 0, (command, done.talk)
         return " ".join(done.data.split())
 
+    cited = [one for each in statements for one in each.evidence]
+    # CI checks a value that is cited at several heights only at the last of them.
+    latest = {(re.sub(r" --at \d+", "", one.command), one.source, one.value): one for one in cited}
     missing = []
-    for one in {one for each in statements for one in each.evidence}:
+    for one in sized(latest.values(), full=set(cited)):
         if lacking := figures(re.sub(r" and [\d,]+ more$", "", one.value)) - figures(printed(one.command)):
             missing.append((one.command, one.source, lacking))
         if "count(*) from" in one.command and one.value.isdigit():
