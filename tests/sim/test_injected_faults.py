@@ -10,6 +10,7 @@ from p2pledger.primitives.faults import NO_FAULTS
 from p2pledger.sim.injected_faults import PLANTS
 from p2pledger.sim.run import run_scenario, run_seed
 from p2pledger.sim.scenario import Scenario
+from tests.sizes import sized
 
 pytestmark = pytest.mark.slow
 
@@ -31,6 +32,8 @@ TRIED_HERE = [
     for pair in FOUND_BY
     if pair not in (("forget-undo", "pos"), ("forget-undo", "poa"))
 ]
+FIRST_FINDING_SEED = {("accept-equivocation", "simplex"): 9, ("forget-undo", "pow"): 12}
+"""CI tries this seed first, and the others only if it no longer finds the fault."""
 
 
 def test_every_plant_is_meant_for_some_engine_and_expected_here() -> None:
@@ -40,7 +43,8 @@ def test_every_plant_is_meant_for_some_engine_and_expected_here() -> None:
 @pytest.mark.parametrize(("plant", "engine"), TRIED_HERE)
 def test_a_planted_fault_is_found(plant: str, engine: str) -> None:
     """Within 500 seeds is promised; the first few do."""
-    for seed in range(1, 31):
+    first = sized(FIRST_FINDING_SEED.get((plant, engine), 1), full=1)
+    for seed in (*range(first, 31), *range(1, first)):
         found = {violation.checker for violation in run_seed(seed, engine=engine, plant=plant).violations}
         if found & FOUND_BY[plant, engine]:
             return

@@ -11,7 +11,7 @@ import io
 import os
 import subprocess
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 
 import pytest
@@ -25,18 +25,20 @@ from p2pledger.sim.market import Market, Order
 from p2pledger.sim.run import Run, run_scenario, run_seed
 from p2pledger.sim.scenario import FAULTS, Fault, Scenario
 from tests.sim.campaign import blackouts, calm, split
+from tests.sizes import sized
 
 SEEDS = [
-    ("simplex", range(8)),
-    ("simplex", range(8, 14)),
+    ("simplex", sized((0, 4, 5, 6), full=range(8))),
+    ("simplex", sized((8, 9, 10, 11, 13), full=range(8, 14))),
     *((name, range(4)) for name in ("pow", "pos", "dpos", "poa")),
 ]
-"""Seeds 6 and 13 have market business. `p2pledger bench sim campaign` runs more."""
+"""The short lists draw the same kinds of faults and Byzantine nodes as the full ones. Seeds 6 and 13 have market
+business. `p2pledger bench sim campaign` runs more."""
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize(("engine", "seeds"), SEEDS)
-def test_seeds_without_a_violation(engine: str, seeds: range) -> None:
+def test_seeds_without_a_violation(engine: str, seeds: Sequence[int]) -> None:
     violations = [violation for seed in seeds for violation in run_seed(seed, engine=engine).violations]
     assert not violations, "\n".join(map(str, violations))
 
