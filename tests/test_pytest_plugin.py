@@ -7,9 +7,12 @@ from pathlib import Path
 
 import pytest
 
+from tests.sizes import sized
+
 pytestmark = pytest.mark.slow
 
 PAGE = Path(__file__).resolve().parent.parent / "docs/reference/python.md"
+TRADES = sized(3, full=14)
 CONFIGURATION = """
 [pytest]
 trio_mode = true
@@ -27,7 +30,7 @@ BOND = "CND100000017@CSDC"
 PRICE = "5012.50 CNY@ICBC"
 
 
-@pytest.mark.parametrize("number", range(14))
+@pytest.mark.parametrize("number", range(TRADES))
 def test_a_trade_finds_the_opening_balances(p2pledger_cluster, number):
     ledger = p2pledger_cluster.ledger("broker-1")
     assert ledger.holdings("broker-2")[BOND] == 1_000_000
@@ -72,11 +75,11 @@ def test_time_is_back(p2pledger_cluster):
 """
 
 
-def test_a_suite_of_twenty_tests_shares_one_market(tmp_path: Path) -> None:
+def test_a_suite_of_tests_shares_one_market(tmp_path: Path) -> None:
     (tmp_path / "pytest.ini").write_text(CONFIGURATION)
-    (tmp_path / "test_market.py").write_text(SUITE)
+    (tmp_path / "test_market.py").write_text(SUITE.replace("TRADES", str(TRADES)))
     [documented] = re.findall(r"^```python\n(from datetime .*?)^```$", PAGE.read_text(encoding="utf-8"), re.M | re.S)
     (tmp_path / "test_documented.py").write_text(documented)
-    command = [sys.executable, "-m", "pytest", "-q", "--durations=5"]
+    command = [sys.executable, "-m", "pytest", "-q", "--durations=5", "-p", "no:schemathesis"]
     ran = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
-    assert "20 passed" in ran.stdout, ran.stdout
+    assert f"{TRADES + 6} passed" in ran.stdout, ran.stdout

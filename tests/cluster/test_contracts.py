@@ -16,6 +16,7 @@ from p2pledger import Cluster, Ledger
 from p2pledger.contracts.terms import Terms
 from p2pledger.primitives.names import asset_id
 from p2pledger.primitives.responses.views import ContractLine
+from tests.cluster.nodes import PROCESSES
 
 CASH, BOND = "CNY@ICBC", "CND100000017@CSDC"
 PATIENCE_S = 300.0
@@ -95,7 +96,7 @@ async def run_to_its_end(cluster: Cluster, ledger: Ledger, contract: bytes) -> N
 @pytest.mark.slow
 async def test_contracts_run_from_signature_to_end() -> None:
     """A loan for five years, a swap for one, an option for a month, and a loan that is not paid back."""
-    async with Cluster(4, seed=7) as cluster:
+    async with Cluster(4, seed=7, processes=PROCESSES) as cluster:
         ledger = await cluster.ledger("broker-1")
         people = [f"broker-{number}" for number in range(1, 7)]
         for name, value in (("SHIBOR", "0.04"), ("ACME", "57.25")):
@@ -137,7 +138,7 @@ async def test_contracts_run_from_signature_to_end() -> None:
 @pytest.mark.slow
 async def test_a_bond_pays_its_holders_for_five_years_and_is_redeemed() -> None:
     """The issuer signs once. No holder ever acts."""
-    async with Cluster(4, seed=7) as cluster:
+    async with Cluster(4, seed=7, processes=PROCESSES) as cluster:
         ledger, bond = await cluster.ledger("broker-1"), "DE0005140008@CSDC"
         (await ledger.do("define", asset=bond, kind="security", decimals=0, issuer="broker-1", name="Bond")).check()
         for holder, units in (("broker-2", 7), ("broker-3", 3)):

@@ -13,6 +13,7 @@ from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.transactions import Operation, SetValidators, Transaction, Transfer
 from p2pledger.primitives.errors import BadConfiguration
 from p2pledger.primitives.names import asset_id
+from tests.cluster.nodes import PROCESSES
 
 pytestmark = pytest.mark.slow
 
@@ -51,7 +52,7 @@ async def test_an_engine_is_for_life(tmp_path: Path) -> None:
 
 
 async def test_validators_hand_over_to_others_while_trades_go_on() -> None:
-    async with Cluster(4, seed=7, parameters=Parameters(epoch_blocks=EPOCH_BLOCKS)) as cluster:
+    async with Cluster(4, seed=7, parameters=Parameters(epoch_blocks=EPOCH_BLOCKS), processes=PROCESSES) as cluster:
         consortium = cluster.consortium
         seats = [seat for seat in cluster.genesis.validators if seat.name != "VENUE-B"]
         approvers = [consortium.node_keys[name] for name in ("CCDC", "CSDC", "VENUE-A")]
@@ -61,8 +62,8 @@ async def test_validators_hand_over_to_others_while_trades_go_on() -> None:
             assert len((await client.rows(int(Table.VALIDATORS))).lines) == 2
             # A change that waits is reason enough for blocks: the boundary comes without any trade.
             with trio.fail_after(60):
-                while (await client.status()).final_height < 2 * EPOCH_BLOCKS:
-                    pass  # each question takes its time
+                while (await client.status()).final_height < 2 * EPOCH_BLOCKS:  # noqa: ASYNC110
+                    await trio.sleep(0.02)
             # The one who left is not missed, nor asked.
             await cluster.kill("VENUE-B")
             one, other = consortium.account("broker-1"), consortium.account("broker-2")

@@ -18,10 +18,11 @@ import trio
 
 from p2pledger import Changed, Cluster, Moved, aio, asset_id, delivery_versus_payment
 from p2pledger.api.client import Client, RequestFailed
+from tests.sizes import sized
 
 pytestmark = pytest.mark.slow
 
-TRADES = int(os.environ.get("EVENTS", "1200")) // 2
+TRADES = int(os.environ.get("EVENTS", sized("400", full="1200"))) // 2
 BOND, CASH = "CND100000017@CSDC", "CNY@ICBC"
 PATIENCE_S = 600.0
 PROGRAM = """

@@ -14,8 +14,9 @@ import trio
 
 from p2pledger.cluster.local import Cluster
 from p2pledger.primitives.names import asset_id
+from tests.sizes import sized
 
-CLIENTS, TRADES, KILLS = map(int, os.environ.get("EXACTLY_ONCE", "4 30 12").split())
+CLIENTS, TRADES, KILLS = map(int, os.environ.get("EXACTLY_ONCE", sized("4 30 6", full="4 30 12")).split())
 BOND = "CND100000017@CSDC"
 PROGRAM = """
 import sys

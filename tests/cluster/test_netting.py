@@ -8,6 +8,7 @@ import pytest
 import trio
 
 from p2pledger import Cluster
+from tests.cluster.nodes import PROCESSES
 
 pytestmark = pytest.mark.slow
 
@@ -18,7 +19,7 @@ async def test_a_ring_that_nobody_could_fund_gross_settles_at_the_close(caplog: 
     day = (datetime.now(UTC) + timedelta(days=2)).date().isoformat()
     hours = {"opening_minute": "00:00", "cut_off_minute": "24:00", "settlement_minute": "00:00", "late": "move"}
     days = {"trade_day": day, "settle_day": day, "calendar": "XNET", "tolerance": 0, "leg_count": 2, "origin": "party"}
-    async with Cluster(2, seed=7) as cluster:
+    async with Cluster(2, seed=7, processes=PROCESSES) as cluster:
         ledger = await cluster.ledger("broker-1")
         calendar = {"by": "CSDC", "name": "XNET", "utc_offset": "+00:00", "weekend": "", "holidays": "", **hours}
         (await ledger.do("set_calendar", **calendar)).check()

@@ -13,6 +13,7 @@ from p2pledger.primitives.market.orders import Order, Power
 from p2pledger.primitives.market.programs import Allowance, CallProgram, DeployProgram
 from p2pledger.primitives.names import account_named, asset_id
 from p2pledger.primitives.responses.programs import ProgramRuns, ProgramStorage, ProgramTrace
+from tests.cluster.nodes import PROCESSES
 from tests.ledger.market.programs import assembly as asm
 from tests.ledger.market.programs.test_calls import HOSTILE
 
@@ -23,7 +24,7 @@ FAILING = ("endless loop", "huge memory", "depth", "stack of 1,025")
 
 @pytest.mark.slow
 async def test_four_nodes_agree_on_programs_and_the_index_traces_them():
-    async with Cluster(4, seed=7, index=True, members=REGULATORS) as cluster:
+    async with Cluster(4, seed=7, index=True, members=REGULATORS, processes=PROCESSES) as cluster:
         client, people = await cluster.client("broker-1"), cluster.consortium
 
         async def send(operation):

@@ -10,12 +10,13 @@ import trio
 
 from p2pledger import Cluster
 from p2pledger.primitives.responses.repos import Repos
+from tests.cluster.nodes import PROCESSES
 from tests.cluster.test_contracts import BOND, CASH, PATIENCE_S, after
 
 
 @pytest.mark.slow
 async def test_a_repurchase_and_a_missed_margin_call() -> None:
-    async with Cluster(4, seed=7) as cluster:
+    async with Cluster(4, seed=7, processes=PROCESSES) as cluster:
         ledger = await cluster.ledger("broker-2")
         buyer, before = (await ledger.names()).accounts["broker-2"], await ledger.holdings("broker-2")
 

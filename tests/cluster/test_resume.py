@@ -14,6 +14,7 @@ from p2pledger.cluster.resume import ledger_ahead_ms, waits_for
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.records import BlockRecord
 from p2pledger.storage.store import Store
+from tests.cluster.nodes import PROCESSES
 from tests.cluster.test_local import trade
 from tests.ledger.small_market import header
 from tests.server.small_node import genesis_of
@@ -37,12 +38,12 @@ async def wait_state(directory: Path, name: str, state: str) -> NodeState:
 
 async def test_a_cluster_whose_clocks_were_set_ahead_goes_on_from_there(tmp_path: Path) -> None:
     """At the machine's time every validator would take the blocks of the others for ones of the future."""
-    async with Cluster(seed=7, directory=tmp_path) as cluster:
+    async with Cluster(seed=7, directory=tmp_path, processes=PROCESSES) as cluster:
         for name in cluster.nodes:
             cluster.skew(name, AHEAD_MS)
         async with cluster.connect("broker-1") as client:
             await trade(cluster, client, 1)
-    async with Cluster(directory=tmp_path) as cluster:
+    async with Cluster(directory=tmp_path, processes=PROCESSES) as cluster:
         assert AHEAD_MS - 600_000 < cluster.ahead_ms <= AHEAD_MS
         state = ClusterState.load(tmp_path)
         assert state is not None
@@ -70,7 +71,7 @@ def test_a_block_that_was_not_final_at_the_stop_sets_the_clocks_too(tmp_path: Pa
 
 
 async def test_a_restart_without_a_quorum_names_the_missing_and_the_node_gets_ready_with_them(tmp_path: Path) -> None:
-    async with Cluster(seed=7, directory=tmp_path) as cluster:
+    async with Cluster(seed=7, directory=tmp_path, processes=PROCESSES) as cluster:
         for name in ("CSDC", "VENUE-A", "VENUE-B"):
             await cluster.kill(name)
         told = await cluster.restart("CSDC")
@@ -105,7 +106,7 @@ async def test_whoever_looks_at_the_cluster_reads_why_a_node_is_dead(tmp_path: P
 
 async def test_a_disk_that_takes_nothing_leaves_the_other_nodes_alone(tmp_path: Path) -> None:
     """Its own reason is told at once, and the cluster goes on when there is room again."""
-    async with Cluster(seed=7, directory=tmp_path) as cluster:
+    async with Cluster(seed=7, directory=tmp_path, processes=PROCESSES) as cluster:
         blocks = (tmp_path / f"{STATE_FILE}.partial", tmp_path / "nodes" / "CSDC" / "config.json.partial")
         for block in blocks:
             block.mkdir()  # As good as a full disk: the file cannot be written.

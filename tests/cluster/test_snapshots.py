@@ -17,6 +17,7 @@ from p2pledger.cluster.local import Cluster
 from p2pledger.cluster.snapshots import World, finish, prepare, put_back, remove, snapshots_in, take
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput, P2PLedgerError
 from tests.cluster.waiting import wait_at_rest
+from tests.sizes import sized
 
 pytestmark = pytest.mark.slow
 
@@ -220,7 +221,7 @@ def no_room_for(size_bytes: int) -> Iterator[None]:
 
 async def test_a_full_disk_refuses_and_the_cluster_goes_on(tmp_path: Path) -> None:
     """With processes, for the limit concerns this one alone."""
-    async with Cluster(seed=7, directory=tmp_path) as cluster:
+    async with Cluster(sized(2, full=4), seed=7, directory=tmp_path) as cluster:
         ledger = await cluster.ledger("broker-1")
         with no_room_for(10_000), pytest.raises(P2PLedgerError, match="the snapshot 'one' cannot be written"):
             await cluster.snapshot("one")

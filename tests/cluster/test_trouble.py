@@ -10,6 +10,7 @@ import p2pledger
 from p2pledger.api.client import CannotConnect, TimedOut
 from p2pledger.cluster.local import Cluster
 from p2pledger.cluster.processes import NodeFailed
+from tests.sizes import sized
 
 pytestmark = pytest.mark.slow
 
@@ -26,7 +27,7 @@ async def until_it_starts(cluster: Cluster, name: str) -> None:
 
 async def test_a_program_hears_that_the_nodes_cannot_write(tmp_path: Path) -> None:
     async with (
-        Cluster(4, seed=7, directory=tmp_path / "ledger") as cluster,
+        Cluster(sized(2, full=4), seed=7, directory=tmp_path / "ledger") as cluster,
         p2pledger.connect(cluster.directory, member="broker-2") as other,
     ):
         ledger = await cluster.ledger("broker-1")
@@ -62,7 +63,7 @@ async def test_who_waits_for_a_node_hears_that_others_were_killed(tmp_path: Path
 
 
 async def test_a_node_can_be_killed_while_somebody_waits_for_it(tmp_path: Path) -> None:
-    async with Cluster(4, seed=7, directory=tmp_path / "ledger") as cluster:
+    async with Cluster(sized(1, full=4), seed=7, directory=tmp_path / "ledger") as cluster:
         name = cluster.nodes[0]
         await cluster.stop(name)
 
