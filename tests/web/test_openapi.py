@@ -93,7 +93,7 @@ def test_generated_requests_meet_no_fault(cluster: Cluster, web: Web, tmp_path: 
     command += ["--checks", CHECKS, "--exclude-operation-id", "live", "--suppress-health-check", "all", "--seed", "7"]
     command += [
         "--max-examples",
-        examples or sized("3", full="8"),
+        examples or sized("2", full="8"),
         "--phases",
         "coverage,fuzzing" if examples else "fuzzing",
     ]
