@@ -15,7 +15,7 @@ from selenium.webdriver.common.action_chains import ActionChains
 from selenium.webdriver.common.keys import Keys
 from selenium.webdriver.support.wait import WebDriverWait
 
-from tests.web.conftest import NAME
+from tests.web.conftest import NAME, Web
 
 PATIENCE_S = 60
 
@@ -118,18 +118,26 @@ def chromium() -> webdriver.Chrome:
 
 
 @pytest.fixture(scope="session")
-def window(request: pytest.FixtureRequest) -> Iterator[Page]:
-    with chromium() as running:  # First, so that no market is played where there is no browser.
-        yield Page(running, request.getfixturevalue("explorer").address)
+def browser() -> Iterator[webdriver.Chrome]:
+    with chromium() as running:
+        yield running
 
 
 @pytest.fixture
-def page(window: Page) -> Iterator[Page]:
+def driver(browser: webdriver.Chrome) -> Iterator[webdriver.Chrome]:
+    """The shared browser, with a blank page and empty logs."""
+    blank = Page(browser, "")
+    blank.logged("browser"), blank.logged("performance")
+    blank.resize(1280)
+    blank.emulate(prefers_color_scheme="light")
+    yield browser
+    browser.get("about:blank")  # An open page would keep polling its server.
+
+
+@pytest.fixture
+def page(driver: webdriver.Chrome, explorer: Web) -> Iterator[Page]:
     """As a new visitor sees it. Afterwards nothing has gone wrong, and every request went to the explorer itself."""
-    window.driver.get("about:blank")
-    window.logged("browser"), window.logged("performance")  # An earlier test may have shown another explorer.
-    window.resize(1280)
-    window.emulate(prefers_color_scheme="light")
+    window = Page(driver, explorer.address)
     yield window
     faults = [entry["message"] for entry in window.logged("browser") if entry["level"] == "SEVERE"]
     window.run("localStorage.clear(); sessionStorage.clear()")

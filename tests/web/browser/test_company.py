@@ -10,13 +10,14 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from selenium.webdriver import Chrome
 from typer.testing import CliRunner
 
 from p2pledger.cli.app import app
 from p2pledger.demo.scenario import find_scenario
 from p2pledger.web.launcher import address_in
 from tests.iso20022.official import validated
-from tests.web.browser.conftest import Page, chromium
+from tests.web.browser.conftest import Page
 from tests.web.conftest import Web
 
 pytestmark = pytest.mark.slow
@@ -101,7 +102,7 @@ def test_events_sql_and_iso_statements_name_the_business(web: Web, directory: Pa
         assert [(each.findtext(kind), float(each.findtext(amount) or 0)) for each in postings] == expected
 
 
-def test_the_pages_show_the_company_and_fit(report: Any, web: Web) -> None:
+def test_the_pages_show_the_company_and_fit(report: Any, web: Web, driver: Chrome) -> None:
     offerings = {each["registration"]: each for each in web.get(f"views/offerings?security={SHARE}")["lines"]}
     [vote] = web.get(f"views/votes?asset={SHARE}")["lines"]
     split = next(each for each in web.get(f"views/actions?asset={SHARE}")["lines"] if each["kind"] == "split")
@@ -129,21 +130,20 @@ def test_the_pages_show_the_company_and_fit(report: Any, web: Web) -> None:
         f"?member=Ben&at={selling}": ["Open decisions", "Decide on a tag-along"],
     }
     too_wide = "return [...document.querySelectorAll('html, section')].some((one) => one.scrollWidth > one.clientWidth)"
-    with chromium() as driver:
-        page = Page(driver, web.address)
-        for width, language in ((1280, "en"), (360, "zh")):
-            page.resize(width, 700)
-            page.open(f"?members&lang={language}")
-            for number, (query, words) in enumerate(expected.items()):
-                page.go(query)
-                page.picture(f"company-{width}-{number:02}")
-                assert not page.run("return document.querySelector('.failure')?.innerText"), query
-                assert not re.search(r"undefined|NaN|null|\[object|/api/", page.text("body")), query
-                assert not page.run(too_wide), query
-                assert not page.run("return document.querySelector('main img')"), query
-                assert language == "zh" or [each for each in words if each not in page.text()] == [], page.text()
-        page.go("?company=Lumen&lang=en")
-        choose = "const form = document.querySelector('.filter'); form.day.value = arguments[0]; form.requestSubmit()"
-        page.run(choose, sold["day"])
-        page.sees("540,000")
-        assert [entry for entry in page.logged("browser") if entry["level"] == "SEVERE"] == []
+    page = Page(driver, web.address)
+    for width, language in ((1280, "en"), (360, "zh")):
+        page.resize(width, 700)
+        page.open(f"?members&lang={language}")
+        for number, (query, words) in enumerate(expected.items()):
+            page.go(query)
+            page.picture(f"company-{width}-{number:02}")
+            assert not page.run("return document.querySelector('.failure')?.innerText"), query
+            assert not re.search(r"undefined|NaN|null|\[object|/api/", page.text("body")), query
+            assert not page.run(too_wide), query
+            assert not page.run("return document.querySelector('main img')"), query
+            assert language == "zh" or [each for each in words if each not in page.text()] == [], page.text()
+    page.go("?company=Lumen&lang=en")
+    choose = "const form = document.querySelector('.filter'); form.day.value = arguments[0]; form.requestSubmit()"
+    page.run(choose, sold["day"])
+    page.sees("540,000")
+    assert [entry for entry in page.logged("browser") if entry["level"] == "SEVERE"] == []

@@ -7,6 +7,7 @@ from selenium.webdriver.common.keys import Keys
 
 from p2pledger.sync import Cluster
 from p2pledger.web.app import STATIC
+from tests.sizes import sized
 from tests.web.browser.conftest import Page
 from tests.web.market import BOND, CASH, FUND, MARKUP, SHARE
 
@@ -43,36 +44,37 @@ PAGES = (
     "?search=broker",
 )
 
-
-@pytest.mark.parametrize(
-    ("query", "words"),
-    [
-        ("", ["Overview", "Failing instructions ✕ 1 SHORT-1", "Regulatory orders in force ! 1", FUND]),
-        ("", ["Margin calls ! 1 Repo · broker-5 → broker-6", "Pending proposals … 1", MARKUP]),
-        ("", ["Halted order books ! 1 GOV/17: news pending"]),
-        ("?book=GOV/17@VENUE-B", ["Halted", "Last 100.25", "100.25 20 (1)", "100.25 10 Buy", "in bars of 1.0 s"]),
-        ("?member=broker-8", ["ASK-1 GOV/17 Sell 100.25 30 10 Good till cancelled"]),
-        ("?board", ["broker-2 Sell 5,000 100.875", "Request for quotes"]),
-        ("?member=broker-4", ["broker-2 broker-4 Sell 50 100.90"]),
-        ("?repos", ["Pledged repo broker-5 → broker-6 10,000", "980,000.00", "Margin call"]),
-        ("?statement=broker-1&first=2020-01-01", ["Reconciled", "Sale", "SETTLED-1 broker-2 50,627.50"]),
-        ("?proposal=1", [MARKUP, "due_per_block", "CCDC 1 ✓ For", "1 of 4 seats have voted", "Time lock"]),
-        ("?members", ["broker-1", "regulator", FUND]),
-        ("?member=broker-3", ["Cover a shortfall", "LACK broker-3 lacks 500,000", "10,000,000.00"]),
-        ("?member=broker-1", ["Cash ladder", "1,518,750.00", "Waiting for your signature", "DUE-1"]),
-        ("?exceptions", ["SHORT-1", "Failing", "UNMATCHED-1", "CMIS", "MSG-1", "DSEC", MARKUP]),
-        ("?instruments", [BOND, "Government bond"]),
-        (f"?instrument={SHARE}", [FUND, "3.13 %", "Freeze"]),
-        (f"?instrument={BOND}", ["Interest", "100.00 CNY@ICBC per 100 × 3%"]),
-        ("?contracts=broker-2", ["Active", "broker-1 · broker-2"]),
-        ("?orders", ["Freeze", "broker-4", "CSRC", "in force"]),
-        ("?network", ["Votes and delays", " ms", "Simplex BFT", "CCDC", "Exchange market depository"]),
-    ],
+CONTENTS = (
+    ("", ["Overview", "Failing instructions ✕ 1 SHORT-1", "Regulatory orders in force ! 1", FUND]),
+    ("", ["Margin calls ! 1 Repo · broker-5 → broker-6", "Pending proposals … 1", MARKUP]),
+    ("", ["Halted order books ! 1 GOV/17: news pending"]),
+    ("?book=GOV/17@VENUE-B", ["Halted", "Last 100.25", "100.25 20 (1)", "100.25 10 Buy", "in bars of 1.0 s"]),
+    ("?member=broker-8", ["ASK-1 GOV/17 Sell 100.25 30 10 Good till cancelled"]),
+    ("?board", ["broker-2 Sell 5,000 100.875", "Request for quotes"]),
+    ("?member=broker-4", ["broker-2 broker-4 Sell 50 100.90"]),
+    ("?repos", ["Pledged repo broker-5 → broker-6 10,000", "980,000.00", "Margin call"]),
+    ("?statement=broker-1&first=2020-01-01", ["Reconciled", "Sale", "SETTLED-1 broker-2 50,627.50"]),
+    ("?proposal=1", [MARKUP, "due_per_block", "CCDC 1 ✓ For", "1 of 4 seats have voted", "Time lock"]),
+    ("?members", ["broker-1", "regulator", FUND]),
+    ("?member=broker-3", ["Cover a shortfall", "LACK broker-3 lacks 500,000", "10,000,000.00"]),
+    ("?member=broker-1", ["Cash ladder", "1,518,750.00", "Waiting for your signature", "DUE-1"]),
+    ("?exceptions", ["SHORT-1", "Failing", "UNMATCHED-1", "CMIS", "MSG-1", "DSEC", MARKUP]),
+    ("?instruments", [BOND, "Government bond"]),
+    (f"?instrument={SHARE}", [FUND, "3.13 %", "Freeze"]),
+    (f"?instrument={BOND}", ["Interest", "100.00 CNY@ICBC per 100 × 3%"]),
+    ("?contracts=broker-2", ["Active", "broker-1 · broker-2"]),
+    ("?orders", ["Freeze", "broker-4", "CSRC", "in force"]),
+    ("?network", ["Votes and delays", " ms", "Simplex BFT", "CCDC", "Exchange market depository"]),
 )
-def test_a_page_tells_what_there_is(page: Page, query: str, words: list[str]) -> None:
-    page.open(query)
-    for word in words:
-        assert word in page.text()
+
+
+def test_a_page_tells_what_there_is(page: Page) -> None:
+    """At full size each page loads the scripts anew."""
+    page.open("?members")
+    for query, words in CONTENTS:
+        sized(page.go, full=page.open)(query)
+        text = page.text()
+        assert [word for word in words if word not in text] == [], (query, text)
 
 
 def test_a_trade_shows_in_its_block_and_on_a_page_of_its_own(page: Page, objects: dict[str, str]) -> None:
@@ -131,11 +133,11 @@ def test_what_users_wrote_stays_text(page: Page) -> None:
 def test_search_finds_parts_of_names_and_suggests_what_is_near(page: Page) -> None:
     page.open("?search=华泰柏瑞")
     page.until("return document.querySelector('h1').innerText === arguments[0]", FUND)  # The only one: it is opened.
-    page.open("?search=SHROT-1")
+    page.go("?search=SHROT-1")
     assert "Did you mean SHORT-1" in page.text()
-    page.open("?search=SHORT-1")
+    page.go("?search=SHORT-1")
     assert page.text(".found").count("SHORT-1") == 2
-    page.open("?search=CND100000018")
+    page.go("?search=CND100000018")
     assert "No results" in page.text()
     assert BOND in page.text(".found")
 
@@ -164,9 +166,9 @@ def test_the_past_is_a_part_of_the_address(page: Page) -> None:
 def test_what_is_not_there_says_what_to_do(page: Page) -> None:
     page.open("?instrument=CND100000018@CSDC")
     assert "Did you mean CND100000017@CSDC" in page.text(".failure")
-    page.open("?block=999999")
+    page.go("?block=999999")
     assert "The newest height" in page.text(".failure")
-    page.open("?nonsense")
+    page.go("?nonsense")
     assert "no such page" in page.text(".failure")
     page.logged("browser")  # The browser notes refusals as faults.
 
@@ -234,6 +236,8 @@ def test_every_page_warns_while_the_node_is_not_healthy(page: Page) -> None:
     page.open("?network")
     assert page.run(warning) == ""
     page.run(
+        "const later = setTimeout;"  # Shortens the five seconds between two health checks.
+        "window.setTimeout = (call, ms) => later(call, call.name === 'watchHealth' ? 100 : ms);"
         "const real = fetch; window.told = { ok: false, state: 'connecting' };"
         "window.fetch = async (path, options) => (path === 'health' ? Response.json(told) : real(path, options));"
     )

@@ -4,15 +4,14 @@ import pytest
 
 from p2pledger import sync
 from p2pledger.web.launcher import explorer_beside
-from tests.web.browser.conftest import Page, chromium
+from tests.web.browser.conftest import Page
 from tests.web.conftest import Web
 
 pytestmark = pytest.mark.slow
 
 
-def test_the_explorer_follows_a_trade_across_ledgers():
+def test_the_explorer_follows_a_trade_across_ledgers(driver):
     with (
-        chromium() as driver,
         sync.LinkedClusters(validators=1, seed=7, processes=False, index=True, relay=False) as pair,
         pair.portal.wrap_async_context_manager(explorer_beside(pair.directory / "securities")) as address,
     ):

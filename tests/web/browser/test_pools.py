@@ -1,6 +1,7 @@
 """Confidential pools in the explorer, the statement and the export, in a market of their own."""
 
 import pytest
+from selenium.webdriver import Chrome
 
 from p2pledger.cluster.consortium import MemberPlan
 from p2pledger.primitives.chain.transactions import Transaction
@@ -16,7 +17,7 @@ from tests.web.conftest import CNY, served
 pytestmark = pytest.mark.slow
 
 
-def test_a_pool_shows_its_totals_and_an_entry_its_cause(window: Page) -> None:
+def test_a_pool_shows_its_totals_and_an_entry_its_cause(driver: Chrome) -> None:
     members = [MemberPlan("regulator", ("regulator",))]
     with Cluster(1, seed=7, index=True, processes=False, members=members) as cluster:
         ledger, money = cluster.ledger("broker-1"), asset_id(CNY)
@@ -31,7 +32,7 @@ def test_a_pool_shows_its_totals_and_an_entry_its_cause(window: Page) -> None:
             assert (pool["units"], pool["notes"], pool["keeper_name"]) == ("1.00", 2, "ICBC")
             events = web.get(f"parties/broker-1/events?asset={CNY}")["lines"]
             assert [each["change"] for each in events if each["business_cause"] == "pool_entry"] == ["-1.00"]
-            page = Page(window.driver, web.address)
+            page = Page(driver, web.address)
             page.resize(1280)
             page.open("?instruments")
             page.sees("Confidential pools")

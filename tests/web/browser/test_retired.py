@@ -4,6 +4,7 @@ from dataclasses import replace
 from datetime import timedelta
 
 import pytest
+from selenium.webdriver import Chrome
 
 from p2pledger.cluster.consortium import Consortium
 from p2pledger.ledger.tables import Table
@@ -16,7 +17,7 @@ from tests.web.conftest import served
 pytestmark = pytest.mark.slow
 
 
-def test_a_retired_record_shows_and_its_reference_finds_it_after_its_identifier_was_used_again(window: Page) -> None:
+def test_a_retired_record_shows_and_its_reference_finds_it_after_its_identifier_was_used_again(driver: Chrome) -> None:
     parameters = replace(Consortium.make(1).genesis.parameters, retention_days=1, duplicate_window_days=1)
     with Cluster(1, seed=7, index=True, processes=False, parameters=parameters) as cluster:
         market, ledger, days = Market(cluster.directory, at_noon(cluster)), cluster.ledger("broker-1"), 0
@@ -36,7 +37,7 @@ def test_a_retired_record_shows_and_its_reference_finds_it_after_its_identifier_
             cluster.advance(timedelta(days=1))
             last, days = ledger.transfer("broker-8", "broker-7", CASH, 1).check().height, days + 1
         with served(folder_of(cluster.directory)) as web:
-            page = Page(window.driver, web.address)
+            page = Page(driver, web.address)
             web.reach(last)
             page.resize(360)
             page.open(f"?record={old}")
@@ -55,5 +56,5 @@ def test_a_retired_record_shows_and_its_reference_finds_it_after_its_identifier_
                 "return document.querySelector('.past') && document.querySelector('h1').innerText.includes('OLD')"
             )
             faults = [entry["message"] for entry in page.logged("browser") if entry["level"] == "SEVERE"]
-            window.driver.get("about:blank")
+            driver.get("about:blank")
     assert not faults

@@ -1,6 +1,7 @@
 """A money's RSCoin notes in the explorer."""
 
 import pytest
+from selenium.webdriver import Chrome
 
 from p2pledger.demo.rscoin import CENTRAL_BANK, MONEY
 from p2pledger.sync import Cluster
@@ -11,7 +12,7 @@ from tests.web.conftest import served
 pytestmark = pytest.mark.slow
 
 
-def test_a_money_shows_its_reserve_and_its_mintettes(window: Page) -> None:
+def test_a_money_shows_its_reserve_and_its_mintettes(driver: Chrome) -> None:
     with Cluster(1, seed=7, index=True, processes=False, members=[CENTRAL_BANK]) as cluster:
         market = cluster.ledger().market
         market.define(asset=MONEY, kind="money", decimals=2, issuer="PBOC", name="Yuan").check()
@@ -23,7 +24,7 @@ def test_a_money_shows_its_reserve_and_its_mintettes(window: Page) -> None:
         height = market.end_rscoin(central_bank="PBOC", asset=MONEY).check().height
         with served(folder_of(cluster.directory)) as web:
             web.reach(height)
-            page = Page(window.driver, web.address)
+            page = Page(driver, web.address)
             page.open(f"?instrument={MONEY}")
             for words in ("Reserve now", "12.34", "mint-3:7501", "Redeem before"):
                 page.sees(words)

@@ -5,12 +5,13 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from selenium.webdriver import Chrome
 from typer.testing import CliRunner
 
 from p2pledger.cli.app import app
 from p2pledger.demo.venues import plan
 from p2pledger.web.launcher import address_in
-from tests.web.browser.conftest import Page, chromium
+from tests.web.browser.conftest import Page
 from tests.web.browser.screenshot import DEMO, played
 from tests.web.conftest import Web
 
@@ -42,30 +43,29 @@ def test_waiting_saves_funding_and_costs_credit_and_losses(report: Any) -> None:
         assert failures["penalties_paid"] == round(late.quantity * 46_40 / 10_000)
 
 
-def test_the_explorer_shows_cycles_credit_and_the_default(report: Any, directory: Path) -> None:
-    with chromium() as driver:
-        page = Page(driver, address_in(directory).rstrip("/"))
-        Web(page.address).reach(report["height"])
-        page.resize(1280)
-        page.open("?clearing")
-        assert "NET Net cash and securities 5 net-broker-6" in page.text()
-        assert "net-fund-1 net-broker-1 Credit line CNY@ICBC 25,000,000.00 0.00" in page.text()
-        page.picture("clearing")
-        page.go("?clearing=NET")
-        for words in (
-            "Closed 95 94 1",
-            "Net positions of cycle 5",
-            "3,800 0 -3,800",
-            "Losses from the default of net-broker-6",
-        ):
-            assert words in page.text().replace("\N{MINUS SIGN}", "-")
-        page.picture("clearing-market")
-        page.go("")
-        assert "Members in default ✕ 4" in page.text(".alerts")
-        assert "Uncovered losses ✕ 3" in page.text(".alerts")
-        page.go("?member=t2-broker-1")
-        assert "20,000.00 pledged as collateral in market T2" in page.text()
-        assert [entry for entry in page.logged("browser") if entry["level"] == "SEVERE"] == []
+def test_the_explorer_shows_cycles_credit_and_the_default(report: Any, directory: Path, driver: Chrome) -> None:
+    page = Page(driver, address_in(directory).rstrip("/"))
+    Web(page.address).reach(report["height"])
+    page.resize(1280)
+    page.open("?clearing")
+    assert "NET Net cash and securities 5 net-broker-6" in page.text()
+    assert "net-fund-1 net-broker-1 Credit line CNY@ICBC 25,000,000.00 0.00" in page.text()
+    page.picture("clearing")
+    page.go("?clearing=NET")
+    for words in (
+        "Closed 95 94 1",
+        "Net positions of cycle 5",
+        "3,800 0 -3,800",
+        "Losses from the default of net-broker-6",
+    ):
+        assert words in page.text().replace("\N{MINUS SIGN}", "-")
+    page.picture("clearing-market")
+    page.go("")
+    assert "Members in default ✕ 4" in page.text(".alerts")
+    assert "Uncovered losses ✕ 3" in page.text(".alerts")
+    page.go("?member=t2-broker-1")
+    assert "20,000.00 pledged as collateral in market T2" in page.text()
+    assert [entry for entry in page.logged("browser") if entry["level"] == "SEVERE"] == []
 
 
 @pytest.mark.usefixtures("report")
