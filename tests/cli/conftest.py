@@ -10,7 +10,9 @@ import pytest
 from typer.testing import CliRunner
 
 from p2pledger.cli.usage import narrowed
+from p2pledger.sync import Cluster
 from tests.cli.commands import Command, Done, environment
+from tests.cluster.nodes import PROCESSES
 
 
 @pytest.fixture
@@ -49,15 +51,25 @@ def p2pledger_process() -> Command:
 
 
 @contextmanager
-def running_cluster(directory: Path, *more: str) -> Iterator[tuple[str, str]]:
-    """A running cluster of two validators with the sample assets; as options of a command."""
+def running_cluster(directory: Path, validators: int = 2, *, index: bool = False) -> Iterator[tuple[str, str]]:
+    """A running cluster with the sample assets; as options of a command. Only at full size is it a detached one."""
+    if PROCESSES:
+        with detached_cluster(directory, validators, *["--index"] * index) as options:
+            yield options
+    else:
+        with Cluster(validators, seed=7, directory=directory, index=index or None, processes=False):
+            yield "--directory", str(directory)
+
+
+@contextmanager
+def detached_cluster(directory: Path, validators: int, *more: str) -> Iterator[tuple[str, str]]:
     from p2pledger.cli.app import app
 
     options = ("--directory", str(directory))
     runner, app = CliRunner(), narrowed(app, ["cluster"])
     up = runner.invoke(
         app,
-        ["cluster", "up", "--detach", "--no-explorer", "-n", "2", "--seed", "7", *more, *options],
+        ["cluster", "up", "--detach", "--no-explorer", "-n", str(validators), "--seed", "7", *more, *options],
         env=environment(),
     )
     assert up.exit_code == 0, up.stderr
@@ -70,7 +82,7 @@ def running_cluster(directory: Path, *more: str) -> Iterator[tuple[str, str]]:
 @pytest.fixture(scope="session")
 def place(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[str, str]]:
     """A cluster that many tests share: its blocks may be many."""
-    with running_cluster(tmp_path_factory.mktemp("shared") / "cluster") as options:
+    with detached_cluster(tmp_path_factory.mktemp("shared") / "cluster", 2) as options:
         yield options
 
 
@@ -84,5 +96,5 @@ def young_place(tmp_path: Path) -> Iterator[tuple[str, str]]:
 @pytest.fixture
 def indexed_place(tmp_path: Path) -> Iterator[tuple[str, str]]:
     """The same with an index."""
-    with running_cluster(tmp_path / "cluster", "--index") as options:
+    with running_cluster(tmp_path / "cluster", index=True) as options:
         yield options

@@ -10,6 +10,7 @@ from decimal import Decimal
 import pytest
 
 from p2pledger import aio, sync
+from tests.cluster.nodes import PROCESSES
 
 FUND, CASH = "CNE100000015@CSDC", "CNY@ICBC"
 
@@ -17,7 +18,7 @@ FUND, CASH = "CNE100000015@CSDC", "CNY@ICBC"
 @pytest.mark.slow
 def test_a_venue_and_two_brokers_trade_with_their_own_keys(p2pledger, tmp_path):
     folder, keys = tmp_path / "cluster", tmp_path / "keys"
-    with sync.Cluster(3, seed=7, directory=folder, index=True), sync.connect(folder) as everybody:
+    with sync.Cluster(3, seed=7, directory=folder, index=True, processes=PROCESSES), sync.connect(folder) as everybody:
         everybody.market.define(asset=FUND, kind="security", decimals=2, issuer="CSDC", name="Fund").check()
         everybody.market.issue(asset=FUND, target="broker-2", amount=1_000).check()
         everybody.market.set_venue(by="CSDC", asset=FUND, venue="VENUE-A", on=True).check()

@@ -8,6 +8,7 @@ import pytest
 from typer.testing import CliRunner
 
 from p2pledger.cli.app import app
+from tests.cluster.nodes import sized_nodes
 
 HEADER = "action,order,side,price,quantity\n"
 SHANGHAI = ("--auction", "shanghai", "--tick", "0.01", "--reference", "1795.00", "--csv")
@@ -46,7 +47,8 @@ def test_four_validators_make_the_same_trades(shared_data, replay):
         (shared_data / "sse_600519" / name).read_text().splitlines() for name in ("orders.csv", "trades.csv")
     )
     more = ["2001,,new,X,buy,1700.005,100,", "2002,,new,Y,buy,1700,100,", "2003,,cancel,Y,,,50,"]
-    done = replay("\n".join(orders[:2_001] + more), *SHANGHAI, "--validators", 4)
+    with sized_nodes():
+        done = replay("\n".join(orders[:2_001] + more), *SHANGHAI, "--validators", 4)
     expected = [line for line in trades[1:] if int(line.partition(",")[0]) <= 2_000]
     assert done.stdout.splitlines()[1:] == expected, done.stderr
     assert done.stderr.splitlines()[-3:] == [

@@ -139,7 +139,7 @@ def test_nodes_that_failed_or_do_not_vote_are_named(p2pledger: Command, tmp_path
     (directory / "nodes" / "VENUE-B" / CHAIN_FILE).write_bytes(b"this is no database" * 1_000)
     (directory / "nodes" / "VENUE-A" / "never_voted").unlink()
     try:
-        up = p2pledger("cluster", "up", "--detach", *place)
+        up = p2pledger("cluster", "up", "--detach", "--no-explorer", *place)
         assert up.code == 0, up.talk
         for told in (up, p2pledger("cluster", "ps", *place)):
             assert "VENUE-A does not vote" in told.talk

@@ -3,6 +3,7 @@
 import pytest
 
 from tests.cli.conftest import running_cluster
+from tests.cluster.nodes import sized_nodes
 
 BOND = "CND100000017@CSDC"
 
@@ -10,7 +11,8 @@ BOND = "CND100000017@CSDC"
 @pytest.mark.slow
 def test_the_demonstration_and_the_commands(p2pledger, tmp_path):
     directory = tmp_path / "cluster"
-    played = p2pledger("demo", "--scenario", "confidential_trade", "-n", 2, "--seed", 7, "--json", "-d", directory)
+    with sized_nodes():
+        played = p2pledger("demo", "--scenario", "confidential_trade", "-n", 2, "--seed", 7, "--json", "-d", directory)
     assert played.code == 0, played.talk
     with running_cluster(directory) as there:
 

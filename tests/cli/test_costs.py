@@ -11,11 +11,13 @@ from p2pledger.bench.costs.findings import Claim, Falsehood, unreconciled
 from p2pledger.bench.costs.registers import settle_by_custody_transfer
 from p2pledger.sim.baseline import BONDS, CASH, custody_transfer, sales
 from tests.cli.commands import Command
+from tests.cluster.nodes import sized_nodes
 
 
 @pytest.fixture(scope="module")
 def found() -> comparison.Comparison:
-    return trio.run(partial(comparison.compare, 30, seed=7, validators=4, rate_per_s=100))
+    with sized_nodes():
+        return trio.run(partial(comparison.compare, 30, seed=7, validators=4, rate_per_s=100))
 
 
 def replay(monkeypatch: pytest.MonkeyPatch, result: comparison.Comparison) -> None:

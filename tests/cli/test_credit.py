@@ -5,12 +5,11 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from typer.testing import CliRunner
 
 from p2pledger.api.client import RequestFailed
-from p2pledger.cli.app import app
 from p2pledger.cluster.remote import Remote
-from tests.cli.commands import Command, environment
+from tests.cli.commands import Command
+from tests.cli.conftest import running_cluster
 
 pytestmark = pytest.mark.slow
 
@@ -21,13 +20,8 @@ MONEY = "CNY@ICBC"
 @pytest.fixture(scope="module")
 def place(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Place]:
     """Three validators, of which the third is a venue."""
-    options = ("--directory", str(tmp_path_factory.mktemp("credit") / "cluster"))
-    up = CliRunner().invoke(
-        app, ["cluster", "up", "--detach", "--no-explorer", "-n", "3", "--seed", "7", *options], env=environment()
-    )
-    assert up.exit_code == 0, up.stderr
-    yield options
-    CliRunner().invoke(app, ["cluster", "down", *options], env=environment())
+    with running_cluster(tmp_path_factory.mktemp("credit") / "cluster", 3) as options:
+        yield options
 
 
 def test_a_desk_grants_credit_checks_a_trade_and_sees_it_used(p2pledger: Command, place: Place) -> None:

@@ -10,6 +10,8 @@ import pytest
 
 from p2pledger.demo.run import Settings
 from tests.cli.commands import Command, environment
+from tests.cluster.nodes import sized_nodes
+from tests.sizes import sized
 
 FIELDS = {
     "schema", "seed", "validators", "seconds", "submitted", "committed", "rejected", "timed_out", "unfinished",
@@ -54,7 +56,8 @@ def test_a_killed_validator_comes_back_and_nothing_is_lost(p2pledger: Command) -
 
 @pytest.mark.slow
 def test_two_halves_go_on_apart_and_become_one_chain_again(p2pledger: Command) -> None:
-    done = p2pledger("demo", "--engine", "poa", "--partition", "--seconds", 4, "--rate", 40, "--json")
+    with sized_nodes():
+        done = p2pledger("demo", "--engine", "poa", "--partition", "--seconds", 4, "--rate", 40, "--json")
     assert done.code == 0, done.talk
     report = done.values
     assert (report["engine"], report["profile"]) == ("poa", "consortium")
@@ -70,7 +73,8 @@ def test_two_halves_go_on_apart_and_become_one_chain_again(p2pledger: Command) -
 
 @pytest.mark.slow
 def test_without_a_quorum_both_halves_wait(p2pledger: Command) -> None:
-    done = p2pledger("demo", "--partition", "--seconds", 3, "--rate", 30, "--json")
+    with sized_nodes():
+        done = p2pledger("demo", "--partition", "--seconds", 3, "--rate", 30, "--json")
     assert done.code == 0, done.talk
     assert done.values["partition"]["depth"] == 0
     assert done.values["committed"] == done.values["submitted"] == 90
@@ -80,7 +84,8 @@ def test_without_a_quorum_both_halves_wait(p2pledger: Command) -> None:
 @pytest.mark.slow
 @pytest.mark.usefixtures("one_core")
 def test_trades_settle_under_proof_of_work(p2pledger: Command) -> None:
-    done = p2pledger("demo", "--engine", "pow", "-n", 2, "--seconds", 1, "--rate", 30, "--json")
+    depth = sized(("--set", "finality_depth=6"), full=())  # Each of four stages waits for so many blocks.
+    done = p2pledger("demo", "--engine", "pow", "-n", 2, "--seconds", 1, "--rate", 30, *depth, "--json")
     assert done.code == 0, done.talk
     assert done.values["committed"] == done.values["submitted"] == 30
 

@@ -14,7 +14,18 @@ SHARE = "CNE100000007@CSDC"
 def test_a_public_network_of_delegates(p2pledger: Command, tmp_path: Path) -> None:
     place = ("--directory", tmp_path / "ledger")
     up = p2pledger(
-        "cluster", "up", "--detach", "--seed", 7, "--profile", "public", "--engine", "dpos", "--json", *place
+        "cluster",
+        "up",
+        "--detach",
+        "--no-explorer",
+        "--seed",
+        7,
+        "--profile",
+        "public",
+        "--engine",
+        "dpos",
+        "--json",
+        *place,
     )
     assert up.code == 0, up.talk
     try:

@@ -25,7 +25,9 @@ def test_what_goes_wrong_by_command_is_seen_and_set_right(p2pledger: Command, tm
     place = ("--directory", tmp_path / "cluster")
     manifest = tmp_path / "network.toml"
     manifest.write_text(MANIFEST)
-    up = p2pledger("cluster", "up", "--detach", "--seed", 7, "--network", manifest, "--trace", "--json", *place)
+    up = p2pledger(
+        "cluster", "up", "--detach", "--no-explorer", "--seed", 7, "--network", manifest, "--trace", "--json", *place
+    )
     assert up.code == 0, up.talk
     assert up.values["faults"] == []
 

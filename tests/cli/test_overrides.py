@@ -14,6 +14,7 @@ from p2pledger.ledger.parameters_in_force import CapacityTerms
 from p2pledger.primitives.chain.parameters import VOTED_ONLY
 from p2pledger.primitives.errors import BadConfiguration
 from tests.cli.commands import Command
+from tests.cluster.nodes import sized_nodes
 
 
 @pytest.mark.parametrize(
@@ -105,14 +106,14 @@ def test_trades_that_are_signed_ahead_outlast_a_long_run():
 
 
 @pytest.mark.slow
-def test_a_cluster_is_founded_with_its_settings_and_keeps_them(p2pledger_process: Command, tmp_path: Path):
+def test_a_cluster_is_founded_with_its_settings_and_keeps_them(p2pledger: Command, tmp_path: Path):
     up = ("cluster", "up", "-n", 1, "--no-explorer", "-d", tmp_path / "cluster", "--detach", "--set")
     try:
-        assert p2pledger_process(*up, "block_interval_ms=40").code == 0
+        assert p2pledger(*up, "block_interval_ms=40").code == 0
     finally:
-        p2pledger_process("cluster", "down", "-d", tmp_path / "cluster")
+        p2pledger("cluster", "down", "-d", tmp_path / "cluster")
     assert load_genesis(tmp_path / "cluster").parameters.block_interval_ms == 40
-    again = p2pledger_process(*up, "block_interval_ms=50")
+    again = p2pledger(*up, "block_interval_ms=50")
     assert again.code == 3
     assert "founded with block_interval_ms 40, not 50" in again.talk
 
@@ -147,4 +148,5 @@ def test_a_benchmark_records_its_settings(p2pledger: Command, tmp_path: Path):
 @pytest.mark.slow
 def test_the_demonstration_runs_with_more_validators_than_brokers(p2pledger: Command, monkeypatch):
     monkeypatch.setattr("p2pledger.demo.run._BROKERS", 2)
-    assert p2pledger("demo", "-n", 3, "--seconds", 0.2, "--rate", 50, "--json").values["committed"] == 10
+    with sized_nodes():
+        assert p2pledger("demo", "-n", 3, "--seconds", 0.2, "--rate", 50, "--json").values["committed"] == 10

@@ -18,6 +18,7 @@ from p2pledger.cli.app import app
 from p2pledger.cluster.keyfiles import KeyFile, development_keypair, key_path
 from tests.cli.commands import Command, Done
 from tests.cli.conftest import running_cluster
+from tests.sizes import sized
 
 pytestmark = pytest.mark.slow
 
@@ -75,7 +76,7 @@ def register(ledger: sync.Ledger, directory: Path, name: str, key_name: str) -> 
 def market(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
     """A cluster with the party NAME, whose key file has another name."""
     directory = tmp_path_factory.mktemp("parties") / "cluster"
-    with running_cluster(directory, "--index"), sync.connect(directory) as ledger:
+    with running_cluster(directory, sized(1, full=2), index=True), sync.connect(directory) as ledger:
         register(ledger, directory, NAME, "treasury")
         yield directory
 

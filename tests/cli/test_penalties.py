@@ -13,6 +13,7 @@ from p2pledger import Cluster, allow_stale
 from p2pledger.primitives.market.instructions import Instruct
 from p2pledger.primitives.text.dates import DAY_MS, day_text
 from tests.cli.commands import Command, Done
+from tests.cluster.nodes import PROCESSES
 from tests.ledger.market.trading import at
 
 CASH, SHARE = "CNY@ICBC", "DE0005140008@CSDC"
@@ -23,7 +24,7 @@ PATIENCE_S = 120.0
 async def test_the_quorum_is_lost_from_1355_until_the_next_morning(p2pledger: Command, tmp_path: Path) -> None:
     """Two trades are locked for 14:00. The seller of a third is short: he pays for the next day, and not for this."""
     day = time.time_ns() // 1_000_000 // DAY_MS + 2
-    async with Cluster(4, seed=7, directory=tmp_path / "cluster") as cluster:
+    async with Cluster(4, seed=7, directory=tmp_path / "cluster", processes=PROCESSES) as cluster:
         ledger = await cluster.ledger("broker-1", cluster.nodes[0])
         client = ledger.client
 

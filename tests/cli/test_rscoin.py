@@ -10,6 +10,7 @@ import pytest
 
 from p2pledger.server.children import module_command
 from tests.cli.conftest import running_cluster
+from tests.cluster.nodes import sized_nodes
 
 MONEY = "CNY@PBOC"
 DIES_AFTER = """
@@ -28,7 +29,8 @@ runpy.run_module("p2pledger", run_name="__main__")
 @pytest.mark.slow
 def test_the_demonstration_and_the_commands(p2pledger, tmp_path):
     directory = tmp_path / "cluster"
-    played = p2pledger("demo", "--scenario", "rscoin", "-n", 2, "--seed", 7, "--json", "-d", directory)
+    with sized_nodes():
+        played = p2pledger("demo", "--scenario", "rscoin", "-n", 2, "--seed", 7, "--json", "-d", directory)
     assert played.code == 0, played.talk
 
     def run(*words, code=0):

@@ -15,7 +15,7 @@ pytestmark = pytest.mark.slow
 
 def test_a_version_of_the_rules_from_its_proposal_to_the_nodes(p2pledger: Command, tmp_path: Path) -> None:
     place, file = ("--directory", tmp_path / "ledger"), tmp_path / "rules.json"
-    up = p2pledger("cluster", "up", "--detach", "--seed", 7, "--validators", 2, "--rules", 1, *place)
+    up = p2pledger("cluster", "up", "--detach", "--no-explorer", "--seed", 7, "--validators", 2, "--rules", 1, *place)
     assert up.code == 0, up.talk
     try:
         before = p2pledger("rules", "show", "--json", *place).values

@@ -18,7 +18,7 @@ def test_a_cluster_goes_back_to_a_snapshot(p2pledger: Command, tmp_path: Path) -
         lines = p2pledger("holdings", "broker-1", "--json", *place).values["holdings"]
         return next(line["free"] for line in lines if line["asset"] == SHARE)
 
-    assert p2pledger("cluster", "up", "--detach", "-n", 1, "--seed", 7, *place).code == 0
+    assert p2pledger("cluster", "up", "--detach", "--no-explorer", "-n", 1, "--seed", 7, *place).code == 0
     try:
         opening = held()
         [taken] = p2pledger("cluster", "snapshot", "opening", "--json", *place).values["snapshots"]
@@ -32,7 +32,7 @@ def test_a_cluster_goes_back_to_a_snapshot(p2pledger: Command, tmp_path: Path) -
         p2pledger("cluster", "down", *place)
 
     assert "will start from 'opening'" in p2pledger("cluster", "restore", "opening", *place).talk
-    assert p2pledger("cluster", "up", "--detach", *place).code == 0
+    assert p2pledger("cluster", "up", "--detach", "--no-explorer", *place).code == 0
     try:
         assert held() == opening
         assert p2pledger("cluster", "snapshot", "opening", "--delete", "--json", *place).values["snapshots"] == []

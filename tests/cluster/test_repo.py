@@ -12,6 +12,7 @@ from p2pledger import Cluster
 from p2pledger.primitives.responses.repos import Repos
 from tests.cluster.nodes import PROCESSES
 from tests.cluster.test_contracts import BOND, CASH, PATIENCE_S, after
+from tests.sizes import sized
 
 
 @pytest.mark.slow
@@ -43,7 +44,7 @@ async def test_a_repurchase_and_a_missed_margin_call() -> None:
         (await ledger.transfer("broker-1", "broker-3", CASH, (await ledger.holdings("broker-1"))[CASH])).check()
         with trio.fail_after(PATIENCE_S):
             while "in default since" not in (await ledger.client.repos(buyer)).statement.agreements[0].next:
-                cluster.advance(timedelta(hours=1))
+                cluster.advance(timedelta(hours=sized(6, full=1)))
                 (await ledger.transfer("broker-3", "broker-4", CASH, 1)).check()
         (await ledger.do("close_out_repos", **sides)).check()
         held = await ledger.holdings("broker-2")

@@ -13,6 +13,7 @@ from p2pledger.demo.scenario import LOOKS, Act, Advance, Clock, Look, Scenario, 
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.calendars import NO_OFFSET
 from p2pledger.primitives.text.typed_times import read_utc_offset
+from tests.cluster.nodes import sized_nodes
 
 OPERATIONS = operation_fields()
 MINUTE_MS = 60_000
@@ -360,7 +361,8 @@ def test_a_day_is_closed_after_a_trade_was_locked_for_it(tmp_path: Path) -> None
 @pytest.mark.slow
 @pytest.mark.parametrize("name", ["exchange_day", "supervision"])
 def test_a_bundled_scenario(name: str) -> None:
-    code, report, talk = play(name)
+    with sized_nodes():
+        code, report, talk = play(name)
     assert (code, report["passed"], report["findings"]) == (0, True, []), talk
     assert "VERDICT: GREEN" in talk
 
