@@ -3,8 +3,6 @@
 import json
 import os
 import socket
-import subprocess
-import sys
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
@@ -15,6 +13,7 @@ from typer.testing import CliRunner
 from p2pledger.cli.app import app
 from p2pledger.cli.usage import narrowed
 from tests.cli.commands import Done, environment
+from tests.institutions.forked import Forked
 
 PATIENCE_S = 90
 
@@ -36,7 +35,7 @@ class Market:
     def __init__(self, home: Path, stack: ExitStack) -> None:
         self.home = home
         self.founding, self.network = home / "founding.toml", home / "network.json"
-        self.nodes: dict[str, subprocess.Popen[bytes]] = {}
+        self.nodes: dict[str, Forked] = {}
         self._stack = stack
 
     def address(self) -> str:
@@ -83,9 +82,8 @@ class Market:
 
     def start(self, *names: str) -> None:
         for name in names:
-            with (self.home / f"{name}.out").open("wb") as out:
-                command = [sys.executable, "-m", "p2pledger", "node", "run", "-d", os.fspath(self.home / name)]
-                self.nodes[name] = subprocess.Popen(command, stdin=subprocess.DEVNULL, stderr=out, env=environment())
+            words = "node", "run", "-d", os.fspath(self.home / name)
+            self.nodes[name] = Forked(words, stderr=self.home / f"{name}.out", env=environment())
 
     def said(self, name: str) -> str:
         return (self.home / f"{name}.out").read_text()
