@@ -12,10 +12,14 @@ import sys
 from importlib import import_module
 from tempfile import TemporaryFile
 
-from p2pledger.cli import main
+from typer.testing import CliRunner
 
-for module in "p2pledger.cli.app", "p2pledger.cluster.status":
+from p2pledger.cli import main
+from p2pledger.cli.app import app
+
+for module in "p2pledger.cli.operating.node", "p2pledger.cli.shared.sending", "p2pledger.cluster.status":
     import_module(module)
+CliRunner().invoke(app, ["node", "status", "--wait", "never"])  # Typer loads more when it first parses options.
 gc.freeze()
 
 for line in sys.stdin:

@@ -18,10 +18,11 @@ import pytest
 from p2pledger.load.generator import percentile
 from tests.hosts.institutions import P2PLEDGER, Institution, decide, each, found, issue
 from tests.hosts.namespaces import PATIENCE_S, Network, hosts_of, wait_until
+from tests.sizes import sized
 
 HERE = Path(__file__).parent
-RATE = int(os.environ.get("P2PLEDGER_HOSTS_RATE", "25"))
-SECONDS = int(os.environ.get("P2PLEDGER_HOSTS_SECONDS", "5"))
+RATE = int(os.environ.get("P2PLEDGER_HOSTS_RATE", sized("10", full="25")))
+SECONDS = int(os.environ.get("P2PLEDGER_HOSTS_SECONDS", sized("2", full="5")))
 BOND, CASH = "DE0001102580@CSD", "EUR@BANK"
 UNITS = 10**6
 FOUNDERS = "Alpha Bravo Charlie Delta Echo Foxtrot Golf"
