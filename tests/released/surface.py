@@ -144,7 +144,10 @@ def spoken(package: Path) -> dict[str, list[str]]:
     """Words that programs match, as they stand in the sources: codes of errors, and schemas of JSON objects."""
     codes, schemas = set(), set()
     for path in package.rglob("*.py"):
-        for node in ast.walk(ast.parse(path.read_text(encoding="utf-8"))):
+        source = path.read_text(encoding="utf-8")
+        if not re.search(rf"code\s*=|{PACKAGE}\.[\w.-]+/", source):  # Parsing takes much longer.
+            continue
+        for node in ast.walk(ast.parse(source)):
             if isinstance(node, ast.keyword) and node.arg == "code" and isinstance(node.value, ast.Constant):
                 codes.add(str(node.value.value))
             elif isinstance(node, ast.Constant) and re.fullmatch(rf"{PACKAGE}\.[\w.-]+/\d+", str(node.value)):

@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 
 from tests.cli.commands import Command
-from tests.released.history import RELEASED, REPOSITORY, environment_of, program_of
+from tests.released.history import RELEASED, environment_of, program_of
 from tests.released.stored import unpacked
 from tests.released.surface import answer_faults
 
@@ -110,12 +110,19 @@ def without_measures(answer: dict[str, Any]) -> dict[str, Any]:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("commit", RELEASED)
-def test_commands_answer_as_they_did(commit: str, shared_data: Path, tmp_path: Path, p2pledger: Command) -> None:
+def test_commands_answer_as_they_did(
+    commit: str, shared_data: Path, tmp_path: Path, p2pledger: Command, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(tmp_path)
     earlier = program_of(commit)
     place = ("--directory", unpacked(shared_data / "released" / commit, "simplex", tmp_path))
 
+    def ask_here(question: str) -> tuple[int, object]:
+        done = p2pledger(*question.split(), "--json", P2PLEDGER_DIRECTORY=str(place[1]))
+        return done.code, without_measures(done.values)
+
     def compare(questions: list[str]) -> list[str]:
-        answers = zip(questions, ask(questions, earlier, tmp_path), ask(questions, REPOSITORY, tmp_path), strict=True)
+        answers = zip(questions, ask(questions, earlier, tmp_path), map(ask_here, questions), strict=True)
         return [fault for question, before, now in answers for fault in answer_faults([*before], [*now], question)]
 
     up = p2pledger("cluster", "up", "--detach", *place)

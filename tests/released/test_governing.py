@@ -31,7 +31,7 @@ async def test_a_stored_cluster_is_governed(commit, shared_data, tmp_path, p2ple
         assert bool(done.code) == fails, done
         return done.values
 
-    async with Cluster(directory=directory) as cluster:
+    async with Cluster(directory=directory, processes=False) as cluster:
         held = (await run("holdings", "broker-1"))["holdings"]
         assert (await run("rulebook"))["rules"]["network"]["rules_version"] == {"value": NEWEST_RULES_OF[commit]}
         if NEWEST_RULES_OF[commit] == FIRST_RULES:
@@ -40,7 +40,12 @@ async def test_a_stored_cluster_is_governed(commit, shared_data, tmp_path, p2ple
             RulesProposal(genesis.network_id, NEWEST_RULES, 1).save(rules)
             for validator in QUORUM:
                 await run("rules", "approve", rules, validator)
-            await wait_agreement(cluster, 600, (await run("rules", "submit", rules))["from_height"])
+            height = (await run("rules", "submit", rules))["from_height"]
+            with trio.fail_after(600):
+                async with cluster.connect() as client:  # `wait_agreement` opens a session for each question.
+                    while await client.final_height() < height:  # noqa: ASYNC110
+                        await trio.sleep(0.2)
+            await wait_agreement(cluster, 60, height)
 
         await run("proposal", "make", proposal, "--by", "CCDC")
         for member in QUORUM:

@@ -8,6 +8,7 @@ on, ``markets.tar.gz`` holds a network for each large feature, with the output o
 import json
 import re
 from collections.abc import Iterator
+from itertools import product
 from pathlib import Path
 
 import pytest
@@ -24,6 +25,8 @@ GROWING = frozenset({"height", "state_root"})
 """What differs where a chain goes on without trades."""
 PATIENCE = 500
 """How often a node is asked for a trade that another one has told to be final."""
+ONLY_AT_FULL_SIZE = {("8b1b3a8", "dpos"), ("e67925b", "pow")}
+"""The other cases run each engine, and for each release one that can fork. All six chains are always replayed."""
 
 
 @pytest.fixture(params=RELEASED)
@@ -42,7 +45,14 @@ def kept_answers(release: Path, engine: str) -> Iterator[tuple[tuple[str, ...], 
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("engine", ["simplex", "dpos", "pow"])
+@pytest.mark.parametrize(
+    ("release", "engine"),
+    [
+        pytest.param(*case, marks=[pytest.mark.full_size] if case in ONLY_AT_FULL_SIZE else [])
+        for case in product(RELEASED, ("simplex", "dpos", "pow"))
+    ],
+    indirect=["release"],
+)
 def test_a_stored_cluster_opens_and_settles_on(engine: str, release: Path, tmp_path: Path, p2pledger: Command) -> None:
     place = ("--json", "--directory", unpacked(release, engine, tmp_path))
     before = p2pledger("verify", *place).values

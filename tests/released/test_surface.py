@@ -18,7 +18,7 @@ import typer
 
 from p2pledger.primitives.chain.activation import NEWEST_RULES
 from tests.released import surface
-from tests.released.history import NEWEST_RULES_OF, RELEASED, REPOSITORY, source_of
+from tests.released.history import NEWEST_RULES_OF, RELEASED, REPOSITORY, program_of
 
 
 @pytest.mark.parametrize("commit", RELEASED)
@@ -30,12 +30,12 @@ def test_what_the_record_of_a_release_lists_is_there(commit: str, shared_data: P
 
 @pytest.mark.slow
 @pytest.mark.parametrize("commit", RELEASED)
-def test_what_a_release_says_of_itself_is_true_here(commit: str, tmp_path: Path) -> None:
-    source = source_of(commit, tmp_path / commit)
+def test_what_a_release_says_of_itself_is_true_here(commit: str) -> None:
+    source = program_of(commit)
     told = subprocess.run(
         [sys.executable, surface.__file__],
         cwd=source,
-        # Its own core is not compiled, and today's is not to be taken for it.
+        # Python can read the parameters of the reference core.
         env={**os.environ, "PYTHONPATH": str(source), "P2PLEDGER_CORE": "reference"},
         stdout=subprocess.PIPE,
         check=True,

@@ -34,22 +34,25 @@ from p2pledger.primitives.chain.blocks import Block
 from p2pledger.server.config import SNAPSHOTS_FOLDER, load_config, write_config
 from p2pledger.server.rules_file import RulesProposal
 from tests.released.history import NEWEST_RULES_OF, RELEASED, REPOSITORY, environment_of, program_of
+from tests.sizes import sized
 
 SEED = 7
 BROKERS = tuple(f"broker-{number + 1}" for number in range(8))
-TRADES_A_STEP = 120
-RATE_PER_S = 20
+TRADES_A_STEP = sized(20, full=120)
+RATE_PER_S = sized(8, full=20)
 SNAPSHOT_EVERY = 5
-EPOCH_BLOCKS = 40
+EPOCH_BLOCKS = sized(20, full=40)
 PATIENCE_S = 120.0
 
 MAKE_A_NETWORK = f"""
-import sys, trio
+import inspect, sys, trio
 from p2pledger import Cluster
 from p2pledger.primitives.parameters import Parameters
 
 async def main():
     made = {{"seed": {SEED}, "brokers": {len(BROKERS)}, "parameters": Parameters(epoch_blocks={EPOCH_BLOCKS})}}
+    if "processes" in inspect.signature(Cluster).parameters:
+        made["processes"] = False
     async with Cluster(4, directory=sys.argv[1], opening=False, **made):
         pass
 
@@ -155,8 +158,9 @@ async def test_a_network_is_upgraded_node_by_node_while_trades_settle(
         assert programs() == runs
         first, *others = cluster.nodes
         steps = [(first, REPOSITORY), (first, earlier), (first, REPOSITORY), *((name, REPOSITORY) for name in others)]
-        market = Market(cluster, (len(steps) + 3) * TRADES_A_STEP)
+        market = Market(cluster, (len(steps) + 4) * TRADES_A_STEP)
         await open_world(cluster, market.world, timeout_s=PATIENCE_S)
+        await wait_for_snapshots(market)
 
         for name, program in steps:
 
@@ -177,6 +181,18 @@ async def test_a_network_is_upgraded_node_by_node_while_trades_settle(
         await use_what_is_new(cluster)
 
         await check(market)
+
+
+async def wait_for_snapshots(market: Market) -> None:
+    """Trade until a snapshot is due, and wait until every node has written it."""
+    cluster = market.cluster
+    async with cluster.connect() as client:
+        while (await client.status()).final_height < SNAPSHOT_EVERY:
+            await market.settle(1)
+    folders = [node_directory(cluster.directory, name) / SNAPSHOTS_FOLDER for name in cluster.nodes]
+    with trio.fail_after(PATIENCE_S):
+        while not all(list(folder.glob("*")) for folder in folders):  # noqa: ASYNC110 (other processes)
+            await trio.sleep(0.05)
 
 
 async def activate_rules(market: Market, present: int) -> None:
