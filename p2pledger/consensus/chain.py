@@ -896,8 +896,11 @@ class ChainEngine(Engine):
             assert isinstance(fork.note, Members)
             return is_rival_justified(tree, self._rule, fork.note, self._root.ref.height)
         standing = self._ask(self._head.ref.id)
+        own = [node for node in self._chain(self._head) if node is not self._root]
+        past = [fork, *(each for each in self._past.values() if each.ref.height > fork.ref.height)]
+        past += [Past(node.ref, node.note) for node in reversed(own)]
         if isinstance(standing, PosStanding) and has_majority_left(
-            tree, fork.ref.height, self._finality_depth, standing
+            tree, fork.ref.height, self._finality_depth, standing, past[1:]
         ):
             return True
         own_weight = self._head.ref.weight - max(fork.ref.weight, self._start.weight)
@@ -912,9 +915,6 @@ class ChainEngine(Engine):
             if None in usual_weights:
                 return None
             own_weight += unknown * max(filter(None, usual_weights))
-        own = [node for node in self._chain(self._head) if node is not self._root]
-        past = [fork, *(each for each in self._past.values() if each.ref.height > fork.ref.height)]
-        past += [Past(node.ref, node.note) for node in reversed(own)]
         return standing is not None and self._rule.rival_weight(tree, past, standing) > own_weight
 
     # --- own blocks -------------------------------------------------------------------------------------------------

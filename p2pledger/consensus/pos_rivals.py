@@ -48,16 +48,21 @@ class Note:
     retarget: Retarget | None
 
 
-def has_majority_left(tree: Sequence[Header], fork_height: int, finality_depth: int, standing: PosStanding) -> bool:
+def has_majority_left(
+    tree: Sequence[Header], fork_height: int, finality_depth: int, standing: PosStanding, own: Sequence[Past] = ()
+) -> bool:
     """Return whether more than half of our stake has built on a chain on which the rival's first block was final.
 
-    A row that has won on our chain since the fork does not count, so the proof fades once its owners return.
+    A row that has won on our chain since the fork (``own``) does not count, so the proof fades once its owners return.
+    If it has been withdrawn since, it stays in the total: the other side counts it for us, and both would stop.
     """
     signed = {(each.proof, each.proposer) for each in tree if each.height - 1 - finality_depth > fork_height}
     rows = [row for name, key in signed if (row := standing.stake(name)) and row.key == key]
     support = sum(row.amount for row in rows if row.since_height <= fork_height)
     total = standing.total_stake() if support and standing.total_stake else None
-    return total is not None and 2 * support > total
+    own_rows = {each.note.stake_id: each.note.stake for each in own if isinstance(each.note, Note)}
+    withdrawn = sum(row.amount for name, row in own_rows.items() if row and standing.stake(name) is None)
+    return total is not None and 2 * support > total + withdrawn
 
 
 def proved_coin_age(tree: Sequence[Header], past: Sequence[Past], standing: PosStanding, modifier_depth: int) -> int:

@@ -8,6 +8,7 @@ from dataclasses import replace
 import pytest
 
 from p2pledger.ledger.elections.pos import stakes_of
+from p2pledger.network.effects import VALIDATOR, Identity, SessionClosed, SessionOpened
 from p2pledger.primitives.chain import genesis, transactions
 from tests.network.small_network import ACCOUNTS, NODE_KEYS, SmallNetwork, chain_genesis
 
@@ -42,6 +43,16 @@ def stops(network: SmallNetwork, apart_ms: int = 300_000) -> set[int]:
     return {number for number, _ in network.halted}
 
 
+def reconnect(network: SmallNetwork) -> None:
+    """End the partition as sockets do: with new sessions, on which both ends announce their heads."""
+    network.cut = set()
+    ends = [(0, 1), (1, 0), (0, 2), (2, 0)]
+    for number, other in ends:
+        network.step(number, SessionClosed(other))
+    for number, other in ends:
+        network.step(number, SessionOpened(other, Identity(NODE_KEYS[other].public_key, VALIDATOR, f"v{other}", 1)))
+
+
 def warnings(network: SmallNetwork) -> Counter[int]:
     return Counter(number for number, log in network.logs if log.event == "rival_chain")
 
@@ -73,6 +84,17 @@ def test_the_lighter_side_has_withdrawn_stake(amount: int, stopped: set[int]) ->
         network.submit(1, network.transaction(transactions.Unstake(ACCOUNTS["A"], row)))
     assert stops(network) == stopped
     assert stopped or sorted(warnings(network)) == [0, 1, 2]
+
+
+@pytest.mark.parametrize("before_healing_ms", [10_000, 60_000])
+def test_a_withdrawal_late_in_a_partition_does_not_stop_the_majority(before_healing_ms: int) -> None:
+    network = parted([[2000], [1500], [1500]], cap=30)
+    network.run(200_000)
+    [(row, _)] = stakes_of(network.peers[1].node.head.entry.outcome.version, NODE_KEYS[2].public_key)
+    network.submit(1, network.transaction(transactions.Unstake(ACCOUNTS["A"], row)))
+    network.run(before_healing_ms)
+    reconnect(network)
+    assert stops(network, 0) == {0}
 
 
 def test_the_heavier_side_has_a_new_stake_and_some_stake_is_offline() -> None:
