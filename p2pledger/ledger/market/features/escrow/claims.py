@@ -54,6 +54,7 @@ def claim_deferred(state: Readable, signed: SignedTransaction, place: BlockConte
             has_signed = row.beneficiary in operation.signers and _has_signed(books, row.beneficiary, signed, place)
             signers = (row.beneficiary,) if has_signed else ()
             claim_if_proved(books, place, replace(operation, signers=signers), row)
+    books.encode_rows()  # Here, so that the caller contains a fault.
     return books
 
 
