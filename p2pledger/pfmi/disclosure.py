@@ -108,7 +108,8 @@ def disclose(
 
 def disclosure_of(past: Past, height: int, since: str, answers: Mapping[str, str]) -> Disclosure:
     since_height = period_of(past, last=since)[1] if since else None
-    if since_height is not None and since_height > height:
+    # The end of a period is clipped to the newest block, so a height is compared as it was given.
+    if since_height is not None and (int(since) if since.strip().isdecimal() else since_height) > height:
         raise InvalidInput(f"{since} is after height {height}, which is disclosed", code="bad_time")
     facts = Facts(past, height)
     principles = _answers(facts, answers)
@@ -201,6 +202,11 @@ def _background(facts: Facts) -> Iterator[Statement]:
         f"{facts.read.place.rules_version}. Each node executes every transaction, and keeps the same books.",
         facts.cite_section("network"),
     )
+    if coming := facts.section("network").get("next_rules_version"):
+        yield fact(
+            f"Rules version {coming['value']} is scheduled from height {coming['from_height']:,}.",
+            facts.cite_entry("network", "next_rules_version"),
+        )
     for role, title in (("depository", "Depositories"), ("venue", "Venues"), ("central_bank", "Central banks")):
         yield fact(f"{title}: {listed(facts.with_role(role))}.", facts.cite_role(role))
     yield fact(

@@ -55,6 +55,20 @@ def test_a_version_of_the_rules_from_its_proposal_to_the_nodes(p2pledger: Comman
         assert p2pledger("cluster", "down", *place).code == 0
 
 
+def test_the_disclosure_states_a_scheduled_version(p2pledger: Command, tmp_path: Path) -> None:
+    place, file = ("--directory", tmp_path / "ledger"), tmp_path / "rules.json"
+    options = ("--detach", "--no-explorer", "--index", "--validators", 1, "--rules", 4)
+    assert p2pledger("cluster", "up", *options, *place).code == 0
+    try:
+        for step in (("propose", file, "--epoch", 500), ("approve", file, "CCDC"), ("submit", file)):
+            done = p2pledger("rules", *step, *place)
+            assert done.code == 0, done.talk
+        background = p2pledger("report", "pfmi", "--json", *place).values["background"]
+        assert background[1]["text"] == f"Rules version {NEWEST_RULES} is scheduled from height 500,001."
+    finally:
+        assert p2pledger("cluster", "down", *place).code == 0
+
+
 async def test_a_network_without_blocks_has_the_rules_of_its_genesis(tmp_path: Path) -> None:
     async with Cluster(1, seed=7, directory=tmp_path / "ledger", opening=False, rules=4, processes=False):
         standing = await rules_standing(Remote(tmp_path / "ledger"))

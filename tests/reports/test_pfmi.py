@@ -84,6 +84,8 @@ def test_a_vote_that_changes_a_rule_changes_the_disclosure(story) -> None:
     assert "due_per_block was 1024, and is 2048" in changes
     assert pfmi.disclose(market.directory, at=before.height) == before
     assert pfmi.disclose(market.directory, at=before.height, since=before.height).changes == ()
+    with pytest.raises(InvalidInput, match="9999999 is after height"):
+        pfmi.disclose(market.directory, since=9_999_999)
 
 
 def test_it_states_the_unflattering_facts(story) -> None:
