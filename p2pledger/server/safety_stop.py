@@ -21,7 +21,10 @@ ENDED_FILE: Final = "ended_chain"
 _LASTING_CODES: Final = frozenset({"finality_violated", "foreign_state_root"})
 """Other stops recur at each start for as long as their cause lasts."""
 _MAX_BYTES: Final = 4_096
-STOP_HINT: Final = "Find the cause (docs/operating/forks.md), then run: p2pledger node clear-stop"
+STOP_HINT: Final = (
+    "Find the cause and the chain that continues (docs/operating/forks.md). "
+    "If the node is on that chain, run: p2pledger node clear-stop"
+)
 
 
 def record_stop(directory: Path, code: str, sentence: str) -> None:
