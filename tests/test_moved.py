@@ -52,6 +52,7 @@ def test_no_new_module_takes_an_old_path() -> None:
     assert [path for path in paths if path.with_suffix(".py").exists() or (path / "__init__.py").exists()] == []
 
 
+@pytest.mark.slow
 def test_the_package_itself_uses_the_new_paths() -> None:
     used = []
     for path in modules(PACKAGE):

@@ -13,6 +13,7 @@ from tests.bench.silent import Silent
 @pytest.mark.parametrize(
     ("nodes", "degree", "size_bytes"), [(4, 0, 1_000), (4, 0, 300_000), (8, 4, 1_000), (8, 4, 300_000)]
 )
+@pytest.mark.slow
 async def test_every_payload_reaches_every_node_whole(nodes: int, degree: int, size_bytes: int) -> None:
     plan = SpreadPlan(nodes, degree, size_bytes, "fixed:20", seconds=1.0, warmup_s=0.1, limit_s=20.0)
     run = await run_spread(plan, Silent())

@@ -108,6 +108,7 @@ class Survivors(SmallNetwork):
 
 
 @pytest.mark.parametrize("epoch_blocks", [5, 6, 1_000])
+@pytest.mark.slow
 def test_whenever_two_of_four_are_lost_every_final_block_stays(epoch_blocks: int) -> None:
     pairs, beyond_finals = list(combinations(range(4), 2)), 0
     for step in range(8):

@@ -151,6 +151,7 @@ def with_shared_strings(path: Path, count: int) -> Path:
     return path
 
 
+@pytest.mark.slow
 def test_memory_does_not_grow_with_rows_or_shared_strings(tmp_path: Path) -> None:
     def held_bytes(count: int) -> int:
         """Return the lowest level during the last rows: it rises and falls with each buffer of XML."""

@@ -21,6 +21,7 @@ def test_no_trade_splits_or_sticks(count):
         (model.early_retirement, "A: nine days"),
     ],
 )
+@pytest.mark.slow
 def test_a_planted_fault_splits_a_trade(fault, step):
     with fault():
         assert step in search(2).split

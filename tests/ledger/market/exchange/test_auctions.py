@@ -77,6 +77,7 @@ def by_the_text(bids, asks, rule, reference):
 
 
 @pytest.mark.parametrize("rule", AuctionRule)
+@pytest.mark.slow
 def test_the_price_is_that_of_the_written_rule(rule):
     generator = random.Random(31)
     for _ in range(40):
