@@ -131,6 +131,8 @@ def driver(browser: webdriver.Chrome) -> Iterator[webdriver.Chrome]:
     blank.resize(1280)
     blank.emulate(prefers_color_scheme="light")
     yield browser
+    # The explorer remembers the language. A blank page or an error page has no storage, and raises.
+    blank.run("try { localStorage.clear(); sessionStorage.clear() } catch {}")
     browser.get("about:blank")  # An open page would keep polling its server.
 
 
@@ -140,7 +142,6 @@ def page(driver: webdriver.Chrome, explorer: Web) -> Iterator[Page]:
     window = Page(driver, explorer.address)
     yield window
     faults = [entry["message"] for entry in window.logged("browser") if entry["level"] == "SEVERE"]
-    window.run("localStorage.clear(); sessionStorage.clear()")
     requests = [json.loads(entry["message"])["message"] for entry in window.logged("performance")]
     asked = {each["params"]["request"]["url"] for each in requests if each["method"] == "Network.requestWillBeSent"}
     assert asked
