@@ -19,7 +19,6 @@ from p2pledger.primitives.chain.transactions import Transaction, delivery_versus
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput
 from p2pledger.primitives.names import asset_id
 from p2pledger.storage.lock import DirectoryLock
-from tests.cluster.nodes import PROCESSES
 from tests.cluster.waiting import wait_at_rest
 
 SHARE, MONEY = "CNE100000007@CSDC", "CNY@ICBC"
@@ -113,7 +112,7 @@ async def test_a_cluster_settles_survives_a_kill_and_goes_on_where_it_stopped(tm
     with pytest.raises(BadConfiguration, match="has the validators"):
         async with Cluster(7, directory=tmp_path):
             pass
-    async with Cluster(directory=tmp_path, processes=PROCESSES) as cluster:
+    async with Cluster(directory=tmp_path) as cluster:
         assert await wait_one_state(cluster) == (height, root)
         async with cluster.connect("broker-2") as client:
             assert await held(client, cluster, "broker-1") == 1_000_000 - 123
@@ -213,12 +212,12 @@ async def test_a_node_that_cannot_start_says_why(tmp_path: Path) -> None:
 
 @pytest.mark.slow
 async def test_one_damaged_node_does_not_keep_the_others_from_running(tmp_path: Path) -> None:
-    async with Cluster(seed=7, directory=tmp_path, processes=PROCESSES):
+    async with Cluster(seed=7, directory=tmp_path):
         pass
     nodes = tmp_path / "nodes"
     key = (nodes / "CSDC" / "node.key").read_bytes()
     (nodes / "CSDC" / "node.key").unlink()
-    async with Cluster(directory=tmp_path, processes=PROCESSES) as cluster:
+    async with Cluster(directory=tmp_path) as cluster:
         csdc = cluster.ps()[1]
         assert (csdc.name, csdc.state, csdc.process) == ("CSDC", "failed", None)
         assert "node key cannot be read" in csdc.failure
@@ -239,12 +238,12 @@ async def test_one_damaged_node_does_not_keep_the_others_from_running(tmp_path: 
     for file in nodes.glob("VENUE-A/votes.db*"):
         file.unlink()
     (nodes / "VENUE-B" / "chain.db").write_bytes(b"this is no database" * 1_000)
-    async with Cluster(directory=tmp_path, processes=PROCESSES) as cluster:
+    async with Cluster(directory=tmp_path) as cluster:
         assert [(node.state, node.votes) for node in cluster.ps()[2:]] == [("running", False), ("failed", None)]
         assert "chain.db" in cluster.ps()[3].failure
     (nodes / "CSDC" / "node.key").unlink()
     with pytest.raises(NodeFailed, match="CSDC, VENUE-B failed: fewer than a quorum"):
-        async with Cluster(directory=tmp_path, processes=PROCESSES):
+        async with Cluster(directory=tmp_path):
             pass
 
 
