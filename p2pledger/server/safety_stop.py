@@ -22,8 +22,8 @@ _LASTING_CODES: Final = frozenset({"finality_violated", "foreign_state_root"})
 """Other stops recur at each start for as long as their cause lasts."""
 _MAX_BYTES: Final = 4_096
 STOP_HINT: Final = (
-    "Find the cause and the chain that continues (docs/operating/forks.md). "
-    "If the node is on that chain, run: p2pledger node clear-stop"
+    "Find the cause (docs/operating/forks.md). "
+    "Unless the node is on the abandoned branch of a fork, run: p2pledger node clear-stop"
 )
 
 
