@@ -19,7 +19,7 @@ Whoever is heavier by one block takes over, however deep the fork: ``HeadMoved``
 **Finality.** By depth: the block ``finality_depth`` below the head. By confirmation: what the head's chain has made
 final. The tree begins at the last final block. What leaves it out is never followed: this, and not the weight, is what
 a long-range attacker runs against. But if such a chain shows, by its headers alone, that it should have won (more work
-than ours, most of the stake, a quorum's confirmations for another block), then the assumption of this engine is broken,
+or stake than ours, a quorum's confirmations for another block), then the assumption of this engine is broken,
 and so is finality: ``Contradiction``, and the node stops instead of choosing silently. Weight and stake prove this only
 if our own chain is complete, so that verdict waits while the node may be catching up (``_defer_or_stop``).
 
@@ -70,7 +70,7 @@ from p2pledger.consensus.engine import (
     WorkDone,
 )
 from p2pledger.consensus.orphans import Orphan, Orphans
-from p2pledger.consensus.pos_rivals import has_majority_left
+from p2pledger.consensus.pos_rivals import has_more_stake
 from p2pledger.consensus.producer import Producer
 from p2pledger.consensus.promise import SEAL, Promise
 from p2pledger.consensus.rule import Clock, Members, Past, Rule
@@ -109,7 +109,7 @@ _FEW_NEW: Final = 16
 _WEIGHED_AT_ONCE: Final = 16
 """Chains below the last final block that are weighed in one look."""
 _MAX_DEFERRAL_MS: Final = 30_000
-"""The longest wait for progress of our own chain before a heavier rival stops the node."""
+"""The longest wait for progress of our own chain before a stronger rival stops the node."""
 _WARNING_INTERVAL_MS: Final = 60_000
 
 
@@ -802,7 +802,7 @@ class ChainEngine(Engine):
     def _judge_rivals(self) -> None:
         """Orphans that stand on a final block below the last one: a chain that we shall not follow. Should we have?
 
-        A chain that was found lighter stays so until it grows, for ours only gets heavier. Rivals take turns, so
+        A chain that was found weaker is weighed again only when it grows. Rivals take turns, so
         that made-up ones cannot keep a real one waiting; of new ones the largest come first.
         """
         if not self._look_for_rivals or self._contradicted:
@@ -824,7 +824,7 @@ class ChainEngine(Engine):
                 continue
             for base in self._orphans.children(parent):
                 if self._follow_fault(base.block.header, fork.ref) is not None:
-                    continue  # Under pos a made-up height would count as coin-age.
+                    continue  # Under pos a made-up height would count as support.
                 tree = self._tree_on(base)
                 if self._weighed.get(base.block.id) == (names := [header.id for header in tree]):
                     lighter[base.block.id] = names
@@ -874,7 +874,7 @@ class ChainEngine(Engine):
         self._contradicted, self._deferral = True, None
         # Name the header with which the rival wins: the last one listed may be made up.
         at = bisect_left(range(len(tree)), True, key=lambda at: bool(self._should_have_won(tree[: at + 1], fork)))
-        self._out.append(Contradiction(final, BlockRef.of(tree[at])))
+        self._out.append(Contradiction(final, BlockRef.of(tree[at]), fork.ref.height))
 
     def _tree_on(self, base: Orphan) -> list[Header]:
         """Return an orphan and its well-formed descendants, depth first.
@@ -899,10 +899,8 @@ class ChainEngine(Engine):
         own = [node for node in self._chain(self._head) if node is not self._root]
         past = [fork, *(each for each in self._past.values() if each.ref.height > fork.ref.height)]
         past += [Past(node.ref, node.note) for node in reversed(own)]
-        if isinstance(standing, PosStanding) and has_majority_left(
-            tree, fork.ref.height, self._finality_depth, standing, past[1:]
-        ):
-            return True
+        if isinstance(standing, PosStanding):
+            return has_more_stake(tree, past, standing, self._finality_depth)
         own_weight = self._head.ref.weight - max(fork.ref.weight, self._start.weight)
         # Weights below the start of this engine are not known, nor is, after a restart or while the node catches up,
         # what made our final block final: as many blocks as finality is deep, which weigh about the same.

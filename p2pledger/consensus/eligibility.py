@@ -7,7 +7,6 @@ request (``ask``). They are frozen, and their functions are pure reads of that s
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TypeAlias
 
 from p2pledger.primitives.chain.validators import Validators
 from p2pledger.primitives.deferred import dataclass
@@ -31,16 +30,12 @@ class PowStanding:
     target: int
 
 
-Retarget: TypeAlias = Callable[[int], tuple[int, "Retarget"]]
-"""Takes the slot of the next block, and returns the base target after that block and the function for the one after."""
-
-
 @dataclass(frozen=True, slots=True)
 class PosStanding:
     """``base_target`` for each unit of coin-age, and the modifier (32 bytes) that the kernels of the block above hash.
 
     ``stake`` finds a row by its identifier (32 bytes), ``stakes_of`` all rows of a key, in the order of identifiers.
-    ``retarget`` is None if the target never changes. ``total_stake`` sums all rows, or gives None if they are too many.
+    ``total_stake`` sums all rows, or gives None if they are too many.
     """
 
     base_target: int
@@ -48,7 +43,6 @@ class PosStanding:
     coin_age_cap: int
     stake: Callable[[bytes], Stake | None]
     stakes_of: Callable[[bytes], tuple[tuple[bytes, Stake], ...]]
-    retarget: Retarget | None = None
     total_stake: Callable[[], int | None] | None = None
 
 

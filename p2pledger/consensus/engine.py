@@ -91,7 +91,7 @@ class BlockRef:
 
     @classmethod
     def of(cls, header: Header) -> BlockRef:
-        return cls(header.id, header.parent, header.height, header.view, header.time_ms, header.proposer)
+        return cls(header.id, header.parent, header.height, header.view, header.time_ms, header.proposer, header.proof)
 
 
 @dataclass(frozen=True, slots=True)
@@ -400,11 +400,12 @@ class Contradiction(Effect):
 
     first: Certificate | BlockRef | None
     second: Certificate | BlockRef
+    fork_height: int | None = None
 
 
 @dataclass(frozen=True, slots=True)
 class RivalSeen(Effect):
-    """A chain leaves out the last final block and is long enough to have final blocks, but is not proved heavier.
+    """A chain leaves out the last final block and is long enough to have final blocks, but is not proved stronger.
 
     It may be made up, so the node only warns. (Proof of work and of stake.)
     """

@@ -29,18 +29,39 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from p2pledger.consensus.eligibility import PosStanding, Standing
+from p2pledger.consensus.eligibility import PosStanding, Stake, Standing
 from p2pledger.consensus.engine import BlockRef
-from p2pledger.consensus.pos_lots import coin_age, kernel, kernel_wins, next_modifier
-from p2pledger.consensus.pos_rivals import Note, proved_coin_age
+from p2pledger.consensus.pos_rivals import Note
 from p2pledger.consensus.rule import Clock, Members, Past, Turn
 from p2pledger.primitives.chain.blocks import Header
-from p2pledger.primitives.hashing import ZERO_HASH
+from p2pledger.primitives.hashing import KERNEL_TAG, MODIFIER_TAG, ZERO_HASH, tagged_hash
 from p2pledger.primitives.keys import Keypair
 
 __all__ = ["PosRule", "coin_age", "kernel", "kernel_wins", "next_modifier"]
 
+_MAX_TARGET: Final = (1 << 256) - 1
 _SLOTS_SEARCHED: Final = 16
+_EASIER: Final = 2
+"""How much easier than at the fork lots may be on a rival chain."""
+
+
+def kernel(modifier: bytes, stake_id: bytes, slot: int) -> bytes:
+    """The lot (32 bytes) of a stake row in a slot."""
+    return tagged_hash(KERNEL_TAG, modifier + stake_id + slot.to_bytes(8, "big"))
+
+
+def coin_age(stake: Stake, height: int, cap: int) -> int:
+    """What a row has gathered when the block at ``height`` is made: amount times heights, at most ``cap`` of them."""
+    return stake.amount * min(max(0, height - stake.since_height), cap)
+
+
+def kernel_wins(lot: bytes, base_target: int, age: int) -> bool:
+    return int.from_bytes(lot, "big") <= min(_MAX_TARGET, base_target * age)
+
+
+def next_modifier(modifier: bytes, lot: bytes) -> bytes:
+    """The modifier after a block whose kernel was ``lot``."""
+    return tagged_hash(MODIFIER_TAG, modifier + lot)
 
 
 class PosRule:
@@ -102,12 +123,36 @@ class PosRule:
         stake_id, stake = ZERO_HASH, None
         if header is not None and isinstance(before, PosStanding):
             stake_id, stake = header.proof, before.stake(header.proof)
-        return Note(standing.base_target, standing.modifier, standing.coin_age_cap, stake_id, stake, standing.retarget)
+        return Note(standing.base_target, standing.modifier, standing.coin_age_cap, stake_id, stake)
 
     def usual_weight(self, note: object) -> int | None:
         return None
 
     def rival_weight(self, branch: Sequence[Header], past: Sequence[Past], standing: Standing) -> int:
-        """The coin-age that the branch has provably consumed (``pos_rivals.py``)."""
+        """Estimate the coin-age that known rows have consumed on one branch, with lots that win.
+
+        A minority can raise this figure, so it does not stop a node: ``pos_rivals.py`` decides that.
+        """
         assert isinstance(standing, PosStanding)
-        return proved_coin_age(branch, past, standing, self._modifier_depth)
+        notes = [each.note for each in past if isinstance(each.note, Note)]
+        if len(notes) < len(past):
+            return 0
+        at_fork = {note.stake_id: note.stake for note in reversed(notes[1:])}
+        moved: dict[bytes, Stake] = {}
+        lots: list[bytes] = []
+        modifier, total = notes[0].modifier, 0
+        for depth, header in enumerate(branch):
+            if depth >= self._modifier_depth:
+                modifier = next_modifier(modifier, lots[depth - self._modifier_depth])
+            elif depth < len(notes):
+                modifier = notes[depth].modifier
+            else:
+                break  # Our own chain is too short to tell.
+            name = header.proof
+            lots.append(kernel(modifier, name, header.view))
+            row = moved.get(name) or at_fork.get(name, standing.stake(name))
+            if row and row.key == header.proposer and (name in moved or row.since_height <= past[0].ref.height):
+                age = coin_age(row, header.height, notes[0].coin_age_cap)
+                moved[name] = Stake(row.amount, header.height, row.key)
+                total += age if kernel_wins(lots[-1], notes[0].base_target * _EASIER, age) else 0
+        return total

@@ -74,9 +74,8 @@ def _pos(genesis: Genesis, version: core.Version, stakes: StakeFinder) -> PosSta
         return tuple((identifier, _stake(row)) for identifier, row in stakes.stakes_of(version, key))
 
     target = pos.base_target(version, parameters)
-    retarget = pos.Retargeting.read(version, parameters)
     total = cache(partial(total_stake, version))
-    return PosStanding(target, pos.modifier(version), parameters.coin_age_cap, stake, stakes_of, retarget, total)
+    return PosStanding(target, pos.modifier(version), parameters.coin_age_cap, stake, stakes_of, total)
 
 
 def _stake(row: StakeRow) -> Stake:

@@ -188,7 +188,7 @@ class Node:
 
     @property
     def is_in_doubt(self) -> bool:
-        """Whether the verdict on a heavier rival chain is deferred. (Chain family.)"""
+        """Whether the verdict on a stronger rival chain is deferred. (Chain family.)"""
         return isinstance(self._family, Heaviest) and self._family.engine.is_in_doubt
 
     @property
@@ -699,8 +699,9 @@ class Node:
                     self._accept(ref, final=True)
                 case consensus.Evidence():
                     self._report(effect)
-                case consensus.Contradiction(first, second):
-                    self.out.put(Halt("finality_violated", f"{_said(first)} and {_said(second)} conflict"))
+                case consensus.Contradiction(first, second, fork_height):
+                    fork = "" if fork_height is None else f"; their last common block is at height {fork_height}"
+                    self.out.put(Halt("finality_violated", f"{_said(first)} and {_said(second)} conflict{fork}"))
                 case _:
                     self._family.obey(effect)
 

@@ -123,7 +123,8 @@ def finality(facts: Facts) -> Iterator[Statement]:
     if facts.engine in ("pow", "pos"):
         yield risk(
             f"Finality is probabilistic. A block counts as final after {facts.parameter('finality_depth'):,} further "
-            "blocks, and can be reverted until then. A heavier chain that forks deeper stops the nodes that see it.",
+            "blocks, and can be reverted until then. A chain that forks deeper stops the nodes that see it if it "
+            "provably has more work or stake. Otherwise they only warn.",
             engine,
             facts.cite_parameters("finality_depth", "slot_ms"),
         )

@@ -705,19 +705,12 @@ def test_a_made_up_height_gives_a_rival_no_coin_age() -> None:
     assert not desk.stops_for(make_block(START, KEYS[0], stake_id, slot=50, height=10**6))
 
 
-@pytest.mark.parametrize("engine", ["pow", "pos"])
-def test_a_tree_weighs_as_much_as_its_heaviest_path(engine: str) -> None:
-    toy = toy_of(engine, KEYS)
+def test_a_tree_weighs_as_much_as_its_heaviest_path() -> None:
+    toy = toy_of("pow", KEYS)
     standing = toy.standing()
     past = [Past(START, toy.rule.note(None, standing, None))] * DEPTH
-    if engine == "pow":
-        trunk = chain_on(START, 600)
-        side = chain_on(trunk[1], 300, nonce=1)
-    else:
-        trunk = produced(toy, range(1, 60), KEYS)
-        side = [
-            make_block(BlockRef.of(trunk[1].header), each, sha256(each.public_key).digest(), slot=70) for each in KEYS
-        ]
+    trunk = chain_on(START, 600)
+    side = chain_on(trunk[1], 300, nonce=1)
 
     def weight(*blocks: Block) -> int:
         return toy.rule.rival_weight([block.header for block in blocks], past, standing)

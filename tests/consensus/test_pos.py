@@ -11,8 +11,9 @@ import pytest
 from p2pledger.consensus.eligibility import PosStanding, Stake
 from p2pledger.consensus.engine import BlockRef
 from p2pledger.consensus.pos import PosRule, coin_age, kernel, kernel_wins, next_modifier
-from p2pledger.consensus.pos_rivals import has_majority_left
+from p2pledger.consensus.pos_rivals import Note, has_more_stake
 from p2pledger.consensus.rule import Past
+from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.hashing import ZERO_HASH
 from tests.consensus.chain_world import (
     AGE_CAP,
@@ -244,64 +245,79 @@ def test_a_producer_that_crashes_after_any_write_never_seals_two_blocks_for_a_sl
     assert disagreement(world.seats) is None
 
 
-def weight_of(producers: tuple[int | None, ...], staked_again: tuple[int, ...] = ()) -> int:
-    """Return the weight of a rival in which every lot of four equal stakes wins. None is an unknown stake.
-
-    Rows 2 and 3 made our chain. So did those in ``staked_again``, which were withdrawn and now hold one unit.
-    """
-    world = ChainWorld("pos", 4, seed=2)
-    toy: Any = world.toy
-    toy.base_target, fork = 2**256, BlockRef.of(world.genesis.header)
-    before, rows = toy.standing(), [sha256(keypair.public_key).digest() for keypair in world.keypairs]
-    past = [Past(fork, RULE.note(None, before, None))] * MODIFIER_DEPTH
-    toy.rows = dict(toy.rows)
-    for number in (2, 3, *staked_again):
-        keypair = world.keypairs[number]
-        past.append(Past(fork, RULE.note(make_block(fork, keypair, rows[number], slot=1).header, before, before)))
-        if number in staked_again:
-            toy.rows[rows[number]] = Stake(1, 5, keypair.public_key)
-    headers, parent = [], fork
-    for slot, producer in enumerate(producers, 1):
-        row = bytes(32) if producer is None else rows[producer]
-        headers.append(make_block(parent, world.keypairs[producer or 0], row, slot=slot).header)
+def chain_by(producers: str) -> list[Header]:
+    """Return headers above the genesis. Each digit names a key and its stake, and "x" a stake that nobody knows."""
+    headers, parent = [], START
+    for slot, digit in enumerate(producers, 1):
+        keypair = KEYS[0 if digit == "x" else int(digit)]
+        row = bytes(32) if digit == "x" else sha256(keypair.public_key).digest()
+        headers.append(make_block(parent, keypair, row, slot=slot).header)
         parent = BlockRef.of(headers[-1])
-    return RULE.rival_weight(headers, past, toy.standing())
+    return headers
 
 
-@pytest.mark.parametrize(("producers", "counts"), [((0,), False), ((0, 1), False), ((0, 1, 2), True)])
-def test_lots_after_an_unknown_stake_count_only_with_a_majority(producers: tuple[int, ...], counts: bool) -> None:
-    assert (weight_of((None, *producers)) > 0) == counts
-
-
-@pytest.mark.parametrize("stale", [(1, 2), (None, 1, 2)])
-def test_a_stale_branch_lends_no_majority_to_headers_on_top_of_it(stale: tuple[int | None, ...]) -> None:
-    assert weight_of((*stale, *[None] * 20, 0)) <= weight_of((*stale, 0))
-
-
-def test_a_row_that_is_staked_again_with_less_makes_no_majority() -> None:
-    assert weight_of((None, 0, 1), staked_again=(0,)) == 0
+def stops(own: str, rival: str, amounts: tuple[int, ...], withdrawn: str = "", *, is_restarted: bool = False) -> bool:
+    """Return the verdict of a node on the chain ``own``, at a finality depth of 2."""
+    toy, past = PosToy(KEYS, amounts), [Past(START, None)]
+    for header in chain_by(own):
+        row = toy.rows[header.proof]
+        past.append(Past(BlockRef.of(header), None if is_restarted else Note(0, ZERO_HASH, 1, header.proof, row)))
+        toy.rows[header.proof] = replace(row, since_height=header.height)
+    for digit in withdrawn:
+        del toy.rows[sha256(KEYS[int(digit)].public_key).digest()]
+    return has_more_stake(chain_by(rival), past, toy.standing(), 2)
 
 
 @pytest.mark.parametrize(
-    ("early", "late", "returned", "is_proved"),
+    ("own", "rival", "is_proved"),
     [
-        ((0, 0, 0), (0, 1, 2), None, True),
-        ((0, 0, 0), (0, 1, 1), None, False),
-        ((0, 0, 2), (0, 1, 1), None, False),
-        ((0, 0, 0), (0, 1, 2), 2, False),
+        pytest.param("333", "000012", True, id="three quarters"),
+        pytest.param("333", "002000", False, id="two signed before finality"),
+        pytest.param("33333321", "000012", False, id="two have returned"),
+        pytest.param("33321", "0000012", True, id="two have changed to the rival"),
+        pytest.param("2333", "000012", True, id="one won on both chains near the fork"),
+        pytest.param("333", "000xxx", False, id="unknown stakes"),
     ],
-    ids=["three quarters", "a half", "before finality", "returned"],
 )
-def test_a_majority_counts_only_beyond_the_finality_depth(early, late, returned, is_proved) -> None:
-    world = ChainWorld("pos", 4, seed=2)
-    toy: Any = world.toy
-    rows = [sha256(keypair.public_key).digest() for keypair in world.keypairs]
-    if returned is not None:
-        toy.rows[rows[returned]] = replace(toy.rows[rows[returned]], since_height=1)
-    headers, parent = [], BlockRef.of(world.genesis.header)
-    for slot, producer in enumerate((*early, *late), 1):
-        headers.append(make_block(parent, world.keypairs[producer], rows[producer], slot=slot).header)
-        parent = BlockRef.of(headers[-1])
-    assert has_majority_left(headers, 0, 2, toy.standing()) == is_proved
-    stolen = [replace(header, proposer=world.keypairs[3].public_key) for header in headers]
-    assert not has_majority_left(stolen, 0, 2, toy.standing())
+def test_a_stake_supports_the_chain_on_which_it_builds_beyond_the_finality_depth(own, rival, is_proved) -> None:
+    assert stops(own, rival, (1, 1, 1, 1)) == is_proved
+
+
+def test_a_header_supports_a_rival_only_with_the_key_of_its_stake() -> None:
+    stolen = [replace(header, proposer=KEYS[3].public_key) for header in chain_by("000012")]
+    past = [Past(START, None), *(Past(BlockRef.of(header), None) for header in chain_by("3"))]
+    assert not has_more_stake(stolen, past, PosToy(KEYS, (1, 1, 1, 1)).standing(), 2)
+
+
+def test_silent_stake_counts_as_ours_until_it_cannot_make_a_majority() -> None:
+    """A quarter of the stake is known. In a majority it would win each block with a chance of at most a half."""
+    amounts = (49, 25, 25, 1)
+    assert not stops("1" * 31, "0000", amounts)
+    assert stops("1" * 32, "0000", amounts)
+    assert not stops("1" * 30 + "3" + "1" * 30, "0000", amounts)
+    assert not stops("1" * 30 + "23" + "1" * 500, "0000", amounts)
+
+
+def test_less_than_a_third_of_the_stake_stops_nobody() -> None:
+    assert not stops("1" * 100, "0000", (33, 1, 33, 33))
+
+
+@pytest.mark.parametrize(("one", "other", "amounts"), [("01", "23", (1, 1, 1, 1)), ("0", "1", (2, 2, 1, 1))])
+def test_of_two_equal_sides_the_one_with_the_smaller_first_block_continues(one, other, amounts) -> None:
+    first, second = sorted((one * 60, other * 60), key=lambda producers: chain_by(producers[0])[0].id)
+    assert not stops(first, second, amounts)
+    assert stops(second, first, amounts)
+
+
+@pytest.mark.parametrize("is_restarted", [False, True])
+def test_a_withdrawal_does_not_stop_both_sides(is_restarted: bool) -> None:
+    amounts = (2000, 1500, 1500, 1)
+    assert stops("00000", "12121", amounts, is_restarted=is_restarted)
+    assert not stops("12121", "00000", amounts, withdrawn="2", is_restarted=is_restarted)
+
+
+def test_the_weight_of_a_rival_is_the_coin_age_of_its_winning_lots() -> None:
+    toy = PosToy(KEYS, (5, 7, 1, 1))
+    toy.base_target = 2**256
+    past = [Past(START, RULE.note(None, toy.standing(), None))] * MODIFIER_DEPTH
+    assert RULE.rival_weight(chain_by("0x10"), past, toy.standing()) == 5 * 1 + 7 * 3 + 5 * 3

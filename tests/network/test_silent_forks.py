@@ -62,17 +62,22 @@ def test_one_large_stake_outweighs_a_capped_majority_and_does_not_stop_it() -> N
     assert stops(network, 800_000) == {0}
 
 
-def test_one_large_stake_does_not_stop_a_majority_of_which_few_stakes_have_won_yet() -> None:
-    network = parted([[2000], [100] * 30, [100] * 30], cap=4)
-    assert stops(network, 80_000) <= {0}
+@pytest.mark.parametrize("large", [2000, 5700])
+def test_one_large_stake_does_not_stop_a_majority_of_which_few_stakes_have_won_yet(large: int) -> None:
+    network = parted([[large], [100] * 30, [100] * 30], cap=4)
+    network.run(80_000)
+    reconnect(network)
+    assert stops(network, 0) <= {0}
+    assert warnings(network)[1]
 
 
-def test_a_restarted_minority_stops_although_it_cannot_weigh_the_rival() -> None:
+def test_a_restarted_minority_stops() -> None:
     network = parted([[1000]] * 3, cap=30)
     network.run(300_000)
     network.crash(0)
     network.restart(0)
     assert stops(network, 0) == {0}
+    assert "their last common block is at height " in network.halted[0][1].sentence
 
 
 @pytest.mark.parametrize(("amount", "stopped"), [(2000, {1, 2}), (500, set())], ids=["a minority is left", "a half"])
@@ -86,13 +91,16 @@ def test_the_lighter_side_has_withdrawn_stake(amount: int, stopped: set[int]) ->
     assert stopped or sorted(warnings(network)) == [0, 1, 2]
 
 
-@pytest.mark.parametrize("before_healing_ms", [10_000, 60_000])
-def test_a_withdrawal_late_in_a_partition_does_not_stop_the_majority(before_healing_ms: int) -> None:
+@pytest.mark.parametrize(("before_healing_ms", "restarted"), [(10_000, ()), (60_000, ()), (60_000, (1, 2))])
+def test_a_withdrawal_late_in_a_partition_does_not_stop_the_majority(before_healing_ms, restarted) -> None:
     network = parted([[2000], [1500], [1500]], cap=30)
     network.run(200_000)
     [(row, _)] = stakes_of(network.peers[1].node.head.entry.outcome.version, NODE_KEYS[2].public_key)
     network.submit(1, network.transaction(transactions.Unstake(ACCOUNTS["A"], row)))
     network.run(before_healing_ms)
+    for number in restarted:
+        network.crash(number)
+        network.restart(number)
     reconnect(network)
     assert stops(network, 0) == {0}
 

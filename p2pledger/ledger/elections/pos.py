@@ -37,8 +37,7 @@ from p2pledger.ledger.tables import Stake, Staked, Table, engine_key
 from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.parameters import Parameters
-from p2pledger.primitives.codec import decode_own, encode
-from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.codec import encode
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.hashing import KERNEL_TAG, MODIFIER_TAG, tagged_hash
 
@@ -81,29 +80,6 @@ def wins(kernel: bytes, base_target: int, coin_age: int) -> bool:
 def base_target(state: Readable, parameters: Parameters) -> int:
     """The greatest kernel that wins with a coin-age of 1 in the block above this state."""
     return (1 << 256) // _difficulty(_window(state), parameters.difficulty_window) - 1
-
-
-@dataclass(frozen=True, slots=True)
-class Retargeting:
-    """The base targets of any branch above a state, which follow from its slots alone.
-
-    ``window`` is ENGINE row 1. The first one stays encoded, because a node holds one for each recent final block.
-    """
-
-    window: bytes | _Window
-    size: int
-
-    @classmethod
-    def read(cls, state: Readable, parameters: Parameters) -> Retargeting:
-        return cls(state.get(Table.ENGINE, _WINDOW) or b"", parameters.difficulty_window)
-
-    def __call__(self, slot: int) -> tuple[int, Retargeting]:
-        """Return the base target after a block in this slot, and the retargeting above that block."""
-        window = self.window
-        if isinstance(window, bytes):
-            window = _numbers(decode_own(window, what="the difficulties")[1])
-        window = _extended(window, slot, self.size)
-        return (1 << 256) // _difficulty(window, self.size) - 1, Retargeting(window, self.size)
 
 
 def modifier(state: Readable) -> bytes:
