@@ -2,9 +2,10 @@
 #
 #   make demo    the main job: a consortium that settles trades     DEMO_ARGS='--seconds 60 --kill'
 #   make test    every test but the long ones, on all cores         PYTEST_ARGS='tests/ledger -x'
-#   make test-slow  the long ones: walks, demonstrations, the commands of the documentation; same PYTEST_ARGS
+#   make test-slow  the long ones: walks, demonstrations, the commands of the tutorials; same PYTEST_ARGS
 #   make test-all  both in one run
 #   make test-full  the same with every test at its full size, which CI does not run
+#   make test-docs  the commands of every page of the documentation  PYTEST_ARGS='-k netting'
 #   make lint    ruff, ruff format, mypy --strict, stub check of the compiled core
 #   make bench   measurements of the core beside its peers          BENCH_ARGS='--only hashing'
 #   make forms   generates the schemas, numbers and reason codes for both cores, and builds
@@ -59,7 +60,7 @@ ifeq ($(P2PLEDGER_REQUIRE_CORE)$(wildcard p2pledger/_core.*.so),1)
 $(INSTALL_STAMP): $(if $(wildcard p2pledger/_core.pyx),again)
 endif
 
-.PHONY: help demo test test-slow test-all test-full lint bench forms sanitize sanitize-programs sanitized-core walk model tsan aarch64 lowest clean environment again
+.PHONY: help demo test test-slow test-all test-full test-docs lint bench forms sanitize sanitize-programs sanitized-core walk model tsan aarch64 lowest clean environment again
 again:
 
 help:
@@ -85,6 +86,9 @@ test-all: $(TOOLS_STAMP)
 
 test-full: export P2PLEDGER_FULL_SIZE := 1
 test-full: test-all
+
+test-docs: $(TOOLS_STAMP)
+	P2PLEDGER_FULL_SIZE=1 $(BIN)/python -m pytest $(PARALLEL) -o faulthandler_timeout=900 tests/test_documented_commands.py $(PYTEST_ARGS)
 
 lint: $(TOOLS_STAMP)
 	$(BIN)/python -m ruff check .

@@ -142,6 +142,7 @@ def test_from_a_wheel_the_examples_have_types_and_the_first_one_runs(tmp_path: P
     run(python, "-m", "mypy", "--strict", "--cache-dir", tmp_path / "types", *tmp_path.glob("example_*.py"))
 
 
+@pytest.mark.full_size  # The two tests above install from a folder and from a wheel.
 def test_from_a_git_url_the_first_example_runs_too(tmp_path: Path) -> None:
     (tmp_path / "source").mkdir()
     source = copy_sources(tmp_path / "source", for_compiler=False)

@@ -90,11 +90,16 @@ def run_all(found: list[Command], folder: Path) -> tuple[int, str]:
         return -signal.SIGKILL, f"{output}\nstopped after {TIME_LIMIT_S} s"
 
 
+def page_case(path: Path):
+    """The README and the tutorials run in CI, and all pages in ``make test-docs``."""
+    name = path.relative_to(REPOSITORY).as_posix()
+    is_in_ci = name == "README.md" or name.startswith("docs/start/")
+    return pytest.param(path, id=name, marks=() if is_in_ci else pytest.mark.full_size)
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    "path",
-    [path for path in DOCUMENTS if MARKED_BLOCK.search(path.read_text("utf-8"))],
-    ids=lambda path: path.relative_to(REPOSITORY).as_posix(),
+    "path", [page_case(path) for path in DOCUMENTS if MARKED_BLOCK.search(path.read_text("utf-8"))]
 )
 def test_marked_commands_run(path: Path, tmp_path: Path) -> None:
     found = commands(path.read_text(encoding="utf-8"))

@@ -8,6 +8,8 @@ compares the insides of two cores on purpose.
 import ast
 from pathlib import Path
 
+import pytest
+
 TESTS = Path(__file__).parent
 ALLOWED = {
     "cli/test_market.py": 1,
@@ -32,6 +34,7 @@ def private_accesses(source: str) -> list[str]:
     ]
 
 
+@pytest.mark.slow
 def test_no_test_reaches_behind_a_door_but_those_that_have_to() -> None:
     found = {}
     for path in sorted(TESTS.rglob("*.py")):

@@ -292,6 +292,7 @@ def purity_faults(path: Path, package: Path = PACKAGE) -> list[str]:
     return faults
 
 
+@pytest.mark.slow
 def test_imports_point_down() -> None:
     faults = [fault for path in modules(PACKAGE) for fault in layer_faults(path)]
     assert not faults, "\n" + "\n".join(faults)
@@ -302,6 +303,7 @@ def test_the_market_imports_point_down_too() -> None:
     assert not faults, "\n" + "\n".join(faults)
 
 
+@pytest.mark.slow
 def test_no_files_import_each_other_in_a_cycle() -> None:
     found = cycle()
     assert not found, "\nimports ".join(found)
@@ -313,6 +315,7 @@ def test_files_that_are_named_are_there() -> None:
     assert not faults, "\n" + "\n".join(faults)
 
 
+@pytest.mark.slow
 def test_pure_layers_use_no_clock_randomness_or_io() -> None:
     faults = [fault for path in modules(PACKAGE) for fault in purity_faults(path)]
     assert not faults, "\n" + "\n".join(faults)

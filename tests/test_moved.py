@@ -29,6 +29,7 @@ def test_an_old_path_works_first() -> None:
     subprocess.run([sys.executable, "-c", f"import {min(MODULES)}"], check=True)
 
 
+@pytest.mark.slow
 def test_an_old_path_works_as_an_attribute_of_its_package() -> None:
     """A program could import one module and use another that came with it. Only present paths are imported here."""
     script = (

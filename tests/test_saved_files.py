@@ -115,6 +115,7 @@ READ_THEMSELVES = {
 """Who reads texts in another way, and which."""
 
 
+@pytest.mark.slow
 def test_nobody_reads_the_text_of_a_file_in_another_way() -> None:
     found = {
         path.relative_to(PACKAGE).as_posix()

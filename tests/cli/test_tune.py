@@ -28,6 +28,7 @@ def tune(p2pledger, monkeypatch, tmp_path):
     return lambda *options: p2pledger("tune", "--rate", 500, "--objective", 150, *options)
 
 
+@pytest.mark.slow
 def test_it_reports_in_words_in_json_and_on_a_page(tune, p2pledger):
     done = tune("--out", "first")
     assert done.code == 0

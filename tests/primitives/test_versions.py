@@ -32,6 +32,7 @@ def bare_comparisons(source):
                 yield ast.unparse(node)
 
 
+@pytest.mark.slow
 def test_the_source_compares_no_rules_version_with_a_number():
     sources = {path.relative_to(PACKAGE).as_posix(): path.read_text() for path in PACKAGE.rglob("*.py")}
     suspects = {name: text for name, text in sources.items() if re.search("(?i)rules|protocol_version", text)}

@@ -88,7 +88,7 @@ def replay(recording: Recording, executor: str) -> list[str]:
     ("size", "executor"),
     [
         ("quick", "compiled"),
-        ("quick", "reference"),
+        pytest.param("quick", "reference", marks=pytest.mark.slow),
         pytest.param("quick", "python", marks=pytest.mark.slow),
         pytest.param("long", "compiled", marks=pytest.mark.slow),
         pytest.param("long", "python", marks=pytest.mark.slow),

@@ -22,6 +22,7 @@ from tests.released.history import NEWEST_RULES_OF, RELEASED, REPOSITORY, progra
 
 
 @pytest.mark.parametrize("commit", RELEASED)
+@pytest.mark.slow
 def test_what_the_record_of_a_release_lists_is_there(commit: str, shared_data: Path) -> None:
     record = json.loads((shared_data / "released" / commit / "surface.json").read_text(encoding="utf-8"))
     found = list(surface.faults(surface.promised(record)))
