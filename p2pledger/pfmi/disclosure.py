@@ -15,7 +15,7 @@ from p2pledger.pfmi.operator_file import read_answers
 from p2pledger.pfmi.principles import PRINCIPLES, Role
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.text.dates import time_text
-from p2pledger.reports.period import period_of
+from p2pledger.reports.period import height_of
 from p2pledger.server.index.past import Past
 from p2pledger.web.launcher import folder_of
 
@@ -103,13 +103,12 @@ def disclose(
     with closing(Past.wait_beside(folder_of(Path(directory), node), _PATIENCE_S)) as past:
         if past.catch_up(_PATIENCE_S) > past.index.height:
             raise P2PLedgerError("the index is behind its node", hint="Let the node run", code="index_behind")
-        return disclosure_of(past, period_of(past, last=str(at))[1], str(since), answers)
+        return disclosure_of(past, height_of(past, str(at)), str(since), answers)
 
 
 def disclosure_of(past: Past, height: int, since: str, answers: Mapping[str, str]) -> Disclosure:
-    since_height = period_of(past, last=since)[1] if since else None
-    # The end of a period is clipped to the newest block, so a height is compared as it was given.
-    if since_height is not None and (int(since) if since.strip().isdecimal() else since_height) > height:
+    since_height = height_of(past, since) if since else None
+    if since_height is not None and since_height > height:
         raise InvalidInput(f"{since} is after height {height}, which is disclosed", code="bad_time")
     facts = Facts(past, height)
     principles = _answers(facts, answers)

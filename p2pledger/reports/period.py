@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import time
+
 from p2pledger.ledger.market.reading.access import Reading
 from p2pledger.ledger.market.reading.days import calendar_of, close_of
 from p2pledger.ledger.market.reading.readers import Reader
@@ -9,7 +11,7 @@ from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.text.typed_times import read_day, read_time
 from p2pledger.server.index.past import Past
 
-__all__ = ["period_of", "reading_at"]
+__all__ = ["height_of", "period_of", "reading_at"]
 
 
 def reading_at(past: Past, height: int, scope: Reader) -> Reading:
@@ -31,6 +33,20 @@ def period_of(past: Past, first: str = "", last: str = "") -> tuple[int, int]:
     if first:
         past.require_state(max(0, after))
     return max(0, min(after, until)), until
+
+
+def height_of(past: Past, text: str) -> int:
+    """Return the block for a height, a time or the end of a day; the newest block for an empty text.
+
+    Raises InvalidInput ``bad_time`` for one that has not come yet, whereas a period may end in the future.
+    """
+    is_time, number = _bound(past, text, is_end=True)
+    newest = past.index.height
+    now_ms = max(time.time_ns() // 1_000_000, past.index.time_at(newest) or 0)  # A cluster's clock can be ahead.
+    if number > (now_ms if is_time else newest):
+        what = "in the future" if ":" in text else "a day that has not ended" if is_time else f"after height {newest}"
+        raise InvalidInput(f"{text} is {what}", hint=f"The newest block has height {newest}", code="bad_time")
+    return period_of(past, last=text)[1]
 
 
 def _bound(past: Past, text: str, *, is_end: bool) -> tuple[bool, int]:

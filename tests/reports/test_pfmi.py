@@ -6,6 +6,7 @@ import re
 import shlex
 from collections.abc import Iterator
 from dataclasses import replace
+from datetime import UTC, datetime
 from functools import cache
 from html.parser import HTMLParser
 from pathlib import Path
@@ -84,8 +85,19 @@ def test_a_vote_that_changes_a_rule_changes_the_disclosure(story) -> None:
     assert "due_per_block was 1024, and is 2048" in changes
     assert pfmi.disclose(market.directory, at=before.height) == before
     assert pfmi.disclose(market.directory, at=before.height, since=before.height).changes == ()
-    with pytest.raises(InvalidInput, match="9999999 is after height"):
-        pfmi.disclose(market.directory, since=9_999_999)
+
+
+def test_a_moment_that_has_not_come_is_refused(story) -> None:
+    market, (first, _, last) = story
+    for text, error in (("9999999", "after height"), ("2100-01-01T00:00Z", "in the future"), ("2100-01-01", "a day")):
+        for option in ("at", "since"):
+            with pytest.raises(InvalidInput, match=f"{text} is {error}"):
+                pfmi.disclose(market.directory, **{option: text})
+    with pytest.raises(InvalidInput, match=f"is after height {first.height}, which is disclosed"):
+        pfmi.disclose(market.directory, at=first.height, since=last.height)
+    done = market.run("report", "pfmi", "--at", 9_999_999, "--json")
+    assert (done.code, done.values["code"]) == (2, "bad_time")
+    assert pfmi.disclose(market.directory, at=datetime.now(UTC).isoformat(timespec="seconds")).height >= first.height
 
 
 def test_it_states_the_unflattering_facts(story) -> None:

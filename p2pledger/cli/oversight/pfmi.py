@@ -42,6 +42,7 @@ def pfmi(
     from p2pledger.pfmi.operator_file import QUESTIONS, read_answers, template
     from p2pledger.pfmi.page import page_of
     from p2pledger.primitives.text.display import plain_of
+    from p2pledger.reports.period import height_of
 
     if only_template:
         if as_json:
@@ -51,7 +52,8 @@ def pfmi(
         return
     answers = read_answers(operator) if operator else {}
     with opened(directory, node, "", "", at) as source:
-        disclosure = disclosure_of(source.past, source.read.place.height, since, answers)
+        height = height_of(source.past, at) if at else source.read.place.height
+        disclosure = disclosure_of(source.past, height, since, answers)
     if out or not as_json:
         out = out or Path("pfmi.html")
         out.write_text(page_of(disclosure), "utf-8")
