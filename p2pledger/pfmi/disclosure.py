@@ -6,11 +6,11 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import closing
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 from p2pledger.cluster.consortium import load_genesis
 from p2pledger.pfmi import organisation, settlement
-from p2pledger.pfmi.facts import Evidence, Facts, Statement, entry_text, fact, listed
+from p2pledger.pfmi.facts import Evidence, Facts, Statement, fact, listed, value_text
 from p2pledger.pfmi.operator_file import read_answers
 from p2pledger.pfmi.principles import PRINCIPLES, Role
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
@@ -230,15 +230,47 @@ def _changes(before: Facts, after: Facts, answers: tuple[Answer, ...]) -> Iterat
             old, new = unset | old, unset | new
         for name in new | old:
             if old.get(name) != new.get(name):
-                was, now = (entry_text(each[name]) if name in each else "not set" for each in (old, new))
                 yield fact(
-                    f"Rulebook, {section}: {name} " + ("has a new key." if was == now else f"was {was}, and is {now}."),
+                    f"Rulebook, {section.replace('_', ' ')}: {_change_text(name, old.get(name), new.get(name))}.",
                     before.cite_entry(section, name),
                     after.cite_entry(section, name),
                 )
     for earlier, later in zip(_answers(before, {}), answers, strict=True):
-        for verb, one, other in (("No longer", earlier, later), ("New", later, earlier)):
+        for verb, one, other in (("no longer", earlier, later), ("now", later, earlier)):
             texts = {each.text for each in other.statements}
             for each in one.statements:
                 if each.text not in texts:
-                    yield fact(f"{verb} under principle {one.number}: {each.text}", *each.evidence)
+                    yield fact(f"The answer to principle {one.number} {verb} states: {each.text}", *each.evidence)
+
+
+def _change_text(name: str, old: Mapping[str, Any] | None, new: Mapping[str, Any] | None) -> str:
+    """Describe how a rulebook entry was added, removed or changed."""
+    if old is None or new is None:
+        values = [f"{_title(key)}: {_value(key, value)}" for key, value in (old or new or {}).items() if value]
+        return f'"{name}" was {"added" if new else "removed"}' + (f" ({'; '.join(values)})" if values else "")
+    if set(new) == {"value"}:
+        return f"{name} was {old['value']}, and is {new['value']}"
+    clauses = []
+    for key, now in new.items():
+        was = old[key]
+        if isinstance(now, tuple):
+            for verb, one, other in (("now include", now, was), ("no longer include", was, now)):
+                if items := [each for each in one if each not in other]:
+                    clauses.append(f"{_title(key)} {verb} {', '.join(items)}")
+        elif was != now:
+            clauses.append(f"{_title(key)} changed from {_value(key, was)} to {_value(key, now)}")
+    return f'for "{name}", {"; ".join(clauses) or "the order of a list changed"}'
+
+
+def _title(key: str) -> str:
+    return {"most_amount": "limit"}.get(key) or key.removesuffix("_ms").removesuffix("_s").replace("_", " ")
+
+
+def _value(key: str, value: Any) -> str:
+    if key.endswith("_ms"):
+        return time_text(value) if value else "none"
+    if key == "most_amount":
+        return f"{value:,} smallest units" if value else "none"
+    if key == "text":
+        return f'"{value}"'
+    return value_text(value) + (" s" if key.endswith("_s") else "%" if key in ("threshold", "quorum") else "")

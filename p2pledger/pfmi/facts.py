@@ -74,8 +74,15 @@ def entry_text(entry: Mapping[str, Any]) -> str:
     """Return the values of a rulebook entry, without empty ones and keys."""
     if set(entry) == {"value"}:
         return str(entry["value"])
-    shown = {name: ", ".join(value) if isinstance(value, tuple) else value for name, value in entry.items()}
-    return "; ".join(f"{name} {value}" for name, value in shown.items() if value != "" and name != "key") or "listed"
+    shown = {name: value for name, value in entry.items() if value not in ("", ()) and name != "key"}
+    return "; ".join(f"{name} {value_text(value)}" for name, value in shown.items()) or "listed"
+
+
+def value_text(value: object) -> str:
+    """Return one value of a rulebook entry in words."""
+    if isinstance(value, bool):
+        return "yes" if value else "no"
+    return (", ".join(value) if isinstance(value, tuple) else str(value)) or "none"
 
 
 class Facts:

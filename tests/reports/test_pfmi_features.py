@@ -11,10 +11,20 @@ from p2pledger.pfmi.disclosure import disclosure_of
 from p2pledger.primitives.chain.genesis import Parameters, Stake
 from p2pledger.primitives.chain.transactions import Issue, Report
 from p2pledger.primitives.chain.votes import Vote, VoteKind
-from p2pledger.primitives.market.changes import AssetCap, ExpelMember, UnlinkLedger
+from p2pledger.primitives.market.changes import (
+    AssetCap,
+    ExpelMember,
+    Method,
+    Question,
+    SetBylaw,
+    SetPermission,
+    SetVotingRule,
+    UnlinkLedger,
+)
 from p2pledger.primitives.market.links import AgreeLink, Reconcile
 from p2pledger.primitives.market.money import Quarantine, SetPaymentPolicy
 from p2pledger.primitives.market.orders import Appeal
+from p2pledger.primitives.market.parties import Effect, RoleNumber
 from p2pledger.primitives.market.rscoin import EndRscoin
 from p2pledger.primitives.text.dates import time_text
 from tests.ledger.market import test_fails as fails
@@ -125,6 +135,36 @@ def test_the_penalty_for_cash_is_an_annual_rate():
     penalties = stated(fails.market(), 13)
     assert "in TARGET incur penalties: each day, liquid_shares 0.01%" in penalties
     assert "for a lack of cash, 1.8% a year." in penalties
+
+
+def test_changes_of_the_rulebook_are_sentences():
+    world = council()
+    states = {world.height: (world.version, world.place)}
+    since = world.height
+    enact(world, ExpelMember(account("broker")))
+    enact(world, SetBylaw("fees", "None are due."), SetVotingRule(Question.RULES, Method.THRESHOLD, 60))
+    enact(
+        world,
+        SetPermission("cap", Effect.DENY, RoleNumber.ANYBODY, b"", (Issue.code,), "", b"", 5_000, 0, 4_102_444_800_000),
+    )
+    states[world.height] = world.version, world.place
+    past = SimpleNamespace(
+        genesis=world.genesis,
+        index=SimpleNamespace(at=lambda height: states[height][0], height=world.height, time_at=lambda _: 0),
+        place=lambda height: replace(states[height][1], height=height),
+        reader=lambda: Reader(world.version, bytes(32)),
+    )
+    changes = disclosure_of(past, world.height, str(since), {}).changes
+    texts = {each.text.removeprefix("Rulebook, ") for each in changes}
+    assert texts >= {
+        'members: for "broker", expelled changed from no to yes.',
+        'voting: for "rules", threshold changed from 66% to 60%.',
+        'bylaws: "fees" was added (text: "None are due.").',
+        (
+            'permissions: "cap" was added (effect: deny; operations: issue; role: anybody; '
+            "limit: 5,000 smallest units; until: 2100-01-01T00:00:00Z; by: governance)."
+        ),
+    }
 
 
 def test_an_expelled_member_is_no_voter_and_an_equivocator_is_named():
