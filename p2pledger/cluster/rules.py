@@ -6,18 +6,19 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from p2pledger import core
-from p2pledger.cluster.remote import Remote, table_rows
+from p2pledger.api.client import Client
+from p2pledger.cluster.remote import Remote, TableReader, table_rows
 from p2pledger.ledger.chainspec import Chainspec
-from p2pledger.ledger.rules_in_force import RulesRow
+from p2pledger.ledger.rules_in_force import activations, rules_after
 from p2pledger.ledger.tables import Table, ValidatorsRow
-from p2pledger.primitives.chain.activation import rules_message
+from p2pledger.primitives.chain.activation import ActivateRules, rules_message
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.validators import Validators
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput, P2PLedgerError
 from p2pledger.server.rules_file import RULES_FILE, RulesProposal
 
-__all__ = ["RulesStanding", "lay_out", "require_quorum", "rules_standing"]
+__all__ = ["RulesStanding", "lay_out", "read_standing", "require_quorum", "rules_standing"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,28 +34,36 @@ class RulesStanding:
 
 
 async def rules_standing(remote: Remote, node: str = "") -> RulesStanding:
-    """Asks a node; what it has read from a file is found in its directory."""
-    genesis = remote.consortium.genesis
+    """Ask a node for the rules in force and to come."""
     async with remote.connect(node=node) as client:
-        height, tables = await table_rows(client, (Table.VALIDATORS,))
-        in_force = genesis.rules
-        if height:
-            in_force = Block.decode((await client.block(height)).block).header.protocol_version
-        activated: dict[int, int] = {}
-        if Gate.ACTIVATION_BY_OPERATION.applies(in_force):  # Older nodes do not know the table.
-            _, found = await table_rows(client, (Table.RULES,))
-            rows = found[Table.RULES].items()
-            activated = {int.from_bytes(key, "big"): RulesRow.decode(data).epoch for key, data in rows}
-    epoch = Chainspec.of(genesis).epoch_of(height + 1)
-    in_force = max([in_force, *(version for version, since in activated.items() if since <= epoch)])
-    if not Gate.ACTIVATION_BY_OPERATION.applies(in_force):
-        for path in sorted(remote.directory.glob(f"nodes/*/{RULES_FILE}")):
-            proposal = RulesProposal.load(path)
-            activated.setdefault(proposal.version, proposal.epoch)
+        return await read_standing(client, remote.directory)
+
+
+async def read_standing(client: Client, directory: Path | None = None) -> RulesStanding:
+    """Like ``rules_standing``. The end of version 1 is not in the ledger, but in the nodes' files in ``directory``."""
+    spec = Chainspec.of(client.genesis)
+    height, tables = await table_rows(client, (Table.VALIDATORS,))
+    header = Block.decode((await client.block(height)).block).header if height else None
+    in_force = header.protocol_version if header else client.genesis.rules
+    tables[Table.RULES], signed = {}, []
+    if Gate.ACTIVATION_BY_OPERATION.applies(in_force):  # Older nodes do not know the table.
+        tables |= (await table_rows(client, (Table.RULES,)))[1]
+    elif directory:
+        signed = _activations_in(directory)
+    state = TableReader(tables)
+    activated = {each.version: each.epoch for each in reversed(signed)} | activations(state)
+    if header:
+        in_force = max(rules_after(header, state, spec, signed=each) for each in (None, *signed))
+    epoch = spec.epoch_of(height + 1)
     sets = {int.from_bytes(key, "big"): data for key, data in tables[Table.VALIDATORS].items()}
     present = ValidatorsRow.decode(sets[max(first for first in sets if first <= epoch)]).validators(epoch)
     to_come = sorted((version, since) for version, since in activated.items() if version > in_force)
     return RulesStanding(height, epoch, in_force, tuple(to_come), present)
+
+
+def _activations_in(directory: Path) -> list[ActivateRules]:
+    proposals = map(RulesProposal.load, sorted(directory.glob(f"nodes/*/{RULES_FILE}")))
+    return [each.operation() for each in proposals if each.approvals]
 
 
 def require_quorum(proposal: RulesProposal, standing: RulesStanding) -> None:

@@ -12,6 +12,7 @@ from p2pledger.api.client import AssetLine, Client, RequestFailed
 from p2pledger.api.ledger import all_names
 from p2pledger.api.paging import all_pages
 from p2pledger.cluster.remote import Remote, table_rows
+from p2pledger.cluster.rules import read_standing
 from p2pledger.importing.staging import BadCell
 from p2pledger.ledger.market.conditions.calendars import NO_CALENDAR, CalendarRow
 from p2pledger.ledger.market.conditions.retired import Horizon
@@ -80,7 +81,7 @@ class Market:
         header = Block.decode((await client.block(await client.final_height())).block).header
         ahead_ms = 0 if self.remote.institution else self.remote.state.ahead_ms
         self.now_ms = max(time.time_ns() // 1_000_000 + ahead_ms, header.time_ms)
-        self.rules_version = max(header.protocol_version, client.genesis.rules)
+        self.rules_version = (await read_standing(client, self.remote.directory)).in_force
         self.fee = await client.least_fee()
         self.reads_all = bool((await client.readers()).statement.all_because)
         with suppress(RequestFailed):  # If it is hidden, the ledger still refuses what is too old.

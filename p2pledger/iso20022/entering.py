@@ -25,6 +25,7 @@ from p2pledger.api.queries import Questions
 from p2pledger.api.references import instruction_named
 from p2pledger.api.signing import policy_keys
 from p2pledger.cluster.remote import TableReader, table_rows
+from p2pledger.cluster.rules import read_standing
 from p2pledger.iso20022.identifiers import Identifiers, parties_by_lei
 from p2pledger.iso20022.inbox import Inbox, Message
 from p2pledger.iso20022.incoming import (
@@ -41,7 +42,6 @@ from p2pledger.iso20022.settings import Settings
 from p2pledger.ledger.market.conditions.membership import SuccessorRow
 from p2pledger.ledger.market.reading.days import calendar_of
 from p2pledger.ledger.tables import Table
-from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.transactions import Operation
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.keys import Keypair
@@ -119,10 +119,10 @@ class Gateway:
     async def open(cls, client: Client, inbox: Inbox, settings: Settings, keys: Mapping[str, Keypair]) -> Gateway:
         """With the names, assets and calendars of this moment."""
         tables = {table: (await table_rows(client, [table]))[1][table] for table in map(int, _CALENDAR_TABLES)}
-        newest = Block.decode((await client.block((await client.status()).final_height)).block).header
+        standing = await read_standing(client)
         names = await Ledger(client, ()).names()
         tables[Table.GOVERNANCE] = await rows_of_kind(client, Table.GOVERNANCE, SuccessorRow.prefix())
-        return cls(client, inbox, settings, keys, names, TableReader(tables), newest.protocol_version)
+        return cls(client, inbox, settings, keys, names, TableReader(tables), standing.in_force)
 
     async def process(self, number: int) -> Processed:
         """Enters a message of the inbox, or notes why not. If the network fails, the error passes and it stays open."""

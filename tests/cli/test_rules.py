@@ -5,9 +5,12 @@ from pathlib import Path
 import pytest
 
 from p2pledger import Cluster
+from p2pledger.cluster.approving import approve
 from p2pledger.cluster.remote import Remote
-from p2pledger.cluster.rules import rules_standing
+from p2pledger.cluster.rules import lay_out, rules_standing
+from p2pledger.importing.market import Market
 from p2pledger.primitives.chain.activation import NEWEST_RULES
+from p2pledger.server.rules_file import RulesProposal
 from tests.cli.commands import Command
 
 pytestmark = pytest.mark.slow
@@ -73,3 +76,18 @@ async def test_a_network_without_blocks_has_the_rules_of_its_genesis(tmp_path: P
     async with Cluster(1, seed=7, directory=tmp_path / "ledger", opening=False, rules=4, processes=False):
         standing = await rules_standing(Remote(tmp_path / "ledger"))
     assert (standing.height, standing.in_force) == (0, 4)
+
+
+async def test_the_last_block_of_version_1_is_followed_by_the_version_of_the_file(tmp_path: Path) -> None:
+    directory = tmp_path / "ledger"
+    async with Cluster(1, seed=7, directory=directory, rules=1, processes=False, overrides={"epoch_blocks": 1}):
+        remote = Remote(directory)
+        before = await rules_standing(remote)
+        proposal = RulesProposal(remote.consortium.genesis.network_id, NEWEST_RULES, before.epoch)
+        lay_out(proposal.approved_by(remote.consortium.keypair("broker-1")), directory)
+        assert (await rules_standing(remote)).in_force == 1, "no validator has approved"
+        lay_out(approve(proposal, tmp_path / "rules.json", "CCDC", directory), directory)
+        after = await rules_standing(remote)
+        async with remote.connect() as client:
+            await (market := Market(remote, client)).load()
+    assert (after.in_force, after.to_come, market.rules_version) == (NEWEST_RULES, (), NEWEST_RULES)
