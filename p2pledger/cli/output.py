@@ -71,6 +71,7 @@ class ExitCode:
 
 
 _CODES = {
+    "safety_stop": ExitCode.CONFIGURATION,
     "cannot_connect": ExitCode.UNREACHABLE,
     "not_running": ExitCode.UNREACHABLE,
     "refused": ExitCode.UNREACHABLE,

@@ -22,7 +22,7 @@ from typing import Any, Final
 from p2pledger.api.connection import Place
 from p2pledger.cluster.cards import ANY_HOST, Card, cards_in, read_toml
 from p2pledger.cluster.consortium import load_genesis, node_directory
-from p2pledger.cluster.directory import CARD_FILE, is_institution
+from p2pledger.cluster.directory import CARD_FILE, is_cluster, is_institution
 from p2pledger.cluster.keyfiles import KeyFile
 from p2pledger.cluster.network_file import NetworkFile
 from p2pledger.primitives.chain.validators import Validator
@@ -111,6 +111,8 @@ class Institution:
         """BadConfiguration ``no_institution`` where there is none."""
         if not is_institution(directory):
             hint = "Name its directory with --directory, or make one with: p2pledger node init"
+            if is_cluster(directory):
+                hint = f"This is a local cluster. See its nodes with: p2pledger cluster ps --directory {directory}"
             raise BadConfiguration(
                 "there is no institution here", where=str(directory), hint=hint, code="no_institution"
             )

@@ -30,6 +30,7 @@ from p2pledger.cluster.threads import NodeInThread, NodesThread
 from p2pledger.network.neighbours import neighbours_of
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.server.config import NETWORK_FILE, SERVE_PARTIES_FILE, load_config, write_config
+from p2pledger.server.safety_stop import require_no_stop
 
 __all__ = ["HOST", "Nodes"]
 
@@ -170,7 +171,8 @@ class Nodes:
             await trio.sleep(_LOOK_EVERY_S)
 
     async def _spawn(self, node: Node) -> None:
-        """BadConfiguration if the node's key or its configuration is not what it should be."""
+        """BadConfiguration if the node's key or its configuration is not what it should be, or it has a safety stop."""
+        require_no_stop(node.directory)
         if node.is_closed:
             await node.spawn()
             return

@@ -12,6 +12,7 @@ import pytest
 
 from p2pledger.cluster.consortium import Consortium
 from p2pledger.cluster.directory import ClusterState
+from p2pledger.server.safety_stop import STOP_HINT, clear_stop, record_stop
 from p2pledger.storage.tables import CHAIN_FILE
 from tests.cli.commands import Command, environment
 
@@ -98,7 +99,12 @@ def test_a_cluster_in_the_background_from_its_start_to_its_verification(p2pledge
         assert gone.code == 4
         assert "not running" in gone.talk
         assert p2pledger("tx", "transfer", "broker-1", "broker-2", SHARE, 1, *place).code == 0
+        record_stop(directory / "nodes/VENUE-A", "finality_violated", "two blocks are final")
+        stopped = p2pledger("cluster", "restart", "VENUE-A", *place)
+        assert (stopped.code, f"next:  {STOP_HINT}" in stopped.talk) == (3, True), stopped.talk
+        clear_stop(directory / "nodes/VENUE-A")
         assert p2pledger("cluster", "restart", "VENUE-A", *place).code == 0
+        assert "p2pledger cluster ps" in p2pledger("node", "status", *place).talk
         nodes = p2pledger("cluster", "ps", "--json", *place).values["nodes"]
         assert len({node["height"] for node in nodes}) == 1
         log = p2pledger("cluster", "logs", "VENUE-A", "--lines", 3, "--json", *place).values
