@@ -11,7 +11,7 @@ from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.market.changes import CHANGES, AdmitMember, Change, change_name, decode_change
 from p2pledger.primitives.market.governance import NO_CHANGE, Decree, Option, Propose
 from p2pledger.primitives.names import account_named
-from p2pledger.primitives.notation.descriptions import meant
+from p2pledger.primitives.notation.descriptions import defaults_of, meant
 from p2pledger.primitives.notation.operations import Names, Plain, form_plain, operation_of, value_of
 from p2pledger.primitives.schema.forms import Record, form_of
 from p2pledger.primitives.text.amounts import units_without_asset
@@ -136,6 +136,10 @@ def change_text(data: bytes, names: Names) -> str:
     except PeerFault:
         return "a malformed change, which the ledger will refuse"
     kind = plain.pop("do")
+    change = decode_change(data)
+    for key, default in defaults_of(type(change)).items():
+        if type(default) is int and default == getattr(change, key) == 0:  # An optional number that was omitted.
+            del plain[key]
     fields = [f"{key}={_listed(value)}" for key, value in plain.items() if value]
     return visible("  ".join([kind, *fields]))
 

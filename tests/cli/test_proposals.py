@@ -5,9 +5,10 @@ from pathlib import Path
 
 import pytest
 
-from p2pledger.api.proposals import ProposalFile, change_plain, ranking_of
+from p2pledger.api.proposals import ProposalFile, change_plain, change_text, ranking_of
 from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.market.changes import ActivateRules, SetParameter
 from p2pledger.primitives.notation.operations import Names
 
 MANUAL = (Path(__file__).parents[2] / "docs/operating/governance.md").read_text(encoding="utf-8")
@@ -58,6 +59,15 @@ def test_the_amount_of_a_permission_counts_smallest_units_with_a_warning():
     assert heard == ["most_amount: 5000 was counted in smallest units: it is 50.00 of money with two decimals"]
 
 
+def test_the_text_of_a_change_omits_optional_numbers_that_are_unset():
+    changes = ActivateRules(5), ActivateRules(5, 9), SetParameter("retention_days", 0)
+    assert [change_text(change.encode(), Names()) for change in changes] == [
+        "activate_rules  version=5",
+        "activate_rules  version=5  epoch=9",
+        "set_parameter  name=retention_days  value=0",
+    ]
+
+
 def test_votes_as_people_type_them(tmp_path):
     options = read(tmp_path / "p.toml", CHOICE.encode()).options
     assert [ranking_of(text, options) for text in ("More, NO ,less", "2", "Abstain")] == [(2, 0, 1), (2,), ()]
@@ -101,6 +111,9 @@ def test_a_cluster_is_governed(p2pledger, indexed_place, tmp_path):
     assert run("rulebook", "--since", height - 1, "--json").values["changes"] == [
         {"section": "parameters", "name": "due_per_block", "before": {"value": 1_024}, "after": {"value": 2_048}}
     ]
+    lines = run("rulebook", "--since", 0).data.splitlines()
+    assert max(map(len, lines)) <= 120
+    assert any(line.split() == ["parameters", "due_per_block", "1024", "2048"] for line in lines)
     assert run("rulebook", "--at", 1, "--json").values["rules"]["voting"]["parameters"]["method"] == "threshold"
 
     drafted = run("proposal", "make", file(ADMISSION), "--by", "CCDC", "--draft", tmp_path / "p.draft")

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from typing import TYPE_CHECKING, Annotated, Any, TypeAlias
+from itertools import zip_longest
+from textwrap import wrap
+from typing import TYPE_CHECKING, Annotated, Any, Final, TypeAlias
 
 import typer
 
@@ -16,6 +18,7 @@ if TYPE_CHECKING:
 
 __all__ = ["rulebook"]
 
+_CELL_WIDTH: Final = 32
 _Sections: TypeAlias = dict[str, dict[str, dict[str, Any]]]
 """section -> name -> facts."""
 
@@ -55,7 +58,8 @@ def rulebook(
             (one["section"], one["name"], _other(one["before"], one["after"]), _other(one["after"], one["before"]))
             for one in changes
         ]
-        print(table(("section", "name", f"at {earlier.height}", f"at {answer.height}"), rows))
+        lines = [line for row in rows for line in zip_longest(*(wrap(cell, _CELL_WIDTH) for cell in row), fillvalue="")]
+        print(table(("section", "name", f"at {earlier.height}", f"at {answer.height}"), lines))
     say(f"{counted(len(changes), 'difference')} between heights {earlier.height} and {answer.height}")
 
 
