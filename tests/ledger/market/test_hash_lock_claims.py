@@ -318,6 +318,19 @@ def test_the_owner_in_a_closed_network_cannot_read_a_deferred_secret_and_keep_it
     assert row_of(world, opened).status is EscrowStatus.FULFILLED
 
 
+def test_a_deferred_claim_whose_row_cannot_be_encoded_does_not_stop_the_block(monkeypatch):
+    world, encode = servicing.market(), EscrowRow.encode
+    world.do(opened := hashed(expires_ms=at(TODAY + 2)), "alice")
+    overdue_record_dates(world, monkeypatch)
+    monkeypatch.setattr(EscrowRow, "encode", lambda row: bytes(2**24 + 1) if row.is_claimed else encode(row))
+    world.may_fault = True
+    signed = world.signed([Transfer(BOB, CAROL, BOND, 1), FulfilEscrow(opened.id, (), SECRET)], "bob")
+    outcome = world.outcome([signed], at_ms=at(TODAY + 1))
+    [fault] = outcome.faults
+    assert "in encode_rows" in fault.traceback
+    assert (outcome.receipt(0).reason.title, row_of(world, opened).is_claimed) == ("block_full", False)
+
+
 def test_a_deferred_transaction_may_name_an_unknown_payer_and_escrow(monkeypatch):
     world = servicing.market()
     world.do(opened := hashed(expires_ms=at(TODAY + 2)), "alice")
