@@ -36,6 +36,7 @@ from bisect import bisect_left
 from collections import Counter, OrderedDict, deque
 from collections.abc import Iterable, Iterator, Sequence, Set
 from dataclasses import dataclass, replace
+from itertools import chain
 from typing import Final
 
 from p2pledger import core
@@ -204,6 +205,8 @@ class ChainEngine(Engine):
         self._tree: dict[bytes, TreeBlock] = {final.id: self._root}
         self._past: OrderedDict[bytes, Past] = OrderedDict((ref.id, Past(ref, None)) for ref in recovered.past)
         self._past[final.id] = Past(final, None)
+        self._stale: deque[Past] = deque(maxlen=_PAST)
+        """Executed blocks that have left the tree without becoming final."""
         self._sealed_by: dict[tuple[bytes, int], list[TreeBlock]] = {}
         """Blocks of the tree by key and slot."""
         self._ranges_of: dict[bytes, list[tuple[int, int, TreeBlock]]] = {}
@@ -710,8 +713,10 @@ class ChainEngine(Engine):
         self._out.append(LetGo(tuple(each.ref.id for each in gone)))
 
     def _forget(self, nodes: Iterable[TreeBlock]) -> None:
-        """Out of the lists by key."""
+        """Remove blocks from the lists by key, and remember the stale ones."""
         for node in nodes:
+            if node.executed and node.ref.id not in self._past:
+                self._stale.append(Past(node.ref, node.note))
             slot = (node.ref.proposer, node.ref.view)
             alike = [other for other in self._sealed_by.pop(slot, []) if other is not node]
             if alike:
@@ -899,8 +904,9 @@ class ChainEngine(Engine):
         own = [node for node in self._chain(self._head) if node is not self._root]
         past = [fork, *(each for each in self._past.values() if each.ref.height > fork.ref.height)]
         past += [Past(node.ref, node.note) for node in reversed(own)]
-        if isinstance(standing, PosStanding):
-            return has_more_stake(tree, past, standing, self._finality_depth)
+        if isinstance(standing, PosStanding) and standing.total_stake:
+            side = (Past(node.ref, node.note) for node in self._tree.values() if node.executed)
+            return has_more_stake(tree, past, standing, self._finality_depth, chain(self._stale, side))
         own_weight = self._head.ref.weight - max(fork.ref.weight, self._start.weight)
         # Weights below the start of this engine are not known, nor is, after a restart or while the node catches up,
         # what made our final block final: as many blocks as finality is deep, which weigh about the same.

@@ -131,7 +131,7 @@ class PosRule:
     def rival_weight(self, branch: Sequence[Header], past: Sequence[Past], standing: Standing) -> int:
         """Estimate the coin-age that known rows have consumed on one branch, with lots that win.
 
-        A minority can raise this figure, so it does not stop a node: ``pos_rivals.py`` decides that.
+        A minority can raise this figure, so it decides a stop only if the standing has no ``total_stake``.
         """
         assert isinstance(standing, PosStanding)
         notes = [each.note for each in past if isinstance(each.note, Note)]

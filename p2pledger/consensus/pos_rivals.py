@@ -8,12 +8,13 @@ The node stops if the supporters hold a third of all stake, and more than our ow
 block has the smaller identifier. Each side counts at most the other's producers as supporters, so only one side stops.
 
 A stake that has built on neither chain may be offline, or may be ours and not have won yet. It counts as ours, until
-our chain has had no new producer for so long that it cannot have a majority.
+our side has had no new producer for so long that it cannot have a majority. Blocks that lost the fork choice show
+producers too: a large stake can displace those of all small ones.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import Final
 
@@ -35,8 +36,13 @@ class Note:
     stake: Stake | None
 
 
-def has_more_stake(tree: Sequence[Header], past: Sequence[Past], standing: PosStanding, finality_depth: int) -> bool:
-    """Return whether a rival tree has provably more stake than our chain, which ``past`` lists from the fork on."""
+def has_more_stake(
+    tree: Sequence[Header], past: Sequence[Past], standing: PosStanding, finality_depth: int, stale: Iterable[Past] = ()
+) -> bool:
+    """Return whether a rival tree has provably more stake than our side.
+
+    ``past`` is our chain from the fork on. ``stale`` has the valid blocks beside it, and may repeat its own.
+    """
     fork, own_chain = past[0].ref, past[1:]
     undecided_height = fork.height + 1 + finality_depth
     last_slots = {block.ref.proof: block.ref.view for block in own_chain if block.ref.height > undecided_height}
@@ -57,19 +63,20 @@ def has_more_stake(tree: Sequence[Header], past: Sequence[Past], standing: PosSt
         return False
 
     producers: dict[bytes, int] = {}
-    quiet_blocks = 0
-    for block in own_chain:
-        name = block.ref.proof
-        if name in producers or name in supporters:
-            quiet_blocks += name in producers
-            continue
-        row = standing.stake(name)
-        noted = block.note.stake if isinstance(block.note, Note) else None
-        amounts = [each.amount for each in (row, noted) if each]
-        if not amounts:
+    first_slots: dict[bytes, int] = {}
+    for block in (*own_chain, *(each for each in stale if each.ref.height > fork.height)):
+        if (name := block.ref.proof) not in supporters:
+            noted = block.note.stake if isinstance(block.note, Note) else None
+            producers[name] = max(producers.get(name, 0), noted.amount if noted else 0)
+            first_slots[name] = min(first_slots.get(name, block.ref.view), block.ref.view)
+    for name, noted_amount in producers.items():
+        amount = row.amount if (row := standing.stake(name)) else 0
+        if not amount and not noted_amount:
             return False  # Withdrawn, and its amount forgotten in a restart. The other side may still count it for us.
-        producers[name], quiet_blocks = max(amounts), 0
-        total += max(amounts) - (row.amount if row else 0)
+        producers[name] = max(amount, noted_amount)
+        total += producers[name] - amount
+    newest_slot = max(first_slots.values(), default=0)
+    quiet_blocks = sum(block.ref.view > newest_slot and block.ref.proof in producers for block in own_chain)
 
     # If our side had a majority, the known producers would win each block with a chance of at most this share.
     known = sum(producers.values())

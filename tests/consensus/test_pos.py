@@ -321,3 +321,23 @@ def test_the_weight_of_a_rival_is_the_coin_age_of_its_winning_lots() -> None:
     toy.base_target = 2**256
     past = [Past(START, RULE.note(None, toy.standing(), None))] * MODIFIER_DEPTH
     assert RULE.rival_weight(chain_by("0x10"), past, toy.standing()) == 5 * 1 + 7 * 3 + 5 * 3
+
+
+def test_a_program_with_the_released_five_field_standing_still_gets_the_alarm(monkeypatch) -> None:
+    standing = PosToy.standing
+
+    def released(toy: PosToy) -> PosStanding:
+        new = standing(toy)
+        return PosStanding(new.base_target, new.modifier, new.coin_age_cap, new.stake, new.stakes_of)
+
+    def link(world: ChainWorld, source: Any, target: Any, message: Any) -> int | None:
+        return None if world.now_ms < 180_000 and (source.index < 1) != (target.index < 1) else 20
+
+    monkeypatch.setattr(PosToy, "standing", released)
+    world = ChainWorld("pos", 4, seed=5, link=link)
+    world.start()
+    world.run(180_000)
+    world.greet()
+    world.run(60_000)
+    assert disagreement(world.seats) is not None
+    assert world.seats[0].contradictions

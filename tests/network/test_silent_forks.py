@@ -118,3 +118,42 @@ def test_all_nodes_warn_if_a_minority_is_heavier_by_a_new_stake() -> None:
     warned = warnings(network)
     assert sorted(warned) == [0, 1, 2]
     assert max(warned.values()) <= 4, "at most once a minute"
+
+
+def row_of(network: SmallNetwork, number: int, amount: int) -> bytes:
+    rows = stakes_of(network.peers[number].node.head.entry.outcome.version, NODE_KEYS[number].public_key)
+    return next(name for name, row in rows if row.amount == amount)
+
+
+def test_a_third_does_not_stop_two_thirds_of_which_one_node_hears_no_blocks() -> None:
+    """Node 0 (34 %) is cut off. Node 1 (15 %) sends but does not receive, and its heavy blocks replace node 2's."""
+    owner, rows = ACCOUNTS["A"], [[3400], [1500], [25] * 204]
+    stakes = tuple(
+        genesis.Stake(owner, a, key.public_key) for key, own in zip(NODE_KEYS, rows, strict=False) for a in own
+    )
+    start = chain_genesis("pos", 3, slot_ms=1_000, coin_age_cap=2, finality_depth=30)
+    network = SmallNetwork(replace(start, stakes=stakes))
+    network.cut = {frozenset((0, 1)), frozenset((0, 2))}
+    network.is_dropped = lambda number, session, payload: (number, session) == (2, 1)
+    network.run(700_000)
+    while network.peers[2].node.head.entry.block.header.proposer != NODE_KEYS[1].public_key:
+        network.run(100)
+    network.is_dropped = lambda number, session, payload: False
+    reconnect(network)
+    network.run(90_000)
+    assert {number for number, _ in network.halted} <= {0}
+
+
+def test_a_minority_stops_if_its_withdrawn_producer_last_won_after_the_restart() -> None:
+    network = parted([[600, 400], [2000], [2000]], cap=30)
+    network.run(100_000)
+    network.crash(0)
+    network.restart(0)
+    row, restart_height = row_of(network, 0, 400), network.peers[0].node.head.entry.block.height
+    network.run(100_000)
+    state = network.peers[0].node.head.entry.outcome.version
+    assert dict(stakes_of(state, NODE_KEYS[0].public_key))[row].since_height > restart_height
+    network.submit(0, network.transaction(transactions.Unstake(ACCOUNTS["A"], row)))
+    network.run(60_000)
+    reconnect(network)
+    assert stops(network, 0) == {0}
