@@ -17,9 +17,10 @@ from pathlib import Path
 
 from p2pledger.ledger import queries
 from p2pledger.ledger.books import Books
+from p2pledger.ledger.elections.pos import stake_of
 from p2pledger.ledger.market.conditions.parties import party_named
 from p2pledger.ledger.market.features.settlement.rows import InstructionRow, Settlement
-from p2pledger.ledger.tables import Holding, Table
+from p2pledger.ledger.tables import Holding, Native, Table
 from p2pledger.node.epochs import Epochs
 from p2pledger.primitives.chain.evidence import Culprit, check_evidence, confirmed_heights, sealed_header
 from p2pledger.primitives.chain.genesis import Genesis
@@ -45,7 +46,9 @@ class Branch:
     is_certified: bool
     """Whether a quorum has signed that its last block is final. (Simplex.)"""
     goes_on: bool = False
-    """By the fork rule. Under pow and pos that is not worked out here."""
+    """By the fork rule. Under pow that is not worked out here."""
+    stake: int = 0
+    """The sum of the stakes that made its blocks. (Proof of stake.)"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -131,7 +134,7 @@ def compare_stores(genesis: Genesis, one: Path, other: Path) -> Divergence:
         tuple(replace(side.branch, goes_on=side is chosen) for side in sides),
         _double_signers(genesis, *sides),
         (*_transactions(sides), *_instructions(sides)),
-        tuple(_holdings(sides)),
+        (*_holdings(sides), *_native_money(sides)),
     )
 
 
@@ -162,6 +165,7 @@ def _first_rivals(ours: Iterator[Step], theirs: Iterator[Step]) -> tuple[int, tu
 def _side(genesis: Genesis, path: Path, store: Store, first: Step, rest: Iterable[Step]) -> _Side:
     codes: dict[bytes, int] = {}
     statements: dict[tuple[object, ...], list[bytes]] = {}
+    stakes: dict[bytes, int] = {}
     certificates = [Certificate.decode(record.data) for record in store.load().certificates]
     for step in chain([first], rest):
         outcome, header = step.after, step.block.header
@@ -172,6 +176,8 @@ def _side(genesis: Genesis, path: Path, store: Store, first: Step, rest: Iterabl
                 codes[identifier] = code
         if step.certificate is not None:
             certificates.append(step.certificate)
+        if genesis.engine == "pos" and (row := stake_of(outcome.version, header.proof)):
+            stakes[header.proof] = max(row.amount, stakes.get(header.proof, 0))
         if genesis.engine in ("dpos", "poa"):
             statement = sealed_header(step.block)
             heights = [("height", height) for height in confirmed_heights(header)]
@@ -182,7 +188,8 @@ def _side(genesis: Genesis, path: Path, store: Store, first: Step, rest: Iterabl
             vote = Vote(one.epoch, one.view, one.kind, one.block, signer, signature)
             statements.setdefault((signer, one.epoch, one.view), []).append(vote.encode())
     is_certified = step.certificate is not None or closing_of(genesis, store, step) is not None
-    return _Side(Branch(str(path), first.block.id, step.block.height, is_certified), step, codes, statements)
+    branch = Branch(str(path), first.block.id, step.block.height, is_certified, stake=sum(stakes.values()))
+    return _Side(branch, step, codes, statements)
 
 
 def _chosen(engine: str, sides: list[_Side]) -> _Side | None:
@@ -192,7 +199,9 @@ def _chosen(engine: str, sides: list[_Side]) -> _Side | None:
         # Anybody can write blocks without a certificate into a store.
         certified = [side for side in by_id if side.branch.is_certified]
         return max(certified, key=attrgetter("last.block.header.epoch", "last.block.header.view"), default=None)
-    return None if engine in ("pow", "pos") else max(by_id, key=lambda side: side.branch.height)
+    return (
+        None if engine == "pow" else max(by_id, key=attrgetter("branch.stake" if engine == "pos" else "branch.height"))
+    )
 
 
 def _double_signers(genesis: Genesis, one: _Side, other: _Side) -> tuple[DoubleSigner, ...]:
@@ -238,6 +247,15 @@ def _holdings(sides: list[_Side]) -> Iterator[HoldingLine]:
             assert defined is not None, "whatever is held is defined"
             amounts = tuple(amount_text(total, defined.decimals) for total in totals)
             yield HoldingLine(account, "" if party is None else party.name, asset_text(asset), amounts)
+
+
+def _native_money(sides: list[_Side]) -> Iterator[HoldingLine]:
+    for account in _differing(sides, Table.NATIVE):
+        free = [(side.books.row(Native, account) or Native()).free for side in sides]
+        if free[0] != free[1]:
+            party = party_named(sides[0 if free[0] else 1].books, account)
+            amounts = tuple(amount_text(each, 0) for each in free)
+            yield HoldingLine(account, "" if party is None else party.name, "free native money", amounts)
 
 
 def _differing(sides: list[_Side], table: Table) -> list[bytes]:

@@ -127,3 +127,20 @@ async def test_authorities_are_convicted_by_seals(p2pledger: Command, fork: tupl
     assert {one["kind"] for one in told["double_signers"]} == {"seals"}
     foreign = p2pledger("fork", "compare", tmp_path / "a" / NODE, fork[0] / "a" / NODE, "--json")
     assert foreign.values["code"] == "wrong_store"
+
+
+async def test_under_pos_stake_decides_and_native_money_is_compared(p2pledger: Command, tmp_path: Path) -> None:
+    quick = {"engine": "pos", "overrides": {"slot_ms": 100, "finality_depth": 3}, "opening": False}
+    async with Cluster(1, seed=7, directory=tmp_path / "a", processes=False, **quick):
+        pass
+    shutil.copytree(tmp_path / "a", tmp_path / "b")
+    for branch, amount in ("a", 5), ("b", 7):
+        async with Cluster(directory=tmp_path / branch, processes=False) as cluster:
+            ledger = await cluster.ledger("CCDC")
+            (await ledger.do("pay", source="CCDC", target="broker-1", amount=amount)).check()
+    told = p2pledger("fork", "compare", tmp_path / "a" / NODE, tmp_path / "b" / NODE, "--json").values
+    first, second = sorted(told["branches"], key=lambda branch: (-branch["stake"], branch["first_block"]))
+    assert (first["goes_on"], second["goes_on"]) == (True, False)
+    assert second["stake"] > 0
+    native = [line["amounts"] for line in told["holdings"] if line["asset"] == "free native money"]
+    assert sorted(int(b.replace(",", "")) - int(a.replace(",", "")) for a, b in native) == [-2, 2]

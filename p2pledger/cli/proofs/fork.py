@@ -185,6 +185,8 @@ def _print_fork(found: Divergence) -> None:
         for letter, one in lettered
     ]
     print(table(("branch", "store", "ends at", "certified", "first block"), branches, right=("ends at",)))
+    if any(one.stake for one in found.branches):
+        print("\nstake of the producers: " + ", ".join(f"{one.stake:,} on {letter}" for letter, one in lettered))
     signers = [(one.name, one.kind, one.epoch, one.view, one.key.hex()) for one in found.double_signers]
     trades = [(one.what, one.id.hex(), one.reference, *one.outcomes) for one in found.trades]
     holdings = [(one.name or one.account.hex(), one.asset, *one.amounts) for one in found.holdings]
