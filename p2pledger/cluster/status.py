@@ -22,6 +22,7 @@ from p2pledger.server.config import load_config, load_keypair
 from p2pledger.server.contacts import Contact, Contacts
 from p2pledger.server.health import Health
 from p2pledger.server.journal import last_sentence
+from p2pledger.server.safety_stop import STOP_HINT, stop_in_force
 from p2pledger.server.validator_queries import root_after
 
 __all__ = ["PeerLine", "invitation", "status_of"]
@@ -76,7 +77,7 @@ async def status_of(institution: Institution, *, compare: bool) -> tuple[Health,
             f"node {name} does not listen",
             where=error.where,
             why=f"its log ends with {last}" if last else "it has never run",
-            hint="Unless it is still starting: p2pledger node run",
+            hint=STOP_HINT if stop_in_force(institution.folder) else "Unless it is still starting: p2pledger node run",
             code="not_running",
         ) from None
     except P2PLedgerError as error:

@@ -129,6 +129,7 @@ def test_a_hung_quorum_and_a_safety_stop_show_everywhere(market: Market) -> None
     market.stop("A")
     record_stop(market.folder("A"), "finality_violated", "two final blocks")
     assert "two final blocks" in check_of(market.tried("A", "doctor", "--json").data, "safety stop")["found"]
+    assert "clear-stop" in market.tried("A", "node", "status", "--json").values["hint"]
 
     def is_reported() -> bool:
         with suppress(ConnectionError):

@@ -32,6 +32,8 @@ def test_a_pos_draft_limits_the_coin_age_that_a_minority_can_hoard(market: Marke
     market.draft(["A"], "--engine", "pos")
     parameters = Founding.load(market.founding).genesis.parameters
     assert parameters.coin_age_cap == parameters.finality_depth == 30
+    shown = p2pledger("genesis", "assemble", market.founding, market.sign("A"), "--out", market.network).data
+    assert "30 blocks deep, even without a quorum" in shown
 
 
 @pytest.mark.slow

@@ -174,5 +174,7 @@ def _show(founding: Founding, file: Path, as_json: bool) -> None:
     changed = [f"{name}={value}" for name, value in parameters.items() if value != getattr(Parameters(), name)]
     print(f"\nnetwork     {genesis.name}: {genesis.profile}, {genesis.engine}, rules version {genesis.rules}")
     print(f"quorum      {quorum} of {weight}, among {counted(len(genesis.validators), 'validator')}")
+    if genesis.engine in ("pow", "pos"):
+        print(f"finality    {counted(genesis.parameters.finality_depth, 'block')} deep, even without a quorum")
     print(f"parameters  {', '.join(changed) or 'the defaults'}")
     print(f"genesis     {genesis.hash.hex()}")
