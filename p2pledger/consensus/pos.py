@@ -27,12 +27,12 @@ The proof is the stake's identifier (32 bytes).
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Final
+from typing import Final, NamedTuple
 
 from p2pledger.consensus.eligibility import PosStanding, Stake, Standing
 from p2pledger.consensus.engine import BlockRef
 from p2pledger.consensus.pos_rivals import Note
-from p2pledger.consensus.rule import Clock, Members, Past, Turn
+from p2pledger.consensus.rule import Clock, Members, Past, Turn, with_depths
 from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.hashing import KERNEL_TAG, MODIFIER_TAG, ZERO_HASH, tagged_hash
 from p2pledger.primitives.keys import Keypair
@@ -43,6 +43,16 @@ _MAX_TARGET: Final = (1 << 256) - 1
 _SLOTS_SEARCHED: Final = 16
 _EASIER: Final = 2
 """How much easier than at the fork lots may be on a rival chain."""
+
+
+class _Step(NamedTuple):
+    """A header of a rival path, with the weight of the path up to it."""
+
+    stake_id: bytes
+    moved_before: Stake | None
+    modifier: bytes
+    lot: bytes
+    weight: int
 
 
 def kernel(modifier: bytes, stake_id: bytes, slot: int) -> bytes:
@@ -129,7 +139,7 @@ class PosRule:
         return None
 
     def rival_weight(self, branch: Sequence[Header], past: Sequence[Past], standing: Standing) -> int:
-        """Estimate the coin-age that known rows have consumed on one branch, with lots that win.
+        """Estimate the coin-age that known rows have consumed on the heaviest path, with lots that win.
 
         A minority can raise this figure, so it decides a stop only if the standing has no ``total_stake``.
         """
@@ -138,21 +148,26 @@ class PosRule:
         if len(notes) < len(past):
             return 0
         at_fork = {note.stake_id: note.stake for note in reversed(notes[1:])}
-        moved: dict[bytes, Stake] = {}
-        lots: list[bytes] = []
-        modifier, total = notes[0].modifier, 0
-        for depth, header in enumerate(branch):
-            if depth >= self._modifier_depth:
-                modifier = next_modifier(modifier, lots[depth - self._modifier_depth])
-            elif depth < len(notes):
+        path: list[_Step] = []
+        moved: dict[bytes, Stake | None] = {}
+        heaviest = 0
+        for depth, header in with_depths(branch):
+            while len(path) > depth:
+                left = path.pop()
+                moved[left.stake_id] = left.moved_before
+            if depth > len(path) or len(notes) <= depth < self._modifier_depth:
+                continue  # Our own chain is too short to tell.
+            if depth < self._modifier_depth:
                 modifier = notes[depth].modifier
             else:
-                break  # Our own chain is too short to tell.
-            name = header.proof
-            lots.append(kernel(modifier, name, header.view))
-            row = moved.get(name) or at_fork.get(name, standing.stake(name))
-            if row and row.key == header.proposer and (name in moved or row.since_height <= past[0].ref.height):
+                modifier = next_modifier(path[-1].modifier, path[-self._modifier_depth].lot)
+            name, weight = header.proof, path[-1].weight if path else 0
+            lot, before = kernel(modifier, name, header.view), moved.get(name)
+            row = before or at_fork.get(name, standing.stake(name))
+            if row and row.key == header.proposer and (before or row.since_height <= past[0].ref.height):
                 age = coin_age(row, header.height, notes[0].coin_age_cap)
                 moved[name] = Stake(row.amount, header.height, row.key)
-                total += age if kernel_wins(lots[-1], notes[0].base_target * _EASIER, age) else 0
-        return total
+                weight += age if kernel_wins(lot, notes[0].base_target * _EASIER, age) else 0
+            path.append(_Step(name, before, modifier, lot, weight))
+            heaviest = max(heaviest, weight)
+        return heaviest

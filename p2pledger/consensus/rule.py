@@ -123,6 +123,6 @@ class Rule(Protocol):
         The states on it are not known here, so a rule counts only what no small minority can make up. ``past`` is our
         own chain from there up to its head, and ``standing`` the one at that head.
 
-        Except under pos, ``branch`` may be a tree, listed depth first. The result is the weight of its heaviest path.
+        ``branch`` may be a tree, listed depth first. The result is the weight of its heaviest path.
         """
         ...

@@ -323,6 +323,15 @@ def test_the_weight_of_a_rival_is_the_coin_age_of_its_winning_lots() -> None:
     assert RULE.rival_weight(chain_by("0x10"), past, toy.standing()) == 5 * 1 + 7 * 3 + 5 * 3
 
 
+@pytest.mark.parametrize("paths", [("0101", "0222"), ("0222", "0101")])
+def test_a_rival_tree_weighs_as_much_as_its_heaviest_path(paths) -> None:
+    toy = PosToy(KEYS, (5, 7, 1, 1))
+    toy.base_target = 2**256
+    past = [Past(START, RULE.note(None, toy.standing(), None))] * MODIFIER_DEPTH
+    tree = chain_by(paths[0]) + chain_by(paths[1])[1:]
+    assert RULE.rival_weight(tree, past, toy.standing()) == 5 * 1 + 7 * 2 + 5 * 2 + 7 * 2
+
+
 def test_a_program_with_the_released_five_field_standing_still_gets_the_alarm(monkeypatch) -> None:
     standing = PosToy.standing
 
