@@ -79,6 +79,7 @@ from p2pledger.consensus.tree import TreeBlock
 from p2pledger.primitives.chain.activation import may_exist
 from p2pledger.primitives.chain.blocks import Block, Header
 from p2pledger.primitives.chain.evidence import EvidenceKind, sealed_header
+from p2pledger.primitives.chain.parameters import FORK_HORIZON
 from p2pledger.primitives.chain.records import BlockRecord, Record, VoteRecord
 from p2pledger.primitives.hashing import SEAL_TAG
 from p2pledger.primitives.keys import Keypair
@@ -93,8 +94,6 @@ _ALIKE: Final = 2
 """Blocks of one key in one slot that are taken unasked: two are evidence already."""
 _MOST_ALIKE: Final = 16
 """Blocks of one key in one slot that are held at all, beside those on which others stand."""
-_PAST: Final = 8_192
-"""Final blocks that are remembered, to know a chain that leaves some of them out."""
 _REFUSED: Final = 4_096
 _ASK_AGAIN_LEAST_MS: Final = 1_000
 _MOST_DOUBLINGS: Final = 7
@@ -205,7 +204,7 @@ class ChainEngine(Engine):
         self._tree: dict[bytes, TreeBlock] = {final.id: self._root}
         self._past: OrderedDict[bytes, Past] = OrderedDict((ref.id, Past(ref, None)) for ref in recovered.past)
         self._past[final.id] = Past(final, None)
-        self._stale: deque[Past] = deque(maxlen=_PAST)
+        self._stale: deque[Past] = deque(maxlen=FORK_HORIZON)
         """Executed blocks that have left the tree without becoming final."""
         self._sealed_by: dict[tuple[bytes, int], list[TreeBlock]] = {}
         """Blocks of the tree by key and slot."""
@@ -676,7 +675,7 @@ class ChainEngine(Engine):
         """The tree begins at a new final block; all that does not stand on it goes."""
         for node in reversed([each for each in self._chain(root) if each is not self._root]):
             self._past[node.ref.id] = Past(node.ref, node.note)
-        while len(self._past) > _PAST:
+        while len(self._past) > FORK_HORIZON:
             self._past.popitem(last=False)
         kept: dict[bytes, TreeBlock] = {}
         waiting = [root]

@@ -6,7 +6,7 @@ final for it. Such a stake *supports* the rival, unless it has built that far on
 
 The node stops if the supporters hold a third of all stake, and more than our own side. Ties go to the chain whose first
 block has the smaller identifier. Each side counts at most the other's producers as supporters, so only one side stops.
-The exception is a stake that was made again with a smaller amount before a restart, which forgets the old amount.
+That needs each identifier to keep its amount, which the ledger enforces from rules version 5 on.
 
 A stake that has built on neither chain may be offline, or may be ours and not have won yet. It counts as ours, until
 our side has had no new producer for so long that it cannot have a majority. Blocks that lost the fork choice show

@@ -15,14 +15,14 @@ from tests.network.small_network import ACCOUNTS, NODE_KEYS, SmallNetwork, chain
 pytestmark = pytest.mark.slow
 
 
-def parted(rows: list[list[int]], cap: int, offline: tuple[int, ...] = ()) -> SmallNetwork:
+def parted(rows: list[list[int]], cap: int, offline: tuple[int, ...] = (), rules: int = 1) -> SmallNetwork:
     """Return a network in which node 0 has just been cut off. ``rows`` lists the stakes of each node."""
     owner = ACCOUNTS["A"]
     stakes = tuple(
         genesis.Stake(owner, a, key.public_key) for key, own in zip(NODE_KEYS, rows, strict=False) for a in own
     )
     start = chain_genesis("pos", len(rows), slot_ms=1_000, coin_age_cap=cap)
-    network = SmallNetwork(replace(start, stakes=stakes, money=(genesis.Money(owner, 100_000),)))
+    network = SmallNetwork(replace(start, stakes=stakes, money=(genesis.Money(owner, 100_000),), rules=rules))
     for number in offline:
         network.crash(number)
     network.run(60_000)
@@ -155,5 +155,25 @@ def test_a_minority_stops_if_its_withdrawn_producer_last_won_after_the_restart()
     assert dict(stakes_of(state, NODE_KEYS[0].public_key))[row].since_height > restart_height
     network.submit(0, network.transaction(transactions.Unstake(ACCOUNTS["A"], row)))
     network.run(60_000)
+    reconnect(network)
+    assert stops(network, 0) == {0}
+
+
+def test_a_stake_made_again_with_its_salt_does_not_stop_both_sides() -> None:
+    """The majority would forget the larger amount in its restart, while the minority still counts it."""
+    network = parted([[2000], [1500], [1]], cap=30, rules=5)
+    apart, network.cut = network.cut, set()
+    made = transactions.Stake(ACCOUNTS["A"], 1500, b"s" * 16, NODE_KEYS[2].public_key)
+    network.submit(1, network.transaction(made))
+    network.run(60_000)
+    network.cut = apart
+    network.run(150_000)
+    network.submit(1, network.transaction(transactions.Unstake(ACCOUNTS["A"], made.id)))
+    network.run(20_000)
+    network.submit(1, network.transaction(replace(made, amount=100)))
+    network.run(40_000)
+    for number in (1, 2):
+        network.crash(number)
+        network.restart(number)
     reconnect(network)
     assert stops(network, 0) == {0}

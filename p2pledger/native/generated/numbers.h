@@ -66,6 +66,7 @@ enum {
     GATE_RIGHTS_END_AT_MATURITY = 5,
     GATE_FROZEN_MONEY_CANNOT_STAKE = 5,
     GATE_ACCREDITED_ISSUERS = 5,
+    GATE_STAKES_KEEP_THEIR_AMOUNT = 5,
 };
 
 /* Operations. */
@@ -280,6 +281,7 @@ enum {
     DUE_FINISH_CROSS_TRADE = 118,
     DUE_FORGET_REFUSAL = 119,
     DUE_CLEAR_POOL = 124,
+    DUE_FORGET_STAKE = 125,
 };
 
 /* The kind of the rows of parked tasks. */

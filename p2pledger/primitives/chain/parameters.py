@@ -19,6 +19,8 @@ __all__ = ["BATCH_OVERHEAD_BYTES", "MAY_BE_ZERO", "MOST_BLOCK_BATCHES", "Paramet
 
 BATCH_OVERHEAD_BYTES: Final = 160
 """What a signed batch holds at most beside its transactions."""
+FORK_HORIZON: Final = 8_192
+"""The number of final blocks within which a chain engine notices a fork. Rules version 5 depends on it."""
 OF_RETENTION: Final = ("retention_days", "duplicate_window_days")
 OPTIONAL_GROUPS: Final = (OF_RETENTION, ("voted_powers",), ("accredited_issuers",))
 """The last parameters. A genesis omits trailing groups of zeros, so that earlier networks keep their identifiers."""

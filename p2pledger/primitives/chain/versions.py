@@ -101,6 +101,7 @@ class Gate(Enum):
     RIGHTS_END_AT_MATURITY = 5, "An exercise or call after a contract's maturity date is refused."
     FROZEN_MONEY_CANNOT_STAKE = 5, "Under pos and dpos, a freeze of everything stops new stakes and native payments."
     ACCREDITED_ISSUERS = 5, "Under `accredited_issuers`, a security without a description cannot be issued."
+    STAKES_KEEP_THEIR_AMOUNT = 5, "Under pos, a recently withdrawn stake's identifier takes no other amount."
 
     def __init__(self, since: int, description: str) -> None:
         self.since = since

@@ -37,6 +37,7 @@ STANDING = {
 
 DELETED_WHEN_FINISHED = {
     "accounts": "Encumbrance",
+    "validators": "WithdrawnStake",
     "parties": "Flagging Merging",
     "instruments": "Counting",
     "governance": "PendingRow TimerRow HeightRow",

@@ -85,6 +85,7 @@ class DueKind(IntEnum):
     FINISH_CROSS_TRADE = 118
     FORGET_REFUSAL = 119
     CLEAR_POOL = 124
+    FORGET_STAKE = 125
 
 
 @dataclass(frozen=True, slots=True)

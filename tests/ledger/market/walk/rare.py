@@ -280,6 +280,7 @@ _DRAWS: dict[str, Draw] = {
     "reason program_fault": lambda room: [replace(program_draws.deployment(room), bytecode=b"\xfe")],
     "reason out_of_gas": lambda room: [replace(program_draws.deployment(room), gas=1)],
     **dict.fromkeys(("reason program_reverted", "due work wake_up"), _kinds(programs.CallProgram)),
+    "due work forget_stake": _kinds(tx.Unstake),
     "due work clear_program": _kinds(programs.SweepProgram),
     "reason market_stopped": _kinds(orders.StopMarket),
     **rscoin_draws.RARE,

@@ -38,6 +38,7 @@ from p2pledger.ledger.market.features.settlement.fails.parts import PartialConse
 from p2pledger.ledger.market.features.settlement.fails.penalty_rows import Penalty, PenaltyStatus
 from p2pledger.ledger.market.features.settlement.former_legs import FormerLeg
 from p2pledger.ledger.market.features.settlement.rows import AffirmationRow, InstructionRow, legs_of, participants_of
+from p2pledger.ledger.market.features.validators.staking import WithdrawnStake
 from p2pledger.ledger.market.holdings.buckets import Encumbrance
 from p2pledger.ledger.market.overview import views
 from p2pledger.ledger.parameters_in_force import parameters_in_force
@@ -200,6 +201,8 @@ def leaks(stage: Stage) -> Counter[str]:
 
 def _stays(books: Books, kind: type, key: bytes, value: bytes, has_business: bool) -> bool:
     """Return whether a row that names no open business has another reason to stay."""
+    if kind is WithdrawnStake:
+        return True  # No leg has the thousands of blocks for which it stays.
     if kind is PublishedValue:
         row = kind.decode(value)
         days = [each.day for _, each in books.rows(kind, key[:65])]

@@ -539,9 +539,8 @@ class Room:
             terms: dict[str, Any] = {self.pick(("party", "account")): self.person(), "catches_later": self.one_in(2)}
             regulators, expires_ms = (account("regulator"), account("court")), self.now_ms + 48 * HOUR_MS
             return orders.Order(*regulators, self.salt(), Power.FREEZE, expires_ms=expires_ms, **terms)
-        there = [each for each in self.stakes if self.books.stake(each.id) is not None]
-        if there and self.one_in(3):
-            return self.pick(there)
+        if self.stakes and self.one_in(3):
+            return replace(self.pick(self.stakes), amount=self.pick((5, 100)))
         return tx.Stake(self._frozen_or(self.person()), self.pick((5, 100, 10**9)), self.salt(), self.pick(SEATS).key)
 
     def unstake(self) -> Operation:

@@ -59,7 +59,7 @@ OPEN_OPERATIONS: Final = frozenset({
 OPEN_TASKS: Final = frozenset({
     DueKind.PROPOSAL, DueKind.ORDER_EXPIRY, DueKind.SEIZE_SHARES, DueKind.SPREAD_FREEZE, DueKind.SUM_BUCKETS,
     DueKind.RECOVERY, DueKind.GUARDIANS, DueKind.DRAFT_EXPIRY, DueKind.INDEX_ROWS, DueKind.FLAG_ASSETS,
-    DueKind.COUNT_VOTERS, DueKind.CLOSE_VOTE, DueKind.FORGET_REFUSAL,
+    DueKind.COUNT_VOTERS, DueKind.CLOSE_VOTE, DueKind.FORGET_REFUSAL, DueKind.FORGET_STAKE,
 })  # fmt: skip
 
 

@@ -14,7 +14,14 @@ from p2pledger.ledger.market.features.validators.capacity_view import capacity
 from p2pledger.ledger.market.features.validators.elastic import Attested, AttestLatencyRule, DecisionRow, Period
 from p2pledger.ledger.market.features.validators.evidence_view import evidence
 from p2pledger.ledger.market.features.validators.seats import ReportRule
-from p2pledger.ledger.market.features.validators.staking import PayRule, StakeRule, UnstakeRule
+from p2pledger.ledger.market.features.validators.staking import (
+    PayRule,
+    StakeRule,
+    UnstakeRule,
+    WithdrawnStake,
+    forget_stake,
+)
+from p2pledger.ledger.market.holdings.due import DueKind
 from p2pledger.ledger.market.reading.readers import Tells
 from p2pledger.ledger.queries import check_native
 from p2pledger.ledger.rules_in_force import RulesRow
@@ -46,6 +53,7 @@ VALIDATORS: Final = Feature(
         Issued,
         Stake,
         Staked,
+        WithdrawnStake,
         Ranked,
         Ranking,
         Period,
@@ -59,7 +67,7 @@ VALIDATORS: Final = Feature(
         tx.Report: ReportRule(),
         AttestLatency: AttestLatencyRule(),
     },
-    scheduled_tasks={},
+    scheduled_tasks={DueKind.FORGET_STAKE: forget_stake},
     views=(
         View("capacity", capacity, (), Tells.PUBLIC),
         View("evidence", evidence, (Blob("after", 0, 40),), Tells.PUBLIC),

@@ -11,21 +11,63 @@ stakes go on: regulators who could switch stakes off would choose the producers,
 from __future__ import annotations
 
 from collections.abc import Iterator
+from typing import ClassVar
 
 from p2pledger.ledger.books import Books
+from p2pledger.ledger.elections.pos import SLOTS_PER_BLOCK
 from p2pledger.ledger.elections.ranking import rerank
 from p2pledger.ledger.market.conditions.orders import NativeFreeze, name_of
 from p2pledger.ledger.market.conditions.parties import holder_of
 from p2pledger.ledger.market.conditions.programs import require_no_program
+from p2pledger.ledger.market.holdings.due import DueKind, schedule
 from p2pledger.ledger.rule import BlockContext, Refused, require_account, require_amount, require_native, require_room
-from p2pledger.ledger.tables import Issued, Stake, Staked, engine_key
+from p2pledger.ledger.tables import Issued, PartRow, Stake, Staked, Table, engine_key
 from p2pledger.primitives.chain import transactions as tx
+from p2pledger.primitives.chain.parameters import FORK_HORIZON
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.reasons import Reason
 
 __all__ = ["STAKED_ENGINES", "PayRule", "StakeRule", "UnstakeRule", "issue_native"]
 
 STAKED_ENGINES = ("pos", "dpos")
 """The engines that choose by stake."""
+
+
+@dataclass(frozen=True, slots=True)
+class WithdrawnStake(PartRow):
+    """A withdrawn stake, under its identifier, for as long as a node could notice a fork below the withdrawal (pos).
+
+    Each side of a fork counts the other's producers by identifier. Both could stop if one identifier had two amounts.
+    """
+
+    table: ClassVar[Table] = Table.SHARED
+    kind: ClassVar[int] = 215
+
+    amount: int
+    until_height: int
+
+
+def forget_stake(books: Books, place: BlockContext, reference: bytes) -> int:
+    """Delete the row of a withdrawn stake, or wait longer if blocks have been slow."""
+    row = books.row(WithdrawnStake, WithdrawnStake.key(reference))
+    if row is not None and place.height < row.until_height:
+        _schedule_forgetting(books, place, reference, row.until_height)
+    elif row is not None:
+        books.put(WithdrawnStake, WithdrawnStake.key(reference), None)
+    return 1
+
+
+def _schedule_forgetting(books: Books, place: BlockContext, stake: bytes, height: int) -> None:
+    wait_ms = (height - place.height) * SLOTS_PER_BLOCK * place.spec.parameters.slot_ms
+    schedule(books, place.time_ms + wait_ms, DueKind.FORGET_STAKE, stake)
+
+
+def _remember_withdrawal(books: Books, place: BlockContext, stake: bytes, amount: int) -> None:
+    until_height = place.height + FORK_HORIZON + place.spec.parameters.finality_depth
+    if books.row(WithdrawnStake, WithdrawnStake.key(stake)) is None:
+        _schedule_forgetting(books, place, stake, until_height)
+    books.put(WithdrawnStake, WithdrawnStake.key(stake), WithdrawnStake(amount, until_height))
 
 
 def issue_native(books: Books, account: bytes, amount: int) -> None:
@@ -79,7 +121,8 @@ class StakeRule:
     who may     the owner of the native money
     signed by   account
     needs       an engine that uses stakes; an unused identifier; enough native money; from rules version 5 on, no
-                freeze of all the account's assets
+                freeze of all the account's assets, and under pos no recently withdrawn stake with this identifier and
+                another amount
     changes     the amount moves from the account into a new stake, dated at this height; the key's total stake
                 increases
     refuses     wrong_engine, zero_amount, stake_exists, order_stops, insufficient_native
@@ -95,6 +138,8 @@ class StakeRule:
         require_amount(amount)
         if books.stake(operation.id) is not None:
             raise Refused(Reason.STAKE_EXISTS)
+        if (withdrawn := books.row(WithdrawnStake, WithdrawnStake.key(operation.id))) and withdrawn.amount != amount:
+            raise Refused(Reason.STAKE_EXISTS, rule="withdrawn recently: use another salt")
         _require_unfrozen(books, place, account)
         free = require_native(books, account, amount)
         behind = books.staked(key)
@@ -128,3 +173,5 @@ class UnstakeRule:
         books.put_staked(row.key, Staked(behind.amount - row.amount, behind.rows - 1))
         rerank(books, row.key, behind.amount)
         books.put_native(row.account, free + row.amount)
+        if place.spec.engine == "pos" and place.has(Gate.STAKES_KEEP_THEIR_AMOUNT):
+            _remember_withdrawal(books, place, operation.stake, row.amount)

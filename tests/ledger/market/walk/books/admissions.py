@@ -9,11 +9,31 @@ from p2pledger.ledger.market.conditions.instruments import InstrumentRow
 from p2pledger.ledger.market.conditions.parties import party_of
 from p2pledger.ledger.market.holdings.movement import Cause
 from p2pledger.ledger.parameters_in_force import settings
-from p2pledger.primitives.chain.transactions import Pay, Stake
+from p2pledger.primitives.chain.transactions import Pay, Stake, Unstake
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.orders import Order, Power
 from p2pledger.primitives.names import AssetKind
 from tests.ledger.market.walk.books.records import Block
+
+
+class StakeAmounts:
+    """Under pos, a stake withdrawn under rules version 5 comes back only with its amount. No leg outlasts that bar."""
+
+    def __init__(self, counts: Counter[str]) -> None:
+        self._counts = counts
+        self._amounts: dict[bytes, int] = {}
+        self._withdrawn: set[bytes] = set()
+
+    def block(self, block: Block) -> Iterator[str]:
+        for each in block.operations:
+            if isinstance(each, Unstake) and block.rules_version >= 5:
+                self._withdrawn.add(each.stake)
+            elif isinstance(each, Stake):
+                if each.id in self._withdrawn:
+                    self._counts["stakes made again"] += 1
+                    if self._amounts.get(each.id, each.amount) != each.amount:
+                        yield f"a withdrawn stake came back with another amount: {each}"
+                self._amounts[each.id] = each.amount
 
 
 class FrozenStakes:

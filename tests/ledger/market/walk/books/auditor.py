@@ -34,7 +34,7 @@ from p2pledger.primitives.chain.transactions import SignedTransaction
 from p2pledger.primitives.market.repos import CloseOutRepos
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import Operation
-from tests.ledger.market.walk.books.admissions import FrozenStakes, undescribed_issues
+from tests.ledger.market.walk.books.admissions import FrozenStakes, StakeAmounts, undescribed_issues
 from tests.ledger.market.walk.books.ballots import Ballots
 from tests.ledger.market.walk.books.board import Board
 from tests.ledger.market.walk.books.cap_table import CapTables
@@ -82,6 +82,7 @@ class Auditor:
         self._restrictions = Restrictions(self.counts)
         self._stops = Stops(self.counts)
         self._frozen_stakes = FrozenStakes(self.counts)
+        self._stake_amounts = StakeAmounts(self.counts)
         self._hash_locks = HashLocks(self.counts)
         close_out = SimpleNamespace(must_sign=RULES[CloseOutRepos].must_sign, execute=self._close_out)
         self._rules = {**RULES, CloseOutRepos: close_out}
@@ -212,6 +213,8 @@ class Auditor:
         self._findings += undescribed_issues(block, self.counts)
         if place.spec.engine in ("pos", "dpos"):
             self._findings += self._frozen_stakes.block(block)
+        if place.spec.engine == "pos":
+            self._findings += self._stake_amounts.block(block)
         self._findings += self._hash_locks.block(block)
         found, self._findings = self._findings, []
         return found if place.rules_version >= 5 else []
