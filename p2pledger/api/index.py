@@ -42,6 +42,8 @@ _PAGE: Final = min(1_000, MAX_MESSAGE_BYTES // 1_024)
 _PAUSE_S: Final = 0.1
 """Before nodes are asked again whose index is starting."""
 _STALE_PAUSE_S: Final = 1.0
+_CATCH_UP_S: Final = 15.0
+"""For an index that refuses a session which its node has admitted: it has not reached the block that admits the key."""
 _LOOK_S: Final = 0.02
 _CLOSED_PORT: Final = "Open its port, or wait: an index that is behind does not know later members"
 _OF_STATES: Final = ("holdings", "holders", "assets", "party", "rows", "supply", "view")
@@ -225,15 +227,15 @@ async def earlier(client: Connection, at: str | int, *, register: bytes = b"") -
 async def index_of(client: Connection, *, patience_s: float = 0.0) -> Index:
     """Open a session with the index of a known node. It ends with the client.
 
-    It waits for an index that is starting, and ``patience_s`` for a silent node. Raises RequestFailed ``no_index``,
-    CannotConnect, or StaleAnswer if no node with an index is current.
+    It waits for an index that is starting or behind, and ``patience_s`` for a silent node. Raises RequestFailed
+    ``no_index``, CannotConnect, or StaleAnswer if no node with an index is current.
     """
     return await open_index(client, Index, patience_s)
 
 
 async def open_index(client: Connection, kind: type[_IndexT], patience_s: float = 0.0) -> _IndexT:
     """Like ``index_of``, for a session of this class."""
-    began_s = trio.current_time()
+    began_s, refused_s = trio.current_time(), None
     while True:
         refusal: Exception = CannotConnect("no node is running")
         answered, is_starting = 0, False
@@ -264,6 +266,9 @@ async def open_index(client: Connection, kind: type[_IndexT], patience_s: float 
             accept(mark)
             return await _index_at(client, kind, place, may_be_stale=True)
         is_away = 0 < answered < len(client.genesis.validators)
+        if isinstance(of_index, NodeRefused):
+            refused_s = waited_s if refused_s is None else refused_s
+            is_starting = is_starting or waited_s < refused_s + _CATCH_UP_S
         if not (stale or is_starting or (is_away and waited_s < patience_s)):
             raise of_index or refusal
         await trio.sleep(_STALE_PAUSE_S if stale else _PAUSE_S)

@@ -3,6 +3,7 @@
 import json
 import re
 import socket
+import sys
 import time
 from contextlib import asynccontextmanager, suppress
 from dataclasses import replace
@@ -267,3 +268,28 @@ def test_in_a_closed_network_each_party_sees_its_own_steps(tmp_path):
             hidden[who] = {step.kind for step in steps if step.status == "hidden"}
         assert hidden == {"Harbour": set(), "broker-1": {"member"}, "broker-2": {"member", "authority"}}
         assert failures(tmp_path, FILE, tmp_path / "Harbour") == []
+
+
+LAGGING_INDEX = """
+import sys
+from p2pledger.server.index.__main__ import Follower, Service, main
+
+def admit_then_follow(service, identity, admit=Service.admit, behind=Follower.behind):
+    if refusal := admit(service, identity):
+        Follower.behind = behind
+    return refusal
+
+Service.admit, Follower.behind = admit_then_follow, 0
+sys.exit(main())
+"""
+
+
+def test_a_new_member_waits_for_an_index_that_does_not_know_it_yet(tmp_path, monkeypatch):
+    """This index stays at the genesis until it has refused somebody."""
+    command = [sys.executable, "-c", LAGGING_INDEX]
+    monkeypatch.setattr("p2pledger.server.index.launcher.module_command", lambda _, folder: [*command, folder])
+    with sync.Cluster(1, seed=7, directory=tmp_path / "cluster", brokers=2, processes=False, index=True) as cluster:
+        assert run(tmp_path, FILE, cluster.directory).is_complete
+        home = directory_of(cluster, tmp_path / "Harbour", "Harbour")
+        (home / "nodes").unlink()
+        assert failures(tmp_path, FILE, home) == []
