@@ -53,7 +53,7 @@ class Reason(IntEnum):
     CANNOT_PAY_FEE = 20, "The fee payer has too little native money for the fee."
     INSUFFICIENT_NATIVE = 21, "The account has too little native money."
     UNKNOWN_STAKE = 22, "The account has no such stake."
-    STAKE_EXISTS = 23, "A stake with this identifier already exists."
+    STAKE_EXISTS = 23, "A stake with this identifier exists, or recently had another amount."
     BAD_EVIDENCE = 24, "The two signed statements do not prove equivocation."
     ALREADY_REPORTED = 25, "This key has already been reported for this epoch."
     BAD_EPOCH = 26, "Validators can be set only for the epoch after the next, and only once."

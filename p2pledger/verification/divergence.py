@@ -48,7 +48,7 @@ class Branch:
     goes_on: bool = False
     """By the fork rule. Under pow that is not worked out here."""
     stake: int = 0
-    """The sum of the stakes that made its blocks. (Proof of stake.)"""
+    """What its producers had staked at the fork, without those that changed to the other branch. (Proof of stake.)"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -104,6 +104,8 @@ class _Side:
     codes: dict[bytes, int]
     statements: dict[tuple[object, ...], list[bytes]]
     """By signer and occasion: only statements under the same key can contradict each other."""
+    slots: dict[bytes, tuple[int, int]]
+    """The first and last slot in which each stake made a block."""
     books: Books = field(init=False)
 
     def __post_init__(self) -> None:
@@ -128,6 +130,8 @@ def compare_stores(genesis: Genesis, one: Path, other: Path) -> Divergence:
             hint = "Use the store of an archive node from each side"
             raise InvalidInput("a store is pruned too far to find where the chains diverge", hint=hint, code="pruned")
         sides = [_side(genesis, *parts) for parts in zip(paths, stores, rivals, walks, strict=True)]
+    for side, other_side in sides, sides[::-1]:
+        side.branch = replace(side.branch, stake=_stake(side, other_side, rivals[0]))
     chosen = _chosen(genesis.engine, sides)
     return Divergence(
         rivals[0].block.height - 1,
@@ -165,7 +169,7 @@ def _first_rivals(ours: Iterator[Step], theirs: Iterator[Step]) -> tuple[int, tu
 def _side(genesis: Genesis, path: Path, store: Store, first: Step, rest: Iterable[Step]) -> _Side:
     codes: dict[bytes, int] = {}
     statements: dict[tuple[object, ...], list[bytes]] = {}
-    stakes: dict[bytes, int] = {}
+    slots: dict[bytes, tuple[int, int]] = {}
     certificates = [Certificate.decode(record.data) for record in store.load().certificates]
     for step in chain([first], rest):
         outcome, header = step.after, step.block.header
@@ -176,8 +180,8 @@ def _side(genesis: Genesis, path: Path, store: Store, first: Step, rest: Iterabl
                 codes[identifier] = code
         if step.certificate is not None:
             certificates.append(step.certificate)
-        if genesis.engine == "pos" and (row := stake_of(outcome.version, header.proof)):
-            stakes[header.proof] = max(row.amount, stakes.get(header.proof, 0))
+        if genesis.engine == "pos":
+            slots[header.proof] = slots.get(header.proof, (header.view,))[0], header.view
         if genesis.engine in ("dpos", "poa"):
             statement = sealed_header(step.block)
             heights = [("height", height) for height in confirmed_heights(header)]
@@ -188,8 +192,18 @@ def _side(genesis: Genesis, path: Path, store: Store, first: Step, rest: Iterabl
             vote = Vote(one.epoch, one.view, one.kind, one.block, signer, signature)
             statements.setdefault((signer, one.epoch, one.view), []).append(vote.encode())
     is_certified = step.certificate is not None or closing_of(genesis, store, step) is not None
-    branch = Branch(str(path), first.block.id, step.block.height, is_certified, stake=sum(stakes.values()))
-    return _Side(branch, step, codes, statements)
+    branch = Branch(str(path), first.block.id, step.block.height, is_certified)
+    return _Side(branch, step, codes, statements, slots)
+
+
+def _stake(side: _Side, other: _Side, first: Step) -> int:
+    """Amounts are read at the fork, because money that is staked again on a branch would count twice."""
+    return sum(
+        row.amount
+        for name, (_, last_slot) in side.slots.items()
+        if name not in other.slots or other.slots[name][0] <= last_slot
+        if (row := stake_of(first.before.version, name))
+    )
 
 
 def _chosen(engine: str, sides: list[_Side]) -> _Side | None:
