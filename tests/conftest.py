@@ -3,13 +3,15 @@
 import gc
 import os
 import signal
+import subprocess
 from collections.abc import Iterator
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from pathlib import Path
 
 import pytest
 from hypothesis import HealthCheck, settings
 
+from tests import forking
 from tests.sizes import FULL_SIZE
 
 # A shell that starts a command in the background has it ignore SIGINT, and so would every process that a test starts
@@ -51,6 +53,19 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 def pytest_collection_finish() -> None:
     gc.collect()
     gc.freeze()
+
+
+@pytest.fixture(scope="session", autouse=True)
+def fork_server() -> Iterator[None]:
+    """At the short size, nodes and commands are forked (``tests/forking.py``)."""
+    with forking.installed() if not FULL_SIZE and forking.is_possible() else nullcontext():
+        yield
+
+
+@pytest.fixture
+def new_interpreters(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The test's processes are not forked."""
+    monkeypatch.setattr(subprocess, "Popen", forking.POPEN)
 
 
 @pytest.fixture

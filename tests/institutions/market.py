@@ -1,8 +1,9 @@
 """Institutions as their operators make and run them: by commands, each in a directory of its own."""
 
 import json
-import os
 import socket
+import subprocess
+import sys
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
@@ -13,7 +14,6 @@ from typer.testing import CliRunner
 from p2pledger.cli.app import app
 from p2pledger.cli.usage import narrowed
 from tests.cli.commands import Done, environment
-from tests.institutions.forked import Forked
 
 PATIENCE_S = 90
 
@@ -35,7 +35,7 @@ class Market:
     def __init__(self, home: Path, stack: ExitStack) -> None:
         self.home = home
         self.founding, self.network = home / "founding.toml", home / "network.json"
-        self.nodes: dict[str, Forked] = {}
+        self.nodes: dict[str, subprocess.Popen[bytes]] = {}
         self._stack = stack
 
     def address(self) -> str:
@@ -82,8 +82,9 @@ class Market:
 
     def start(self, *names: str) -> None:
         for name in names:
-            words = "node", "run", "-d", os.fspath(self.home / name)
-            self.nodes[name] = Forked(words, stderr=self.home / f"{name}.out", env=environment())
+            command = [sys.executable, "-m", "p2pledger", "node", "run", "-d", self.home / name]
+            with (self.home / f"{name}.out").open("wb") as talk:
+                self.nodes[name] = subprocess.Popen(command, stdin=subprocess.DEVNULL, stderr=talk, env=environment())
 
     def said(self, name: str) -> str:
         return (self.home / f"{name}.out").read_text()

@@ -122,6 +122,7 @@ async def test_an_index_that_is_far_behind_does_not_begin_at_the_first_block_aga
     finals.close()
 
 
+@pytest.mark.usefixtures("new_interpreters")
 async def test_an_index_that_is_killed_or_damaged_is_there_again(tmp_path: Path) -> None:
     genesis = genesis_of(1)
     config = make_directory(tmp_path, genesis, 0, index=True)
