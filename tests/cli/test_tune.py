@@ -108,7 +108,9 @@ def processes_below(folder):
 
 
 @pytest.mark.slow
-def test_ctrl_c_in_a_real_run_keeps_the_earlier_ones_and_leaves_no_process(tmp_path, tmp_path_factory):
+def test_ctrl_c_in_a_real_run_keeps_the_earlier_ones_and_leaves_no_process(
+    tmp_path, tmp_path_factory, new_interpreters
+):
     temporary = tmp_path_factory.mktemp("nodes")
     options = "tune --rate 30 --objective 200 --percentile 50 -n 1 --budget 130 --out out"
     with subprocess.Popen(
