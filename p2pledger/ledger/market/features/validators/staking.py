@@ -11,7 +11,8 @@ stakes go on: regulators who could switch stakes off would choose the producers,
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import ClassVar
+from itertools import islice
+from typing import ClassVar, Final
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.elections.pos import SLOTS_PER_BLOCK
@@ -32,6 +33,8 @@ __all__ = ["STAKED_ENGINES", "PayRule", "StakeRule", "UnstakeRule", "issue_nativ
 
 STAKED_ENGINES = ("pos", "dpos")
 """The engines that choose by stake."""
+_MAX_SLOWDOWN: Final = 256
+_MAX_KEYS_READ: Final = 64
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,6 +71,13 @@ def _remember_withdrawal(books: Books, place: BlockContext, stake: bytes, amount
     if books.row(WithdrawnStake, WithdrawnStake.key(stake)) is None:
         _schedule_forgetting(books, place, stake, until_height)
     books.put(WithdrawnStake, WithdrawnStake.key(stake), WithdrawnStake(amount, until_height))
+
+
+def _require_remaining_stake(books: Books, withdrawn: int) -> None:
+    """Refuse if the rest would hardly ever win a slot. Only a block can lower the difficulty, or add a stake."""
+    amounts = [row.amount for _, row in islice(books.rows(Staked), _MAX_KEYS_READ)]
+    if len(amounts) < _MAX_KEYS_READ and withdrawn > _MAX_SLOWDOWN * sum(amounts):
+        raise Refused(Reason.NOT_PERMITTED, rule=f"the chain would halt: first stake 1/{_MAX_SLOWDOWN} of this amount")
 
 
 def issue_native(books: Books, account: bytes, amount: int) -> None:
@@ -155,9 +165,10 @@ class UnstakeRule:
 
     who may     the owner of the stake
     signed by   account
-    needs       a stake of the account with this identifier
+    needs       a stake of the account with this identifier; under pos from rules version 5 on, other stakes of at least
+                1/256 of its amount, or behind 64 keys
     changes     the stake is deleted, and its amount returns to the account; the key's total stake decreases
-    refuses     unknown_stake
+    refuses     unknown_stake, not_permitted
     """
 
     def must_sign(self, books: Books, operation: tx.Unstake) -> Iterator[bytes]:
@@ -173,5 +184,7 @@ class UnstakeRule:
         books.put_staked(row.key, Staked(behind.amount - row.amount, behind.rows - 1))
         rerank(books, row.key, behind.amount)
         books.put_native(row.account, free + row.amount)
+        if place.spec.engine == "pos" and place.has(Gate.LAST_STAKE_STAYS):
+            _require_remaining_stake(books, row.amount)
         if place.spec.engine == "pos" and place.has(Gate.STAKES_KEEP_THEIR_AMOUNT):
             _remember_withdrawal(books, place, operation.stake, row.amount)
