@@ -110,3 +110,15 @@ def test_each_failing_seller_pays_its_own_buyer_in_any_mode(mode, is_held) -> No
         world.do(SetHold(supply, ALICE, True), "alice")
     run(world, at(TODAY, 14))
     assert fined(world) == [("alice", "bob"), ("bob", "carol")]
+
+
+@pytest.mark.parametrize("budget", [1, 1_024])
+def test_a_middleman_is_not_blamed_in_a_circle_for_its_supplier(budget) -> None:
+    """Bob's hopeless purchase from Alice removes Carol's sale first, which leaves her short of cash to buy from him."""
+    world = with_penalties(due_per_block=budget, alice={BOND: 5}, bob={CASH: 400, BOND: 5})
+    trade(world, "alice", "bob", 1, 10_000)
+    sale, purchase = trade(world, "carol", "bob", 2, 400), trade(world, "bob", "carol", 20, 100)
+    run(world)
+    assert audited(world).removed == 3
+    debtors = [row.debtor for each in (sale, purchase) for _, row in world.books.rows(Penalty, Penalty.prefix(each))]
+    assert debtors == [account("carol"), BOB]

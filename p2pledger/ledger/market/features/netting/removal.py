@@ -14,7 +14,7 @@ indirectly.
 A removal can leave both sides of the next trade in a chain short. The position for which step 1 removed that trade is
 then named, so the penalty passes along the chain as the shortfall did, and each middleman receives one and pays one.
 A later restoration can fund the named position, so a last pass names the side that is still short, or restores the
-instruction if none is.
+instruction if none is. If the blame only goes round in a circle, that pass names a side that leads to a real shortfall.
 """
 
 from __future__ import annotations
@@ -100,6 +100,11 @@ def _leg_from(entry: Entry, position: bytes) -> int:
     return next(index for index, leg in enumerate(entry.legs) if leg.asset + leg.giver == position)
 
 
+def _named(entry: Entry) -> bytes:
+    leg = entry.legs[entry.short_leg]
+    return leg.asset + leg.giver
+
+
 def restore(cycle: Cycle) -> None:
     """Phase: step 2."""
     page, search = cycle.page(Entry, cycle.budget), _Search(cycle)
@@ -115,8 +120,8 @@ def restore(cycle: Cycle) -> None:
             _bring_back(cycle, group)
             search = _Search(cycle)
         else:
-            effect, leg = search.effect(rank), found.legs[found.short_leg]
-            position, cause = search.first_short(effect), leg.asset + leg.giver
+            effect, cause = search.effect(rank), _named(found)
+            position = search.first_short(effect)
             assert position is not None, "an instruction that lacks nothing fits"
             if cycle.place.has(Gate.REMOVAL_NAMES_ITS_CAUSE):
                 position = search.first_short({cause: effect[cause]}) or position
@@ -134,15 +139,14 @@ def _review(cycle: Cycle, search: _Search) -> bool:
     for key, found in page:
         cycle.row, rank = replace(cycle.row, payee=key), key[21:61]
         if found.is_removed:
-            effect, leg = search.effect(rank), found.legs[found.short_leg]
-            named = leg.asset + leg.giver
-            if (position := search.first_short(effect)) is None:
+            named = _named(found)
+            if search.first_short(search.effect(rank)) is None:
                 _bring_back(cycle, [rank])
                 search = _Search(cycle)
-                if cycle.is_spent:
-                    return True
-            elif not search.first_short({named: effect[named]}):
+            elif (position := search.to_blame(rank, named)) != named:
                 cycle.put_entry(rank, replace(found, short_leg=_leg_from(found, position)))
+            if cycle.is_spent:
+                return True
     return len(page) == cycle.budget
 
 
@@ -217,6 +221,30 @@ class _Search:
             if found := self._extend([*group, helper], together, tried):
                 return found
         return []
+
+    def to_blame(self, rank: bytes, named: bytes) -> bytes:
+        """Choose among the short positions of a removed instruction. The named one comes first."""
+        short = [position for position, amount in self.effect(rank).items() if self.first_short({position: amount})]
+        short.sort(key=lambda position: position != named)
+        if len(short) == 1:
+            return short[0]
+        return next((position for position in short if self._leads_to_shortfall(position, rank)), short[0])
+
+    def _leads_to_shortfall(self, start: bytes, rank: bytes) -> bool:
+        """Return whether the blame passes, without this instruction, to a position that cannot meet its original net.
+
+        A search that reaches its limit counts as a success.
+        """
+        positions = [start]
+        for position in positions:
+            net = self._cycle.net(position)
+            if len(positions) > _TRIES or self.first_short({position: net.removed_takes - net.removed_gives}):
+                return True
+            helpers = [each for each in self._helpers_of(position) if each != rank]
+            self._cycle.cost += 1 + len(helpers) // _STEPS_PER_COST
+            suppliers = dict.fromkeys(_named(self._cycle.entry(each)) for each in helpers)
+            positions += [each for each in suppliers if each not in positions]
+        return False
 
     def waits_for_itself(self, rank: bytes) -> bool:
         waiting = [rank]
