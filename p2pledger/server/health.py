@@ -34,6 +34,7 @@ STATES: Final = (*HEALTHY, "waiting", "connecting", "catching_up", "observing", 
 _NOT_ADMITTED: Final = ("stranger", "not_a_validator", "not_entitled", "expelled")
 _REFUSAL_HOLDS_S: Final = 15.0
 _STALLED_S: Final = 30.0
+_WATCH_S: Final = 2.0
 _SLACK_BLOCKS: Final = 8
 """How far a node that has caught up once may be behind. Under load somebody is always a block ahead."""
 
@@ -164,6 +165,12 @@ class Monitor:
         if not self._may_vote:
             return "observing", "its vote log was lost; give it a new key with: p2pledger node rekey"
         return "voting", "it takes part in consensus"
+
+    async def watch(self) -> None:
+        """Notice when work begins to wait, so that the first query after a stall reports it."""
+        while True:
+            self._stuck_s()
+            await trio.sleep(_WATCH_S)
 
     def _stuck_s(self) -> float:
         if self._peer.at_rest:

@@ -36,6 +36,18 @@ async def test_a_node_that_cannot_settle_is_not_healthy(mock_clock: MockClock) -
     assert (monitor.health().state, monitor.health().unheard) == ("connecting", ("v2", "v3"))
 
 
+async def test_the_first_query_after_a_stall_reports_it(autojump_clock: MockClock) -> None:
+    network = SmallNetwork()
+    network.run(10)
+    monitor = Monitor(network.peers[0], ServerConfig(Path(), "v0"), may_vote=True, least_height=0)
+    network.down |= {2, 3}
+    network.submit(0, network.transaction(Transfer(ACCOUNTS["A"], ACCOUNTS["B"], CASH, 1)))
+    network.run(1_000)
+    with trio.move_on_after(60):
+        await monitor.watch()
+    assert monitor.health().state == "stalled"
+
+
 @pytest.mark.parametrize(("engine", "degree"), [("simplex", 0), ("simplex", 2), ("poa", 0), ("dpos", 0)])
 async def test_an_idle_node_notices_a_hung_quorum(engine: str, degree: int, autojump_clock: MockClock) -> None:
     ring = frozenset(frozenset((number, (number + 1) % 6)) for number in range(6))
