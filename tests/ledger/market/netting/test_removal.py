@@ -12,7 +12,7 @@ from p2pledger.primitives.market.fails import EU_2017_389, SetFailRules
 from p2pledger.primitives.market.instructions import SetHold
 from p2pledger.primitives.market.netting import NettingMode
 from tests.ledger.market.credit_world import ALICE, BOB, SSE, figures
-from tests.ledger.market.market_world import BOND, CASH, account
+from tests.ledger.market.market_world import BOND, CASH, SHARE, account
 from tests.ledger.market.netting.house import (
     NET,
     PEOPLE,
@@ -25,7 +25,7 @@ from tests.ledger.market.netting.house import (
     trade,
     traded,
 )
-from tests.ledger.market.trading import TODAY, at, dvp
+from tests.ledger.market.trading import TODAY, at, dvp, leg
 from tests.ledger.market.walk.credit import recount_credit
 
 
@@ -122,3 +122,20 @@ def test_a_middleman_is_not_blamed_in_a_circle_for_its_supplier(budget) -> None:
     assert audited(world).removed == 3
     debtors = [row.debtor for each in (sale, purchase) for _, row in world.books.rows(Penalty, Penalty.prefix(each))]
     assert debtors == [account("carol"), BOB]
+
+
+@pytest.mark.parametrize("budget", [1, 1_024])
+@pytest.mark.parametrize("committed", [0, 1_000])
+def test_a_fully_committed_purchase_that_fails_does_not_move_another_penalty(committed, budget) -> None:
+    """Carol's cash meets her net before removals. Bob sells 20 bonds, and can get 8 at most."""
+    world = with_penalties(due_per_block=budget, alice={BOND: 5}, bob={CASH: 400, BOND: 5}, carol={CASH: committed})
+    trade(world, "alice", "bob", 1, 10_000)
+    trade(world, "carol", "bob", 2, 400)
+    purchase = trade(world, "bob", "carol", 20, 100)
+    if committed:
+        world.do(CommitUnits(account("carol"), SSE, CASH, committed), "carol")
+        legs = [leg("dave", "carol", SHARE, 1), leg("carol", "dave", CASH, committed)]
+        world.do(traded(legs), "sse")  # Dave has no shares.
+    run(world)
+    assert audited(world).settled == 0
+    assert [row.debtor for _, row in world.books.rows(Penalty, Penalty.prefix(purchase))] == [BOB]

@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from enum import IntEnum
 from itertools import islice
-from typing import ClassVar, Final, TypeVar
+from typing import Annotated, ClassVar, Final, TypeVar
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.conditions.custody import allocated
@@ -35,6 +35,7 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.hashing import OBJECT_TAG, tagged_hash
 from p2pledger.primitives.market.netting import NettingMode
+from p2pledger.primitives.schema.forms import since
 
 __all__ = [
     "PIECE",
@@ -113,7 +114,7 @@ class Net(PartRow):
     """Under a cycle and a position: what all instructions that entered give and take, and the part of removed ones.
 
     ``paid_in`` lies in the pay-in spot. Of the net, ``paid`` has changed hands, and ``covered`` was not paid and became
-    a claim on cover.
+    a claim on cover. ``recommitted`` was paid in as committed units, and has left with removed instructions.
     """
 
     table: ClassVar[Table] = Table.NETTING
@@ -126,6 +127,7 @@ class Net(PartRow):
     paid_in: int = 0
     paid: int = 0
     covered: int = 0
+    recommitted: Annotated[int, since(5)] = 0
 
     @property
     def net(self) -> int:
@@ -319,7 +321,8 @@ class Cycle:
                 )
             except Refused:
                 return False
-            self.put_net(position, replace(net, paid_in=net.paid_in + amount))
+            recommitted = max(0, net.recommitted - amount)
+            self.put_net(position, replace(net, paid_in=net.paid_in + amount, recommitted=recommitted))
         return True
 
     def return_committed(self, identifier: bytes) -> None:
@@ -332,7 +335,7 @@ class Cycle:
                 self.place,
                 Movement(asset, account, self.spot, account, FREE_SPOT, amount, Cause.RETURN, 0, self.purpose),
             )
-            self.put_net(position, replace(net, paid_in=net.paid_in - amount))
+            self.put_net(position, replace(net, paid_in=net.paid_in - amount, recommitted=net.recommitted + amount))
             self.set_short(position, True)
         if drawn:
             recommit(self.books, self.place, identifier, require_instruction(self.books, identifier))

@@ -238,7 +238,8 @@ class _Search:
         positions = [start]
         for position in positions:
             net = self._cycle.net(position)
-            if len(positions) > _TRIES or self.first_short({position: net.removed_takes - net.removed_gives}):
+            restored = net.removed_takes - net.removed_gives + net.recommitted
+            if len(positions) > _TRIES or self.first_short({position: restored}):
                 return True
             helpers = [each for each in self._helpers_of(position) if each != rank]
             self._cycle.cost += 1 + len(helpers) // _STEPS_PER_COST
