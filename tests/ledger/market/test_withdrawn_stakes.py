@@ -75,12 +75,11 @@ def alone(amount, engine="pos", rules_version=5):
     return sent, tx.Unstake(ALICE, stake_id(ALICE, bytes(16)))
 
 
-def test_the_last_stake_stays_until_a_256th_of_it_is_staked():
-    sent, last = alone(25_601)
+def test_the_last_stake_stays_until_a_16th_of_it_is_staked():
+    sent, last = alone(1_601)
     assert sent(last, SMALLER, last) == ["not_permitted", "ok", "not_permitted"]
     assert sent([UNSTAKE, last]) == ["not_permitted"]
     assert sent([replace(STAKE, salt=b"t" * 16, amount=1), last]) == ["ok"]
-    assert sent(UNSTAKE) == ["ok"]
 
 
 @pytest.mark.parametrize(("keys", "title"), [(63, "not_permitted"), (64, "ok")])

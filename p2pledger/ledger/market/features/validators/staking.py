@@ -33,7 +33,7 @@ __all__ = ["STAKED_ENGINES", "PayRule", "StakeRule", "UnstakeRule", "issue_nativ
 
 STAKED_ENGINES = ("pos", "dpos")
 """The engines that choose by stake."""
-_MAX_SLOWDOWN: Final = 256
+_MAX_SLOWDOWN: Final = 16
 _MAX_KEYS_READ: Final = 64
 
 
@@ -77,7 +77,7 @@ def _require_remaining_stake(books: Books, withdrawn: int) -> None:
     """Refuse if the rest would hardly ever win a slot. Only a block can lower the difficulty, or add a stake."""
     amounts = [row.amount for _, row in islice(books.rows(Staked), _MAX_KEYS_READ)]
     if len(amounts) < _MAX_KEYS_READ and withdrawn > _MAX_SLOWDOWN * sum(amounts):
-        raise Refused(Reason.NOT_PERMITTED, rule=f"the chain would halt: first stake 1/{_MAX_SLOWDOWN} of this amount")
+        raise Refused(Reason.NOT_PERMITTED, rule=f"the chain would stall: first stake 1/{_MAX_SLOWDOWN} of this amount")
 
 
 def issue_native(books: Books, account: bytes, amount: int) -> None:
@@ -166,7 +166,7 @@ class UnstakeRule:
     who may     the owner of the stake
     signed by   account
     needs       a stake of the account with this identifier; under pos from rules version 5 on, other stakes of at least
-                1/256 of its amount, or behind 64 keys
+                1/16 of its amount, or behind 64 keys
     changes     the stake is deleted, and its amount returns to the account; the key's total stake decreases
     refuses     unknown_stake, not_permitted
     """
