@@ -6,7 +6,7 @@ waiting       the network has not admitted the node, or has not made it a valida
 connecting    the node reaches too few validators: they are not connected, or have not answered for 15 s
 catching_up   other nodes have final blocks that this node lacks
 observing     the node is a validator, but does not vote: its vote log is lost, or it needs a restart
-stalled       work is pending, and no block has become final for 30 s (240 s with the chain engines' defaults)
+stalled       work is pending, and no block has become final for 30 s or more (by default 32 s, chain engines 240 s)
 damaged       the node works, but an old block or a snapshot on its disk is damaged
 """
 
