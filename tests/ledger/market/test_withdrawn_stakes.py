@@ -30,7 +30,7 @@ def withdrawn(engine="pos", rules_version=5):
 
 
 def skip(chain, blocks):
-    """Make a block this much higher, after the time that the whole bar usually takes."""
+    """Make a block this much higher, after the time that the whole restriction usually takes."""
     chain.height += blocks - 1
     chain.block(at=chain.header(chain.slot + 4 * KEPT_BLOCKS))
 
@@ -49,7 +49,7 @@ def test_earlier_rules_and_delegates_allow_any_amount(engine, rules_version):
 
 
 @pytest.mark.parametrize("is_repeated", [False, True])
-def test_the_bar_is_counted_in_blocks_from_the_last_withdrawal_and_leaves_nothing(is_repeated):
+def test_the_restriction_is_counted_in_blocks_from_the_last_withdrawal_and_leaves_nothing(is_repeated):
     chain = withdrawn()
     if is_repeated:
         skip(chain, 5_000)

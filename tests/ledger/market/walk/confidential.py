@@ -158,7 +158,7 @@ RARE = {
         notes.opening(CASH),
         pools.PayPoolIncome(account("icbc"), CASH, bytes(32), CASH, 1, room.person()),
     ],
-    "due work clear_pool": lambda room: [notes.opening(CASH), _CLOSE],
+    "scheduled task clear_pool": lambda room: [notes.opening(CASH), _CLOSE],
     **{
         f"operation {name}": lambda room, kind=kind: draw(room, kind, BOND)
         for name, kind in (("redeem_notes", pools.RedeemNotes), ("pay_pool_income", pools.PayPoolIncome))

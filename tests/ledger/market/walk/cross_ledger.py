@@ -174,8 +174,10 @@ def _large(room):
 
 RARE = {
     "operation report_fork": lambda room: _fork(room, _EAST, True),
-    "due work finish_cross_trade": _large,
-    "due work forget_refusal": lambda room: [operations.RefuseTrade(room.person(), 1, _terms(room, _EAST).digests)],
+    "scheduled task finish_cross_trade": _large,
+    "scheduled task forget_refusal": lambda room: [
+        operations.RefuseTrade(room.person(), 1, _terms(room, _EAST).digests)
+    ],
     "reason unknown_ledger": lambda room: [operations.CheckpointLink(bytes(32))],
     "reason link_not_live": lambda room: [*_fork(room, _EAST, True), _earmark(room, _EAST)],
     "reason link_full": lambda room: [_earmark(room, _EAST)],

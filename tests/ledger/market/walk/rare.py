@@ -62,7 +62,7 @@ _BOOK = trading.SetBook(account("sse"), "BOND", BOND, CASH, 10**6, 1)
 _DELISTED, _REDEMPTION = trading.BookPhase.DELISTED, actions.ActionKind.REDEMPTION
 _OF_ORDERS = (
     "reason book_closed", "reason bad_trading_order", "reason off_limits", "reason not_filled",
-    "reason trading_order_ended", "due work trading_order_expiry", "due work uncross_book",
+    "reason trading_order_ended", "scheduled task trading_order_expiry", "scheduled task uncross_book",
 )  # fmt: skip
 
 Draw = Callable[[Room], list[Operation]]
@@ -132,7 +132,7 @@ def _closed_register(room: Room) -> list[Operation]:
 
 _OF_VOTES = (
     *(f"operation {name}" for name in ("cast_ballot", "appoint_proxy")),
-    *(f"due work {name}" for name in ("count_voters", "close_vote")),
+    *(f"scheduled task {name}" for name in ("count_voters", "close_vote")),
     *(f"reason {name}" for name in ("bad_vote_terms", "vote_not_open", "no_votes", "bad_ballot", "ballot_stands")),
 )
 
@@ -163,18 +163,18 @@ _DRAWS: dict[str, Draw] = {
     "operation start_recovery": _kinds(recovery.SetRecovery, recovery.StartRecovery),
     "operation drop_permission": _kinds(parties.SetPermission, parties.DropPermission),
     "operation execute_draft": _kinds(drafts.PostDraft, drafts.ExecuteDraft),
-    "due work assess_penalties": _kinds(fails.AuthorisePenalties),
-    "due work collect_penalties": _kinds(fails.AuthorisePenalties),
-    "due work retry_funded": _kinds(fails.AuthorisePenalties),
-    "due work watch_cut_off": _kinds(fails.AuthorisePenalties),
-    "due work default": _kinds(netting.DeclareDefault),
-    "due work guardians": _kinds(recovery.SetRecovery),
-    "due work margin": _kinds(contracts.AgreeMargin),
-    "due work repo_debt": _kinds(repos.OpenRepo, actions.AnnounceAction, actions.FundAction),
-    "due work resume_actions": _kinds(actions.AnnounceAction),
-    "due work return_committed": _kinds(CommitUnits),
-    "due work review_guarantee": _kinds(netting.PostCover),
-    "due work reindex_unmatched": lambda room: [_trade(room)],
+    "scheduled task assess_penalties": _kinds(fails.AuthorisePenalties),
+    "scheduled task collect_penalties": _kinds(fails.AuthorisePenalties),
+    "scheduled task retry_funded": _kinds(fails.AuthorisePenalties),
+    "scheduled task watch_cut_off": _kinds(fails.AuthorisePenalties),
+    "scheduled task default": _kinds(netting.DeclareDefault),
+    "scheduled task guardians": _kinds(recovery.SetRecovery),
+    "scheduled task margin": _kinds(contracts.AgreeMargin),
+    "scheduled task repo_debt": _kinds(repos.OpenRepo, actions.AnnounceAction, actions.FundAction),
+    "scheduled task resume_actions": _kinds(actions.AnnounceAction),
+    "scheduled task return_committed": _kinds(CommitUnits),
+    "scheduled task review_guarantee": _kinds(netting.PostCover),
+    "scheduled task reindex_unmatched": lambda room: [_trade(room)],
     "reason account_exists": lambda room: [opening(LOOSE[0])],
     "reason asset_exists": lambda room: [tx.Define(BOND, AssetKind.SECURITY, 0, account("issuer"), "A bond")],
     "reason unknown_asset": lambda room: [tx.Transfer(ALICE, BOB, UNKNOWN_ASSET, 1)],
@@ -217,7 +217,7 @@ _DRAWS: dict[str, Draw] = {
         _kinds(governance.CastVote),
     ),
     "reason proposal_closed": _kinds(governance.WithdrawProposal),
-    "due work posting_expiry": _kinds(board.PostIndication),
+    "scheduled task posting_expiry": _kinds(board.PostIndication),
     **dict.fromkeys(
         ("reason unknown_posting", "reason bad_posting", "reason not_addressed"), _kinds(board.AcceptQuote)
     ),
@@ -229,23 +229,23 @@ _DRAWS: dict[str, Draw] = {
     "reason bad_book": lambda room: [replace(_BOOK, lot=0)],
     "reason unknown_book": lambda room: [trading.HaltBook(_BOOK.venue, bytes(32), True)],
     "reason unknown_trading_order": lambda room: [trading.CancelTradingOrder(ALICE, bytes(32))],
-    "due work book_timetable": lambda room: [_BOOK, trading.SetBookPhase(_BOOK.venue, _BOOK.id, _DELISTED)],
-    "due work delist_books": lambda room: [
+    "scheduled task book_timetable": lambda room: [_BOOK, trading.SetBookPhase(_BOOK.venue, _BOOK.id, _DELISTED)],
+    "scheduled task delist_books": lambda room: [
         _BOOK,
         actions.AnnounceAction(
             account("issuer"), room.salt(), _REDEMPTION, BOND, 1, CASH, 1, room.today, room.today + 1
         ),
     ],
-    "due work reorganise": _kinds(reorganisations.AnnounceReorganisation),
+    "scheduled task reorganise": _kinds(reorganisations.AnnounceReorganisation),
     "reason register_closed": _closed_register,
-    "due work offering": _kinds(offerings.OpenOffering),
+    "scheduled task offering": _kinds(offerings.OpenOffering),
     "reason bad_offering": lambda room: [replace(offering_draws.opening(room, None)[1], price=0)],
     "reason not_subscribed": lambda room: [
         *(made := offering_draws.opening(room, None)[:2]),
         offerings.WithdrawSubscription(ALICE, made[1].id),
     ],
     **dict.fromkeys(
-        ("due work campaign", "reason bad_milestone", "reason related_party"),
+        ("scheduled task campaign", "reason bad_milestone", "reason related_party"),
         _kinds(offerings.VoteInCampaign, offerings.ReportMilestone),
     ),
     "reason unknown_offering": lambda room: [offerings.Subscribe(ALICE, bytes(32), 1)],
@@ -259,10 +259,14 @@ _DRAWS: dict[str, Draw] = {
     "reason wrong_secret": _kinds(offerings.RevealSecret),
     "reason bad_election": lambda room: [made := _tender(room), reorganisations.Elect(ALICE, made.id, BOND, 1)],
     **dict.fromkeys(
-        ("due work certify_holders", "due work option_expiry", *(f"reason {name}" for name in _OF_CAP_TABLES)),
+        (
+            "scheduled task certify_holders",
+            "scheduled task option_expiry",
+            *(f"reason {name}" for name in _OF_CAP_TABLES),
+        ),
         _kinds(*cap_table.CAP_TABLE_OPERATIONS),
     ),
-    "due work sale": _kinds(restrictions.AcceptSale),
+    "scheduled task sale": _kinds(restrictions.AcceptSale),
     **dict.fromkeys(_OF_SALES, _kinds(*restrictions.RESTRICTION_OPERATIONS)),
     "reason not_restricted": lambda room: [restrictions.LiftRestrictions(account("issuer"), BOND, 1)],
     "reason unknown_sale": lambda room: [restrictions.AcceptSale(ALICE, bytes(32))],
@@ -279,9 +283,9 @@ _DRAWS: dict[str, Draw] = {
     "reason program_limit": lambda room: [replace(program_draws.deployment(room), bytecode=bytes(1))],
     "reason program_fault": lambda room: [replace(program_draws.deployment(room), bytecode=b"\xfe")],
     "reason out_of_gas": lambda room: [replace(program_draws.deployment(room), gas=1)],
-    **dict.fromkeys(("reason program_reverted", "due work wake_up"), _kinds(programs.CallProgram)),
-    "due work forget_stake": _kinds(tx.Unstake),
-    "due work clear_program": _kinds(programs.SweepProgram),
+    **dict.fromkeys(("reason program_reverted", "scheduled task wake_up"), _kinds(programs.CallProgram)),
+    "scheduled task forget_stake": _kinds(tx.Unstake),
+    "scheduled task clear_program": _kinds(programs.SweepProgram),
     "reason market_stopped": _kinds(orders.StopMarket),
     **rscoin_draws.RARE,
     **pool_draws.RARE,
@@ -294,7 +298,7 @@ _DRAWS: dict[str, Draw] = {
 """By the name in ``Tally.missing``. An operation that is not listed is simply drawn again and again."""
 _OWN_KIND = {f"operation {operation_name(kind)}": _kinds(kind) for kind in OPERATIONS.values()}
 _UNDER_SIMPLEX = ("operation set_validators", "operation report", "reason bad_evidence")
-_AFTER_UPGRADE = ("due work reindex_unmatched",)
+_AFTER_UPGRADE = ("scheduled task reindex_unmatched",)
 _WITH_RETENTION = ("reason retired", "reason before_window")
 _OVER_DAYS = (*_OF_VOTES, "reason register_closed", *pool_draws.OVER_DAYS)
 GOALS = tuple(_DRAWS)
@@ -311,8 +315,8 @@ def pursue(goal: str, tally: Tally, *, is_fast: bool = False) -> None:
         for step in range(1, _STEPS + 1):
             pause_ms = (
                 DAY_MS
-                * (8 if goal == "due work forget_refusal" else 1)
-                * (step % 10 == 0 and (goal.startswith("due work") or bool(retains) or goal in _OVER_DAYS))
+                * (8 if goal == "scheduled task forget_refusal" else 1)
+                * (step % 10 == 0 and (goal.startswith("scheduled task") or bool(retains) or goal in _OVER_DAYS))
             )
             walker.send([room.transaction(draw(room))], room.moment_of_next_block() + pause_ms)
             walker.upgrade()

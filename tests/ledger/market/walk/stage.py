@@ -256,7 +256,7 @@ class Stage:
         auditor = self.auditor if self.checked else None
         with auditor.watching(before, time_ms) if auditor else nullcontext():
             outcome = execute_block(before, columns, header=at, spec=self.spec)
-        assert not outcome.due.dropped, "due work refused"
+        assert not outcome.due.dropped, "scheduled task refused"
         assert not outcome.faults, f"a rule failed: {outcome.faults[0].traceback}"
         if auditor and auditor.has_runs:
             assert execute_block(before, columns, header=at, spec=self.spec).roots == outcome.roots, "the runs differ"

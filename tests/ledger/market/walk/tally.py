@@ -67,19 +67,21 @@ class Tally:
             setattr(self, name, getattr(self, name) + count)
 
     def missing(self) -> list[str]:
-        """Operations that never succeeded, due work that never came, and reasons that never occurred but could."""
+        """Operations that never succeeded, tasks that never ran, and reasons that never occurred but could."""
         # Parked tasks and detached record dates exist only after a fault, which fails the walk.
         names = [operation_name(kind) for kind in OPERATIONS.values() if kind not in FAULT_OPERATIONS]
         tasks = [kind.name.lower() for kind in DueKind if kind is not DueKind.RECORD_DATE and kind not in _PAGED]
         lacking = [f"operation {name}" for name in names if not self.succeeded[name]]
-        lacking += [f"due work {name}" for name in tasks if not self.worked[name]]
+        lacking += [f"scheduled task {name}" for name in tasks if not self.worked[name]]
         return lacking + [f"reason {title}" for title in _WANTED if not self.refused[title]]
 
     def table(self) -> str:
         """For people: an operation a line, with how often it succeeded and why it was refused; then all reasons."""
         lines = [f"{self.steps:,} transactions in {self.blocks:,} blocks"]
         lines += [f"  {name}: {count:,}" for name, count in sorted(self.others.items())]
-        lines.append("  due work: " + ", ".join(f"{name} {count:,}" for name, count in sorted(self.worked.items())))
+        lines.append(
+            "  scheduled tasks: " + ", ".join(f"{name} {count:,}" for name, count in sorted(self.worked.items()))
+        )
         lines += ["", f"{'operation':<20}{'done':>7}{'refused':>9}  why"]
         for kind in (None, *(kind for _, kind in sorted(OPERATIONS.items()))):
             name = "transaction" if kind is None else operation_name(kind)

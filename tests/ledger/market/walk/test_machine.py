@@ -153,7 +153,7 @@ def test_whatever_everybody_does_the_books_add_up_and_nothing_is_refused_that_wa
 
 def _missing() -> list[str]:
     """Stories begin under the newest rules. Only the seeded walk upgrades, and so indexes older rows."""
-    return [each for each in Market.tally.missing() if each != "due work index_rows"]
+    return [each for each in Market.tally.missing() if each != "scheduled task index_rows"]
 
 
 @cached_rows()

@@ -17,7 +17,7 @@ from tests.ledger.market.walk.books.records import Block
 
 
 class StakeAmounts:
-    """Under pos, a stake withdrawn under rules version 5 comes back only with its amount. No leg outlasts that bar."""
+    """Under pos, a stake withdrawn under rules version 5 comes back only with its amount. No leg outlasts that."""
 
     def __init__(self, counts: Counter[str]) -> None:
         self._counts = counts
