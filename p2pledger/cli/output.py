@@ -93,7 +93,7 @@ _NEXT = {
     "unauthorised": "Omit --sign, so that all required signers sign, or name all of them",
     "insufficient_free": "'p2pledger account positions' shows the free units, and the encumbrances of the rest",
     "unknown_account": "Give the name of a party, or 12 to 64 hexadecimal digits of an account",
-    "not_permitted": "'p2pledger party permissions explain' shows every rule that was evaluated",
+    "not_permitted": "If a permission is the cause, 'p2pledger party permissions explain' shows every rule evaluated",
     "not_matched": "'p2pledger instruction show' shows who has not affirmed; 'p2pledger instruction affirm' does it",
     "on_hold": "'p2pledger instruction show' shows who holds it; 'p2pledger instruction hold --on off' releases it",
     "unknown_instruction": "'p2pledger instruction list' shows them all",

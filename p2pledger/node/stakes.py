@@ -14,7 +14,9 @@ from __future__ import annotations
 from typing import Final
 
 from p2pledger import core
+from p2pledger.ledger.books import Books
 from p2pledger.ledger.elections.pos import stake_of
+from p2pledger.ledger.elections.stake_total import stake_total
 from p2pledger.ledger.tables import Stake, Staked, Table
 
 __all__ = ["StakeFinder"]
@@ -27,7 +29,9 @@ _MAX_KEYS: Final = 8_192
 
 
 def total_stake(version: core.Version) -> int | None:
-    """Return the sum of all stakes, or None if they stand behind too many keys to add up at every block."""
+    """Return the sum of all stakes, or None if the state has no sum and they stand behind too many keys to add up."""
+    if (total := stake_total(Books(version))) and total.is_complete:
+        return total.amount
     rows = version.scan(Table.STAKED, limit=_MAX_KEYS + 1)
     return sum(Staked.decode(data).amount for _, data in rows) if len(rows) <= _MAX_KEYS else None
 

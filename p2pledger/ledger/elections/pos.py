@@ -30,13 +30,15 @@ from collections.abc import Iterable
 from typing import Final, TypeAlias
 
 from p2pledger import core
-from p2pledger.ledger.books import Readable, read_row
+from p2pledger.ledger.books import Books, Readable, read_row
 from p2pledger.ledger.chainspec import Chainspec
 from p2pledger.ledger.elections.lwma import next_difficulty
+from p2pledger.ledger.elections.stake_total import advance_total
 from p2pledger.ledger.tables import Stake, Staked, Table, engine_key
 from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.parameters import Parameters
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.hashing import KERNEL_TAG, MODIFIER_TAG, tagged_hash
@@ -128,6 +130,10 @@ def open_block(branch: core.Branch, header: Header, spec: Chainspec) -> None:
     since_height = stake.since_height if spec.faults.keep_coin_age else header.height
     again = Stake(stake.account, stake.amount, since_height, stake.key)
     branch.put(Table.STAKES, stake_id, again.encode())
+    if Gate.LAST_STAKE_STAYS.applies(header.protocol_version):
+        books = Books(branch)
+        advance_total(books, parameters.difficulty_window)
+        books.post(branch)
 
 
 def _difficulty(window: _Window, size: int) -> int:

@@ -9,7 +9,7 @@ STANDING = {
     "accounts": "Account Asset Holding Lock Register FinalityRow",
     # Validator sets prove old blocks to light clients, and evidence bars a key for good.
     "validators": "ParameterRow ValidatorsRow EvidenceRow RulesRow Native Issued Stake Staked Period Attested "
-    "DecisionRow Ranked Ranking",
+    "DecisionRow Ranked Ranking StakeTotal",
     "orders": "BucketSum Summed MarketStop",
     "parties": "Party Owner PartyAccount Lookalike Beneficiary Permission Claim Trusted",
     "governance": "ArticleRow MemberRow ReaderRow SuccessorRow VotingRuleRow OperatorRow BylawRow",

@@ -1,4 +1,4 @@
-"""Under pos, a withdrawal leaves enough stake, and its identifier keeps its amount while a fork could be noticed."""
+"""Under pos, the identifier of a withdrawn stake keeps its amount while a fork could be noticed."""
 
 from dataclasses import replace
 
@@ -8,8 +8,6 @@ from p2pledger.ledger.books import Books
 from p2pledger.ledger.market.features.validators.staking import WithdrawnStake
 from p2pledger.ledger.market.holdings.due import next_due_ms
 from p2pledger.primitives.chain import transactions as tx
-from p2pledger.primitives.chain.genesis import Stake
-from p2pledger.primitives.names import stake_id
 from tests.ledger.engines import PRODUCERS, Chain, network
 from tests.ledger.small_market import account, key
 
@@ -60,36 +58,3 @@ def test_the_restriction_is_counted_in_blocks_from_the_last_withdrawal_and_leave
     assert not any(Books(chain.version).rows(WithdrawnStake))
     assert next_due_ms(chain.version) is None
     assert send(chain, SMALLER) == ["ok"]
-
-
-def alone(amount, engine="pos", rules_version=5):
-    """Return a function that sends operations to a chain whose only stake is Alice's, and that stake's withdrawal."""
-    chain = Chain(replace(network(engine), stakes=(Stake(ALICE, amount, STAKE.key),)), rules_version=rules_version)
-
-    def sent(*operations):
-        header = chain.header(producer=STAKE.key)
-        return [
-            each.reason.title for each in chain.block(*(chain.signed(one, "alice") for one in operations), at=header)
-        ]
-
-    return sent, tx.Unstake(ALICE, stake_id(ALICE, bytes(16)))
-
-
-def test_the_last_stake_stays_until_a_16th_of_it_is_staked():
-    sent, last = alone(1_601)
-    assert sent(last, SMALLER, last) == ["not_permitted", "ok", "not_permitted"]
-    assert sent([UNSTAKE, last]) == ["not_permitted"]
-    assert sent([replace(STAKE, salt=b"t" * 16, amount=1), last]) == ["ok"]
-
-
-@pytest.mark.parametrize(("keys", "title"), [(63, "not_permitted"), (64, "ok")])
-def test_the_check_reads_64_keys_at_most(keys, title):
-    sent, last = alone(10**9)
-    dust = [tx.Stake(ALICE, 1, bytes([n + 1]) * 16, bytes([n]) * 32) for n in range(keys)]
-    assert sent(*dust, last) == ["ok"] * keys + [title]
-
-
-@pytest.mark.parametrize(("engine", "rules_version"), [("pos", 4), ("dpos", 5)])
-def test_earlier_rules_and_delegates_let_the_last_stake_go(engine, rules_version):
-    sent, last = alone(1_000, engine, rules_version)
-    assert sent(last) == ["ok"]

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from p2pledger.ledger.elections.ranking import Ranked, Ranking, check_ranking
+from p2pledger.ledger.elections.stake_total import StakeTotal, check_total
 from p2pledger.ledger.market.feature import (
     Feature,
     NotApplicable,
@@ -56,6 +57,7 @@ VALIDATORS: Final = Feature(
         WithdrawnStake,
         Ranked,
         Ranking,
+        StakeTotal,
         Period,
         Attested,
         DecisionRow,
@@ -73,7 +75,7 @@ VALIDATORS: Final = Feature(
         View("evidence", evidence, (Blob("after", 0, 40),), Tells.PUBLIC),
     ),
     indexes=(),
-    invariants=(check_native, check_ranking),
+    invariants=(check_native, check_ranking, check_total),
     encumbrancers=_NO_UNITS,
     tasks=NotApplicable("nodes attest and report by themselves"),
     statement=_NO_UNITS,

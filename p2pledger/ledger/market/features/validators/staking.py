@@ -2,7 +2,8 @@
 
 A stake is a separate row (``tables.Stake``). Staked money is not free, so nothing else can spend, lock or restrict it,
 and no securities transfer affects its age. Only its owner can withdraw it, and only producing a block with it (pos)
-resets its age. The table STAKED sums the stakes of each key, and under dpos ``elections/ranking.py`` orders them.
+resets its age. The table STAKED sums the stakes of each key. Under dpos ``elections/ranking.py`` orders them, and
+under pos ``elections/stake_total.py`` adds them up.
 
 A freeze of everything keeps an account from staking, and from paying its money to another that would. Existing
 stakes go on: regulators who could switch stakes off would choose the producers, and the voters who can dismiss them.
@@ -11,12 +12,12 @@ stakes go on: regulators who could switch stakes off would choose the producers,
 from __future__ import annotations
 
 from collections.abc import Iterator
-from itertools import islice
 from typing import ClassVar, Final
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.elections.pos import SLOTS_PER_BLOCK
 from p2pledger.ledger.elections.ranking import rerank
+from p2pledger.ledger.elections.stake_total import add_to_total, stake_total
 from p2pledger.ledger.market.conditions.orders import NativeFreeze, name_of
 from p2pledger.ledger.market.conditions.parties import holder_of
 from p2pledger.ledger.market.conditions.programs import require_no_program
@@ -34,7 +35,6 @@ __all__ = ["STAKED_ENGINES", "PayRule", "StakeRule", "UnstakeRule", "issue_nativ
 STAKED_ENGINES = ("pos", "dpos")
 """The engines that choose by stake."""
 _MAX_SLOWDOWN: Final = 16
-_MAX_KEYS_READ: Final = 64
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,9 +75,13 @@ def _remember_withdrawal(books: Books, place: BlockContext, stake: bytes, amount
 
 def _require_remaining_stake(books: Books, withdrawn: int) -> None:
     """Refuse if the rest would hardly ever win a slot. Only a block can lower the difficulty, or add a stake."""
-    amounts = [row.amount for _, row in islice(books.rows(Staked), _MAX_KEYS_READ)]
-    if len(amounts) < _MAX_KEYS_READ and withdrawn > _MAX_SLOWDOWN * sum(amounts):
-        raise Refused(Reason.NOT_PERMITTED, rule=f"the chain would stall: first stake 1/{_MAX_SLOWDOWN} of this amount")
+    if (total := stake_total(books)) is None:
+        return
+    if not total.is_complete:
+        raise Refused(Reason.NOT_PERMITTED, rule="stakes are being added up after the upgrade: try again")
+    needed = max(1, -(-total.average // _MAX_SLOWDOWN))
+    if total.amount - withdrawn < needed:
+        raise Refused(Reason.NOT_PERMITTED, rule=f"the chain would stall: keep {needed:,} staked")
 
 
 def issue_native(books: Books, account: bytes, amount: int) -> None:
@@ -158,6 +162,7 @@ class StakeRule:
         books.put_stake(operation.id, Stake(account, amount, place.height, key))
         books.put_staked(key, Staked(behind.amount + amount, behind.rows + 1))
         rerank(books, key, behind.amount)
+        add_to_total(books, key, amount)
 
 
 class UnstakeRule:
@@ -166,7 +171,7 @@ class UnstakeRule:
     who may     the owner of the stake
     signed by   account
     needs       a stake of the account with this identifier; under pos from rules version 5 on, other stakes of at least
-                1/16 of its amount, or behind 64 keys
+                1/16 of the recent average of all stake
     changes     the stake is deleted, and its amount returns to the account; the key's total stake decreases
     refuses     unknown_stake, not_permitted
     """
@@ -180,11 +185,11 @@ class UnstakeRule:
             raise Refused(Reason.UNKNOWN_STAKE)
         free, behind = books.native(row.account), books.staked(row.key)
         require_room(free, row.amount)
+        _require_remaining_stake(books, row.amount)
         books.put_stake(operation.stake, None)
         books.put_staked(row.key, Staked(behind.amount - row.amount, behind.rows - 1))
         rerank(books, row.key, behind.amount)
+        add_to_total(books, row.key, -row.amount)
         books.put_native(row.account, free + row.amount)
-        if place.spec.engine == "pos" and place.has(Gate.LAST_STAKE_STAYS):
-            _require_remaining_stake(books, row.amount)
         if place.spec.engine == "pos" and place.has(Gate.STAKES_KEEP_THEIR_AMOUNT):
             _remember_withdrawal(books, place, operation.stake, row.amount)
