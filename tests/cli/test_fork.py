@@ -139,9 +139,9 @@ async def test_under_pos_stake_decides_and_native_money_is_compared(p2pledger: C
             ledger = await cluster.ledger("CCDC")
             (await ledger.do("pay", source="CCDC", target="broker-1", amount=amount)).check()
     told = p2pledger("fork", "compare", tmp_path / "a" / NODE, tmp_path / "b" / NODE, "--json").values
-    # The one stake counts for the later branch, or for both if it won the same slot on each.
+    # The clock decides which stakes win on each branch; tests/network/test_compared_stakes.py checks the amounts.
     first, second = sorted(told["branches"], key=lambda branch: (-branch["stake"], branch["first_block"]))
     assert (first["goes_on"], second["goes_on"]) == (True, False)
-    assert told["branches"][1]["stake"] == first["stake"] > 0
+    assert first["stake"] > 0
     native = [line["amounts"] for line in told["holdings"] if line["asset"] == "free native money"]
     assert sorted(int(b.replace(",", "")) - int(a.replace(",", "")) for a, b in native) == [-2, 2]
