@@ -20,6 +20,12 @@ The base target is adjusted with every block (``lwma.py``) so that on average on
 were it every slot, two stakes would often win the same one. base_target = 2^256 div D - 1 for the difficulty D, which
 starts at ``SLOTS_PER_BLOCK`` times all stake of the genesis: at height 1 each stake has waited one height.
 
+That adjustment is too slow to follow a large loss of coin-age, so from rules version 5 on two events lower the
+difficulty at once. Withdrawn coin-age counts twice, because the remaining stakes win more often and so stay younger:
+the coin-age of n equal stakes grows as n^2. A block that took more than ``MAX_SLOWDOWN`` times its planned time, which
+chance explains once in 10^7, lowers it in proportion. Every stake has an age of at least 1, so neither goes below the
+difficulty at which all stake, at that age, makes blocks ``MAX_SLOWDOWN`` times slower than planned.
+
 ENGINE row 1 = ``[1, [[slot, difficulty (32)], ...]]``, as under pow; difficulties are big-endian numbers, at most
 2^256 - 1. ENGINE row 2 = ``[1, [modifier (32), ...]]``: the last ``modifier_depth``, oldest first.
 """
@@ -33,7 +39,7 @@ from p2pledger import core
 from p2pledger.ledger.books import Books, Readable, read_row
 from p2pledger.ledger.chainspec import Chainspec
 from p2pledger.ledger.elections.lwma import next_difficulty
-from p2pledger.ledger.elections.stake_total import advance_total
+from p2pledger.ledger.elections.stake_total import MAX_SLOWDOWN, advance_total, stake_total
 from p2pledger.ledger.tables import Stake, Staked, Table, engine_key
 from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.chain.genesis import Genesis
@@ -57,6 +63,7 @@ __all__ = [
 ]
 
 SLOTS_PER_BLOCK: Final = 4
+_MAX_SLOTS: Final = MAX_SLOWDOWN * SLOTS_PER_BLOCK
 _WINDOW: Final = engine_key(1)
 _MODIFIERS: Final = engine_key(2)
 _LARGEST: Final = (1 << 256) - 1
@@ -81,7 +88,8 @@ def wins(kernel: bytes, base_target: int, coin_age: int) -> bool:
 
 def base_target(state: Readable, parameters: Parameters) -> int:
     """The greatest kernel that wins with a coin-age of 1 in the block above this state."""
-    return (1 << 256) // _difficulty(_window(state), parameters.difficulty_window) - 1
+    size = parameters.difficulty_window
+    return (1 << 256) // _difficulty(_window(state, size), size) - 1
 
 
 def modifier(state: Readable) -> bytes:
@@ -123,7 +131,8 @@ def open_block(branch: core.Branch, header: Header, spec: Chainspec) -> None:
     stake = Stake.decode(row)
     if stake.key != header.proposer:
         raise PeerFault(f"block {header.height} is produced with a stranger's stake", code="wrong_proposer")
-    branch.put(Table.ENGINE, _WINDOW, _encoded(_extended(_window(branch), header.view, parameters.difficulty_window)))
+    size = parameters.difficulty_window
+    branch.put(Table.ENGINE, _WINDOW, _encoded(_extended(_window(branch, size), header.view, size)))
     modifiers = _modifiers(branch)
     newest = tagged_hash(MODIFIER_TAG, modifiers[-1] + kernel(modifiers[0], stake_id, header.view))
     branch.put(Table.ENGINE, _MODIFIERS, encode((1, (*modifiers, newest)[-parameters.modifier_depth :])))
@@ -132,7 +141,7 @@ def open_block(branch: core.Branch, header: Header, spec: Chainspec) -> None:
     branch.put(Table.STAKES, stake_id, again.encode())
     if Gate.LAST_STAKE_STAYS.applies(header.protocol_version):
         books = Books(branch)
-        advance_total(books, parameters.difficulty_window)
+        advance_total(books, size)
         books.post(branch)
 
 
@@ -144,9 +153,19 @@ def _extended(window: _Window, slot: int, size: int) -> _Window:
     return (*window, (slot, _difficulty(window, size)))[-size - 1 :]
 
 
-def _window(state: Readable) -> _Window:
+def _window(state: Readable, size: int) -> _Window:
+    """Return the newest blocks' slots and difficulties, scaled down if the last one was late or withdrew coin-age."""
     (entries,) = read_row(state, Table.ENGINE, _WINDOW, 1)
-    return _numbers(entries)
+    window, total = _numbers(entries), stake_total(Books(state))
+    if total is None or not total.is_complete:
+        return window
+    slots = max(_MAX_SLOTS, window[-1][0] - window[-2][0])
+    if slots == _MAX_SLOTS and not total.withdrawn:
+        return window
+    before = _difficulty(window, size)
+    lowered = (before - 2 * SLOTS_PER_BLOCK * total.withdrawn_coin_age) * _MAX_SLOTS // slots
+    after = max(lowered, min(before, _MAX_SLOTS * total.amount))
+    return tuple((slot, difficulty * after // before) for slot, difficulty in window)
 
 
 def _numbers(entries: Iterable[tuple[int, bytes]]) -> _Window:

@@ -2,7 +2,8 @@
 
 The difficulty follows the stake only as blocks are made, so a chain that loses its stake too fast stalls. The average
 stands for the stake to which the difficulty has adapted: each block closes one ``difficulty_window``-th of its distance
-from the sum. A withdrawal must leave a sixteenth of it.
+from the sum. A withdrawal must leave a sixteenth of it. Stakes win by coin-age, which can fall much further than their
+amount, so the row also has the coin-age that the newest block withdrew, by which ``pos.py`` lowers the difficulty.
 
 Anybody can put a stake behind a new key, so the first blocks under these rules add up STAKED a page at a time. Each new
 stake adds up one more key, so that new stakes cannot keep the sum unfinished.
@@ -19,6 +20,7 @@ from p2pledger.ledger.tables import PartRow, Staked, Table
 from p2pledger.primitives.deferred import dataclass
 
 KEY_PAGE: Final = 1_024
+MAX_SLOWDOWN: Final = 16
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,6 +34,12 @@ class StakeTotal(PartRow):
     average: int = 0
     after: bytes = b""
     is_complete: bool = False
+    withdrawn: bytes = b""
+    """The coin-age withdrawn in the newest block: 32 bytes, big-endian, or empty for 0."""
+
+    @property
+    def withdrawn_coin_age(self) -> int:
+        return int.from_bytes(self.withdrawn, "big")
 
 
 _KEY: Final = StakeTotal.key()
@@ -47,15 +55,18 @@ def advance_total(books: Books, window: int) -> None:
     row = stake_total(books) or StakeTotal()
     if not row.is_complete:
         books.put(StakeTotal, _KEY, _with_next_keys(books, row, KEY_PAGE))
-    elif distance := row.average - row.amount:
+    elif (distance := row.average - row.amount) or row.withdrawn:
+        window = max(2, window)  # A block lowers the difficulty to a sixth at most.
         rest = abs(distance) * (window - 1) // window
-        books.put(StakeTotal, _KEY, replace(row, average=row.amount + (rest if distance > 0 else -rest)))
+        books.put(StakeTotal, _KEY, replace(row, average=row.amount + (rest if distance > 0 else -rest), withdrawn=b""))
 
 
-def add_to_total(books: Books, key: bytes, change: int) -> None:
+def add_to_total(books: Books, key: bytes, change: int, withdrawn_coin_age: int = 0) -> None:
     """Update the sum, if there is one, after a key's row in STAKED has changed by this amount."""
     if (row := stake_total(books)) is None:
         return
+    if withdrawn_coin_age:
+        row = replace(row, withdrawn=(row.withdrawn_coin_age + withdrawn_coin_age).to_bytes(32, "big"))
     if row.is_complete or key <= row.after:
         row = replace(row, amount=row.amount + change)
     books.put(StakeTotal, _KEY, row if row.is_complete else _with_next_keys(books, row, 1))

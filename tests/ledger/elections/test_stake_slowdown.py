@@ -56,3 +56,39 @@ def test_withdrawals_do_not_outrun_the_difficulty_with_a_window_of_one_block():
         rows = dict(pos.stakes_of(chain.version, PRODUCER))
         produce(chain, tx.Unstake(ALICE, max(rows, key=lambda name: rows[name].amount)))
     assert expected_slots(chain) <= MAX_SLOWDOWN * pos.SLOTS_PER_BLOCK
+
+
+def test_stakes_that_leave_one_by_one_as_they_win_keep_blocks_coming():
+    """Such a stake withdraws no coin-age, so only the late blocks show the loss."""
+    chain = founded([1_000] * 40, coin_age_cap=1_000)
+    for _ in range(120):
+        produce(chain)
+    waits = []
+    for _ in range(100):
+        ages = coin_ages(chain)
+        produce(chain, tx.Unstake(ALICE, max(ages, key=ages.get)))
+        waits.append(expected_slots(chain))
+    assert len(coin_ages(chain)) == 1
+    assert sum(slots > MAX_SLOWDOWN * pos.SLOTS_PER_BLOCK for slots in waits) <= 1  # After the last rested stake wins.
+
+
+@pytest.mark.parametrize(("rules_version", "is_lowered"), [(4, False), (5, True)])
+def test_an_outage_lowers_the_difficulty_to_64_times_the_stake_at_most(rules_version, is_lowered):
+    chain = founded([1_000] * 100, coin_age_cap=1_000)
+    chain.rules_version = rules_version
+    for _ in range(200):
+        produce(chain)
+    chain.slot += 100_000
+    produce(chain)
+    ratio = (1 << 256) / pos.base_target(chain.version, chain.spec.parameters) / 100_000
+    assert (ratio == pytest.approx(64, rel=0.001)) if is_lowered else (ratio > 128)
+
+
+def test_staking_and_withdrawing_in_one_block_leaves_the_difficulty():
+    chains = [founded([1_000] * 50, coin_age_cap=1_000) for _ in range(2)]
+    large = stake(50_000)
+    for chain, operations in zip(chains, ([], [large, tx.Unstake(ALICE, large.id)] * 5), strict=True):
+        for _ in range(150):
+            produce(chain)
+        produce(chain, *operations)
+    assert len({pos.base_target(chain.version, chain.spec.parameters) for chain in chains}) == 1

@@ -12,12 +12,12 @@ stakes go on: regulators who could switch stakes off would choose the producers,
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import ClassVar, Final
+from typing import ClassVar
 
 from p2pledger.ledger.books import Books
-from p2pledger.ledger.elections.pos import SLOTS_PER_BLOCK
+from p2pledger.ledger.elections.pos import SLOTS_PER_BLOCK, coin_age
 from p2pledger.ledger.elections.ranking import rerank
-from p2pledger.ledger.elections.stake_total import add_to_total, stake_total
+from p2pledger.ledger.elections.stake_total import MAX_SLOWDOWN, add_to_total, stake_total
 from p2pledger.ledger.market.conditions.orders import NativeFreeze, name_of
 from p2pledger.ledger.market.conditions.parties import holder_of
 from p2pledger.ledger.market.conditions.programs import require_no_program
@@ -34,7 +34,6 @@ __all__ = ["STAKED_ENGINES", "PayRule", "StakeRule", "UnstakeRule", "issue_nativ
 
 STAKED_ENGINES = ("pos", "dpos")
 """The engines that choose by stake."""
-_MAX_SLOWDOWN: Final = 16
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,7 +78,7 @@ def _require_remaining_stake(books: Books, withdrawn: int) -> None:
         return
     if not total.is_complete:
         raise Refused(Reason.NOT_PERMITTED, rule="stakes are being added up after the upgrade: try again")
-    needed = max(1, -(-total.average // _MAX_SLOWDOWN))
+    needed = max(1, -(-total.average // MAX_SLOWDOWN))
     if total.amount - withdrawn < needed:
         raise Refused(Reason.NOT_PERMITTED, rule=f"the chain would stall: keep {needed:,} staked")
 
@@ -189,7 +188,7 @@ class UnstakeRule:
         books.put_stake(operation.stake, None)
         books.put_staked(row.key, Staked(behind.amount - row.amount, behind.rows - 1))
         rerank(books, row.key, behind.amount)
-        add_to_total(books, row.key, -row.amount)
+        add_to_total(books, row.key, -row.amount, coin_age(row, place.height, place.spec.parameters.coin_age_cap))
         books.put_native(row.account, free + row.amount)
         if place.spec.engine == "pos" and place.has(Gate.STAKES_KEEP_THEIR_AMOUNT):
             _remember_withdrawal(books, place, operation.stake, row.amount)
