@@ -175,7 +175,7 @@ def rendered() -> str:
         ("Other kinds of rows of CREDIT", {"COMMITMENT": CommitmentRow.kind, "CREDIT_USE": UseRow.kind}),
         ("Verdicts of pre-trade checks", {f"VERDICT_{verdict.name}": int(verdict) for verdict in CheckVerdict}),
         ("Buckets of a holding", {f"BUCKET_{bucket.name}": int(bucket) for bucket in Bucket}),
-        ("Kinds of due work", {f"DUE_{kind.name}": int(kind) for kind in DueKind}),
+        ("Kinds of scheduled tasks", {f"DUE_{kind.name}": int(kind) for kind in DueKind}),
         ("The kind of the rows of parked tasks", {"PARKED_TASK": Parked.kind}),
         ("The kind of the row that stands while flags of permissions are updated", {"FLAGGING": Flagging.kind}),
         ("The kind of the rows of ended offers", {"ENDED_OFFER": EndedOffer.kind}),

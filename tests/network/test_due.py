@@ -1,4 +1,4 @@
-"""Due work in small networks: a network at rest makes a block when a time has come, and rests again.
+"""Scheduled tasks in small networks: a network at rest makes a block when a time has come, and rests again.
 
 What is due here is the expiry of a standing offer: its units come back to who made it.
 """

@@ -45,7 +45,7 @@ def trade(cluster: Cluster, market: Market, name: str, seller: str, buyer: str, 
 
 
 def catch_up(cluster: Cluster) -> None:
-    """Until due work is done and the index has it."""
+    """Wait until the scheduled tasks have run and are indexed."""
     ledger = cluster.ledger("CSDC")
     height = max(ledger.transfer("broker-8", "broker-7", CASH, 1).height for _ in range(2))
     list(ledger.events("CSDC", after=height, until=height + 1))

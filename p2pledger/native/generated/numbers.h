@@ -222,7 +222,7 @@ enum {
     BUCKET_COMMITTED = 7,
 };
 
-/* Kinds of due work. */
+/* Kinds of scheduled tasks. */
 enum {
     DUE_SETTLE = 1,
     DUE_RECYCLE = 2,

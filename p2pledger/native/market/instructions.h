@@ -66,7 +66,7 @@ int p2l_instruction_write(struct p2l_journal *journal, const struct p2l_instruct
 int p2l_instruction_write_both(struct p2l_journal *journal, const struct p2l_instruction *row,
                                struct p2l_instruction *follower);
 void p2l_instruction_reason(struct p2l_instruction *row, const char *reason);
-/* Gives it another item in the queue of due work, or with kind 0 none. The row is not written. */
+/* Gives it another item in the queue of scheduled tasks, or with kind 0 none. The row is not written. */
 int p2l_instruction_due(struct p2l_journal *journal, struct p2l_instruction *row, uint64_t kind, uint64_t time_ms);
 
 enum { P2L_LEG_SIDES = 34 + 34 + 18, P2L_LEG_MAX = P2L_LEG_SIDES + 9 };

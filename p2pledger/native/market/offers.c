@@ -99,7 +99,7 @@ static int encumbrance_write(const struct p2l_offer *offer, const uint8_t *id, s
     return p2l_state_put(state, ENCUMBRANCES, key, row, 3 + p2l_write_uint(row + 3, p2l_offer_given(offer)));
 }
 
-/* Its expiry, as due work of the millisecond after the last one. */
+/* Its expiry, as a scheduled task for the millisecond after the last one. */
 static int expiry_write(const struct p2l_offer *offer, const uint8_t *id, struct p2l_state *state)
 {
     static const uint8_t ROW[2] = {0x91, 1};

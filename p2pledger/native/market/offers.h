@@ -34,7 +34,7 @@ struct p2l_offers {
 };
 /* Takes note of an offer; its number, or 0 without memory. */
 size_t p2l_offers_add(struct p2l_offers *offers, const struct p2l_offer *offer, uint32_t row);
-/* Writes the offers, what they set aside, and their expiry as due work. */
+/* Writes the offers, what they set aside, and their expiry as scheduled tasks. */
 int p2l_offers_write(const struct p2l_offers *offers, const struct p2l_books *books, struct p2l_state *state,
                      uint64_t height, uint64_t time_ms);
 void p2l_offers_free(struct p2l_offers *offers);

@@ -6,7 +6,7 @@
     world = World()
     world.do(Transfer(account("alice"), account("bob"), BOND, 1), "alice")
     world.refuse("insufficient_free", Transfer(account("alice"), account("bob"), BOND, 10**9), "alice")
-    world.wait_until(world.now_ms + DAY_MS)      # an empty block of that time: due work runs
+    world.wait_until(world.now_ms + DAY_MS)      # an empty block of that time: scheduled tasks run
 
 Everybody in ``ROLES`` is a party of the genesis with the roles named there, and holds the key of his name;
 ``key(name)`` makes the key of anybody, ``account(name)`` the account of a member.
@@ -140,7 +140,7 @@ class World:
     checked: bool = True
     """whether the books are added up after each block"""
     due_may_refuse: bool = False
-    """handlers of due work never refuse, and each block is held against that"""
+    """task handlers never refuse, and each block is checked for that"""
     may_fault: bool = False
     """a contained fault fails the test, unless the test has injected it"""
     rules_version: int = NEWEST_RULES

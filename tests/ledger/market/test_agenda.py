@@ -1,4 +1,4 @@
-"""Due work: in the order of its time, within a budget, first in a block, and the same in a simulation."""
+"""Scheduled tasks run in time order, within a budget, first in a block, and the same in a simulation."""
 
 from __future__ import annotations
 

@@ -379,7 +379,7 @@ def test_an_order_stands_to_its_last_millisecond_and_then_ends_by_itself() -> No
 
 
 def test_an_order_whose_time_is_over_holds_nothing_though_nobody_has_ended_it() -> None:
-    """The queue of due work may be long: what an order holds depends on the block's time alone."""
+    """The queue of tasks may be long: what an order holds depends on the block's time alone."""
     world = founded()
     until = world.now_ms + 10_000
     world.do(

@@ -323,7 +323,7 @@ def test_due_work_about_a_payment_that_is_over_does_nothing(world: World) -> Non
 
 
 def test_a_long_queue_is_no_long_agenda(short: World) -> None:
-    """The first alone is tried again and again: who hands in many payments does not crowd out other due work."""
+    """The first alone is tried again and again: a sender of many payments does not crowd out other tasks."""
     payments = [pay("alice", "dave", 2_000, number) for number in range(20)]
     short.block(*(short.signed(payment, "alice") for payment in payments))
     soon_ms = short.now_ms + HOUR_MS

@@ -138,7 +138,7 @@ class DueItem:
 
 def due_key(time_ms: int, kind: DueKind, reference: bytes) -> bytes:
     """``reference`` has 32 bytes."""
-    assert len(reference) == 32, "due work is about an object of 32 bytes"
+    assert len(reference) == 32, "a scheduled task has a reference of 32 bytes"
     return min(time_ms, U64_MAX).to_bytes(8, "big") + bytes((kind,)) + reference
 
 

@@ -1,6 +1,6 @@
-"""Everything at once in one market, with so little due work a block that transactions meet every phase of a close.
+"""Everything at once in one market, with so few tasks a block that transactions meet every phase of a close.
 
-The world compares both cores after each block, and lets no due work refuse.
+The world compares both cores after each block, and lets no scheduled task refuse.
 """
 
 import random

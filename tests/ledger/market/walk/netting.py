@@ -1,11 +1,11 @@
 """Netting in the walks: what is drawn, and by which ways it moves units.
 
 from        by                                                   to
-free        post_cover; due work of a market, up to a net debit  pledged; paid_in
-paid_in     due work of the market                               who takes in its cycle; the owner's free units
-pledged     withdraw_cover, leave_market; due work, where the    the owner's free units; its creditors
+free        post_cover; a market's task, up to a net debit       pledged; paid_in
+paid_in     a scheduled task of the market                       the receivers in its cycle; the owner's free units
+pledged     withdraw_cover, leave_market; a task, where the      the owner's free units; its creditors
             owner has debts or is in default
-free        due work, up to a clearing debt                      its creditor
+free        a scheduled task, up to a clearing debt              its creditor
 """
 
 from __future__ import annotations

@@ -182,7 +182,7 @@ class Stage:
     """buckets that something left, or came into"""
     causes: Counter[str] = field(default_factory=Counter)
     worked: Counter[DueKind] = field(default_factory=Counter)
-    """items of due work whose time had come, by kind"""
+    """scheduled tasks that were due, by kind"""
     spots: dict[Spot, int] = field(default_factory=dict)
     """where all units lie"""
     is_fast: bool = False

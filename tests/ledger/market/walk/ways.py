@@ -2,27 +2,27 @@
 
 A *spot* is a bucket of a holding and the reference under which units lie there. The model knows no rule of the ledger;
 it knows the closed list of ways below. For every block it reads from the rows before and after what each spot lost and
-won, and adds up what the operations that succeeded, and the due work whose time had come, may have moved at most:
+won, and adds up what the operations that succeeded, and the scheduled tasks that were due, may have moved at most:
 
     from        by                                                            to
     free        transfer, take_offer (the price), a settlement not locked,    the other side's free units
-                due work on a contract, a part, a penalty or an obligation;
+                a task on a contract, a part, a penalty or an obligation;
                 pay_obligation
                 lock, lock_instruction, place_offer, open_escrow, pay_across  locked, settling, escrowed, pending
                 redeem, cross, pay_across (money, and reserves)               nowhere, the other register, the bank
-                due work: margin, a drawn payment, a redemption               pledged, paid_in, nowhere
+                a task: margin, a drawn payment, a redemption                 pledged, paid_in, nowhere
                 clawback and forced transfer                                  the order's target
     locked      release, by the controller that it names                      the owner's free units
                 forced transfer                                               the target, under the same controller
-    settling    settle, or its due work                                       the takers of its legs
+    settling    settle, or its scheduled task                                 the takers of its legs
     escrowed    take_offer, withdraw_offer, the offer's expiry; fulfil_,      the taker or beneficiary; the owner's free
                 return_escrow, the escrow's expiry; clawback (offers) and     units; the order's target
                 forced transfer; the fill or the end of a trading order
-    pending     release_payment, cancel_payment, due work on its queue;       nowhere, the owner's free units; the
+    pending     release_payment, cancel_payment, a task on its queue;         nowhere, the owner's free units; the
                 clawback and forced transfer                                  order's target
-    paid_in     withdraw_action, due work on its corporate action             who holds the asset, or held it
+    paid_in     withdraw_action, a task on its corporate action               who holds the asset, or held it
                                                                               then; the owner's free units
-    pledged     release_collateral, end_contract, due work on its contract    the owner's free units; the other side's
+    pledged     release_collateral, end_contract, a task on its contract      the owner's free units; the other side's
     committed   release_units, the end of the day; a trade of its venue;      the owner's free units; the taker; the
                 clawback and forced transfer                                  order's target
 
@@ -491,7 +491,7 @@ class _Walked:
                 self.found.gains.add((asset, row.beneficiary))
 
     def _queues(self, asset: bytes) -> None:
-        """A queue on which due work is done, and those that it wakes: reserves go from bank to bank in one block."""
+        """A queue on which a task runs, and those that it wakes: reserves go from bank to bank in one block."""
         worked, woken = set(), {asset}
         while woken - worked:
             asset = min(woken - worked)
