@@ -200,6 +200,8 @@ def test_who_has_enough_by_now_is_not_said_to_lack_anything(world: World) -> Non
     world.do(Issue(BOND, ALICE, 4_000), "issuer")
     told = reasons(world, trade)
     assert (told.why, told.short) == ("alice lacked DE0005140008@CSDC, but now has enough", ())
+    world.do(Transfer(BOB, ALICE, CASH, world.free("bob", CASH)), "bob")
+    assert reasons(world, trade).why.startswith("alice lacked DE0005140008@CSDC, but now has enough; bob lacks ")
 
 
 def test_an_order_and_a_rule_are_named(world: World) -> None:

@@ -219,17 +219,18 @@ class Standing:
         return f"not affirmed by {self._names(missing)}" if missing else ""
 
     def _lacking(self) -> _Reason:
-        """Who was short when it was tried, and what is missing now."""
+        """Name the party that was short at the last attempt, and then any other that is short now."""
         row, number = self._row, _leg_of(self._row.rule)
         if number is None or number >= len(self.legs):
             return _Reason(str(row.reason), "something is missing")
         leg = self.legs[number]
         short = short_of_legs(self._read, self.legs, committed_to(self._read.books, self._identifier, row))
         who = self._read.called(leg.giver)
-        told = "; ".join(map(lacks_text, short))
-        if not told:
-            told = f"{who} lacked {asset_text(leg.asset)}"
-            told += ", but now has enough" if self._read.scope.may_read(leg.giver, leg.asset) else ""
+        liable = [line for line in short if (line.account, line.asset) == (leg.giver, leg.asset)]
+        told = lacks_text(liable[0]) if liable else f"{who} lacked {asset_text(leg.asset)}"
+        if not liable and self._read.scope.may_read(leg.giver, leg.asset):
+            told += ", but now has enough"
+        told += "".join(f"; {lacks_text(line)}" for line in short if line not in liable)
         if cause := _without_leg(row.rule):
             told += f" ({cause})"
         return _Reason(str(row.reason), told, (leg.giver,))
