@@ -58,6 +58,7 @@ from p2pledger.ledger.containment import (
     is_rule_fault,
     require_default_interpreter,
 )
+from p2pledger.ledger.elections.stake_total import advance_total
 from p2pledger.ledger.gas import GAS_PER_WORK, GasBudget
 from p2pledger.ledger.market.agenda import NOTHING_DUE, DueDone, run_due
 from p2pledger.ledger.market.catalogue import RULES
@@ -89,7 +90,7 @@ from p2pledger.primitives.chain.activation import FIRST_RULES
 from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.chain.capacity import AttestLatency
 from p2pledger.primitives.chain.parameters import Parameters
-from p2pledger.primitives.chain.transactions import Report, SignedTransaction, Transaction
+from p2pledger.primitives.chain.transactions import Report, SignedTransaction, Transaction, Unstake
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.chain.work import costs_in
 from p2pledger.primitives.codec import U64_MAX
@@ -364,12 +365,17 @@ def simulate(
     # Sooner or later a block has some left for it.
     budget = DueBudget(place.spec.parameters.due_per_block) if capacity_terms(version).block_work else None
     due_ms, faults = next_work_ms(version), _Faults([], core_declines=True)  # A forecast cannot fork the chain.
-    if due_ms is None or due_ms > time_ms:
+    is_due = due_ms is not None and due_ms <= time_ms
+    reads_total = spec.engine == "pos" and place.has(Gate.LAST_STAKE_STAYS)
+    reads_total = reads_total and any(isinstance(each, Unstake) for each in signed.transaction.operations)
+    if not is_due and not reads_total:
         receipt, _, _, rule = _execute_one(version, signed, place, budget, faults)
     else:
         with version.branch() as branch:
+            if reads_total:
+                advance_total(branch, spec.parameters.difficulty_window)
             receipt, rule = _deferred(signed), ""
-            if not run_due(branch, place).defers_transactions or only_claims(branch, signed):
+            if not is_due or not run_due(branch, place).defers_transactions or only_claims(branch, signed):
                 receipt, _, _, rule = _execute_one(branch, signed, place, budget, faults)
     return Simulation(receipt, height, time_ms, version.generation, version.root(), rule)
 

@@ -266,6 +266,7 @@ class Reason(IntEnum):
     UNKNOWN_INCOME = 476, "The pool has no undistributed income of this corporate action."
     LEG_EXPIRED = 477, "The leg has expired."
     MARKET_STOPPED = 490, "Regulators have stopped the whole market. Send it again when the stop has ended."
+    STAKE_NEEDED = 491, "The chain could stall without this stake."
 
     @property
     def is_of_receipts(self) -> bool:

@@ -20,11 +20,12 @@ The base target is adjusted with every block (``lwma.py``) so that on average on
 were it every slot, two stakes would often win the same one. base_target = 2^256 div D - 1 for the difficulty D, which
 starts at ``SLOTS_PER_BLOCK`` times all stake of the genesis: at height 1 each stake has waited one height.
 
-That adjustment is too slow to follow a large loss of coin-age, so from rules version 5 on two events lower the
-difficulty at once. Withdrawn coin-age counts twice, because the remaining stakes win more often and so stay younger:
-the coin-age of n equal stakes grows as n^2. A block that took more than ``MAX_SLOWDOWN`` times its planned time, which
-chance explains once in 10^7, lowers it in proportion. Every stake has an age of at least 1, so neither goes below the
-difficulty at which all stake, at that age, makes blocks ``MAX_SLOWDOWN`` times slower than planned.
+That adjustment is too slow to follow large withdrawals, so from rules version 5 on two events lower the difficulty at
+once. Withdrawn coin-age counts twice, because the remaining stakes win more often and so stay younger: the coin-age of
+n equal stakes grows as n^2. It counts up to twice the mean age, since an idle stake's age is no part of the difficulty.
+A block that took more than ``MAX_SLOWDOWN`` times its planned time lowers it in proportion, but only while stake is
+leaving: after a mere outage, that would help an isolated minority to finalise. Every stake has an age of at least 1, so
+neither goes below the difficulty at which all stake, at that age, makes blocks ``MAX_SLOWDOWN`` times too slowly.
 
 ENGINE row 1 = ``[1, [[slot, difficulty (32)], ...]]``, as under pow; difficulties are big-endian numbers, at most
 2^256 - 1. ENGINE row 2 = ``[1, [modifier (32), ...]]``: the last ``modifier_depth``, oldest first.
@@ -140,9 +141,7 @@ def open_block(branch: core.Branch, header: Header, spec: Chainspec) -> None:
     again = Stake(stake.account, stake.amount, since_height, stake.key)
     branch.put(Table.STAKES, stake_id, again.encode())
     if Gate.LAST_STAKE_STAYS.applies(header.protocol_version):
-        books = Books(branch)
-        advance_total(books, size)
-        books.post(branch)
+        advance_total(branch, size, header.proposer)
 
 
 def _difficulty(window: _Window, size: int) -> int:
@@ -159,11 +158,14 @@ def _window(state: Readable, size: int) -> _Window:
     window, total = _numbers(entries), stake_total(Books(state))
     if total is None or not total.is_complete:
         return window
-    slots = max(_MAX_SLOTS, window[-1][0] - window[-2][0])
+    is_leaving = MAX_SLOWDOWN * (total.average - total.amount) > total.amount
+    slots = max(_MAX_SLOTS, window[-1][0] - window[-2][0]) if is_leaving else _MAX_SLOTS
     if slots == _MAX_SLOTS and not total.withdrawn:
         return window
     before = _difficulty(window, size)
-    lowered = (before - 2 * SLOTS_PER_BLOCK * total.withdrawn_coin_age) * _MAX_SLOTS // slots
+    at_twice_the_mean_age = 2 * before * total.withdrawn_amount // (total.amount + total.withdrawn_amount)
+    lost = min(SLOTS_PER_BLOCK * total.withdrawn_coin_age, at_twice_the_mean_age)
+    lowered = (before - 2 * lost) * _MAX_SLOTS // slots
     after = max(lowered, min(before, _MAX_SLOTS * total.amount))
     return tuple((slot, difficulty * after // before) for slot, difficulty in window)
 

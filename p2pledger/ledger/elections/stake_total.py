@@ -2,8 +2,9 @@
 
 The difficulty follows the stake only as blocks are made, so a chain that loses its stake too fast stalls. The average
 stands for the stake to which the difficulty has adapted: each block closes one ``difficulty_window``-th of its distance
-from the sum. A withdrawal must leave a sixteenth of it. Stakes win by coin-age, which can fall much further than their
-amount, so the row also has the coin-age that the newest block withdrew, by which ``pos.py`` lowers the difficulty.
+from the sum. A withdrawal must leave a sixteenth of it. A stake need not have a running node, so the keys of the latest
+producers must also keep a sixteenth of the withdrawn amount. Stakes win by coin-age, which can fall much further than
+their amount, so the row also has the coin-age that the newest block withdrew, and ``pos.py`` lowers the difficulty.
 
 Anybody can put a stake behind a new key, so the first blocks under these rules add up STAKED a page at a time. Each new
 stake adds up one more key, so that new stakes cannot keep the sum unfinished.
@@ -15,12 +16,14 @@ from dataclasses import replace
 from itertools import islice
 from typing import ClassVar, Final
 
+from p2pledger import core
 from p2pledger.ledger.books import Books, Readable
 from p2pledger.ledger.tables import PartRow, Staked, Table
 from p2pledger.primitives.deferred import dataclass
 
 KEY_PAGE: Final = 1_024
 MAX_SLOWDOWN: Final = 16
+_RECENT_BLOCKS: Final = 64
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,6 +39,10 @@ class StakeTotal(PartRow):
     is_complete: bool = False
     withdrawn: bytes = b""
     """The coin-age withdrawn in the newest block: 32 bytes, big-endian, or empty for 0."""
+    withdrawn_amount: int = 0
+    """The sum of the stakes that had this coin-age."""
+    producers: tuple[bytes, ...] = ()
+    """The keys that made the last 64 blocks, oldest first."""
 
     @property
     def withdrawn_coin_age(self) -> int:
@@ -50,15 +57,18 @@ def stake_total(books: Books) -> StakeTotal | None:
     return books.row(StakeTotal, _KEY)
 
 
-def advance_total(books: Books, window: int) -> None:
-    """At the start of a block, add up the next page of keys, or move the average towards the sum."""
+def advance_total(branch: core.Branch, window: int, producer: bytes | None = None) -> None:
+    """At the start of a block, note its producer if known, and add up the next keys or move the average."""
+    books = Books(branch)
     row = stake_total(books) or StakeTotal()
-    if not row.is_complete:
-        books.put(StakeTotal, _KEY, _with_next_keys(books, row, KEY_PAGE))
-    elif (distance := row.average - row.amount) or row.withdrawn:
-        window = max(2, window)  # A block lowers the difficulty to a sixth at most.
+    producers = row.producers if producer is None else (*row.producers, producer)[-_RECENT_BLOCKS:]
+    row = replace(row, withdrawn=b"", withdrawn_amount=0, producers=producers)
+    if row.is_complete:
+        window, distance = max(2, window), row.average - row.amount  # A block lowers the difficulty to a sixth at most.
         rest = abs(distance) * (window - 1) // window
-        books.put(StakeTotal, _KEY, replace(row, average=row.amount + (rest if distance > 0 else -rest), withdrawn=b""))
+        row = replace(row, average=row.amount + (rest if distance > 0 else -rest))
+    books.put(StakeTotal, _KEY, row if row.is_complete else _with_next_keys(books, row, KEY_PAGE))
+    books.post(branch)
 
 
 def add_to_total(books: Books, key: bytes, change: int, withdrawn_coin_age: int = 0) -> None:
@@ -66,7 +76,8 @@ def add_to_total(books: Books, key: bytes, change: int, withdrawn_coin_age: int 
     if (row := stake_total(books)) is None:
         return
     if withdrawn_coin_age:
-        row = replace(row, withdrawn=(row.withdrawn_coin_age + withdrawn_coin_age).to_bytes(32, "big"))
+        withdrawn = (row.withdrawn_coin_age + withdrawn_coin_age).to_bytes(32, "big")
+        row = replace(row, withdrawn=withdrawn, withdrawn_amount=row.withdrawn_amount - change)
     if row.is_complete or key <= row.after:
         row = replace(row, amount=row.amount + change)
     books.put(StakeTotal, _KEY, row if row.is_complete else _with_next_keys(books, row, 1))
@@ -75,7 +86,9 @@ def add_to_total(books: Books, key: bytes, change: int, withdrawn_coin_age: int 
 def _with_next_keys(books: Books, row: StakeTotal, count: int) -> StakeTotal:
     page = list(islice(books.rows(Staked, after=row.after or None), count))
     amount = row.amount + sum(staked.amount for _, staked in page)
-    return StakeTotal(amount, after=page[-1][0]) if len(page) == count else StakeTotal(amount, amount, is_complete=True)
+    if len(page) == count:
+        return replace(row, amount=amount, after=page[-1][0])
+    return replace(row, amount=amount, average=amount, after=b"", is_complete=True)
 
 
 def check_total(version: Readable) -> list[str]:

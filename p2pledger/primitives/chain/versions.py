@@ -102,7 +102,7 @@ class Gate(Enum):
     FROZEN_MONEY_CANNOT_STAKE = 5, "Under pos and dpos, a freeze of everything stops new stakes and native payments."
     ACCREDITED_ISSUERS = 5, "Under `accredited_issuers`, a security without a description cannot be issued."
     STAKES_KEEP_THEIR_AMOUNT = 5, "Under pos, a recently withdrawn stake's identifier takes no other amount."
-    LAST_STAKE_STAYS = 5, "Under pos, 1/16 of the average stake stays, and lost coin-age lowers the difficulty."
+    LAST_STAKE_STAYS = 5, "Under pos, a withdrawal must leave enough stake, and it lowers the difficulty."
 
     def __init__(self, since: int, description: str) -> None:
         self.since = since

@@ -72,16 +72,17 @@ def test_stakes_that_leave_one_by_one_as_they_win_keep_blocks_coming():
     assert sum(slots > MAX_SLOWDOWN * pos.SLOTS_PER_BLOCK for slots in waits) <= 1  # After the last rested stake wins.
 
 
-@pytest.mark.parametrize(("rules_version", "is_lowered"), [(4, False), (5, True)])
-def test_an_outage_lowers_the_difficulty_to_64_times_the_stake_at_most(rules_version, is_lowered):
+@pytest.mark.parametrize(("rules_version", "leaving", "is_lowered"), [(4, 10, False), (5, 1, False), (5, 10, True)])
+def test_a_late_block_lowers_the_difficulty_to_its_floor_only_while_stake_leaves(rules_version, leaving, is_lowered):
     chain = founded([1_000] * 100, coin_age_cap=1_000)
     chain.rules_version = rules_version
     for _ in range(200):
         produce(chain)
+    produce(chain, *withdrawals(chain)[:leaving])
     chain.slot += 100_000
     produce(chain)
-    ratio = (1 << 256) / pos.base_target(chain.version, chain.spec.parameters) / 100_000
-    assert (ratio == pytest.approx(64, rel=0.001)) if is_lowered else (ratio > 128)
+    ratio = (1 << 256) / pos.base_target(chain.version, chain.spec.parameters) / (1_000 * (100 - leaving))
+    assert (ratio == pytest.approx(64, rel=0.001)) if is_lowered else (ratio > 96)
 
 
 def test_staking_and_withdrawing_in_one_block_leaves_the_difficulty():

@@ -1,5 +1,6 @@
 """Under pos, withdrawals leave enough stake for the chain to go on, however the stake is split."""
 
+from copy import copy
 from dataclasses import replace
 
 import pytest
@@ -47,23 +48,35 @@ def total(chain):
 def test_the_last_stake_stays_until_a_16th_of_it_is_staked():
     chain, (last,) = founded(1_601)
     titles = send(chain, last, stake(100), last, [stake(1, 1), last])
-    assert titles == ["not_permitted", "ok", "not_permitted", "ok"]
+    assert titles == ["stake_needed", "ok", "stake_needed", "ok"]
     assert (total(chain).amount, total(chain).average) == (101, 1_601)
 
 
 def test_dust_neither_frees_the_last_stake_nor_locks_the_others():
     chain, (first, last) = founded(10**9, 10**8)
-    assert send(chain, *dust(100), first, last)[-2:] == ["ok", "not_permitted"]
+    assert send(chain, *dust(100), first, last)[-2:] == ["ok", "stake_needed"]
 
 
 @pytest.mark.parametrize("is_one_block", [True, False])
 def test_several_withdrawals_share_the_limit(is_one_block):
     chain, (first, second, _) = founded(9_000, 900, 100)
     titles = send(chain, first, second) if is_one_block else send(chain, first) + send(chain, second)
-    assert titles == ["ok", "not_permitted"]
+    assert titles == ["ok", "stake_needed"]
     for _ in range(3 * WINDOW):
         send(chain)
     assert send(chain, second) == ["ok"]
+
+
+def test_stake_counts_for_a_handover_only_while_its_key_makes_blocks():
+    chain, (last, spare) = founded(1_600, 1)
+    successor = key(PRODUCERS[1]).public_key
+    assert send(chain, stake(5_000, 0, bytes(32)), stake(99, 1, successor), last) == ["ok", "ok", "stake_needed"]
+    chain.block(at=chain.header(producer=successor))
+    for _ in range(62):
+        send(chain)
+    in_time = copy(chain)
+    send(chain)
+    assert (send(chain, last), send(in_time, last, spare)) == (["stake_needed"], ["ok", "ok"])
 
 
 def test_a_large_stake_that_comes_and_goes_locks_nobody():
@@ -84,11 +97,11 @@ def test_after_an_upgrade_the_stakes_are_added_up_a_page_at_a_time(monkeypatch):
     send(chain, *dust(10))
     chain.rules_version = 5
     before, beyond = stake(20, 20, bytes(32)), stake(300, 21, b"\xfe" * 32)
-    assert send(chain, first, before, beyond) == ["not_permitted", "ok", "ok"]
-    assert total(chain) == StakeTotal(25, after=bytes([4]) * 32)
+    assert send(chain, first, before, beyond) == ["stake_needed", "ok", "ok"]
+    assert total(chain) == StakeTotal(25, after=bytes([4]) * 32, producers=(PRODUCER,))
     assert stakes.total_stake(chain.version) == 2_330
-    assert [send(chain, first) for _ in range(3)] == [["not_permitted"], ["not_permitted"], ["ok"]]
-    assert total(chain) == StakeTotal(1_330, 2_330, is_complete=True)
+    assert [send(chain, first) for _ in range(3)] == [["stake_needed"], ["stake_needed"], ["ok"]]
+    assert total(chain) == StakeTotal(1_330, 2_330, is_complete=True, producers=(PRODUCER,) * 4)
 
 
 @pytest.mark.parametrize(("rules_version", "expected"), [(4, None), (5, 9_200)])
@@ -104,12 +117,14 @@ def test_a_node_knows_the_total_however_many_keys_have_stake(rules_version, expe
 def test_the_fastest_permitted_exit_slows_blocks_by_a_bounded_factor(window):
     """Every block takes its expected time, and withdraws all that it may."""
     chain, _ = founded(10**15)
-    books, slot, blocks, slowest = Books(chain.version), 0, [(0, 4 * 10**15)], 0
+    branch, slot, blocks, slowest = chain.version.branch(), 0, [(0, 4 * 10**15)], 0
     for _ in range(10 * window):
-        advance_total(books, window)
+        advance_total(branch, window)
+        books = Books(branch)
         row = stake_total(books)
         left = -(-row.average // 16)
         add_to_total(books, PRODUCER, left - row.amount)
+        books.post(branch)
         difficulty = next_difficulty(blocks, 4, window)
         slot += max(1, difficulty // left)
         blocks.append((slot, difficulty))

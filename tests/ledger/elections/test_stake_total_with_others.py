@@ -27,7 +27,7 @@ def test_simulation_refuses_to_withdraw_the_last_stake_in_the_first_block_of_rul
     chain, (last,) = founded(1_000, rules_version=4)
     send(chain)
     chain.rules_version = 5
-    assert predicted_and_executed(chain, last) == ("not_permitted", "not_permitted")
+    assert predicted_and_executed(chain, last) == ("stake_needed", "stake_needed")
 
 
 def test_simulation_follows_a_falling_average():
@@ -42,7 +42,7 @@ def test_simulation_follows_a_rising_average():
     assert send(chain, stake(1_000, 1), large) == ["ok", "ok"]
     for _ in range(18):
         send(chain)
-    assert predicted_and_executed(chain, tx.Unstake(ALICE, large.id)) == ("not_permitted", "not_permitted")
+    assert predicted_and_executed(chain, tx.Unstake(ALICE, large.id)) == ("stake_needed", "stake_needed")
 
 
 def test_a_refused_transaction_leaves_the_total_and_the_target():
@@ -68,7 +68,7 @@ def test_the_largest_stakes_can_be_withdrawn_before_the_longest_outage(window):
     for _ in range(10):
         send(chain)
     names = [name for name, _ in pos.stakes_of(chain.version, PRODUCER)]
-    assert send(chain, *(tx.Unstake(ALICE, name) for name in names)) == ["ok"] * 3 + ["not_permitted"]
+    assert send(chain, *(tx.Unstake(ALICE, name) for name in names)) == ["ok"] * 3 + ["stake_needed"]
     assert total(chain).withdrawn_coin_age > 2**64
     chain.slot += 10**9
     send(chain)

@@ -40,7 +40,7 @@ from p2pledger.primitives.market.credit import CommitUnits
 from p2pledger.primitives.market.instruments import Accredit
 from p2pledger.primitives.market.offers import TakeOffer
 from p2pledger.primitives.market.trading import Side
-from p2pledger.primitives.names import AssetKind
+from p2pledger.primitives.names import AssetKind, stake_id
 from p2pledger.primitives.schema.forms import Operation, operation_name
 from tests.ledger.market.market_world import BOND, CASH, DAY_MS, SHARE, account
 from tests.ledger.market.reorganising import VOLUNTARY
@@ -51,7 +51,7 @@ from tests.ledger.market.walk import offerings as offering_draws
 from tests.ledger.market.walk import programs as program_draws
 from tests.ledger.market.walk import rscoin as rscoin_draws
 from tests.ledger.market.walk.room import LOOSE, UNKNOWN_ASSET, Room, SeededDice, opening
-from tests.ledger.market.walk.stage import opened
+from tests.ledger.market.walk.stage import SEATS, opened
 from tests.ledger.market.walk.tally import Tally
 from tests.ledger.market.walk.walker import Walker
 
@@ -180,6 +180,10 @@ _DRAWS: dict[str, Draw] = {
     "reason unknown_asset": lambda room: [tx.Transfer(ALICE, BOB, UNKNOWN_ASSET, 1)],
     "reason unknown_register": lambda room: [links.AgreeLink(b"CSDC", b"NONE", BOND[:12], 1)],
     "reason stake_exists": lambda room: [replace(room.stake(), amount=5)] * 2,
+    "reason stake_needed": lambda room: [
+        tx.Unstake(account("keeper"), stake_id(account("keeper"), seat.to_bytes(16, "big")))
+        for seat in range(len(SEATS))
+    ],
     "reason is_mirror": lambda room: [
         links.AgreeLink(b"CSDC", b"CCDC", SHARE[:12], 9),
         links.Cross(ALICE, SHARE, b"CCDC", 1, room.salt()),

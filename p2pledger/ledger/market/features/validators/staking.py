@@ -72,15 +72,17 @@ def _remember_withdrawal(books: Books, place: BlockContext, stake: bytes, amount
     books.put(WithdrawnStake, WithdrawnStake.key(stake), WithdrawnStake(amount, until_height))
 
 
-def _require_remaining_stake(books: Books, withdrawn: int) -> None:
+def _require_remaining_stake(books: Books, stake: Stake) -> None:
     """Refuse if the rest would hardly ever win a slot. Only a block can lower the difficulty, or add a stake."""
     if (total := stake_total(books)) is None:
         return
     if not total.is_complete:
-        raise Refused(Reason.NOT_PERMITTED, rule="stakes are being added up after the upgrade: try again")
-    needed = max(1, -(-total.average // MAX_SLOWDOWN))
-    if total.amount - withdrawn < needed:
-        raise Refused(Reason.NOT_PERMITTED, rule=f"the chain would stall: keep {needed:,} staked")
+        raise Refused(Reason.STAKE_NEEDED, rule="stakes are being added up after the upgrade: try again")
+    if total.amount - stake.amount < (needed := max(1, -(-total.average // MAX_SLOWDOWN))):
+        raise Refused(Reason.STAKE_NEEDED, rule=f"{needed:,} must stay staked")
+    producing = sum(books.staked(key).amount - stake.amount * (key == stake.key) for key in set(total.producers))
+    if producing < (needed := -(-min(stake.amount, total.average) // MAX_SLOWDOWN)):
+        raise Refused(Reason.STAKE_NEEDED, rule=f"{needed:,} must stay staked on recent producers")
 
 
 def issue_native(books: Books, account: bytes, amount: int) -> None:
@@ -170,9 +172,10 @@ class UnstakeRule:
     who may     the owner of the stake
     signed by   account
     needs       a stake of the account with this identifier; under pos from rules version 5 on, other stakes of at least
-                1/16 of the recent average of all stake
+                1/16 of the recent average of all stake; on the keys of the last 64 blocks, 1/16 of that average or of
+                its own amount, whichever is less
     changes     the stake is deleted, and its amount returns to the account; the key's total stake decreases
-    refuses     unknown_stake, not_permitted
+    refuses     unknown_stake, stake_needed
     """
 
     def must_sign(self, books: Books, operation: tx.Unstake) -> Iterator[bytes]:
@@ -184,7 +187,7 @@ class UnstakeRule:
             raise Refused(Reason.UNKNOWN_STAKE)
         free, behind = books.native(row.account), books.staked(row.key)
         require_room(free, row.amount)
-        _require_remaining_stake(books, row.amount)
+        _require_remaining_stake(books, row)
         books.put_stake(operation.stake, None)
         books.put_staked(row.key, Staked(behind.amount - row.amount, behind.rows - 1))
         rerank(books, row.key, behind.amount)
