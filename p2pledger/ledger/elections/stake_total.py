@@ -2,9 +2,9 @@
 
 The difficulty follows the stake only as blocks are made, so a chain that loses its stake too fast stalls. The average
 stands for the stake to which the difficulty has adapted: each block closes one ``difficulty_window``-th of its distance
-from the sum. A withdrawal must leave a sixteenth of it. A stake need not have a running node, so the keys of the latest
-producers must also keep a sixteenth of the withdrawn amount. Stakes win by coin-age, which can fall much further than
-their amount, so the row also has the coin-age that the newest block withdrew, and ``pos.py`` lowers the difficulty.
+from the sum. A withdrawal must leave a sixteenth of it. A stake need not have a running node, so the same holds for
+the stake on the keys of the latest producers. Stakes win by coin-age, which can fall much further than their amount, so
+the row also has the coin-age that the newest block withdrew, and ``pos.py`` lowers the difficulty.
 
 Anybody can put a stake behind a new key, so the first blocks under these rules add up STAKED a page at a time. Each new
 stake adds up one more key, so that new stakes cannot keep the sum unfinished.
@@ -43,6 +43,9 @@ class StakeTotal(PartRow):
     """The sum of the stakes that had this coin-age."""
     producers: tuple[bytes, ...] = ()
     """The keys that made the last 64 blocks, oldest first."""
+    producing: int = 0
+    """The stake on these keys."""
+    producing_average: int = 0
 
     @property
     def withdrawn_coin_age(self) -> int:
@@ -58,17 +61,33 @@ def stake_total(books: Books) -> StakeTotal | None:
 
 
 def advance_total(branch: core.Branch, window: int, producer: bytes | None = None) -> None:
-    """At the start of a block, note its producer if known, and add up the next keys or move the average."""
+    """At the start of a block, note its producer if known, add up the next keys, and move the averages."""
     books = Books(branch)
     row = stake_total(books) or StakeTotal()
-    producers = row.producers if producer is None else (*row.producers, producer)[-_RECENT_BLOCKS:]
-    row = replace(row, withdrawn=b"", withdrawn_amount=0, producers=producers)
+    producers = row.producers[1 - _RECENT_BLOCKS :] + (() if producer is None else (producer,))
+    producing = _staked_on(books, producers)
+    row = replace(
+        row,
+        withdrawn=b"",
+        withdrawn_amount=0,
+        producers=producers,
+        producing=producing,
+        producing_average=_moved(row.producing_average, producing, window) if row.producers else producing,
+    )
     if row.is_complete:
-        window, distance = max(2, window), row.average - row.amount  # A block lowers the difficulty to a sixth at most.
-        rest = abs(distance) * (window - 1) // window
-        row = replace(row, average=row.amount + (rest if distance > 0 else -rest))
+        row = replace(row, average=_moved(row.average, row.amount, window))
     books.put(StakeTotal, _KEY, row if row.is_complete else _with_next_keys(books, row, KEY_PAGE))
     books.post(branch)
+
+
+def _staked_on(books: Books, keys: tuple[bytes, ...]) -> int:
+    return sum(books.staked(key).amount for key in set(keys))
+
+
+def _moved(average: int, amount: int, window: int) -> int:
+    window = max(2, window)  # A block lowers the difficulty to a sixth at most.
+    rest = abs(average - amount) * (window - 1) // window
+    return amount + (rest if average > amount else -rest)
 
 
 def add_to_total(books: Books, key: bytes, change: int, withdrawn_coin_age: int = 0) -> None:
@@ -78,6 +97,8 @@ def add_to_total(books: Books, key: bytes, change: int, withdrawn_coin_age: int 
     if withdrawn_coin_age:
         withdrawn = (row.withdrawn_coin_age + withdrawn_coin_age).to_bytes(32, "big")
         row = replace(row, withdrawn=withdrawn, withdrawn_amount=row.withdrawn_amount - change)
+    if key in row.producers:
+        row = replace(row, producing=row.producing + change)
     if row.is_complete or key <= row.after:
         row = replace(row, amount=row.amount + change)
     books.put(StakeTotal, _KEY, row if row.is_complete else _with_next_keys(books, row, 1))
@@ -96,5 +117,7 @@ def check_total(version: Readable) -> list[str]:
     books = Books(version)
     if (row := stake_total(books)) is None:
         return []
+    if (producing := _staked_on(books, row.producers)) != row.producing:
+        return [f"the stake on recent producers is {row.producing}, but their stakes add up to {producing}"]
     amount = sum(staked.amount for key, staked in books.rows(Staked) if row.is_complete or key <= row.after)
     return [] if amount == row.amount else [f"the total stake is {row.amount}, but the stakes add up to {amount}"]

@@ -28,6 +28,15 @@ def test_idle_stake_does_not_let_the_producing_stake_leave_in_pieces(amounts, st
     assert sum(row.amount for _, row in pos.stakes_of(chain.version, PRODUCER)) >= 16_000 // 32
 
 
+def test_a_large_idle_stake_can_leave_beside_a_small_producing_one():
+    chain, _ = founded(1_000)
+    idle = [stake(20_000, number, IDLE_KEY) for number in range(4)]
+    assert send(chain, *idle) == ["ok"] * 4
+    for _ in range(100):
+        send(chain)
+    assert send(chain, tx.Unstake(ALICE, idle[0].id)) == ["ok"]
+
+
 def test_simulation_permits_a_small_withdrawal_in_the_first_block_of_rules_5():
     chain, (small, *_) = founded(10, 1_000, 1_000, rules_version=4)
     send(chain)
@@ -38,7 +47,7 @@ def test_simulation_permits_a_small_withdrawal_in_the_first_block_of_rules_5():
 def test_simulation_drops_the_producer_that_the_next_block_drops():
     chain, (last, _) = founded(1_600, 1)
     successor = key(PRODUCERS[1]).public_key
-    send(chain, stake(5_000, 0, IDLE_KEY), stake(99, 1, successor))
+    send(chain, stake(5_000, 0, IDLE_KEY), stake(110, 1, successor))
     chain.block(at=chain.header(producer=successor))
     for _ in range(63):
         send(chain)

@@ -70,7 +70,7 @@ def test_several_withdrawals_share_the_limit(is_one_block):
 def test_stake_counts_for_a_handover_only_while_its_key_makes_blocks():
     chain, (last, spare) = founded(1_600, 1)
     successor = key(PRODUCERS[1]).public_key
-    assert send(chain, stake(5_000, 0, bytes(32)), stake(99, 1, successor), last) == ["ok", "ok", "stake_needed"]
+    assert send(chain, stake(5_000, 0, bytes(32)), stake(110, 1, successor), last) == ["ok", "ok", "stake_needed"]
     chain.block(at=chain.header(producer=successor))
     for _ in range(62):
         send(chain)
@@ -98,10 +98,10 @@ def test_after_an_upgrade_the_stakes_are_added_up_a_page_at_a_time(monkeypatch):
     chain.rules_version = 5
     before, beyond = stake(20, 20, bytes(32)), stake(300, 21, b"\xfe" * 32)
     assert send(chain, first, before, beyond) == ["stake_needed", "ok", "ok"]
-    assert total(chain) == StakeTotal(25, after=bytes([4]) * 32, producers=(PRODUCER,))
+    assert (total(chain).amount, total(chain).after, total(chain).is_complete) == (25, bytes([4]) * 32, False)
     assert stakes.total_stake(chain.version) == 2_330
     assert [send(chain, first) for _ in range(3)] == [["stake_needed"], ["stake_needed"], ["ok"]]
-    assert total(chain) == StakeTotal(1_330, 2_330, is_complete=True, producers=(PRODUCER,) * 4)
+    assert total(chain) == StakeTotal(1_330, 2_330, b"", True, b"", 0, (PRODUCER,) * 4, 1_000, 2_000)
 
 
 @pytest.mark.parametrize(("rules_version", "expected"), [(4, None), (5, 9_200)])

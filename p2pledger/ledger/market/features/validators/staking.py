@@ -80,8 +80,8 @@ def _require_remaining_stake(books: Books, stake: Stake) -> None:
         raise Refused(Reason.STAKE_NEEDED, rule="stakes are being added up after the upgrade: try again")
     if total.amount - stake.amount < (needed := max(1, -(-total.average // MAX_SLOWDOWN))):
         raise Refused(Reason.STAKE_NEEDED, rule=f"{needed:,} must stay staked")
-    producing = sum(books.staked(key).amount - stake.amount * (key == stake.key) for key in set(total.producers))
-    if producing < (needed := -(-min(stake.amount, total.average) // MAX_SLOWDOWN)):
+    needed = max(1, -(-total.producing_average // MAX_SLOWDOWN))
+    if stake.key in total.producers and total.producing - stake.amount < needed:
         raise Refused(Reason.STAKE_NEEDED, rule=f"{needed:,} must stay staked on recent producers")
 
 
@@ -172,8 +172,8 @@ class UnstakeRule:
     who may     the owner of the stake
     signed by   account
     needs       a stake of the account with this identifier; under pos from rules version 5 on, other stakes of at least
-                1/16 of the recent average of all stake; on the keys of the last 64 blocks, 1/16 of that average or of
-                its own amount, whichever is less
+                1/16 of the recent average of all stake, and likewise among the keys of the last 64 blocks, if its
+                key is one of them
     changes     the stake is deleted, and its amount returns to the account; the key's total stake decreases
     refuses     unknown_stake, stake_needed
     """
