@@ -1,6 +1,6 @@
 """A network that a fault of rules version 4 has halted recovers as docs/operating/running-a-network.md describes.
 
-Four processes of the released program die at the reset date of a loan that names no rate. Today's program starts on
+Processes of the released program die at the reset date of a loan that names no rate. Today's program starts on
 their directories, executes that block, and activates the newest rules by vote.
 """
 
@@ -27,6 +27,7 @@ from tests.released.history import REPOSITORY, environment_of, program_of
 RELEASE = "e67925b"
 BOND, CASH = "CND100000017@CSDC", "CNY@ICBC"
 PATIENCE_S = 120.0
+QUORUM = 3
 
 MAKE_A_NETWORK = """
 import sys
@@ -68,15 +69,19 @@ def loan_without_a_rate_name() -> Terms:
     )
 
 
-async def wait_for_halt(cluster: Cluster) -> None:
-    """A released node notices that its clock has jumped only at its next message, so connect until none is left."""
+async def wait_for_halt(cluster: Cluster) -> set[str]:
+    """Return the crashed nodes once no quorum is left. The others may never receive the block.
+
+    A released node notices that its clock has jumped only at its next message, so keep connecting.
+    """
     with trio.fail_after(PATIENCE_S):
-        while running := [name for name in cluster.nodes if cluster.node(name).is_running]:
+        while len(running := [name for name in cluster.nodes if cluster.node(name).is_running]) >= QUORUM:
             for name in running:
                 with trio.move_on_after(1), suppress(P2PLedgerError):
                     async with cluster.connect(node=name):
                         pass
             await trio.sleep(0.2)
+    return set(cluster.nodes) - set(running)
 
 
 @pytest.mark.slow
@@ -99,9 +104,10 @@ async def test_a_halted_network_continues_with_this_release_and_upgrades_its_rul
 
     async with Cluster(directory=folder, ready_within_s=PATIENCE_S) as cluster:
         cluster.advance(timedelta(days=5))
-        await wait_for_halt(cluster)
-        for name in cluster.nodes:
+        for name in await wait_for_halt(cluster):
             assert "AttributeError: 'NoneType' object has no attribute 'encode'" in cluster.log_path(name).read_text()
+        for name in cluster.nodes:
+            await cluster.stop(name)
 
         install(REPOSITORY)
         async with trio.open_nursery() as nursery:  # A node is ready only once a quorum runs.
