@@ -249,6 +249,7 @@ async def test_the_outcomes_of_80_000_transactions_are_told(tmp_path: Path) -> N
     await settle_many(tmp_path, 80_000, 65_536, 3_000)
 
 
+@pytest.mark.slow
 async def test_a_wrong_argument_is_refused_by_its_name_and_ends_no_session(tmp_path: Path) -> None:
     """Tasks share a client, and a node leaves whoever sends it what is no message."""
     async with running(make_directory(tmp_path, GENESIS, 0)) as [server], connect(server, GENESIS) as client:

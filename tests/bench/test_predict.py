@@ -39,6 +39,7 @@ def test_both_votes_wait_for_the_disk():
     assert all(late >= early + 40 for early, late in zip(free.latencies_ms, slow.latencies_ms, strict=True))
 
 
+@pytest.mark.slow
 def test_steps_sockets_cold_caches_and_shared_cores_each_add_latency():
     samples = [
         lone_trades(),

@@ -184,6 +184,7 @@ def test_things_are_counted_in_words() -> None:
     assert (counted(1, "batch", "batches"), counted(1_000, "batch", "batches")) == ("1 batch", "1,000 batches")
 
 
+@pytest.mark.slow
 def test_a_closed_stderr_does_not_talk_into_the_data() -> None:
     command_line = f"{sys.executable} -m p2pledger holdings broker-1 --directory nowhere --json 2>&-"
     done = subprocess.run(["sh", "-c", command_line], capture_output=True, text=True, env=environment(), timeout=60)

@@ -44,6 +44,7 @@ def prints_table(function, seen) -> bool:
     )
 
 
+@pytest.mark.slow
 def test_every_list_takes_csv() -> None:
     root, without = get_command(app), set()
     for path, command, _ in commands_of(root, root.context_class(root), "p2pledger"):

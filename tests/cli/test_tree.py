@@ -93,6 +93,7 @@ def test_completion_offers_visible_spellings(typed: str, offered: list[str]) -> 
     assert done.output.split() == offered
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("typed", "modules"), [("", []), ("keys show", ["operating.keys"]), ("node doctor", ["operating.doctor"])]
 )

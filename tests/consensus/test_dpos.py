@@ -244,6 +244,7 @@ def test_more_than_a_third_of_liars_end_with_the_alarm_and_not_silently() -> Non
     assert all(seat.contradictions for seat in world.seats[2:4]), "both sides see that the other had a quorum"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("crash_at", range(1, 24, 2))
 def test_a_crash_after_any_write_breaks_no_promise(crash_at: int) -> None:
     world = ChainWorld("dpos", 4, seed=crash_at)

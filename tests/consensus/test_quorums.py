@@ -27,6 +27,7 @@ def live(world: World) -> list[int]:
     return [seat.index for seat in world.seats if seat.engine is not None]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("n", SIZES)
 def test_with_f_silent_there_is_finality_after_three_delays(n: int) -> None:
     silent = faulty_of(n)
@@ -39,6 +40,7 @@ def test_with_f_silent_there_is_finality_after_three_delays(n: int) -> None:
     assert disagreement(up) is None
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("n", SIZES)
 def test_with_one_more_silent_nothing_is_final_and_nothing_is_broken(n: int) -> None:
     silent = faulty_of(n) + 1

@@ -134,6 +134,7 @@ def twin(days: TradingDays, folder: Path) -> TradingDays:
     return TradingDays(other, days.world, None, None)
 
 
+@pytest.mark.slow
 def test_a_growing_ledger_is_followed_with_growing_pauses_and_a_stop_writes_the_rest(tmp_path: Path) -> None:
     with trading_days(tmp_path / "node") as days:
         out, stop = tmp_path / "lake", Impatient()

@@ -85,6 +85,7 @@ def test_packets_are_lost_in_each_direction(network: Network) -> None:
     assert 62 < len(answered(network, "b", "c", 200)) < 134
 
 
+@pytest.mark.slow
 def test_the_kernel_cuts_a_region_off_until_it_is_healed(network: Network) -> None:
     network.cut("frankfurt")
     try:

@@ -92,6 +92,7 @@ def test_a_node_catches_up_where_finality_is_deeper_than_two_pieces() -> None:
     assert network.peers[LATE].final_height >= height
 
 
+@pytest.mark.slow
 def test_slow_execution_does_not_discredit_honest_peers() -> None:
     network = founded("dpos")
     network.crash(LATE)

@@ -51,6 +51,7 @@ def test_an_idle_node_is_confirmed_by_one_round_and_then_falls_silent(validators
     assert not freshness.is_current(network.now_ms + MAX_AGE_MS)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("engine", ["simplex", "poa", "pow", "pos", "dpos"])
 def test_a_minority_whose_members_see_each_other_is_cut_off(engine):
     genesis = (

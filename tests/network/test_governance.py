@@ -63,6 +63,7 @@ def test_besu_11109_a_vote_on_an_idle_network_waits_for_no_empty_block():
     assert network.is_quiet
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("engine", ["simplex", "poa", "dpos", "pos"])
 def test_all_nodes_enact_at_the_named_height(engine):
     network = network_of(engine)

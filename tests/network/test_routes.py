@@ -134,6 +134,7 @@ def test_a_large_batch_is_streamed_by_its_maker():
     assert [sender for sender, _, payload in overheard if payload[1] == 10] == [maker] * 3
 
 
+@pytest.mark.slow
 @both_ways
 @pytest.mark.parametrize("old", [(0,), (1, 2), (0, 1, 3)])
 def test_nodes_of_the_first_wire_version_take_part_and_slow_nobody_down(old, routing):

@@ -179,6 +179,7 @@ def test_who_does_not_follow_is_told_once_at_the_end(forked: ForkedNode) -> None
     assert [word for word, _ in forked.story(trade)] == ["settled"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(12))
 def test_a_long_walk_over_forks_delivers_everything_once(seed: int) -> None:
     dice = random.Random(seed)

@@ -112,6 +112,7 @@ def test_an_attribute_is_made_once_at_its_first_use_for_the_class_that_has_it() 
     assert made == [base]
 
 
+@pytest.mark.slow
 def test_whatever_the_package_defers_can_be_made() -> None:
     """A field without an encoding would otherwise show only when its class is first used."""
     names = [found.name for found in pkgutil.walk_packages(p2pledger.__path__, "p2pledger.") if "._" not in found.name]

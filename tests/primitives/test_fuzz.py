@@ -140,6 +140,7 @@ def test_spoiled_policies_are_refused_or_mean_exactly_their_values() -> None:
 WIDE = core.Limits(1_000, 2**16 - 1, 2**16, 65_536, 2**20)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("scan", [_reference.scan_transactions, core.scan_transactions], ids=["reference", "core"])
 def test_the_core_and_python_agree_on_what_a_transaction_is(
     scan: Callable[..., tuple[core.Columns, list[tuple[int, str]]]],

@@ -193,6 +193,7 @@ def test_a_power_cut_at_any_sync_leaves_a_store_that_verifies_and_prunes_on(tmp_
     assert firsts >= {1, 65, whole.height - 14}
 
 
+@pytest.mark.slow
 async def test_a_validator_votes_only_above_its_pruned_votes(tmp_path: Path) -> None:
     config = grown(tmp_path)
     async with started(config) as validator:

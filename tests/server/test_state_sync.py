@@ -77,6 +77,7 @@ LIES: dict[str, tuple[str, Callable[..., tuple[Any, ...]]]] = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("code", LIES)
 async def test_a_lying_peer_is_named_and_another_is_asked(tmp_path: Path, code: str) -> None:
     honest, dishonest = grown(tmp_path, snapshot_every=999), grown(tmp_path, FOUNDER, snapshot_every=999)

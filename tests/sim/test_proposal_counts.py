@@ -10,6 +10,7 @@ from tests.network.small_network import SmallNetwork, chain_genesis, genesis_of
 from tests.sim.campaign import calm
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("engine", "kind", "seed", "fault"),
     [

@@ -263,6 +263,7 @@ def test_a_log_that_was_damaged_in_its_middle_is_refused(killed: Path, file: str
     assert [finding.file for finding in verify_directory(killed, name="verify")][:1] == [file]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("cut", [1, 3000, 4119])
 @pytest.mark.parametrize("file", ["chain.db", "votes.db"])
 def test_a_torn_tail_of_a_log_is_rolled_back_and_reported(killed: Path, file: str, cut: int) -> None:

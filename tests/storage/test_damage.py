@@ -157,6 +157,7 @@ def test_strays_in_the_lists_of_open_things_are_found(tmp_path: Path) -> None:
     assert finding.what == "it is neither final nor listed as open"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(30))
 def test_a_changed_byte_anywhere_in_a_file_never_passes_as_data(tmp_path: Path, seed: int) -> None:
     """Refused at start, or found by verify, or it hit bytes that mean nothing; what is read is always right."""

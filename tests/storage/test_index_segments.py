@@ -73,6 +73,7 @@ def check(turnover: Turnover, index: IndexReader, first: int = 0) -> None:
         assert [at for at, _ in index.versions(TABLE, {key})[key]] == [height, height + 1, height + LIFETIME]
 
 
+@pytest.mark.slow
 def test_segments_give_every_state_and_bound_what_a_scan_passes(made) -> None:
     turnover, index = made
     check(turnover, index)

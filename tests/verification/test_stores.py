@@ -79,6 +79,7 @@ def flip(data: bytes, at: int) -> bytes:
     return bytes(changed)
 
 
+@pytest.mark.slow
 def test_a_changed_transaction_is_found_by_its_signature(cluster: Path) -> None:
     def change(row: list[Column]) -> None:
         row[-1] = flip(row[-1], len(row[-1]) // 2)

@@ -199,6 +199,7 @@ def check_end(world, case, action):
     assert not any(world.books.holding(asset, case.owner).locked for asset in ASSETS)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", BUILDERS)
 @pytest.mark.parametrize("action", ACTIONS)
 def test_cell(action, name):
@@ -317,6 +318,7 @@ def test_no_operation_relies_on_old_units_while_they_convert(action):
         assert reasons == ["register_closed"] * len(attempts)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("action", ["reverse_split", "spin_off", "merger"])
 def test_objects_end_alike_if_everybody_tries_in_every_block_of_the_conversion(action):
     """Blocks are so far apart that the repos, contracts and the escrow fall due meanwhile."""

@@ -334,6 +334,7 @@ OBJECTS = [
 ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("story", OBJECTS, ids=lambda story: story.__name__)
 @pytest.mark.parametrize("action", ACTIONS)
 def test_each_cell(action, story):

@@ -163,6 +163,7 @@ def test_a_day_lost_to_a_stop_costs_no_penalty(until_ms, days):
     assert [day for day, *_ in charges(world)] == days
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("minutes", [5, 3 * 24 * 60])
 def test_a_stop_over_its_deadline_postpones_the_default_on_a_margin_call(minutes):
     def called():

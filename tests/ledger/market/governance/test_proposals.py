@@ -70,6 +70,7 @@ def test_five_of_seven_decide_and_the_next_block_enacts():
     assert next_due_ms(world.version) is None
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("method", Method)
 @pytest.mark.parametrize("question", Question)
 def test_every_question_ends_by_its_deadline_although_f_members_are_silent(question, method):

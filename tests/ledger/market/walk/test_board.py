@@ -1,5 +1,7 @@
 """A short walk that dwells on the over-the-counter board."""
 
+import pytest
+
 from p2pledger.primitives.market.board import BOARD_OPERATIONS
 from p2pledger.primitives.schema.forms import operation_name
 from tests.ledger.market.market_world import DAY_MS
@@ -8,6 +10,7 @@ from tests.ledger.market.walk.tally import Tally
 from tests.ledger.market.walk.walker import Walker
 
 
+@pytest.mark.slow
 def test_the_walk_meets_all_of_the_board():
     walker = Walker.on("pos", SeededDice.of(3), Tally())
     for step in range(80):

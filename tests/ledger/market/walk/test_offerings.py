@@ -1,5 +1,7 @@
 """A short walk that dwells on offerings and campaigns."""
 
+import pytest
+
 from p2pledger.primitives.market.offerings import OFFERING_OPERATIONS
 from p2pledger.primitives.schema.forms import operation_name
 from tests.ledger.market.walk.room import KINDS, SeededDice
@@ -7,6 +9,7 @@ from tests.ledger.market.walk.tally import Tally
 from tests.ledger.market.walk.walker import Walker
 
 
+@pytest.mark.slow
 def test_the_walk_meets_all_of_offerings():
     walker = Walker.on("pos", SeededDice.of(3), Tally())
     for step in range(60):

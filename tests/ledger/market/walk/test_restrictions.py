@@ -1,5 +1,7 @@
 """A short walk that dwells on restricted shares."""
 
+import pytest
+
 from p2pledger.primitives.market.restrictions import (
     RESTRICTION_OPERATIONS,
     ConsentToDrag,
@@ -12,6 +14,7 @@ from tests.ledger.market.walk.tally import Tally
 from tests.ledger.market.walk.walker import Walker
 
 
+@pytest.mark.slow
 def test_the_walk_meets_all_of_restrictions():
     walker = Walker.on("pos", SeededDice.of(4), Tally())
 
