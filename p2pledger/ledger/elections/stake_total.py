@@ -51,6 +51,11 @@ class StakeTotal(PartRow):
     def withdrawn_coin_age(self) -> int:
         return int.from_bytes(self.withdrawn, "big")
 
+    @property
+    def is_filling(self) -> bool:
+        """Whether the list is too short to show which stakes produce. A simulated block leaves it one key short."""
+        return len(self.producers) < _RECENT_BLOCKS - 1
+
 
 _KEY: Final = StakeTotal.key()
 
@@ -66,13 +71,14 @@ def advance_total(branch: core.Branch, window: int, producer: bytes | None = Non
     row = stake_total(books) or StakeTotal()
     producers = row.producers[1 - _RECENT_BLOCKS :] + (() if producer is None else (producer,))
     producing = _staked_on(books, producers)
+    average = _moved(row.producing_average, producing, window)
     row = replace(
         row,
         withdrawn=b"",
         withdrawn_amount=0,
         producers=producers,
         producing=producing,
-        producing_average=_moved(row.producing_average, producing, window) if row.producers else producing,
+        producing_average=max(average, producing) if row.is_filling else average,
     )
     if row.is_complete:
         row = replace(row, average=_moved(row.average, row.amount, window))

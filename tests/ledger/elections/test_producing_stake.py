@@ -52,7 +52,7 @@ def walk(seed, blocks, before_block=lambda chain: None):
     generator, roots, results = random.Random(seed), [], Counter()
     stakes = [genesis.Stake(ALICE, 4**number, each) for number, each in enumerate(KEYS)]
     start = replace(network("pos", difficulty_window=WINDOW), stakes=(*stakes, genesis.Stake(ALICE, 9_000, IDLE_KEY)))
-    chain, producers, average = Chain(start, rules_version=4), [], None
+    chain, producers, average = Chain(start, rules_version=4), [], 0
     for height in range(1, blocks + 1):
         chain.rules_version = 5 if height >= UPGRADE_HEIGHT else 4
         before_block(chain)
@@ -71,9 +71,10 @@ def walk(seed, blocks, before_block=lambda chain: None):
         if height < UPGRADE_HEIGHT:
             assert total(chain) is None
             continue
-        producers = [*producers, header.proposer][-64:]
+        was_filling, producers = len(producers) < 63, [*producers, header.proposer][-64:]
         producing = staked_on(stakes, producers)
-        average = producing if average is None else producing + int((average - producing) * (WINDOW - 1) / WINDOW)
+        average = producing + int((average - producing) * (WINDOW - 1) / WINDOW)
+        average = max(average, producing) if was_filling else average
         for operation, receipt in zip(operations, receipts, strict=True):
             if operation is new:
                 stakes[new.id], is_allowed = Stake(ALICE, new.amount, height, new.key), True
@@ -81,6 +82,7 @@ def walk(seed, blocks, before_block=lambda chain: None):
                 rest = {name: row for name, row in stakes.items() if name != operation.stake}
                 is_listed = stakes[operation.stake].key in producers
                 is_allowed = not is_listed or 16 * staked_on(rest, producers) >= max(1, average)
+                is_allowed &= len(producers) >= 63 or 16 * staked_on(rest, producers) >= total(chain).average
                 stakes = rest if is_allowed else stakes
                 results[is_listed, is_allowed] += 1
             assert receipt.reason.title == ("ok" if is_allowed else "stake_needed")
@@ -100,7 +102,7 @@ def test_abandoned_blocks_and_snapshots_change_no_root(tmp_path):
         assert stake_total.check_total(rival.version) == []
 
     roots, results = walk(SEED, 80)
-    assert set(results) == {(True, True), (True, False), (False, True)}
+    assert set(results) == {(True, True), (True, False), (False, True), (False, False)}
     assert walk(SEED, 80, restore_and_fork)[0] == roots
 
 
@@ -121,7 +123,7 @@ def test_stakes_count_as_producing_while_the_total_is_incomplete(monkeypatch):
     chain.rules_version = 5
     assert send(chain, stake(450, 20)) + send(chain) == ["ok"]
     row = total(chain)
-    assert (row.is_complete, row.producing, row.producing_average) == (False, 1_450, 1_010)
+    assert (row.is_complete, row.producing, row.producing_average) == (False, 1_450, 1_450)
 
 
 def test_a_freeze_leaves_the_producing_stake_and_its_withdrawal_lowers_it():

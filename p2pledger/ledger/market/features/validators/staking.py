@@ -80,8 +80,12 @@ def _require_remaining_stake(books: Books, stake: Stake) -> None:
         raise Refused(Reason.STAKE_NEEDED, rule="stakes are being added up after the upgrade: try again")
     if total.amount - stake.amount < (needed := max(1, -(-total.average // MAX_SLOWDOWN))):
         raise Refused(Reason.STAKE_NEEDED, rule=f"{needed:,} must stay staked")
-    needed = max(1, -(-total.producing_average // MAX_SLOWDOWN))
-    if stake.key in total.producers and total.producing - stake.amount < needed:
+    is_listed = stake.key in total.producers
+    needed = max(
+        needed if total.producers and total.is_filling else 0,  # Until the list is full, any stake may be producing.
+        max(1, -(-total.producing_average // MAX_SLOWDOWN)) if is_listed else 0,
+    )
+    if total.producing - stake.amount * is_listed < needed:
         raise Refused(Reason.STAKE_NEEDED, rule=f"{needed:,} must stay staked on recent producers")
 
 
@@ -173,7 +177,7 @@ class UnstakeRule:
     signed by   account
     needs       a stake of the account with this identifier; under pos from rules version 5 on, other stakes of at least
                 1/16 of the recent average of all stake, and likewise among the keys of the last 64 blocks, if its
-                key is one of them
+                key is one of them; in the first 62 such blocks, those keys keep 1/16 of the average of all stake
     changes     the stake is deleted, and its amount returns to the account; the key's total stake decreases
     refuses     unknown_stake, stake_needed
     """
