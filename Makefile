@@ -18,8 +18,8 @@
 #   make lowest  a smoke test of the command line and the web server at the lowest declared versions
 #   make clean   removes what was built here, with the environment
 #
-# PYTHON=/path/to/python chooses the interpreter. P2PLEDGER_REQUIRE_CORE=0 lets the environment be made where there
-# is no C compiler; the package then runs its reference core in plain Python.
+# PYTHON=/path/to/python chooses an interpreter other than the system's. P2PLEDGER_REQUIRE_CORE=0 lets the environment
+# be made where there is no C compiler; the package then runs its reference core in plain Python.
 
 SHELL := /bin/bash
 comma := ,
@@ -165,9 +165,14 @@ zipfile.ZipFile(wheels[0]).extractall(sysconfig.get_path("purelib"))
 endef
 export UNPACK_PIP
 
+# Distributions build Python with profile-guided optimisation, which many other builds lack. So the system's comes first,
+# if its venv module and its headers are installed.
+HAS_HEADERS := import ensurepip, os, sysconfig; os.stat(sysconfig.get_path("include") + "/Python.h")
+SYSTEM_PYTHON = $(shell /usr/bin/python3 -c '$(HAS_HEADERS)' 2>/dev/null && echo /usr/bin/python3)
+
 $(HOME_STAMP):
 	@set -eu; \
-	for candidate in $(or $(PYTHON),python3.11 python3 python3.12 python3.13 python3.14 python); do \
+	for candidate in $(or $(PYTHON),$(SYSTEM_PYTHON) python3.11 python3 python3.12 python3.13 python3.14 python); do \
 	  if "$$candidate" -c 'import sys; sys.exit(sys.version_info < (3, 11))' >/dev/null 2>&1; then \
 	    if ! "$$candidate" -c 'import ensurepip, venv' >/dev/null 2>&1; then \
 	      echo "make: $$candidate has no venv module; install it (Debian, Ubuntu: apt-get install python3-venv)" >&2; exit 1; \
