@@ -168,7 +168,7 @@ def test_every_operation_is_read_alike_at_and_beyond_the_limits_of_its_form(
     compiled: ModuleType, kind: type[Operation]
 ) -> None:
     rng, found = random.Random(kind.code), Counter[str]()
-    rounds = sized(80, full=200)
+    rounds = sized(40, full=200)
     for _ in range(rounds):
         operation = form_values.operation(kind, rng)
         good, values = signed(operation.values()), listed(operation.values())

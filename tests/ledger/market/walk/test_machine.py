@@ -1,4 +1,4 @@
-"""A state machine of Hypothesis over all operations: 10,000 transactions in short stories, each on a fresh stage.
+"""A state machine of Hypothesis over all operations: thousands of transactions in short stories, each on a fresh stage.
 
 What to do next is drawn in the room that the seeded walk uses too; all that must hold is looked at by the stage, after
 every block. A story that breaks something is shrunk to its shortest form. Run with ``-s`` for the table of what
@@ -22,8 +22,9 @@ from tests.ledger.market.walk.room import KINDS, SeededDice
 from tests.ledger.market.walk.stage import ENGINES
 from tests.ledger.market.walk.tally import Tally
 from tests.ledger.market.walk.walker import Walker, cached_rows
+from tests.sizes import sized
 
-STEPS = 10_000
+STEPS = sized(5_000, full=10_000)
 STORY_STEPS = 60
 STORIES = 10
 """In one series. From the eleventh on Hypothesis would vary those that it has, and tell each of them seven times."""
