@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 from hypothesis import HealthCheck, settings
+from hypothesis.internal.conjecture import providers
 
 from tests import forking
 from tests.sizes import FULL_SIZE
@@ -33,7 +34,11 @@ settings.register_profile(
     "ci", derandomize=True, max_examples=50, deadline=None, suppress_health_check=[HealthCheck.too_slow]
 )
 settings.register_profile("explore", max_examples=2000, deadline=None, suppress_health_check=[HealthCheck.too_slow])
-settings.load_profile(os.environ.get("HYPOTHESIS_PROFILE", "ci"))
+settings.load_profile(PROFILE := os.environ.get("HYPOTHESIS_PROFILE", "ci"))
+# Hypothesis parses every loaded module for constants to draw. That takes up to half a minute, and makes the examples
+# depend on which tests were collected. It has no setting for this.
+if PROFILE == "ci":
+    providers.is_local_module_file = lambda _: False
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
