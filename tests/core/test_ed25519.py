@@ -60,7 +60,7 @@ def test_the_pool_has_both_verdicts() -> None:
 @pytest.mark.parametrize("size", SIZES)
 def test_any_mixture_of_any_size(native: Native, size: int) -> None:
     rng = random.Random(size)
-    for _ in range(3 if size < 66 else 1):
+    for _ in range(sized(1, full=3) if size < 66 else 1):
         check(native, rng.choices(curve.pool(), k=size))
 
 

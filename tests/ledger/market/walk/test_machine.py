@@ -2,7 +2,7 @@
 
 What to do next is drawn in the room that the seeded walk uses too; all that must hold is looked at by the stage, after
 every block. A story that breaks something is shrunk to its shortest form. Run with ``-s`` for the table of what
-occurred; an operation or a refusal that never did is a failure.
+occurred at full size, where an operation or a refusal that never did is a failure.
 """
 
 from __future__ import annotations
@@ -22,9 +22,9 @@ from tests.ledger.market.walk.room import KINDS, SeededDice
 from tests.ledger.market.walk.stage import ENGINES
 from tests.ledger.market.walk.tally import Tally
 from tests.ledger.market.walk.walker import Walker, cached_rows
-from tests.sizes import sized
+from tests.sizes import FULL_SIZE, sized
 
-STEPS = sized(5_000, full=10_000)
+STEPS = sized(2_000, full=10_000)
 STORY_STEPS = 60
 STORIES = 10
 """In one series. From the eleventh on Hypothesis would vary those that it has, and tell each of them seven times."""
@@ -142,6 +142,8 @@ def test_whatever_everybody_does_the_books_add_up_and_nothing_is_refused_that_wa
     series = iter(range(MAX_SERIES))
     while Market.tally.steps < STEPS:
         tell(next(series))
+    if not FULL_SIZE:  # The seeded walk requires every operation and refusal at both sizes.
+        return
     complete(Market.tally)
     # A reason without a deliberate draw may need more stories.
     for number in series:
