@@ -177,7 +177,8 @@ class UnstakeRule:
     signed by   account
     needs       a stake of the account with this identifier; under pos from rules version 5 on, other stakes of at least
                 1/16 of the recent average of all stake, and likewise among the keys of the last 64 blocks, if its
-                key is one of them; in the first 62 such blocks, those keys keep 1/16 of the average of all stake
+                key is one of them; in the first 62 blocks of version 5, the keys that have made a block must
+                keep 1/16 of the average of all stake
     changes     the stake is deleted, and its amount returns to the account; the key's total stake decreases
     refuses     unknown_stake, stake_needed
     """
