@@ -28,16 +28,16 @@ from typing import Any, Final
 
 import peer_cometbft
 
-from p2pledger.bench.finality import costs_of
-from p2pledger.bench.machine import describe_machine
-from p2pledger.bench.plots import Line, plot
-from p2pledger.bench.report import stages_plot, standalone_svg
-from p2pledger.bench.runner import fresh_run
-from p2pledger.bench.settlement_run import Plan
-from p2pledger.bench.stages import stage_rows
-from p2pledger.bench.tables import histogram_of
 from p2pledger.cli.output import say, table
-from p2pledger.load.generator import percentile
+from p2pledger.lab.bench.finality import costs_of
+from p2pledger.lab.bench.machine import describe_machine
+from p2pledger.lab.bench.plots import Line, plot
+from p2pledger.lab.bench.report import stages_plot, standalone_svg
+from p2pledger.lab.bench.runner import fresh_run
+from p2pledger.lab.bench.settlement_run import Plan
+from p2pledger.lab.bench.stages import stage_rows
+from p2pledger.lab.bench.tables import histogram_of
+from p2pledger.lab.load.generator import percentile
 from p2pledger.primitives.errors import P2PLedgerError
 
 REPOSITORY: Final = Path(__file__).resolve().parent.parent

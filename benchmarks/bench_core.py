@@ -1,6 +1,6 @@
 """Measures the core from a checkout: ``python benchmarks/bench_core.py --only hashing`` is ``p2pledger bench core``.
 
-The measuring itself is part of the package (``p2pledger.bench``), so that whoever installs it can repeat our figures.
+The measuring itself is part of the package (``lab.bench``), so that whoever installs it can repeat our figures.
 """
 
 import sys

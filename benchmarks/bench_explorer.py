@@ -34,8 +34,8 @@ from typing import Any
 import trio
 
 from p2pledger import sync
-from p2pledger.bench.settlement_run import Plan, run_plan
-from p2pledger.cluster.directory import usage_of
+from p2pledger.client.access.directory import usage_of
+from p2pledger.lab.bench.settlement_run import Plan, run_plan
 
 VISIT = Path(__file__).with_name("explorer_visit.json")
 BOND, CASH = "CND100000017@CSDC", "CNY@ICBC"

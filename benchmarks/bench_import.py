@@ -88,7 +88,7 @@ def main() -> int:
     options = parser.parse_args()
     with tempfile.TemporaryDirectory() as folder:
         files, directory = Path(folder, "market.xlsx" if options.xlsx else "market"), Path(folder, "cluster")
-        write = f"from p2pledger.importing import write_sample; write_sample({str(files)!r}, {options.trades})"
+        write = f"from p2pledger.services.importing import write_sample; write_sample({str(files)!r}, {options.trades})"
         subprocess.run([sys.executable, "-c", write], check=True)
         index = "--no-index" if options.no_index else "--index"
         p2pledger("cluster", "up", "--detach", "--no-explorer", index, "-n", options.validators, "-d", directory)

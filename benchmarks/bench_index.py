@@ -27,15 +27,15 @@ from tempfile import TemporaryDirectory
 import trio
 
 from p2pledger import Cluster, Transfer, asset_id
-from p2pledger.bench.settlement_run import Plan, run_plan
+from p2pledger.engine.directory.config import ServerConfig, load_genesis, load_keypair
+from p2pledger.engine.storage.final_blocks import Finals
+from p2pledger.lab.bench.settlement_run import Plan, run_plan
+from p2pledger.market.index.execution import Execution
+from p2pledger.market.index.follower import Follower
+from p2pledger.market.index.store import Index
 from p2pledger.primitives.chain.transactions import Operation
 from p2pledger.primitives.market.trading import EnterTradingOrder, Side, book_id
 from p2pledger.primitives.names import asset_text
-from p2pledger.server.config import ServerConfig, load_genesis, load_keypair
-from p2pledger.server.index.execution import Execution
-from p2pledger.server.index.follower import Follower
-from p2pledger.storage.final_blocks import Finals
-from p2pledger.storage.index import Index
 
 OPERATIONS = 250
 """Movements in a transaction of ``pages``."""

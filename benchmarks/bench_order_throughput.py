@@ -9,10 +9,10 @@ from dataclasses import asdict
 from statistics import median
 
 from p2pledger import core
-from p2pledger.bench.finality import costs_of
-from p2pledger.bench.machine import cpu_model
-from p2pledger.bench.runner import fresh_run
-from p2pledger.bench.settlement_run import Plan
+from p2pledger.lab.bench.finality import costs_of
+from p2pledger.lab.bench.machine import cpu_model
+from p2pledger.lab.bench.runner import fresh_run
+from p2pledger.lab.bench.settlement_run import Plan
 from p2pledger.primitives.errors import P2PLedgerError
 
 _TARGET = 0.5

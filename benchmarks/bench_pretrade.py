@@ -9,10 +9,10 @@ import sys
 import trio
 
 from p2pledger import core
-from p2pledger.bench.machine import cpu_model
-from p2pledger.bench.pretrade import Checker
-from p2pledger.bench.settlement_run import Plan, run_plan
-from p2pledger.load.generator import percentile
+from p2pledger.lab.bench.machine import cpu_model
+from p2pledger.lab.bench.pretrade import Checker
+from p2pledger.lab.bench.settlement_run import Plan, run_plan
+from p2pledger.lab.load.generator import percentile
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.responses.credit import MOST_CHECKS
 

@@ -20,6 +20,8 @@ from tempfile import TemporaryDirectory
 from typing import Any
 
 from p2pledger import core
+from p2pledger.engine.server.archive import StoreArchive
+from p2pledger.engine.storage.store import Store
 from p2pledger.primitives.chain.blocks import Block, genesis_block
 from p2pledger.primitives.chain.records import (
     BatchRecord,
@@ -31,8 +33,6 @@ from p2pledger.primitives.chain.records import (
     VoteRecord,
 )
 from p2pledger.primitives.chain.votes import VoteKind
-from p2pledger.server.archive import StoreArchive
-from p2pledger.storage.store import Store
 
 NETWORK, KEY = bytes(8), bytes(32)
 BLOCKS_PER_TRANSFER, BYTES_PER_TRANSFER = 20, 1_048_576

@@ -31,12 +31,16 @@ from tempfile import TemporaryDirectory
 import duckdb
 
 from p2pledger import asset_id, core
-from p2pledger.data.source import pages
-from p2pledger.ledger.chainspec import Chainspec
-from p2pledger.ledger.genesis_state import genesis_state
-from p2pledger.ledger.history import first_history, history_of
-from p2pledger.ledger.tables import Table
-from p2pledger.ledger.transition import execute_block
+from p2pledger.engine.directory.config import INDEX_FOLDER, ServerConfig, write_node_directory
+from p2pledger.engine.ledger.chainspec import Chainspec
+from p2pledger.engine.ledger.genesis_state import genesis_state
+from p2pledger.engine.ledger.tables import Table
+from p2pledger.engine.storage.store import Store
+from p2pledger.market.execution.transition import execute_block
+from p2pledger.market.history.by_account import first_history, history_of
+from p2pledger.market.index.past import Past
+from p2pledger.market.index.store import Index
+from p2pledger.oversight.data.source import pages
 from p2pledger.primitives.chain.activation import NEWEST_RULES
 from p2pledger.primitives.chain.blocks import Block, sign_batch
 from p2pledger.primitives.chain.genesis import Genesis, Member, Register
@@ -49,10 +53,6 @@ from p2pledger.primitives.market.parties import RegisterParty, RoleNumber
 from p2pledger.primitives.names import AssetKind, account_opened
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.responses.history import History
-from p2pledger.server.config import INDEX_FOLDER, ServerConfig, write_node_directory
-from p2pledger.server.index.past import Past
-from p2pledger.storage.index import Index
-from p2pledger.storage.store import Store
 
 BOND = "DE0005140008@CSDC"
 COMMAND = (sys.executable, "-m", "p2pledger")

@@ -14,12 +14,12 @@ from pathlib import Path
 
 import trio
 
-from p2pledger.cluster.consortium import Consortium, MemberPlan
+from p2pledger.client.access.consortium import Consortium, MemberPlan
 from p2pledger.cluster.local import Cluster
-from p2pledger.iso20022.example import example
 from p2pledger.primitives.market.instructions import Instruct, Leg, Origin, Settle
 from p2pledger.primitives.names import account_named, asset_id
 from p2pledger.primitives.text.dates import day_text
+from p2pledger.services.iso20022.example import example
 
 BOND, CASH = "CND100000017@CSDC", "CNY@ICBC"
 VENUES = [f"VENUE-{letter}" for letter in "ABCDEFGHJKMN"]

@@ -17,8 +17,8 @@ from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).parent.parent))
 
-from p2pledger.ledger.market.sweep import next_work_ms
-from p2pledger.ledger.tables import Table
+from p2pledger.engine.ledger.tables import Table
+from p2pledger.market.sweep import next_work_ms
 from p2pledger.primitives.chain.transactions import Issue
 from tests.ledger.market.market_world import BOND, CASH, World, account, founded
 from tests.ledger.market.trading import TODAY, at, dvp, instruct

@@ -22,13 +22,13 @@ sys.path.insert(0, str(Path(__file__).parent.parent))
 
 import trio
 
-from p2pledger.cluster.directory import usage_of
+from p2pledger.client.access.directory import usage_of
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.rscoin import SHARD_SIZE, Note
-from p2pledger.rscoin.audit import audit
-from p2pledger.rscoin.committee import address_of, committee_of
-from p2pledger.rscoin.local import local_mintettes
-from p2pledger.rscoin.protocol import MAX_STATEMENTS, Output, Payment, Period, by_shard, root_of, total_of
+from p2pledger.services.rscoin.audit import audit
+from p2pledger.services.rscoin.committee import address_of, committee_of
+from p2pledger.services.rscoin.local import local_mintettes
+from p2pledger.services.rscoin.protocol import MAX_STATEMENTS, Output, Payment, Period, by_shard, root_of, total_of
 
 _IN_FLIGHT = 3
 

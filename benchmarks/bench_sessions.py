@@ -13,9 +13,9 @@ from collections.abc import Callable, Sequence
 
 import trio
 
-from p2pledger.network.certificates import NodeCertificate
-from p2pledger.network.effects import Event, Received, SessionOpened
-from p2pledger.network.transport import VALIDATOR, LocalEnd, Sessions
+from p2pledger.engine.network.certificates import NodeCertificate
+from p2pledger.engine.network.effects import Event, Received, SessionOpened
+from p2pledger.engine.network.transport import VALIDATOR, LocalEnd, Sessions
 from p2pledger.primitives.keys import Keypair
 
 # Nodes, bytes asked, bytes answered, questions in a run.

@@ -14,7 +14,7 @@ from collections.abc import Iterator
 from statistics import median
 
 from p2pledger import core
-from p2pledger.consensus.tally import Tally, certificate_fault, valid_votes
+from p2pledger.engine.consensus.tally import Tally, certificate_fault, valid_votes
 from p2pledger.primitives.chain import messages
 from p2pledger.primitives.chain.blocks import Block, Header, sign_batch
 from p2pledger.primitives.chain.transactions import Transaction, Transfer

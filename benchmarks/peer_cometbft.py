@@ -39,14 +39,14 @@ from dataclasses import asdict
 from pathlib import Path
 from typing import Any, Final
 
-from p2pledger.bench.finality import rows_of
-from p2pledger.bench.histogram import Histogram
-from p2pledger.bench.machine import commit_of, cpu_model
-from p2pledger.bench.runner import fresh_run
-from p2pledger.bench.settlement_run import Plan
 from p2pledger.cli.output import listing, say
-from p2pledger.cluster.directory import usage_of
-from p2pledger.load.generator import percentile
+from p2pledger.client.access.directory import usage_of
+from p2pledger.lab.bench.finality import rows_of
+from p2pledger.lab.bench.histogram import Histogram
+from p2pledger.lab.bench.machine import commit_of, cpu_model
+from p2pledger.lab.bench.runner import fresh_run
+from p2pledger.lab.bench.settlement_run import Plan
+from p2pledger.lab.load.generator import percentile
 from p2pledger.primitives.errors import P2PLedgerError
 
 PACKAGE: Final = Path(__file__).parent / "peers" / "cometbft"

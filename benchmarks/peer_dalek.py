@@ -24,7 +24,7 @@ from pathlib import Path
 from nacl.signing import SigningKey
 
 from p2pledger import core
-from p2pledger.bench.machine import cpu_model
+from p2pledger.lab.bench.machine import cpu_model
 
 MESSAGE = 200
 PACKAGE = Path(__file__).parent / "peers" / "dalek"

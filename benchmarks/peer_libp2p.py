@@ -36,8 +36,8 @@ from typing import Any, Final
 
 import trio
 
-from p2pledger.bench.histogram import Histogram
-from p2pledger.load.arrivals import Arrivals
+from p2pledger.lab.bench.histogram import Histogram
+from p2pledger.lab.load.arrivals import Arrivals
 
 try:
     import multiaddr

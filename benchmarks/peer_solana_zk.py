@@ -26,12 +26,11 @@ from pathlib import Path
 import trio
 
 from p2pledger import Cluster, core
-from p2pledger.api.block_contents import transactions_of
-from p2pledger.bench.machine import cpu_model
-from p2pledger.cluster.consortium import MemberPlan
-from p2pledger.confidential.keys import ViewingKey, wallet_seed
-from p2pledger.confidential.legs import prove_leg
-from p2pledger.confidential.notes import (
+from p2pledger.client.access.consortium import MemberPlan
+from p2pledger.client.api.block_contents import transactions_of
+from p2pledger.client.confidential.keys import ViewingKey, wallet_seed
+from p2pledger.client.confidential.legs import prove_leg
+from p2pledger.client.confidential.notes import (
     Contents,
     SignedTicket,
     new_ticket,
@@ -40,6 +39,7 @@ from p2pledger.confidential.notes import (
     read_as_viewer,
     zero_statement,
 )
+from p2pledger.lab.bench.machine import cpu_model
 from p2pledger.primitives.chain.transactions import Operation
 from p2pledger.primitives.market.confidential import EnterPool, NoteLeg, OpenPool, TransferNotes, note_id
 from p2pledger.primitives.names import account_named, asset_id

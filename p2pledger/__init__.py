@@ -11,21 +11,22 @@ from p2pledger import _moved
 
 if TYPE_CHECKING:
     import p2pledger.core as core
-    from p2pledger.api.client import Client, Outcome, Refused
-    from p2pledger.api.drafts import Draft
-    from p2pledger.api.events import Changed, Event, Moved
-    from p2pledger.api.executions import Execution
-    from p2pledger.api.ledger import Ledger
-    from p2pledger.api.posted import PostedDraft
-    from p2pledger.api.staleness import StaleAnswer, allow_stale
-    from p2pledger.cluster.connecting import connect
-    from p2pledger.cluster.keyfiles import KeyFile
+    from p2pledger.client.access.connecting import connect
+    from p2pledger.client.access.keyfiles import KeyFile
+    from p2pledger.client.api.client import Client, Outcome, Refused
+    from p2pledger.client.api.drafts import Draft
+    from p2pledger.client.api.events import Changed, Event, Moved
+    from p2pledger.client.api.executions import Execution
+    from p2pledger.client.api.ledger import Ledger
+    from p2pledger.client.api.posted import PostedDraft
+    from p2pledger.client.confidential.audit import audit_pool
+    from p2pledger.client.confidential.disclosing import write_opening
+    from p2pledger.client.confidential.opening import check_opening
+    from p2pledger.client.light.client import LightClient
     from p2pledger.cluster.local import Cluster
-    from p2pledger.confidential.audit import audit_pool
-    from p2pledger.confidential.disclosing import write_opening
-    from p2pledger.confidential.opening import check_opening
-    from p2pledger.ledger.record_proof import check_record
-    from p2pledger.light.client import LightClient
+    from p2pledger.engine.rpc.staleness import StaleAnswer, allow_stale
+    from p2pledger.engine.signers.external import ExternalSigner
+    from p2pledger.market.proofs.record_proof import check_record
     from p2pledger.primitives.chain.genesis import Genesis
     from p2pledger.primitives.chain.transactions import (
         Define,
@@ -45,9 +46,8 @@ if TYPE_CHECKING:
     from p2pledger.primitives.names import asset_id
     from p2pledger.primitives.reasons import Reason
     from p2pledger.primitives.responses.freshness import Staleness
-    from p2pledger.relay.clusters import linked_clusters
-    from p2pledger.relay.linked import LinkedLedgers, connect_linked
-    from p2pledger.signers.external import ExternalSigner
+    from p2pledger.services.relay.clusters import linked_clusters
+    from p2pledger.services.relay.linked import LinkedLedgers, connect_linked
 
 __version__ = "0.3.0"
 
@@ -100,46 +100,46 @@ __all__ = [
 _TRANSACTIONS = "p2pledger.primitives.chain.transactions"
 # The module in which each public name lives; `core` is a module itself.
 _HOMES = {
-    "Changed": "p2pledger.api.events",
-    "Client": "p2pledger.api.client",
+    "Changed": "p2pledger.client.api.events",
+    "Client": "p2pledger.client.api.client",
     "Cluster": "p2pledger.cluster.local",
     "Define": _TRANSACTIONS,
-    "Draft": "p2pledger.api.drafts",
-    "KeyFile": "p2pledger.cluster.keyfiles",
+    "Draft": "p2pledger.client.api.drafts",
+    "KeyFile": "p2pledger.client.access.keyfiles",
     "SignerFailed": "p2pledger.primitives.errors",
-    "ExternalSigner": "p2pledger.signers.external",
-    "PostedDraft": "p2pledger.api.posted",
-    "Event": "p2pledger.api.events",
-    "Execution": "p2pledger.api.executions",
+    "ExternalSigner": "p2pledger.engine.signers.external",
+    "PostedDraft": "p2pledger.client.api.posted",
+    "Event": "p2pledger.client.api.events",
+    "Execution": "p2pledger.client.api.executions",
     "Genesis": "p2pledger.primitives.chain.genesis",
     "Issue": _TRANSACTIONS,
     "Keypair": "p2pledger.primitives.keys",
-    "Ledger": "p2pledger.api.ledger",
-    "LightClient": "p2pledger.light.client",
-    "LinkedLedgers": "p2pledger.relay.linked",
+    "Ledger": "p2pledger.client.api.ledger",
+    "LightClient": "p2pledger.client.light.client",
+    "LinkedLedgers": "p2pledger.services.relay.linked",
     "Lock": _TRANSACTIONS,
-    "Moved": "p2pledger.api.events",
+    "Moved": "p2pledger.client.api.events",
     "Open": _TRANSACTIONS,
-    "Outcome": "p2pledger.api.client",
+    "Outcome": "p2pledger.client.api.client",
     "Reason": "p2pledger.primitives.reasons",
     "Redeem": _TRANSACTIONS,
-    "Refused": "p2pledger.api.client",
+    "Refused": "p2pledger.client.api.client",
     "Release": _TRANSACTIONS,
     "SetPolicy": _TRANSACTIONS,
     "SignedTransaction": _TRANSACTIONS,
     "Transaction": _TRANSACTIONS,
     "Transfer": _TRANSACTIONS,
-    "StaleAnswer": "p2pledger.api.staleness",
+    "StaleAnswer": "p2pledger.engine.rpc.staleness",
     "Staleness": "p2pledger.primitives.responses.freshness",
-    "allow_stale": "p2pledger.api.staleness",
+    "allow_stale": "p2pledger.engine.rpc.staleness",
     "asset_id": "p2pledger.primitives.names",
-    "audit_pool": "p2pledger.confidential.audit",
-    "check_opening": "p2pledger.confidential.opening",
-    "write_opening": "p2pledger.confidential.disclosing",
-    "check_record": "p2pledger.ledger.record_proof",
-    "connect": "p2pledger.cluster.connecting",
-    "connect_linked": "p2pledger.relay.linked",
-    "linked_clusters": "p2pledger.relay.clusters",
+    "audit_pool": "p2pledger.client.confidential.audit",
+    "check_opening": "p2pledger.client.confidential.opening",
+    "write_opening": "p2pledger.client.confidential.disclosing",
+    "check_record": "p2pledger.market.proofs.record_proof",
+    "connect": "p2pledger.client.access.connecting",
+    "connect_linked": "p2pledger.services.relay.linked",
+    "linked_clusters": "p2pledger.services.relay.clusters",
     "core": "p2pledger.core",
     "delivery_versus_payment": _TRANSACTIONS,
 }
@@ -152,7 +152,7 @@ if not TYPE_CHECKING:
 
     def __getattr__(name: str) -> object:
         if name not in _HOMES:
-            raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+            return _moved.moved_names(__name__)(name)
         module = import_module(_HOMES[name])
         value = module if module.__name__ == f"{__name__}.{name}" else getattr(module, name)
         globals()[name] = value

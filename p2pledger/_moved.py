@@ -1,8 +1,9 @@
-"""Keeps the import paths of released versions working.
+"""Keeps the import paths and ``python -m`` entry points of released versions working.
 
 An old path gives the same object as the present one. It is resolved at its first use, so it causes no import cycle.
 
-* ``MODULES`` lists the modules that moved. ``install`` adds the import hook for them.
+* ``MODULES`` lists the modules and packages that moved. A package takes its modules along, except those with an entry
+  of their own. ``install`` adds the import hook for them.
 * ``NAMES`` lists single names that left a module.
 
 A module that lost a name, or a package that lost a module, needs one line for access by attribute::
@@ -10,7 +11,8 @@ A module that lost a name, or a package that lost a module, needs one line for a
     __getattr__ = moved_names(__name__)
 
 No new module or package may take an old path: the hook would hide it. The package itself uses present paths only.
-``tests/test_moved.py`` checks all of this.
+``tests/test_moved.py`` checks all of this. Type checkers do not run the hook, so ``p2pledger-stubs/`` shows them the
+old paths that the manual has used.
 """
 
 from __future__ import annotations
@@ -19,42 +21,79 @@ import sys
 from collections.abc import Callable, Mapping, Sequence
 from importlib import import_module
 from importlib.machinery import ModuleSpec
-from types import MappingProxyType, ModuleType
+from types import CodeType, MappingProxyType, ModuleType
 from typing import Final
 
-__all__ = ["MODULES", "NAMES", "install", "moved_names"]
+__all__ = ["MODULES", "NAMES", "install", "moved_names", "present_path"]
 
 _BY_PACKAGE: Final = {
+    "p2pledger": {
+        "api": "client.api",
+        "bench": "lab.bench",
+        "book_replay": "lab.book_replay",
+        "confidential": "client.confidential",
+        "consensus": "engine.consensus",
+        "contracts": "market.contracts",
+        "data": "oversight.data",
+        "demo": "lab.demo",
+        "fix": "services.fix",
+        "importing": "services.importing",
+        "iso20022": "services.iso20022",
+        "ledger": "engine.ledger",
+        "light": "client.light",
+        "load": "lab.load",
+        "network": "engine.network",
+        "node": "engine.node",
+        "ocf": "services.ocf",
+        "pfmi": "oversight.pfmi",
+        "programs": "client.programs",
+        "relay": "services.relay",
+        "reports": "oversight.reports",
+        "rscoin": "services.rscoin",
+        "scenarios": "lab.scenarios",
+        "server": "engine.server",
+        "signers": "engine.signers",
+        "sim": "lab.sim",
+        "storage": "engine.storage",
+        "venues": "services.venues",
+        "verification": "oversight.verification",
+        "web": "services.web",
+    },
     "p2pledger.api": {
-        "past": "api.transaction_lookup",
-        "questions": "api.queries",
+        "arguments": "engine.rpc.arguments",
+        "background": "engine.rpc.background",
+        "connection": "engine.rpc.connection",
+        "failover": "engine.rpc.failover",
+        "past": "client.api.transaction_lookup",
+        "questions": "client.api.queries",
+        "staleness": "engine.rpc.staleness",
     },
     "p2pledger.bench": {
-        "again": "bench.rerun",
-        "functions": "bench.custom_workload",
-        "settling": "bench.settlement_run",
-        "spreading": "bench.gossip_run",
+        "again": "lab.bench.rerun",
+        "functions": "lab.bench.custom_workload",
+        "settling": "lab.bench.settlement_run",
+        "spreading": "lab.bench.gossip_run",
     },
     "p2pledger.bench.capacity": {
-        "binding": "bench.capacity.bottleneck",
-        "by_luck": "bench.capacity.lottery_search",
-        "by_turn": "bench.capacity.rotation_search",
+        "binding": "lab.bench.capacity.bottleneck",
+        "by_luck": "lab.bench.capacity.lottery_search",
+        "by_turn": "lab.bench.capacity.rotation_search",
     },
     "p2pledger.cli": {
         "agreements": "cli.trading.agreements",
-        "audit": "verification.stores",
+        "audit": "oversight.verification.stores",
         "audit_rules": "cli.oversight.audit_rules",
         "auditing": "cli.oversight.auditing",
         "bench": "cli.measurement.bench",
         "capacity": "cli.governance.capacity",
         "certificate": "cli.proofs.certificate",
         "cluster": "cli.operating.cluster",
-        "contents": "api.block_contents",
+        "contents": "client.api.block_contents",
         "contract": "cli.trading.contract_files",
         "credit": "cli.trading.credit",
         "data": "cli.holdings.data",
         "demo": "cli.operating.demo",
-        "divergence": "verification.divergence",
+        "divergence": "oversight.verification.divergence",
         "drafting": "cli.shared.draft_output",
         "drafts": "cli.trading.drafts",
         "faults": "cli.operating.faults",
@@ -84,7 +123,7 @@ _BY_PACKAGE: Final = {
         "proposals": "cli.governance.proposals",
         "readers": "cli.governance.readers",
         "recovery": "cli.governance.recovery",
-        "region_loss": "verification.region_loss",
+        "region_loss": "oversight.verification.region_loss",
         "repo": "cli.trading.repo",
         "reporting": "cli.shared.report_options",
         "reports": "cli.oversight.reports",
@@ -105,187 +144,181 @@ _BY_PACKAGE: Final = {
         "verify": "cli.proofs.verify",
         "verify_export": "cli.proofs.verify_export",
         "views": "cli.shared.views",
-        "walk": "verification.walk",
+        "walk": "oversight.verification.walk",
         "web": "cli.operating.web",
     },
     "p2pledger.cluster": {
+        "cards": "client.access.cards",
+        "connecting": "client.access.connecting",
+        "consortium": "client.access.consortium",
         "continuing": "cluster.resume",
-        "reaching": "cluster.node_selection",
+        "control": "client.access.control",
+        "development": "client.access.development",
+        "directory": "client.access.directory",
+        "founding": "client.access.founding",
+        "institution": "client.access.institution",
+        "keyfiles": "client.access.keyfiles",
+        "known_nodes": "client.access.known_nodes",
+        "network_file": "client.access.network_file",
+        "node_selection": "client.access.node_selection",
+        "reaching": "client.access.node_selection",
+        "remote": "client.access.remote",
         "worlds": "cluster.checkpoints",
     },
+    "p2pledger.confidential": {
+        "keeper": "services.keeper",
+    },
     "p2pledger.consensus": {
-        "standing": "consensus.eligibility",
+        "standing": "engine.consensus.eligibility",
     },
     "p2pledger.consensus.simplex": {
-        "early": "consensus.simplex.next_epoch",
-        "pace": "consensus.simplex.timeouts",
+        "early": "engine.consensus.simplex.next_epoch",
+        "pace": "engine.consensus.simplex.timeouts",
     },
     "p2pledger.ledger": {
-        "elastic": "ledger.market.features.validators.elastic",
-        "native_rules": "ledger.market.features.validators.staking",
-        "operations": "ledger.market.catalogue",
-        "seat_rules": "ledger.market.features.validators.seats",
+        "causes": "market.history.causes",
+        "containment": "market.containment",
+        "elastic": "market.features.validators.elastic",
+        "execution_streams": "market.history.execution_streams",
+        "history": "market.history.by_account",
+        "holding_proof": "market.proofs.holding_proof",
+        "market": "market",
+        "marks": "market.history.marks",
+        "native_rules": "market.features.validators.staking",
+        "operations": "market.catalogue",
+        "program_streams": "market.history.program_streams",
+        "record_proof": "market.proofs.record_proof",
+        "report": "market.history.report",
+        "restarts": "market.execution.restarts",
+        "seat_rules": "market.features.validators.seats",
+        "subtrees": "market.history.subtrees",
+        "surcharges": "market.execution.surcharges",
+        "transition": "market.execution.transition",
     },
     "p2pledger.ledger.market": {
-        "buckets": "ledger.market.holdings.buckets",
-        "calendars": "ledger.market.conditions.calendars",
-        "claims": "ledger.market.conditions.claims",
-        "custody": "ledger.market.conditions.custody",
-        "due": "ledger.market.holdings.due",
-        "escrow": "ledger.market.features.escrow.rules",
-        "flags": "ledger.market.holdings.flags",
-        "governance": "ledger.market.features.governance",
-        "guards": "ledger.market.move",
-        "holders": "ledger.market.conditions.holders",
-        "instructions": "ledger.market.features.settlement.rows",
-        "instruments": "ledger.market.conditions.instruments",
-        "links": "ledger.market.features.links.rules",
-        "listing": "ledger.market.features.instruments.listing",
-        "lookalikes": "ledger.market.conditions.lookalikes",
-        "matching": "ledger.market.features.settlement.matching",
-        "mirrors": "ledger.market.features.instruments.mirrors",
-        "money": "ledger.market.conditions.money",
-        "movement": "ledger.market.holdings.movement",
-        "offers": "ledger.market.features.offers.rules",
-        "omnibus": "ledger.market.conditions.omnibus",
-        "order_checks": "ledger.market.features.orders.invariants",
-        "order_guard": "ledger.market.conditions.order_guard",
-        "order_rules": "ledger.market.features.orders.rules",
-        "orders": "ledger.market.conditions.orders",
-        "parties": "ledger.market.conditions.parties",
-        "payments": "ledger.market.features.payments.rules",
-        "permissions": "ledger.market.conditions.permissions",
-        "powers": "ledger.market.conditions.powers",
-        "registration": "ledger.market.features.parties.registration",
-        "rulebook": "ledger.market.conditions.rulebook",
-        "settlement": "ledger.market.features.settlement.settling",
-        "takings": "ledger.market.features.orders.seizure",
-        "venues": "ledger.market.conditions.venues",
-        "views": "ledger.market.overview.views",
+        "buckets": "market.holdings.buckets",
+        "calendars": "market.conditions.calendars",
+        "claims": "market.conditions.claims",
+        "custody": "market.conditions.custody",
+        "due": "market.holdings.due",
+        "escrow": "market.features.escrow.rules",
+        "flags": "market.holdings.flags",
+        "governance": "market.features.governance",
+        "guards": "market.move",
+        "holders": "market.conditions.holders",
+        "instructions": "market.features.settlement.rows",
+        "instruments": "market.conditions.instruments",
+        "links": "market.features.links.rules",
+        "listing": "market.features.instruments.listing",
+        "lookalikes": "market.conditions.lookalikes",
+        "matching": "market.features.settlement.matching",
+        "mirrors": "market.features.instruments.mirrors",
+        "money": "market.conditions.money",
+        "movement": "market.holdings.movement",
+        "offers": "market.features.offers.rules",
+        "omnibus": "market.conditions.omnibus",
+        "order_checks": "market.features.orders.invariants",
+        "order_guard": "market.conditions.order_guard",
+        "order_rules": "market.features.orders.rules",
+        "orders": "market.conditions.orders",
+        "parties": "market.conditions.parties",
+        "payments": "market.features.payments.rules",
+        "permissions": "market.conditions.permissions",
+        "powers": "market.conditions.powers",
+        "registration": "market.features.parties.registration",
+        "rulebook": "market.conditions.rulebook",
+        "settlement": "market.features.settlement.settling",
+        "takings": "market.features.orders.seizure",
+        "venues": "market.conditions.venues",
+        "views": "market.overview.views",
     },
     "p2pledger.ledger.market.conditions": {
-        "calendar_rules": "ledger.market.features.calendars.rules",
-        "fail_rules": "ledger.market.features.settlement.fails.settings",
-        "listing": "ledger.market.features.instruments.listing",
-        "mirrors": "ledger.market.features.instruments.mirrors",
-        "registration": "ledger.market.features.parties.registration",
+        "calendar_rules": "market.features.calendars.rules",
+        "fail_rules": "market.features.settlement.fails.settings",
+        "listing": "market.features.instruments.listing",
+        "mirrors": "market.features.instruments.mirrors",
+        "registration": "market.features.parties.registration",
     },
     "p2pledger.ledger.market.dealings": {
-        "agenda": "ledger.market.agenda",
-        "agreement": "ledger.market.features.settlement.agreement",
-        "bonds": "ledger.market.features.corporate_actions.bonds",
-        "closures": "ledger.market.features.settlement.closures",
-        "commitments": "ledger.market.features.settlement.credit.commitments",
-        "contract_rules": "ledger.market.features.contracts.rules",
-        "contract_terms": "ledger.market.features.contracts.terms",
-        "contracts": "ledger.market.features.contracts.execution",
-        "credit": "ledger.market.features.settlement.credit.usage",
-        "credit_rules": "ledger.market.features.settlement.credit.rules",
-        "drafts": "ledger.market.features.drafts.rules",
-        "encumbrancers": "ledger.market.catalogue",
-        "escrow": "ledger.market.features.escrow.rules",
-        "fails": "ledger.market.features.settlement.fails",
-        "instruction_rules": "ledger.market.features.settlement.instruction_rules",
-        "instructions": "ledger.market.features.settlement.rows",
-        "links": "ledger.market.features.links.rules",
-        "margin": "ledger.market.features.contracts.margin",
-        "market_claims": "ledger.market.features.settlement.market_claims",
-        "matching": "ledger.market.features.settlement.matching",
-        "netting": "ledger.market.features.netting",
-        "offers": "ledger.market.features.offers.rules",
-        "order_rules": "ledger.market.features.orders.rules",
-        "payments": "ledger.market.features.payments.rules",
-        "porting": "ledger.market.features.recovery.porting",
-        "recovery": "ledger.market.features.recovery.rules",
-        "redemption": "ledger.market.features.corporate_actions.redemption",
-        "repo": "ledger.market.features.repo",
-        "servicing": "ledger.market.features.corporate_actions.servicing",
-        "settlement": "ledger.market.features.settlement.settling",
-        "takings": "ledger.market.features.orders.seizure",
-    },
-    "p2pledger.ledger.market.dealings.fails": {
-        "collection": "ledger.market.features.settlement.fails.collection",
-        "parts": "ledger.market.features.settlement.fails.parts",
-        "penalties": "ledger.market.features.settlement.fails.penalties",
-        "penalty_rows": "ledger.market.features.settlement.fails.penalty_rows",
-        "rules": "ledger.market.features.settlement.fails.rules",
-    },
-    "p2pledger.ledger.market.dealings.netting": {
-        "admission": "ledger.market.features.netting.admission",
-        "closing": "ledger.market.features.netting.closing",
-        "cover": "ledger.market.features.netting.cover",
-        "cycles": "ledger.market.features.netting.cycles",
-        "defaults": "ledger.market.features.netting.defaults",
-        "novation": "ledger.market.features.netting.novation",
-        "removal": "ledger.market.features.netting.removal",
-        "rules": "ledger.market.features.netting.rules",
-    },
-    "p2pledger.ledger.market.dealings.repo": {
-        "checks": "ledger.market.features.repo.checks",
-        "close_out": "ledger.market.features.repo.close_out",
-        "cover": "ledger.market.features.repo.cover",
-        "deadlines": "ledger.market.features.repo.deadlines",
-        "delivery": "ledger.market.features.repo.delivery",
-        "events": "ledger.market.features.repo.events",
-        "income": "ledger.market.features.repo.income",
-        "legs": "ledger.market.features.repo.legs",
-        "margin": "ledger.market.features.repo.margin",
-        "opening": "ledger.market.features.repo.opening",
-        "rows": "ledger.market.features.repo.rows",
-    },
-    "p2pledger.ledger.market.governance": {
-        "changes": "ledger.market.features.governance.changes",
-        "count": "ledger.market.features.governance.count",
-        "members": "ledger.market.features.governance.members",
-        "progress": "ledger.market.features.governance.progress",
-        "rows": "ledger.market.features.governance.rows",
-        "rules": "ledger.market.features.governance.rules",
-        "seats": "ledger.market.features.governance.seats",
+        "agenda": "market.agenda",
+        "agreement": "market.features.settlement.agreement",
+        "bonds": "market.features.corporate_actions.bonds",
+        "closures": "market.features.settlement.closures",
+        "commitments": "market.features.settlement.credit.commitments",
+        "contract_rules": "market.features.contracts.rules",
+        "contract_terms": "market.features.contracts.terms",
+        "contracts": "market.features.contracts.execution",
+        "credit": "market.features.settlement.credit.usage",
+        "credit_rules": "market.features.settlement.credit.rules",
+        "drafts": "market.features.drafts.rules",
+        "encumbrancers": "market.catalogue",
+        "escrow": "market.features.escrow.rules",
+        "fails": "market.features.settlement.fails",
+        "instruction_rules": "market.features.settlement.instruction_rules",
+        "instructions": "market.features.settlement.rows",
+        "links": "market.features.links.rules",
+        "margin": "market.features.contracts.margin",
+        "market_claims": "market.features.settlement.market_claims",
+        "matching": "market.features.settlement.matching",
+        "netting": "market.features.netting",
+        "offers": "market.features.offers.rules",
+        "order_rules": "market.features.orders.rules",
+        "payments": "market.features.payments.rules",
+        "porting": "market.features.recovery.porting",
+        "recovery": "market.features.recovery.rules",
+        "redemption": "market.features.corporate_actions.redemption",
+        "repo": "market.features.repo",
+        "servicing": "market.features.corporate_actions.servicing",
+        "settlement": "market.features.settlement.settling",
+        "takings": "market.features.orders.seizure",
     },
     "p2pledger.ledger.market.reading": {
-        "authority": "ledger.market.features.orders.views",
-        "breaks": "ledger.market.features.instruments.views",
-        "capacity": "ledger.market.features.validators.capacity_view",
-        "checks": "ledger.market.features.orders.invariants",
-        "contracts": "ledger.market.features.contracts.views",
-        "credit": "ledger.market.features.settlement.credit.views",
-        "directory": "ledger.market.overview.directory",
-        "drafts": "ledger.market.features.drafts.views",
-        "evidence": "ledger.market.features.validators.evidence_view",
-        "fails": "ledger.market.features.settlement.fails.views",
-        "holdings": "ledger.market.overview.holdings",
-        "income": "ledger.market.features.corporate_actions.views",
-        "instructions": "ledger.market.features.settlement.views",
-        "money_supply": "ledger.market.features.payments.views",
-        "netting": "ledger.market.features.netting.views",
-        "proposals": "ledger.market.features.governance.views",
-        "reasons": "ledger.market.features.settlement.reasons",
-        "recovery": "ledger.market.features.recovery.views",
-        "repos": "ledger.market.features.repo.views",
-        "rulebook": "ledger.market.features.governance.rulebook_view",
-        "settled": "ledger.market.overview.settled",
-        "shortages": "ledger.market.overview.shortages",
-        "tasks": "ledger.market.overview.tasks",
-        "views": "ledger.market.overview.views",
+        "authority": "market.features.orders.views",
+        "breaks": "market.features.instruments.views",
+        "capacity": "market.features.validators.capacity_view",
+        "checks": "market.features.orders.invariants",
+        "contracts": "market.features.contracts.views",
+        "credit": "market.features.settlement.credit.views",
+        "directory": "market.overview.directory",
+        "drafts": "market.features.drafts.views",
+        "evidence": "market.features.validators.evidence_view",
+        "fails": "market.features.settlement.fails.views",
+        "holdings": "market.overview.holdings",
+        "income": "market.features.corporate_actions.views",
+        "instructions": "market.features.settlement.views",
+        "money_supply": "market.features.payments.views",
+        "netting": "market.features.netting.views",
+        "proposals": "market.features.governance.views",
+        "reasons": "market.features.settlement.reasons",
+        "recovery": "market.features.recovery.views",
+        "repos": "market.features.repo.views",
+        "rulebook": "market.features.governance.rulebook_view",
+        "settled": "market.overview.settled",
+        "shortages": "market.overview.shortages",
+        "tasks": "market.overview.tasks",
+        "views": "market.overview.views",
+    },
+    "p2pledger.light": {
+        "fetch": "engine.rpc.fetch",
     },
     "p2pledger.load": {
-        "alarm": "load.timer",
-        "readings": "load.cluster_queries",
+        "alarm": "lab.load.timer",
+        "readings": "lab.load.cluster_queries",
     },
     "p2pledger.network": {
-        "allowance": "network.rate_limits",
-        "conduct": "network.peer_scores",
-        "talk": "network.block_exchange",
-        "tls": "network.transport.tls",
+        "allowance": "engine.network.rate_limits",
+        "conduct": "engine.network.peer_scores",
+        "talk": "engine.network.block_exchange",
+        "tls": "engine.network.transport.tls",
     },
     "p2pledger.node": {
-        "cutting": "node.batch_packing",
-        "desk": "node.submissions",
-        "makers": "node.batch_makers",
-        "reports": "node.evidence_reports",
-        "room": "node.flow_control",
-        "standing": "node.eligibility",
-        "turns": "node.validator_proofs",
+        "cutting": "engine.node.batch_packing",
+        "desk": "engine.node.submissions",
+        "makers": "engine.node.batch_makers",
+        "reports": "engine.node.evidence_reports",
+        "room": "engine.node.flow_control",
+        "standing": "engine.node.eligibility",
+        "turns": "engine.node.validator_proofs",
     },
     "p2pledger.primitives": {
         "amounts": "primitives.text.amounts",
@@ -329,39 +362,42 @@ _BY_PACKAGE: Final = {
         "work": "primitives.chain.work",
     },
     "p2pledger.server": {
-        "attendant": "server.operator_services",
-        "exchange": "server.validator_queries",
-        "orders": "server.control_pipe",
-        "original": "server.restore_detection",
+        "attendant": "engine.server.operator_services",
+        "config": "engine.directory.config",
+        "contacts": "engine.directory.contacts",
+        "exchange": "engine.server.validator_queries",
+        "index": "market.index",
+        "orders": "engine.server.control_pipe",
+        "original": "engine.directory.restore_detection",
+        "restore_detection": "engine.directory.restore_detection",
+        "signed_files": "engine.directory.signed_files",
     },
     "p2pledger.server.index": {
-        "beside": "server.index.launcher",
+        "beside": "market.index.launcher",
     },
     "p2pledger.sim": {
-        "chance": "sim.random_streams",
-        "plants": "sim.injected_faults",
-        "villains": "sim.byzantine",
+        "chance": "lab.sim.random_streams",
+        "plants": "lab.sim.injected_faults",
+        "villains": "lab.sim.byzantine",
     },
     "p2pledger.sim.villains": {
-        "base": "sim.byzantine.base",
-        "equivocator": "sim.byzantine.equivocator",
-        "forgers": "sim.byzantine.forgers",
-        "producers": "sim.byzantine.producers",
-        "refusers": "sim.byzantine.omissions",
+        "refusers": "lab.sim.byzantine.omissions",
     },
     "p2pledger.storage": {
-        "finals": "storage.final_blocks",
-        "group": "storage.group_commit",
+        "finals": "engine.storage.final_blocks",
+        "group": "engine.storage.group_commit",
+        "index": "market.index.store",
+        "index_reader": "market.index.reader",
     },
     "p2pledger.web": {
-        "names": "reports.known_names",
-        "beside": "web.launcher",
-        "desk": "web.node_session",
-        "errands": "web.services",
-        "look": "web.read_context",
-        "shelf": "web.node_files",
-        "tray": "web.draft_store",
-        "turns": "web.validator_proofs",
+        "beside": "services.web.launcher",
+        "desk": "services.web.node_session",
+        "errands": "services.web.services",
+        "look": "services.web.read_context",
+        "names": "oversight.reports.known_names",
+        "shelf": "services.web.node_files",
+        "tray": "services.web.draft_store",
+        "turns": "services.web.validator_proofs",
     },
 }
 """Old package -> {old module in it -> its present path below p2pledger}."""
@@ -377,8 +413,10 @@ _DISSOLVED: Final = frozenset({"p2pledger.ledger.market.dealings"})
 NAMES: Final[Mapping[str, Mapping[str, str]]] = MappingProxyType(
     {
         "p2pledger.cli.governance.validators": {"validator_sets": "p2pledger.cluster.validator_sets:validator_sets"},
-        "p2pledger.cli.trading.market": {"object_of": "p2pledger.api.outcomes:object_of"},
-        "p2pledger.cli.proofs.certificate": {"export_finality": "p2pledger.verification.finality:export_finality"},
+        "p2pledger.cli.trading.market": {"object_of": "p2pledger.client.api.outcomes:object_of"},
+        "p2pledger.cli.proofs.certificate": {
+            "export_finality": "p2pledger.oversight.verification.finality:export_finality"
+        },
         "p2pledger.cli.proofs.verify": {"doctor": "p2pledger.cli.operating.doctor:doctor"},
         "p2pledger.cli.shared.views": {
             "instruction_app": "p2pledger.cli.trading.instructions:instruction_app",
@@ -392,54 +430,46 @@ NAMES: Final[Mapping[str, Mapping[str, str]]] = MappingProxyType(
             "venue_app": "p2pledger.cli.oversight.venue:venue_app",
         },
         "p2pledger.cluster.supervisor": {
-            "request": "p2pledger.cluster.control:request",
-            "running_state": "p2pledger.cluster.control:running_state",
+            "request": "p2pledger.client.access.control:request",
+            "running_state": "p2pledger.client.access.control:running_state",
         },
-        "p2pledger.ledger.market.conditions.calendars": {
-            "RULES": "p2pledger.ledger.market.features.calendars.rules:RULES"
+        "p2pledger.market.conditions.calendars": {"RULES": "p2pledger.market.features.calendars.rules:RULES"},
+        "p2pledger.market.conditions.money": {
+            "BankLine": "p2pledger.market.features.payments.views:BankLine",
+            "RULES": "p2pledger.market.features.payments.money:RULES",
+            "SupplyOfMoney": "p2pledger.market.features.payments.views:SupplyOfMoney",
+            "supply_of_money": "p2pledger.market.features.payments.views:supply_of_money",
         },
-        "p2pledger.ledger.market.conditions.money": {
-            "BankLine": "p2pledger.ledger.market.features.payments.views:BankLine",
-            "RULES": "p2pledger.ledger.market.features.payments.money:RULES",
-            "SupplyOfMoney": "p2pledger.ledger.market.features.payments.views:SupplyOfMoney",
-            "supply_of_money": "p2pledger.ledger.market.features.payments.views:supply_of_money",
+        "p2pledger.market.conditions.orders": {
+            "Held": "p2pledger.market.conditions.held:Held",
+            "holds_on": "p2pledger.market.conditions.held:holds_on",
         },
-        "p2pledger.ledger.market.conditions.orders": {
-            "Held": "p2pledger.ledger.market.conditions.held:Held",
-            "holds_on": "p2pledger.ledger.market.conditions.held:holds_on",
+        "p2pledger.market.features.settlement.rows": {
+            "RULES": "p2pledger.market.features.settlement.instruction_rules:RULES",
+            "close": "p2pledger.market.features.settlement.agreement:close",
+            "expire_instruction": "p2pledger.market.features.settlement.agreement:expire_instruction",
+            "same_party": "p2pledger.market.conditions.parties:same_party",
         },
-        "p2pledger.ledger.market.features.settlement.rows": {
-            "RULES": "p2pledger.ledger.market.features.settlement.instruction_rules:RULES",
-            "close": "p2pledger.ledger.market.features.settlement.agreement:close",
-            "expire_instruction": "p2pledger.ledger.market.features.settlement.agreement:expire_instruction",
-            "same_party": "p2pledger.ledger.market.conditions.parties:same_party",
+        "p2pledger.market.conditions.claims": {"RULES": "p2pledger.market.features.parties.claims:RULES"},
+        "p2pledger.market.conditions.holders": {"RULES": "p2pledger.market.features.instruments.holder_rules:RULES"},
+        "p2pledger.market.conditions.omnibus": {"RULES": "p2pledger.market.features.parties.omnibus:RULES"},
+        "p2pledger.market.conditions.permissions": {"RULES": "p2pledger.market.features.parties.permissions:RULES"},
+        "p2pledger.market.features.netting.views": {
+            "is_funded_net": "p2pledger.market.features.settlement.shortfalls:is_funded_net"
         },
-        "p2pledger.ledger.market.conditions.claims": {"RULES": "p2pledger.ledger.market.features.parties.claims:RULES"},
-        "p2pledger.ledger.market.conditions.holders": {
-            "RULES": "p2pledger.ledger.market.features.instruments.holder_rules:RULES"
+        "p2pledger.market.features.orders.invariants": {
+            "check_escrows": "p2pledger.market.features.escrow.invariants:check_escrows"
         },
-        "p2pledger.ledger.market.conditions.omnibus": {
-            "RULES": "p2pledger.ledger.market.features.parties.omnibus:RULES"
+        "p2pledger.market.overview.shortages": {
+            "given_by": "p2pledger.market.features.settlement.shortfalls:given_by",
+            "needed_free": "p2pledger.market.features.settlement.shortfalls:needed_free",
+            "short_of_legs": "p2pledger.market.features.settlement.shortfalls:short_of_legs",
+            "lacks_text": "p2pledger.market.reading.shortfalls:lacks_text",
         },
-        "p2pledger.ledger.market.conditions.permissions": {
-            "RULES": "p2pledger.ledger.market.features.parties.permissions:RULES"
-        },
-        "p2pledger.ledger.market.features.netting.views": {
-            "is_funded_net": "p2pledger.ledger.market.features.settlement.shortfalls:is_funded_net"
-        },
-        "p2pledger.ledger.market.features.orders.invariants": {
-            "check_escrows": "p2pledger.ledger.market.features.escrow.invariants:check_escrows"
-        },
-        "p2pledger.ledger.market.overview.shortages": {
-            "given_by": "p2pledger.ledger.market.features.settlement.shortfalls:given_by",
-            "needed_free": "p2pledger.ledger.market.features.settlement.shortfalls:needed_free",
-            "short_of_legs": "p2pledger.ledger.market.features.settlement.shortfalls:short_of_legs",
-            "lacks_text": "p2pledger.ledger.market.reading.shortfalls:lacks_text",
-        },
-        "p2pledger.ledger.market.reading.readers": {"VIEWS": "p2pledger.ledger.market.overview.views:AUDIENCES"},
-        "p2pledger.ledger.market.holdings.movement": {"move": "p2pledger.ledger.market.move:move"},
-        "p2pledger.ledger.rule": {"Place": "p2pledger.ledger.rule:BlockContext"},
-        "p2pledger.server.__main__": {"main": "p2pledger.server.process:main"},
+        "p2pledger.market.reading.readers": {"VIEWS": "p2pledger.market.overview.views:AUDIENCES"},
+        "p2pledger.market.holdings.movement": {"move": "p2pledger.market.move:move"},
+        "p2pledger.engine.ledger.rule": {"Place": "p2pledger.engine.ledger.rule:BlockContext"},
+        "p2pledger.engine.server.__main__": {"main": "p2pledger.engine.server.process:main"},
         # What a compiled core asks for that was built when the reference was one file.
         "p2pledger._reference": {
             f"_{name}": f"p2pledger._reference.arguments:{name}"
@@ -455,7 +485,17 @@ NAMES: Final[Mapping[str, Mapping[str, str]]] = MappingProxyType(
         },
     }
 )
-"""module -> {name that it had -> "module:name" where that is now}"""
+"""Present module -> {name that it has lost -> its present "module:name"}."""
+
+
+def present_path(module: str) -> str:
+    """Return the path that a module has now."""
+    package = module
+    while package:
+        if package in MODULES:
+            return MODULES[package] + module.removeprefix(package)
+        package = package.rpartition(".")[0]
+    return module
 
 
 class _MovedModules:
@@ -464,9 +504,12 @@ class _MovedModules:
     def find_spec(
         self, fullname: str, path: Sequence[str] | None = None, target: ModuleType | None = None
     ) -> ModuleSpec | None:
-        if fullname not in MODULES and fullname not in _DISSOLVED:
+        if fullname in _DISSOLVED:
+            return ModuleSpec(fullname, self, is_package=True)  # type: ignore[arg-type]
+        if present_path(fullname) == fullname or (present := _present_spec(fullname)) is None:
             return None
-        return ModuleSpec(fullname, self, is_package=fullname in _DISSOLVED)  # type: ignore[arg-type]
+        is_package = present.submodule_search_locations is not None
+        return ModuleSpec(fullname, self, origin=present.origin, is_package=is_package)  # type: ignore[arg-type]
 
     def create_module(self, spec: ModuleSpec) -> None:
         """Asks for an ordinary empty module."""
@@ -477,7 +520,17 @@ class _MovedModules:
             vars(module)["__getattr__"] = moved_names(name)
         else:
             # The import returns this entry, so both paths give one module, and the empty one is dropped.
-            sys.modules[name] = import_module(MODULES[name])
+            sys.modules[name] = import_module(present_path(name))
+
+    def get_code(self, fullname: str) -> CodeType | None:
+        """Return the code that ``python -m`` runs."""
+        return _present_spec(fullname).loader.get_code(present_path(fullname))  # type: ignore[union-attr,no-any-return]
+
+
+def _present_spec(module: str) -> ModuleSpec | None:
+    from importlib.util import find_spec  # Slow to import, and most programs use no old path.
+
+    return find_spec(present_path(module))
 
 
 def install() -> None:
@@ -495,9 +548,9 @@ def moved_names(module: str) -> Callable[[str], object]:
         if name in homes:
             home, _, now_called = homes[name].partition(":")
             return getattr(import_module(home), now_called)
-        # A package that moved itself is listed under its old path.
-        for package in (module, *(old for old in _BY_PACKAGE if MODULES.get(old) == module)):
-            if (old := f"{package}.{name}") in MODULES or old in _DISSOLVED:
+        for package in _BY_PACKAGE:  # A package that moved itself is listed under its old path.
+            old = f"{package}.{name}"
+            if (old in MODULES or old in _DISSOLVED) and module in (package, present_path(package)):
                 return import_module(old)
         raise AttributeError(f"module {module!r} has no attribute {name!r}")
 

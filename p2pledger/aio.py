@@ -24,11 +24,11 @@ from typing import Any, Concatenate, Generic, ParamSpec, Self, TypeVar
 from anyio.from_thread import BlockingPortal
 
 from p2pledger import sync
-from p2pledger.api import ledger as api
-from p2pledger.api.client import Outcome
-from p2pledger.api.events import Event
-from p2pledger.api.executions import Execution
-from p2pledger.api.market import Market
+from p2pledger.client.api import ledger as api
+from p2pledger.client.api.client import Outcome
+from p2pledger.client.api.events import Event
+from p2pledger.client.api.executions import Execution
+from p2pledger.client.api.market import Market
 from p2pledger.cluster import local
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.errors import InvalidInput

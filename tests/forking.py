@@ -26,17 +26,20 @@ from pathlib import Path
 
 REPOSITORY = Path(__file__).resolve().parent.parent
 POPEN = subprocess.Popen
-_MODULES = [f"p2pledger{each}" for each in ("", ".server", ".server.index", ".web", ".rscoin", ".bench.worker")]
+_MODULES = [
+    f"p2pledger{each}"
+    for each in ("", ".engine.server", ".market.index", ".services.web", ".services.rscoin", ".lab.bench.worker")
+]
 _PRELOADED = (
     "p2pledger.cli.operating.node",
     "p2pledger.cli.tree",
-    "p2pledger.cluster.institution",
+    "p2pledger.client.access.institution",
     "p2pledger.cluster.local",
-    "p2pledger.server.foreground",
-    "p2pledger.server.index.migration",
-    "p2pledger.server.index.service",
-    "p2pledger.server.process",
-    "p2pledger.verification.stores",
+    "p2pledger.engine.server.foreground",
+    "p2pledger.market.index.migration",
+    "p2pledger.market.index.service",
+    "p2pledger.engine.server.process",
+    "p2pledger.oversight.verification.stores",
 )
 _READ_AT_START = re.compile("PYTHON|LD_|LC_|LANG|TZ|P2PLEDGER_(CORE|LEVEL)")
 _MAX_REQUEST_BYTES = 1 << 20

@@ -8,11 +8,11 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 
-from p2pledger.ledger.market.conditions.rulebook import ARTICLES
-from p2pledger.ledger.market.holdings.buckets import FACTS
-from p2pledger.ledger.market.holdings.due import DueKind
-from p2pledger.ledger.market.reading import readers
-from p2pledger.ledger.tables import Table
+from p2pledger.engine.ledger.tables import Table
+from p2pledger.market.conditions.rulebook import ARTICLES
+from p2pledger.market.holdings.buckets import FACTS
+from p2pledger.market.holdings.due import DueKind
+from p2pledger.market.reading import readers
 from p2pledger.primitives.chain.transactions import OPERATIONS
 from p2pledger.primitives.chain.versions import RULES_VERSIONS, Gate
 from p2pledger.primitives.market.buckets import Bucket

@@ -14,7 +14,7 @@ TESTS = Path(__file__).parent
 ALLOWED = {
     "cli/test_market.py": 1,
     "forking.py": 3,  # os._exit, and the one method of Popen that starts the process.
-    "ledger/market/test_version_differences.py": 1,
+    "market/test_version_differences.py": 1,
     "network/test_hostile.py": 2,
     "network/test_tls.py": 13,
     "network/test_transport.py": 13,

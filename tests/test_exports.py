@@ -75,5 +75,5 @@ def test_the_package_says_that_it_is_typed() -> None:
 
 
 def test_a_command_that_asks_a_node_does_not_load_the_market() -> None:
-    script = "import sys, p2pledger.cluster.remote; print(*[name for name in sys.modules if '.features' in name])"
+    script = "import sys, p2pledger.client.access.remote; print(*[name for name in sys.modules if '.features' in name])"
     assert subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, check=True).stdout == "\n"

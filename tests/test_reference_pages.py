@@ -25,14 +25,15 @@ from p2pledger.cli.app import app
 from p2pledger.cli.layout import entries_below, former_spellings
 from p2pledger.cli.output import ExitCode
 from p2pledger.cli.tree import Group
-from p2pledger.cluster import directory, institution
-from p2pledger.ledger.market.features.settlement.reasons import MEANINGS as MEANINGS_OF_CODES
-from p2pledger.ledger.market.reading import readers
-from p2pledger.ledger.tables import Table
+from p2pledger.client.access import directory, institution
+from p2pledger.engine.directory import config
+from p2pledger.engine.ledger.tables import Table
+from p2pledger.engine.server import health
+from p2pledger.market.features.settlement.reasons import MEANINGS as MEANINGS_OF_CODES
+from p2pledger.market.reading import readers
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.notation.operations import NAMES
 from p2pledger.primitives.schema.forms import Operation, operation_name
-from p2pledger.server import config, health
 from tests.golden import check_golden
 from tests.protocol_tables import DESCRIBED, GENERATED, UNDESCRIBED
 from tests.released import surface
@@ -41,12 +42,12 @@ from tests.test_documentation_links import anchor_of
 DOCS = Path(__file__).resolve().parent.parent / "docs"
 
 PUBLIC_MODULES: tuple[str, ...] = (
-    "p2pledger.api.program_results",
-    "p2pledger.bench.tune",
-    "p2pledger.data.follow",
-    "p2pledger.importing",
-    "p2pledger.ocf",
-    "p2pledger.pfmi",
+    "p2pledger.client.api.program_results",
+    "p2pledger.lab.bench.tune",
+    "p2pledger.oversight.data.follow",
+    "p2pledger.services.importing",
+    "p2pledger.services.ocf",
+    "p2pledger.oversight.pfmi",
 )
 """The public modules added after e67925b. To publish one, give it ``__all__`` and list it here; that is permanent."""
 

@@ -16,19 +16,19 @@ from typing import Any
 
 import pytest
 
-from p2pledger.bench.workloads import workload
 from p2pledger.cli.measurement.bench_options import read_network
-from p2pledger.cluster.keyfiles import KeyFile, development_keypair
+from p2pledger.client.access.keyfiles import KeyFile, development_keypair
 from p2pledger.cluster.proposal import Proposal
-from p2pledger.demo.play import operation_fields
-from p2pledger.demo.scenario import read_scenario
-from p2pledger.load.arrivals import Arrivals
-from p2pledger.load.tape import read_bars
-from p2pledger.network.topology import Topology
+from p2pledger.engine.directory.config import load_config, load_keypair, load_manifest
+from p2pledger.engine.network.topology import Topology
+from p2pledger.engine.server.rules_file import RulesProposal
+from p2pledger.lab.bench.workloads import workload
+from p2pledger.lab.demo.play import operation_fields
+from p2pledger.lab.demo.scenario import read_scenario
+from p2pledger.lab.load.arrivals import Arrivals
+from p2pledger.lab.load.tape import read_bars
 from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.server.config import load_config, load_keypair, load_manifest
-from p2pledger.server.rules_file import RulesProposal
 from tests.load.test_tape import HEADER, ROW
 from tests.test_layers import PACKAGE, modules, parsed
 
@@ -108,7 +108,7 @@ def test_a_file_says_the_same_whoever_saved_it(tmp_path: Path, kind: str) -> Non
 READ_THEMSELVES = {
     "bench/core.py": "/proc",
     "bench/machine.py": "/proc",
-    "cluster/directory.py": "/proc",
+    "client/access/directory.py": "/proc",
     "server/resources.py": "/proc and /sys",
     "web/launcher.py": "the address of the explorer, which only a cluster writes",
 }

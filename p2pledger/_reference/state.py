@@ -365,7 +365,8 @@ class Branch:
         standing offers, and assets with rules about holders or permissions. This one leaves all of them to the rules.
 
         `surcharges` is 0 where there are none, 1 while their budget lasts and 2 once it is spent
-        (ledger/surcharges.py). No core decides a transaction that bears one. With 2 the compiled core also answers
+        (market/execution/surcharges.py). No core decides a transaction that bears one. With 2 the compiled core also
+        answers
         `block_full` where the rules would.
 
         `matches` is what is left of the block's budget for trading orders (`MatchBudget` in ledger/rule.py).
@@ -495,7 +496,7 @@ class Branch:
     def index_instructions(self, before: Version, after: Version) -> bool:
         """Updates the indexes of instructions by what differs between two versions. False: it is left to the caller.
 
-        This one always leaves it (ledger/market/features/indexes/maintenance.py).
+        This one always leaves it (market/features/indexes/maintenance.py).
         """
         versions = _as_version(before), _as_version(after)
         with self._owned():

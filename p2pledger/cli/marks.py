@@ -35,7 +35,7 @@ def marking(arguments: Mapping[str, Any]) -> Iterator[None]:
     token = _marks.set([])
     try:
         if _is_allowed.get() or sends:
-            from p2pledger.api.staleness import allow_stale
+            from p2pledger.engine.rpc.staleness import allow_stale
 
             with allow_stale(note):
                 yield

@@ -21,9 +21,9 @@ from operator import itemgetter
 from typing import TYPE_CHECKING, Any, NoReturn, ParamSpec, TextIO, TypeAlias, TypeVar
 from unicodedata import combining, east_asian_width
 
-from p2pledger.api.references import TYPED
 from p2pledger.cli.marks import marking, stale_field
 from p2pledger.cli.options import CsvOption
+from p2pledger.client.api.references import TYPED
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError, leaves
 
 if TYPE_CHECKING:
@@ -259,7 +259,7 @@ def _csv_value(title: str, value: object) -> str | Decimal:
 
 def print_csv(titles: Sequence[str], rows: Iterable[Sequence[str | Decimal]]) -> None:
     """Print CSV in UTF-8 with a byte order mark. Text is quoted so that a spreadsheet does not execute it."""
-    from p2pledger.data.formats import text_cell
+    from p2pledger.oversight.data.formats import text_cell
 
     def cell(value: str | Decimal) -> str:
         if isinstance(value, Decimal):

@@ -6,14 +6,14 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-from p2pledger.cluster.cards import Card, toml_lines
-from p2pledger.cluster.consortium import load_genesis
-from p2pledger.cluster.development import STAKED
-from p2pledger.cluster.institution import Institution
+from p2pledger.client.access.cards import Card, toml_lines
+from p2pledger.client.access.consortium import load_genesis
+from p2pledger.client.access.development import STAKED
+from p2pledger.client.access.institution import Institution
+from p2pledger.engine.storage.files import write_durably
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.market.changes import OpenRegister
 from p2pledger.primitives.text.typed_text import Say, silent
-from p2pledger.storage.files import write_durably
 
 __all__ = ["write_admission"]
 

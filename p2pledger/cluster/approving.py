@@ -5,8 +5,8 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Protocol, Self, TypeVar
 
-from p2pledger.cluster.consortium import Consortium, load_node_key
-from p2pledger.cluster.institution import stored_nodes
+from p2pledger.client.access.consortium import Consortium, load_node_key
+from p2pledger.client.access.institution import stored_nodes
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import suggestion

@@ -20,13 +20,10 @@ from pathlib import Path
 from tempfile import TemporaryDirectory, mkdtemp
 from typing import IO, Final
 
-from p2pledger.cluster.consortium import load_genesis
-from p2pledger.cluster.institution import Institution, filling
-from p2pledger.cluster.keyfiles import KeyFile
-from p2pledger.primitives.errors import BadConfiguration, InvalidInput
-from p2pledger.primitives.keys import Keypair
-from p2pledger.primitives.text.parsers import parse_json
-from p2pledger.server.config import (
+from p2pledger.client.access.consortium import load_genesis
+from p2pledger.client.access.institution import Institution, filling
+from p2pledger.client.access.keyfiles import KeyFile
+from p2pledger.engine.directory.config import (
     KEY_FILE,
     NEVER_VOTED_FILE,
     SNAPSHOTS_FOLDER,
@@ -34,17 +31,20 @@ from p2pledger.server.config import (
     write_config,
     write_keypair,
 )
-from p2pledger.server.contacts import Contacts, host_and_port
-from p2pledger.server.restore_detection import VIEW_FILE, mark_original
-from p2pledger.server.store_copies import copy_chain
-from p2pledger.signers.files import PROTECTED_SCHEMA
-from p2pledger.signers.passphrases import for_new_key
-from p2pledger.storage.copies import anchor_of, checked_height, copy_database, hand_over
-from p2pledger.storage.errors import DamagedStore, UnknownFormat
-from p2pledger.storage.files import remove_durably, sync_directory
-from p2pledger.storage.log_recovery import complete_chain, logged_entries
-from p2pledger.storage.snapshots import Snapshots
-from p2pledger.storage.tables import CHAIN_FILE, VOTES_FILE
+from p2pledger.engine.directory.contacts import Contacts, host_and_port
+from p2pledger.engine.directory.restore_detection import VIEW_FILE, mark_original
+from p2pledger.engine.server.store_copies import copy_chain
+from p2pledger.engine.signers.files import PROTECTED_SCHEMA
+from p2pledger.engine.signers.passphrases import for_new_key
+from p2pledger.engine.storage.copies import anchor_of, checked_height, copy_database, hand_over
+from p2pledger.engine.storage.errors import DamagedStore, UnknownFormat
+from p2pledger.engine.storage.files import remove_durably, sync_directory
+from p2pledger.engine.storage.log_recovery import complete_chain, logged_entries
+from p2pledger.engine.storage.snapshots import Snapshots
+from p2pledger.engine.storage.tables import CHAIN_FILE, VOTES_FILE
+from p2pledger.primitives.errors import BadConfiguration, InvalidInput
+from p2pledger.primitives.keys import Keypair
+from p2pledger.primitives.text.parsers import parse_json
 
 __all__ = ["back_up", "rekey", "restore"]
 

@@ -12,13 +12,13 @@ from typing import Final, TypeVar
 
 import trio
 
-from p2pledger.api.client import Client
-from p2pledger.cluster.consortium import load_node_key
+from p2pledger.client.access.consortium import load_node_key
+from p2pledger.client.api.client import Client
 from p2pledger.cluster.node import Node, NodeFailed
 from p2pledger.cluster.nodes import Nodes
 from p2pledger.cluster.snapshots import Snapshot, World, prepare, put_back, refuse_name, take, unnamed, world_of
+from p2pledger.engine.server.running import Standing
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
-from p2pledger.server.running import Standing
 
 __all__ = ["Worlds"]
 

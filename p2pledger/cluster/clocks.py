@@ -8,9 +8,9 @@ from typing import Final
 
 import trio
 
-from p2pledger.api.client import Client
-from p2pledger.ledger.market.holdings.due import DueItem
-from p2pledger.ledger.tables import Table
+from p2pledger.client.api.client import Client
+from p2pledger.engine.ledger.tables import Table
+from p2pledger.market.holdings.due import DueItem
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.text.dates import DAY_MS, day_of_text, time_text

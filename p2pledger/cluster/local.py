@@ -16,17 +16,17 @@ from typing import Self
 
 import trio
 
-from p2pledger.api.client import CannotConnect, Client, ConnectionLost, Place, TimedOut
-from p2pledger.api.ledger import Ledger, all_names
-from p2pledger.api.signing import policy_keys
-from p2pledger.api.staleness import allow_stale
+from p2pledger.client.access.consortium import BROKERS, NETWORK_NAME, Consortium, MemberPlan
+from p2pledger.client.access.development import finality_s
+from p2pledger.client.access.directory import ClusterState, NodeState, is_cluster, refuse_foreign, trouble_of
+from p2pledger.client.access.keyfiles import load_keys
+from p2pledger.client.access.remote import open_wallet
+from p2pledger.client.api.client import CannotConnect, Client, ConnectionLost, Place, TimedOut
+from p2pledger.client.api.ledger import Ledger, all_names
+from p2pledger.client.api.signing import policy_keys
 from p2pledger.cluster.checkpoints import Worlds
 from p2pledger.cluster.clocks import target_ms, wait_for_ledger
-from p2pledger.cluster.consortium import BROKERS, NETWORK_NAME, Consortium, MemberPlan
-from p2pledger.cluster.development import finality_s
-from p2pledger.cluster.directory import ClusterState, NodeState, is_cluster, refuse_foreign, trouble_of
 from p2pledger.cluster.faults import Faults
-from p2pledger.cluster.keyfiles import load_keys
 from p2pledger.cluster.node import Node
 from p2pledger.cluster.nodes import HOST, Nodes
 from p2pledger.cluster.opening import (
@@ -37,7 +37,6 @@ from p2pledger.cluster.opening import (
     sample_assets,
     sample_holdings,
 )
-from p2pledger.cluster.remote import open_wallet
 from p2pledger.cluster.resume import ledger_ahead_ms, refuse_conflict
 from p2pledger.cluster.snapshots import (
     Snapshot,
@@ -45,16 +44,17 @@ from p2pledger.cluster.snapshots import (
     remove_unnamed,
 )
 from p2pledger.cluster.temporary import TemporaryFolder
-from p2pledger.network.topology import Topology
+from p2pledger.engine.directory.config import KEY_FILE, NETWORK_FILE, manifest_text
+from p2pledger.engine.network.topology import Topology
+from p2pledger.engine.rpc.staleness import allow_stale
+from p2pledger.engine.storage.files import write_durably
+from p2pledger.engine.storage.lock import DirectoryLock
 from p2pledger.primitives.chain.activation import NEWEST_RULES
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.text.dates import time_text
-from p2pledger.server.config import KEY_FILE, NETWORK_FILE, manifest_text
-from p2pledger.storage.files import write_durably
-from p2pledger.storage.lock import DirectoryLock
 
 __all__ = ["Cluster"]
 

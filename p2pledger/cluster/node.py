@@ -19,11 +19,11 @@ from typing import Any
 
 import trio
 
-from p2pledger.cluster.directory import NodeState, ProcessIdentity
+from p2pledger.client.access.directory import NodeState, ProcessIdentity
+from p2pledger.engine.directory.config import LOG_FILE
+from p2pledger.engine.server.running import Standing
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.text.parsers import parse_json
-from p2pledger.server.config import LOG_FILE
-from p2pledger.server.running import Standing
 
 __all__ = ["Node", "NodeFailed", "NodeStats", "last_error_in"]
 

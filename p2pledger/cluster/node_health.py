@@ -8,11 +8,11 @@ from typing import Final
 
 import trio
 
-from p2pledger.api.client import CannotConnect, RequestFailed
-from p2pledger.cluster.directory import ClusterState, is_institution
-from p2pledger.cluster.institution import Institution
-from p2pledger.cluster.node_selection import health_of
-from p2pledger.cluster.remote import Remote
+from p2pledger.client.access.directory import ClusterState, is_institution
+from p2pledger.client.access.institution import Institution
+from p2pledger.client.access.node_selection import health_of
+from p2pledger.client.access.remote import Remote
+from p2pledger.client.api.client import CannotConnect, RequestFailed
 from p2pledger.cluster.status import status_of
 from p2pledger.primitives.errors import P2PLedgerError
 

@@ -19,18 +19,18 @@ from typing import Final
 
 import trio
 
-from p2pledger.cluster.consortium import Consortium, load_node_key, node_directory, suggestion
-from p2pledger.cluster.development import needed_weight
-from p2pledger.cluster.directory import ClusterState, NodeState, ProcessIdentity
+from p2pledger.client.access.consortium import Consortium, load_node_key, node_directory, suggestion
+from p2pledger.client.access.development import needed_weight
+from p2pledger.client.access.directory import ClusterState, NodeState, ProcessIdentity
 from p2pledger.cluster.faults import Faults
 from p2pledger.cluster.node import Node, NodeFailed
 from p2pledger.cluster.processes import NodeProcess
 from p2pledger.cluster.resume import waits_for
 from p2pledger.cluster.threads import NodeInThread, NodesThread
-from p2pledger.network.neighbours import neighbours_of
+from p2pledger.engine.directory.config import NETWORK_FILE, SERVE_PARTIES_FILE, load_config, write_config
+from p2pledger.engine.network.neighbours import neighbours_of
+from p2pledger.engine.server.safety_stop import require_no_stop
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
-from p2pledger.server.config import NETWORK_FILE, SERVE_PARTIES_FILE, load_config, write_config
-from p2pledger.server.safety_stop import require_no_stop
 
 __all__ = ["HOST", "Nodes"]
 

@@ -13,8 +13,8 @@ from hashlib import sha256
 from itertools import islice, permutations
 from typing import Final
 
-from p2pledger.api.client import Client
-from p2pledger.cluster.consortium import Consortium, suggestion
+from p2pledger.client.access.consortium import Consortium, suggestion
+from p2pledger.client.api.client import Client
 from p2pledger.primitives.chain.transactions import Define, Issue, Operation, Transaction
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.market.links import AgreeLink

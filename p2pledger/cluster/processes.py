@@ -12,9 +12,9 @@ from pathlib import Path
 
 import trio
 
-from p2pledger.cluster.directory import ProcessIdentity
+from p2pledger.client.access.directory import ProcessIdentity
 from p2pledger.cluster.node import Node, NodeFailed, NodeStats, last_error_in
-from p2pledger.server.children import module_command
+from p2pledger.engine.server.children import module_command
 
 __all__ = ["NodeFailed", "NodeProcess", "NodeStats", "last_error_in"]
 
@@ -36,7 +36,7 @@ class NodeProcess(Node):
         return self._process is not None and not self.is_running
 
     async def _launch(self, reports: int, orders: int) -> None:
-        command = module_command("p2pledger.server", str(self.directory))
+        command = module_command("p2pledger.engine.server", str(self.directory))
         with self.output.open("ab") as output:
             self._process = await trio.lowlevel.open_process(
                 [*command, "--ready-fd", str(reports), "--control-fd", str(orders)],

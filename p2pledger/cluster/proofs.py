@@ -1,4 +1,4 @@
-"""Makes the file that proves a holding (``ledger/holding_proof.py``) out of the answers of one node.
+"""Makes the file that proves a holding (``market/proofs/holding_proof.py``) out of the answers of one node.
 
 Nothing is believed: the file is judged as its receiver will judge it before it is handed out.
 """
@@ -9,11 +9,11 @@ from typing import Final
 
 import trio
 
-from p2pledger.api.client import Client, RequestFailed
-from p2pledger.ledger.finality import FinalityProof, Turn
-from p2pledger.ledger.holding_proof import HoldingProof, check_holding, proved_owner, rows_to_prove
-from p2pledger.ledger.validator_chain import ValidatorChain
-from p2pledger.light.fetch import fetch_turns
+from p2pledger.client.api.client import Client, RequestFailed
+from p2pledger.engine.ledger.finality import FinalityProof, Turn
+from p2pledger.engine.ledger.validator_chain import ValidatorChain
+from p2pledger.engine.rpc.fetch import fetch_turns
+from p2pledger.market.proofs.holding_proof import HoldingProof, check_holding, proved_owner, rows_to_prove
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError

@@ -12,12 +12,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, Final, Self
 
-from p2pledger.primitives.chain.transactions import SetValidators, approval_message
-from p2pledger.primitives.chain.validators import Validator
-from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.keys import Keypair
-from p2pledger.primitives.text.saved_text import text_value
-from p2pledger.server.signed_files import (
+from p2pledger.engine.directory.signed_files import (
     approvals_of,
     approvals_text,
     approved_by,
@@ -27,6 +22,11 @@ from p2pledger.server.signed_files import (
     rows_of,
     write_proposal,
 )
+from p2pledger.primitives.chain.transactions import SetValidators, approval_message
+from p2pledger.primitives.chain.validators import Validator
+from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.keys import Keypair
+from p2pledger.primitives.text.saved_text import text_value
 
 __all__ = ["Proposal", "changed"]
 

@@ -1,15 +1,15 @@
-"""How those who keep the registers decide who reads in a network (``ledger/market/reading/readers.py``)."""
+"""How those who keep the registers decide who reads in a network (``market/reading/readers.py``)."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 
-from p2pledger.api.client import Client
-from p2pledger.cluster.remote import table_rows
-from p2pledger.ledger.market.conditions.claims import topic_key
-from p2pledger.ledger.market.conditions.rulebook import BOOK
-from p2pledger.ledger.market.reading.readers import ENTITLED, READERS
-from p2pledger.ledger.tables import Table
+from p2pledger.client.access.remote import table_rows
+from p2pledger.client.api.client import Client
+from p2pledger.engine.ledger.tables import Table
+from p2pledger.market.conditions.claims import topic_key
+from p2pledger.market.conditions.rulebook import BOOK
+from p2pledger.market.reading.readers import ENTITLED, READERS
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.parties import IssueClaim, RevokeClaim, TrustIssuer
 from p2pledger.primitives.schema.forms import Operation

@@ -14,13 +14,15 @@ from dataclasses import replace
 from typing import Final
 
 from p2pledger.cluster.restart_choice import Choice, Report, choose, path_between, restart_after
-from p2pledger.ledger.chainspec import Chainspec
-from p2pledger.ledger.restarts import members_of, require_approved, require_seatable
-from p2pledger.ledger.tables import ValidatorsRow
-from p2pledger.ledger.transition import Outcome, execute_block
-from p2pledger.node.archive import Archive
-from p2pledger.node.chain import Entry
-from p2pledger.node.epochs import Epochs
+from p2pledger.engine.directory.contacts import Contact
+from p2pledger.engine.ledger.chainspec import Chainspec
+from p2pledger.engine.ledger.tables import ValidatorsRow
+from p2pledger.engine.node.archive import Archive
+from p2pledger.engine.node.chain import Entry
+from p2pledger.engine.node.epochs import Epochs
+from p2pledger.engine.server.anchor import scanned
+from p2pledger.market.execution.restarts import members_of, require_approved, require_seatable
+from p2pledger.market.execution.transition import Outcome, execute_block
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.restarts import Restart
@@ -30,8 +32,6 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.hashing import RESTART_TAG, tagged_hash
 from p2pledger.primitives.policies import Policy
-from p2pledger.server.anchor import scanned
-from p2pledger.server.contacts import Contact
 
 MAX_PLAN_BYTES: Final = 48 * 2**20
 _MAX_NAMES: Final = 40

@@ -9,32 +9,32 @@ from pathlib import Path
 from typing import Any, Final
 
 from p2pledger import core
-from p2pledger.cluster.cards import Card, read_small
-from p2pledger.cluster.consortium import load_genesis
-from p2pledger.cluster.institution import NETWORK_JSON, Institution
+from p2pledger.client.access.cards import Card, read_small
+from p2pledger.client.access.consortium import load_genesis
+from p2pledger.client.access.institution import NETWORK_JSON, Institution
 from p2pledger.cluster.restart_choice import Report, report_of
 from p2pledger.cluster.restart_plan import Plan, propose
-from p2pledger.node.chain import Entry
-from p2pledger.node.replay import replay
+from p2pledger.engine.directory.config import GENESIS_FILE, LOG_FILE, SNAPSHOTS_FOLDER, load_keypair
+from p2pledger.engine.directory.contacts import Contacts
+from p2pledger.engine.directory.restore_detection import has_later_vote, require_newest_votes, require_original
+from p2pledger.engine.directory.signed_files import approvals_of, approvals_text, read_proposal, write_proposal
+from p2pledger.engine.node.chain import Entry
+from p2pledger.engine.node.replay import replay
+from p2pledger.engine.server.anchor import scanned
+from p2pledger.engine.server.archive import StoreArchive, recovery_of
+from p2pledger.engine.server.journal import Journal
+from p2pledger.engine.server.safety_stop import end_chain, require_no_stop
+from p2pledger.engine.server.snapshots import with_snapshot
+from p2pledger.engine.storage.files import write_durably
+from p2pledger.engine.storage.snapshots import Snapshots
+from p2pledger.engine.storage.store import Store
+from p2pledger.engine.storage.tables import CHAIN_FILE
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.records import BatchRecord
 from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.codec import Fields, decode, encode
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput, P2PLedgerError, PeerFault
 from p2pledger.primitives.keys import Keypair, verify
-from p2pledger.server.anchor import scanned
-from p2pledger.server.archive import StoreArchive, recovery_of
-from p2pledger.server.config import GENESIS_FILE, LOG_FILE, SNAPSHOTS_FOLDER, load_keypair
-from p2pledger.server.contacts import Contacts
-from p2pledger.server.journal import Journal
-from p2pledger.server.restore_detection import has_later_vote, require_newest_votes, require_original
-from p2pledger.server.safety_stop import end_chain, require_no_stop
-from p2pledger.server.signed_files import approvals_of, approvals_text, read_proposal, write_proposal
-from p2pledger.server.snapshots import with_snapshot
-from p2pledger.storage.files import write_durably
-from p2pledger.storage.snapshots import Snapshots
-from p2pledger.storage.store import Store
-from p2pledger.storage.tables import CHAIN_FILE
 
 _MAX_REPORT_BYTES: Final = 2**30
 _SIGNATURE_SCHEMA: Final = "p2pledger.restart.signature/1"

@@ -11,12 +11,12 @@ from itertools import product
 from pathlib import Path
 from typing import Final
 
-from p2pledger.cluster.consortium import Consortium, MemberPlan, validator_names
+from p2pledger.client.access.consortium import Consortium, MemberPlan, validator_names
+from p2pledger.engine.server.readiness import AGREEING
+from p2pledger.engine.storage.store import newest_block_of
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.errors import BadConfiguration, P2PLedgerError
-from p2pledger.server.readiness import AGREEING
-from p2pledger.storage.store import newest_block_of
 
 __all__ = ["ledger_ahead_ms", "refuse_conflict", "waits_for"]
 

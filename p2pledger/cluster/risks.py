@@ -12,12 +12,12 @@ from typing import Final
 
 import trio
 
-from p2pledger.api.client import Client, RequestFailed
-from p2pledger.cluster.node_selection import health_of
-from p2pledger.cluster.remote import Remote, table_rows
+from p2pledger.client.access.node_selection import health_of
+from p2pledger.client.access.remote import Remote, table_rows
+from p2pledger.client.api.client import Client, RequestFailed
 from p2pledger.cluster.validator_sets import sets_of
-from p2pledger.ledger.market.conditions.parties import SUPERVISORY_ROLES
-from p2pledger.ledger.tables import Table
+from p2pledger.engine.ledger.tables import Table
+from p2pledger.market.conditions.parties import SUPERVISORY_ROLES
 from p2pledger.primitives.chain.validators import Validator, quorum_of
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.market import changes as to

@@ -6,17 +6,17 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from p2pledger import core
-from p2pledger.api.client import Client
-from p2pledger.cluster.remote import Remote, TableReader, table_rows
-from p2pledger.ledger.chainspec import Chainspec
-from p2pledger.ledger.rules_in_force import activations, rules_after
-from p2pledger.ledger.tables import Table, ValidatorsRow
+from p2pledger.client.access.remote import Remote, TableReader, table_rows
+from p2pledger.client.api.client import Client
+from p2pledger.engine.ledger.chainspec import Chainspec
+from p2pledger.engine.ledger.rules_in_force import activations, rules_after
+from p2pledger.engine.ledger.tables import Table, ValidatorsRow
+from p2pledger.engine.server.rules_file import RULES_FILE, RulesProposal
 from p2pledger.primitives.chain.activation import ActivateRules, rules_message
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.validators import Validators
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput, P2PLedgerError
-from p2pledger.server.rules_file import RULES_FILE, RulesProposal
 
 __all__ = ["RulesStanding", "lay_out", "read_standing", "require_quorum", "rules_standing"]
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from p2pledger.api.client import Client, Outcome
+from p2pledger.client.api.client import Client, Outcome
 
 __all__ = ["settle"]
 

@@ -29,17 +29,17 @@ from itertools import count
 from pathlib import Path
 from typing import Final, TypeVar
 
-from p2pledger.cluster.consortium import node_directory, suggestion
-from p2pledger.cluster.directory import ClusterState
+from p2pledger.client.access.consortium import node_directory, suggestion
+from p2pledger.client.access.directory import ClusterState
 from p2pledger.cluster.faults import Faults
+from p2pledger.engine.directory.config import CONFIG_FILE, GENESIS_FILE, KEY_FILE, LOG_FILE, NETWORK_FILE
+from p2pledger.engine.server.tracing import TRACE_FILE
+from p2pledger.engine.storage.files import read_bounded, remove_durably, sync_directory, write_durably
+from p2pledger.engine.storage.lock import DirectoryLock
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput, P2PLedgerError
 from p2pledger.primitives.text.parsers import parse_json
 from p2pledger.primitives.text.saved_text import json_of
-from p2pledger.server.config import CONFIG_FILE, GENESIS_FILE, KEY_FILE, LOG_FILE, NETWORK_FILE
-from p2pledger.server.tracing import TRACE_FILE
-from p2pledger.storage.files import read_bounded, remove_durably, sync_directory, write_durably
-from p2pledger.storage.lock import DirectoryLock
 
 __all__ = [
     "Snapshot",

@@ -9,21 +9,21 @@ from typing import Final
 
 import trio
 
-from p2pledger.api.client import CannotConnect, Place, RequestFailed
-from p2pledger.api.queries import Questions
-from p2pledger.cluster.consortium import load_genesis, node_directory
-from p2pledger.cluster.institution import Institution
-from p2pledger.cluster.network_file import NetworkFile
-from p2pledger.cluster.node_selection import health_of, other_places
-from p2pledger.cluster.remote import HOST, Remote
+from p2pledger.client.access.consortium import load_genesis, node_directory
+from p2pledger.client.access.institution import Institution
+from p2pledger.client.access.network_file import NetworkFile
+from p2pledger.client.access.node_selection import health_of, other_places
+from p2pledger.client.access.remote import HOST, Remote
+from p2pledger.client.api.client import CannotConnect, Place, RequestFailed
+from p2pledger.client.api.queries import Questions
 from p2pledger.cluster.rules import rules_standing
+from p2pledger.engine.directory.config import load_config, load_keypair
+from p2pledger.engine.directory.contacts import Contact, Contacts
+from p2pledger.engine.server.health import Health
+from p2pledger.engine.server.journal import last_sentence
+from p2pledger.engine.server.safety_stop import STOP_HINT, stop_in_force
+from p2pledger.engine.server.validator_queries import root_after
 from p2pledger.primitives.errors import P2PLedgerError
-from p2pledger.server.config import load_config, load_keypair
-from p2pledger.server.contacts import Contact, Contacts
-from p2pledger.server.health import Health
-from p2pledger.server.journal import last_sentence
-from p2pledger.server.safety_stop import STOP_HINT, stop_in_force
-from p2pledger.server.validator_queries import root_after
 
 __all__ = ["PeerLine", "invitation", "status_of"]
 

@@ -9,7 +9,7 @@ from typing import Any, Final
 import trio
 
 from p2pledger._moved import moved_names
-from p2pledger.cluster.control import SOCKET_FILE, read_line, socket_path
+from p2pledger.client.access.control import SOCKET_FILE, read_line, socket_path
 from p2pledger.cluster.local import Cluster
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 

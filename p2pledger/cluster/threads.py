@@ -15,12 +15,12 @@ from pathlib import Path
 
 import trio
 
-from p2pledger.cluster.directory import ProcessIdentity
+from p2pledger.client.access.directory import ProcessIdentity
 from p2pledger.cluster.node import Node
+from p2pledger.engine.directory.config import load_config
+from p2pledger.engine.server.control_pipe import Reporter, run_by_orders
+from p2pledger.engine.server.open_files import raise_open_files
 from p2pledger.primitives.errors import InvalidInput, leaves
-from p2pledger.server.config import load_config
-from p2pledger.server.control_pipe import Reporter, run_by_orders
-from p2pledger.server.open_files import raise_open_files
 
 __all__ = ["NodeInThread", "NodesThread"]
 

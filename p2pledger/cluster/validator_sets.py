@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from p2pledger.api.client import Client
-from p2pledger.cluster.remote import Remote, table_rows
-from p2pledger.ledger.tables import Table, ValidatorsRow
-from p2pledger.node.epochs import Epochs
+from p2pledger.client.access.remote import Remote, table_rows
+from p2pledger.client.api.client import Client
+from p2pledger.engine.ledger.tables import Table, ValidatorsRow
+from p2pledger.engine.node.epochs import Epochs
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.validators import Validators
 

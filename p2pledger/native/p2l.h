@@ -270,7 +270,7 @@ struct p2l_place {
     uint64_t time_ms;
     uint64_t rules_version; /* of the block; compare it with a GATE_ of numbers.h */
     int judges_rules; /* whether the time is known, and rules of the market are judged where they can be */
-    int surcharges;   /* what becomes of a simple transaction that may bear one (ledger/surcharges.py) */
+    int surcharges;   /* what becomes of a simple transaction that may bear one (market/execution/surcharges.py) */
 };
 enum { P2L_SURCHARGES_OFF, P2L_SURCHARGES_OPEN, P2L_SURCHARGES_SPENT };
 /* Which transaction wrote which instruction or offer: of each write P2L_WRITTEN bytes, the big-endian index in the columns, the

@@ -4,7 +4,7 @@ Values are unsigned 64-bit integers, bytes, text, arrays (tuples), None and bool
 and the decoder refuses all others, so there is no second way to write anything that is hashed, signed or stored
 (docs/reference/protocol/encoding.md). Both run in the core. Their errors are raised anew, outside the ``except``
 clause: they follow from the value alone, whereas an error from within the core stops a node that executes a block
-(``ledger/containment.py``).
+(``market/containment.py``).
 
 Transactions in batches never come through here: the core scans them (``core.scan_batch``).
 """

@@ -2,7 +2,7 @@
 
 All are False in production, and nothing but a constructor argument of the simulator or of a test ever sets one: no
 setting, no environment, no message. A checker that finds none of these would find nothing else either
-(``p2pledger.sim.injected_faults``).
+(``p2pledger.lab.sim.injected_faults``).
 """
 
 from __future__ import annotations

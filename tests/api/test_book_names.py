@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.api.trading import order_terms, replacement_terms
+from p2pledger.client.api.trading import order_terms, replacement_terms
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.instruments import SetVenue
 from p2pledger.primitives.market.parties import RegisterParty, RoleNumber

@@ -12,7 +12,7 @@ import pytest
 import trio
 from trio.testing import MockClock, wait_all_tasks_blocked
 
-from p2pledger.api.client import (
+from p2pledger.client.api.client import (
     CannotConnect,
     Client,
     ConnectionLost,
@@ -21,17 +21,17 @@ from p2pledger.api.client import (
     RequestFailed,
     TimedOut,
 )
-from p2pledger.api.ledger import Ledger
-from p2pledger.api.queries import Questions
-from p2pledger.api.transaction_lookup import from_index
+from p2pledger.client.api.ledger import Ledger
+from p2pledger.client.api.queries import Questions
+from p2pledger.client.api.transaction_lookup import from_index
 from p2pledger.cluster.proofs import fetch_holding_proof
 from p2pledger.cluster.settle import settle
-from p2pledger.ledger.holding_proof import check_holding
-from p2pledger.ledger.tables import Table
-from p2pledger.network.certificates import NodeCertificate
-from p2pledger.network.effects import VALIDATOR, Event, Received
-from p2pledger.network.handshake import LocalEnd
-from p2pledger.network.transport import Sessions
+from p2pledger.engine.ledger.tables import Table
+from p2pledger.engine.network.certificates import NodeCertificate
+from p2pledger.engine.network.effects import VALIDATOR, Event, Received
+from p2pledger.engine.network.handshake import LocalEnd
+from p2pledger.engine.network.transport import Sessions
+from p2pledger.market.proofs.holding_proof import check_holding
 from p2pledger.primitives.chain.messages import (
     Answer,
     Follow,

@@ -9,18 +9,18 @@ from pathlib import Path
 import pytest
 import trio
 
-from p2pledger.api.client import Client, NotFinalInTime, Outcome, Place, Refused
-from p2pledger.api.ledger import Ledger
-from p2pledger.api.outbox import Kept, Outbox
-from p2pledger.api.transaction_lookup import judged
+from p2pledger.client.api.client import Client, NotFinalInTime, Outcome, Place, Refused
+from p2pledger.client.api.ledger import Ledger
+from p2pledger.client.api.outbox import Kept, Outbox
+from p2pledger.client.api.transaction_lookup import judged
+from p2pledger.engine.server import ServerConfig, serve
+from p2pledger.engine.server.serve import RunningServer
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason
-from p2pledger.server import ServerConfig, serve
-from p2pledger.server.serve import RunningServer
 from tests.server.small_node import (
     BANK,
     BANK_KEY,

@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from p2pledger.api.drafts import MAX_DRAFT_BYTES, Draft
-from p2pledger.api.ledger import Ledger
+from p2pledger.client.api.drafts import MAX_DRAFT_BYTES, Draft
+from p2pledger.client.api.ledger import Ledger
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.transactions import Define, SignedTransaction, Transaction, delivery_versus_payment
 from p2pledger.primitives.errors import InvalidInput

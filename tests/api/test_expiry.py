@@ -2,7 +2,7 @@
 
 import pytest
 
-from p2pledger.api.expiry import FUTURE_TIMES, with_expiry
+from p2pledger.client.api.expiry import FUTURE_TIMES, with_expiry
 from p2pledger.primitives.notation.values import NAMES
 from p2pledger.primitives.schema.forms import TimeMs
 

@@ -2,11 +2,11 @@
 
 import pytest
 
-from p2pledger.api.connection import RequestFailed
-from p2pledger.api.queries import Questions, Viewed
-from p2pledger.ledger.market.features.instruments import views as instrument_views
-from p2pledger.ledger.market.overview import views
-from p2pledger.ledger.market.reading import budget
+from p2pledger.client.api.queries import Questions, Viewed
+from p2pledger.engine.rpc.connection import RequestFailed
+from p2pledger.market.features.instruments import views as instrument_views
+from p2pledger.market.overview import views
+from p2pledger.market.reading import budget
 from p2pledger.primitives.responses.views import BreakLine, unpack
 from tests.ledger.market.market_world import BOND, CASH, SHARE, account
 from tests.ledger.market.netting.house import NET, house

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from p2pledger.api.market import Market
+from p2pledger.client.api.market import Market
 from p2pledger.primitives.notation.values import NAMES
 
 

@@ -8,16 +8,18 @@ from typing import Any
 import pytest
 import trio
 
-from p2pledger.api.client import Client, RequestFailed
-from p2pledger.api.transaction_lookup import from_blocks
+from p2pledger.client.api.client import Client, RequestFailed
+from p2pledger.client.api.transaction_lookup import from_blocks
 from p2pledger.cluster.proofs import fetch_holding_proof
-from p2pledger.ledger.holding_proof import check_holding
-from p2pledger.ledger.market.reading.readers import ENTITLED, READERS, TABLES, Tells
-from p2pledger.ledger.tables import Table, holding_key
-from p2pledger.network.certificates import NodeCertificate
-from p2pledger.network.effects import OBSERVER
-from p2pledger.network.handshake import LocalEnd
-from p2pledger.network.transport import Refused, connect, open_session
+from p2pledger.engine.ledger.tables import Table, holding_key
+from p2pledger.engine.network.certificates import NodeCertificate
+from p2pledger.engine.network.effects import OBSERVER
+from p2pledger.engine.network.handshake import LocalEnd
+from p2pledger.engine.network.transport import Refused, connect, open_session
+from p2pledger.engine.server import ServerConfig
+from p2pledger.engine.server.serve import RunningServer
+from p2pledger.market.proofs.holding_proof import check_holding
+from p2pledger.market.reading.readers import ENTITLED, READERS, TABLES, Tells
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.genesis import Member
 from p2pledger.primitives.chain.transactions import Issue, Operation, Transaction, Transfer
@@ -27,8 +29,6 @@ from p2pledger.primitives.market.parties import IssueClaim, RevokeClaim, TrustIs
 from p2pledger.primitives.names import account_named
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import Reason
-from p2pledger.server import ServerConfig
-from p2pledger.server.serve import RunningServer
 from tests.server.small_node import (
     BANK,
     BANK_KEY,

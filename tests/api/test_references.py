@@ -7,20 +7,20 @@ from functools import cache, partial
 import pytest
 import trio
 
-from p2pledger.api.connection import RequestFailed
-from p2pledger.api.ledger import signed_by
-from p2pledger.api.queries import Questions
-from p2pledger.api.references import completed, identifier_named, instruction_named, record_kinds
-from p2pledger.contracts.terms import Terms
-from p2pledger.ledger.market.overview.identifiers import KINDS
-from p2pledger.ledger.market.overview.views import NoView, view
+from p2pledger.client.api.ledger import signed_by
+from p2pledger.client.api.queries import Questions
+from p2pledger.client.api.references import completed, identifier_named, instruction_named, record_kinds
+from p2pledger.engine.rpc.connection import RequestFailed
+from p2pledger.market.contracts.terms import Terms
+from p2pledger.market.overview.identifiers import KINDS
+from p2pledger.market.overview.views import NoView, view
+from p2pledger.oversight.reports.names import find_party
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.contracts import AgreeContract
 from p2pledger.primitives.market.escrow import OpenEscrow
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.notation.operations import NAMES, Names, operation_of
 from p2pledger.primitives.responses.queries import ViewAnswer
-from p2pledger.reports.names import find_party
 from tests.ledger.market import test_view_pages
 from tests.ledger.market.market_world import BOND, CASH, account
 from tests.ledger.market.netting.house import house

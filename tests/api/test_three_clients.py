@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 
 from p2pledger import Ledger, aio, sync
-from p2pledger.api.outbox import Kept, Outbox
-from p2pledger.api.outcomes import Outcome
+from p2pledger.client.api.outbox import Kept, Outbox
+from p2pledger.client.api.outcomes import Outcome
 from p2pledger.cluster.local import Cluster
 from p2pledger.primitives.chain.transactions import Issue, Open
 from p2pledger.primitives.names import account_opened

@@ -8,7 +8,7 @@ from zoneinfo import ZoneInfo
 
 import pytest
 
-from p2pledger.api.zones import offsets_of, with_offsets
+from p2pledger.client.api.zones import offsets_of, with_offsets
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.calendars import MOST_OFFSET_CHANGES, NO_OFFSET, OffsetChange, SetCalendar
 from p2pledger.primitives.notation.operations import Names, operation_of

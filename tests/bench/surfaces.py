@@ -4,11 +4,11 @@ import random
 from dataclasses import dataclass, field, replace
 from math import exp
 
-from p2pledger.bench.histogram import Histogram
-from p2pledger.bench.propagation import BlockTimes
-from p2pledger.bench.settlement_run import Plan, Run, Usage
-from p2pledger.bench.stages import STAGES
-from p2pledger.cluster.consortium import validator_names
+from p2pledger.client.access.consortium import validator_names
+from p2pledger.lab.bench.histogram import Histogram
+from p2pledger.lab.bench.propagation import BlockTimes
+from p2pledger.lab.bench.settlement_run import Plan, Run, Usage
+from p2pledger.lab.bench.stages import STAGES
 from p2pledger.primitives.errors import P2PLedgerError
 
 NAMES = "block_bytes", "block_interval_ms", "batch_delay_ms"

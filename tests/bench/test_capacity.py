@@ -9,7 +9,9 @@ from typing import Any
 
 import pytest
 
-from p2pledger.bench.capacity import (
+from p2pledger.client.access.development import block_ms
+from p2pledger.engine.network.topology import Topology
+from p2pledger.lab.bench.capacity import (
     DEFAULT_SIZES,
     FOUR_REGIONS,
     Saturated,
@@ -18,15 +20,13 @@ from p2pledger.bench.capacity import (
     judge,
     luck_of,
 )
-from p2pledger.bench.capacity.budget import Budget
-from p2pledger.bench.capacity.lottery_search import search_by_luck
-from p2pledger.bench.capacity.probes import Load, load_after
-from p2pledger.bench.capacity.rotation_search import search_by_turn
-from p2pledger.bench.histogram import Histogram
-from p2pledger.bench.propagation import BlockTimes, stale_share
-from p2pledger.bench.settlement_run import Plan
-from p2pledger.cluster.development import block_ms
-from p2pledger.network.topology import Topology
+from p2pledger.lab.bench.capacity.budget import Budget
+from p2pledger.lab.bench.capacity.lottery_search import search_by_luck
+from p2pledger.lab.bench.capacity.probes import Load, load_after
+from p2pledger.lab.bench.capacity.rotation_search import search_by_turn
+from p2pledger.lab.bench.histogram import Histogram
+from p2pledger.lab.bench.propagation import BlockTimes, stale_share
+from p2pledger.lab.bench.settlement_run import Plan
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput, P2PLedgerError
 
 

@@ -3,7 +3,7 @@
 import pytest
 import trio
 
-from p2pledger.bench.confidential import measure
+from p2pledger.lab.bench.confidential import measure
 from p2pledger.primitives.errors import InvalidInput
 
 

@@ -7,7 +7,7 @@ import sys
 import pytest
 
 from p2pledger import core
-from p2pledger.bench.core import SECTIONS, Amounts, describe, measure
+from p2pledger.lab.bench.core import SECTIONS, Amounts, describe, measure
 
 pytestmark = pytest.mark.slow
 

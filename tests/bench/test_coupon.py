@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 import trio
 
-from p2pledger.bench import holders, holders_cluster
-from p2pledger.bench.coupon import measure
-from p2pledger.bench.register import SHARE, Action, Register
+from p2pledger.lab.bench import holders, holders_cluster
+from p2pledger.lab.bench.coupon import measure
+from p2pledger.lab.bench.register import SHARE, Action, Register
 from p2pledger.primitives.errors import P2PLedgerError
 
 

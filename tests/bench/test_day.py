@@ -7,9 +7,9 @@ from typing import Any
 import pytest
 from typer.testing import CliRunner
 
-from p2pledger.bench import day
 from p2pledger.cli.app import app
-from p2pledger.reports.liquidity import funding_for
+from p2pledger.lab.bench import day
+from p2pledger.oversight.reports.liquidity import funding_for
 from tests.load.test_tape import ROW, write
 
 ROWS = (ROW.replace("07:00", "10:00"), ROW, ROW.replace("07:00", "09:59"), ROW.replace("EUR", "USD"))

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from p2pledger.bench.gossip import Settings, rows_of
-from p2pledger.bench.gossip_run import SpreadPlan, run_spread
+from p2pledger.lab.bench.gossip import Settings, rows_of
+from p2pledger.lab.bench.gossip_run import SpreadPlan, run_spread
 from p2pledger.primitives.errors import InvalidInput
 from tests.bench.silent import Silent
 

@@ -8,12 +8,12 @@ from pathlib import Path
 
 import pytest
 
-from p2pledger.bench import finality, gossip
-from p2pledger.bench.capacity.verdict import empty_row
-from p2pledger.bench.headings import cell_text, heading, telling_columns
-from p2pledger.bench.plots import Line, apart, plot
-from p2pledger.bench.report import page
-from p2pledger.bench.results import Results
+from p2pledger.lab.bench import finality, gossip
+from p2pledger.lab.bench.capacity.verdict import empty_row
+from p2pledger.lab.bench.headings import cell_text, heading, telling_columns
+from p2pledger.lab.bench.plots import Line, apart, plot
+from p2pledger.lab.bench.report import page
+from p2pledger.lab.bench.results import Results
 from tests.bench.test_results import MACHINE, results, run
 
 

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from p2pledger.bench.histogram import Histogram, bucket_of, ceiling_of
+from p2pledger.lab.bench.histogram import Histogram, bucket_of, ceiling_of
 from p2pledger.primitives.errors import InvalidInput, PeerFault
 
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 from trio.testing import MockClock
 
-from p2pledger.bench.links import MANIFEST, DelayFigure, RateFigure, Report, measure
-from p2pledger.network.topology import Topology
+from p2pledger.engine.network.topology import Topology
+from p2pledger.lab.bench.links import MANIFEST, DelayFigure, RateFigure, Report, measure
 from p2pledger.primitives.errors import InvalidInput
 
 SMALL = """

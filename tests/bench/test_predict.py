@@ -7,15 +7,15 @@ from itertools import count
 
 import pytest
 
-from p2pledger.bench.predict.calibration import cold_factor, measure_costs
-from p2pledger.bench.predict.capacity import Capacity, UnitCosts, capacity_of, unit_costs, with_batch_cost
-from p2pledger.bench.predict.placement import in_regions, names_of, placed
-from p2pledger.bench.predict.prediction import CapacityCheck, ClusterCheck, Prediction, Report, predict
-from p2pledger.bench.predict.trial import Sample, Setup, Silent, Trial
 from p2pledger.cli.measurement.predict import report_text
-from p2pledger.network.topology import Topology
+from p2pledger.engine.network.topology import Topology
+from p2pledger.lab.bench.predict.calibration import cold_factor, measure_costs
+from p2pledger.lab.bench.predict.capacity import Capacity, UnitCosts, capacity_of, unit_costs, with_batch_cost
+from p2pledger.lab.bench.predict.placement import in_regions, names_of, placed
+from p2pledger.lab.bench.predict.prediction import CapacityCheck, ClusterCheck, Prediction, Report, predict
+from p2pledger.lab.bench.predict.trial import Sample, Setup, Silent, Trial
+from p2pledger.lab.sim.timed import Costs, Usage
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
-from p2pledger.sim.timed import Costs, Usage
 
 TEN_MS = Setup(4, Topology.parse("[network]\nlatency_ms = 10"))
 FREE = Costs()

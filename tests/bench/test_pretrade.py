@@ -2,8 +2,8 @@
 
 import pytest
 
-from p2pledger.bench.pretrade import Checker
-from p2pledger.bench.settlement_run import Plan, run_plan
+from p2pledger.lab.bench.pretrade import Checker
+from p2pledger.lab.bench.settlement_run import Plan, run_plan
 from tests.bench.silent import Silent
 
 

@@ -6,7 +6,7 @@ import os
 
 import pytest
 
-from p2pledger.bench.priority import ahead_of_others, may_run_ahead
+from p2pledger.lab.bench.priority import ahead_of_others, may_run_ahead
 
 
 @pytest.mark.skipif(not hasattr(os, "sched_getscheduler"), reason="no scheduling policies here")

@@ -2,7 +2,7 @@
 
 import pytest
 
-from p2pledger.bench.program_blocks import BUDGET_GAS, measure
+from p2pledger.lab.bench.program_blocks import BUDGET_GAS, measure
 from p2pledger.primitives.errors import InvalidInput
 
 

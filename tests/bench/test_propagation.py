@@ -7,9 +7,9 @@ import random
 
 import pytest
 
-from p2pledger.bench.finality import broadcast_rows
-from p2pledger.bench.propagation import BlockTimes, block_times, distinct_shares, fit_times, stale_share
-from p2pledger.network.tracing import Moment, Timelines, Trace
+from p2pledger.engine.network.tracing import Moment, Timelines, Trace
+from p2pledger.lab.bench.finality import broadcast_rows
+from p2pledger.lab.bench.propagation import BlockTimes, block_times, distinct_shares, fit_times, stale_share
 from p2pledger.primitives.errors import InvalidInput
 
 NAMES = ("A", "B", "C", "D")

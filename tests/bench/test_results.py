@@ -10,17 +10,17 @@ from typing import Any
 
 import pytest
 
-from p2pledger.bench import finality
-from p2pledger.bench.compare import compare
-from p2pledger.bench.histogram import Histogram
-from p2pledger.bench.machine import Machine, describe_machine, fsync_histogram
-from p2pledger.bench.report import page, write_report
-from p2pledger.bench.rerun import run_again
-from p2pledger.bench.results import Results
-from p2pledger.bench.settlement_run import Plan, Run, Usage
 from p2pledger.cli.measurement.bench import bench_compare
 from p2pledger.cli.measurement.bench_options import show, tell
 from p2pledger.cli.output import command
+from p2pledger.lab.bench import finality
+from p2pledger.lab.bench.compare import compare
+from p2pledger.lab.bench.histogram import Histogram
+from p2pledger.lab.bench.machine import Machine, describe_machine, fsync_histogram
+from p2pledger.lab.bench.report import page, write_report
+from p2pledger.lab.bench.rerun import run_again
+from p2pledger.lab.bench.results import Results
+from p2pledger.lab.bench.settlement_run import Plan, Run, Usage
 from p2pledger.primitives.errors import InvalidInput
 from tests.bench.silent import Silent
 

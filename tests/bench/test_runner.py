@@ -9,7 +9,7 @@ import sys
 
 import pytest
 
-from p2pledger.bench.runner import fresh_run
+from p2pledger.lab.bench.runner import fresh_run
 from p2pledger.primitives.errors import P2PLedgerError
 from tests.bench.silent import Silent
 
@@ -58,7 +58,11 @@ def test_a_worker_whose_reader_is_gone_ends_without_a_traceback() -> None:
     os.close(reader)
     task = json.dumps({"kind": "settling", "plan": {"engine": "raft"}})
     worker = subprocess.run(
-        (sys.executable, "-m", "p2pledger.bench.worker"), input=task, stdout=writer, stderr=subprocess.PIPE, text=True
+        (sys.executable, "-m", "p2pledger.lab.bench.worker"),
+        input=task,
+        stdout=writer,
+        stderr=subprocess.PIPE,
+        text=True,
     )
     os.close(writer)
     assert (worker.returncode, worker.stderr) == (1, "")

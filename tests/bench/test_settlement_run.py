@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from p2pledger.bench.settlement_run import Plan, failed_slots, nullified_between, run_plan
-from p2pledger.bench.stages import stage_rows
+from p2pledger.lab.bench.settlement_run import Plan, failed_slots, nullified_between, run_plan
+from p2pledger.lab.bench.stages import stage_rows
 from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.errors import InvalidInput
 from tests.bench.silent import Silent

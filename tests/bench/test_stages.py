@@ -6,14 +6,14 @@ from pathlib import Path
 
 import pytest
 
-from p2pledger.bench.report import page
-from p2pledger.bench.stages import STAGES, Journey, Recorder, merge, read_breakdown, sample, stage_rows
 from p2pledger.cli.measurement.bench_options import tell
-from p2pledger.cluster.consortium import node_directory
-from p2pledger.load.orders import Order
-from p2pledger.network.tracing import header_line, line_of
-from p2pledger.node.effects import Mark, Stage
-from p2pledger.server.tracing import TRACE_FILE
+from p2pledger.client.access.consortium import node_directory
+from p2pledger.engine.network.tracing import header_line, line_of
+from p2pledger.engine.node.effects import Mark, Stage
+from p2pledger.engine.server.tracing import TRACE_FILE
+from p2pledger.lab.bench.report import page
+from p2pledger.lab.bench.stages import STAGES, Journey, Recorder, merge, read_breakdown, sample, stage_rows
+from p2pledger.lab.load.orders import Order
 from tests.bench.test_results import results, run
 
 BATCH, BLOCK, OTHER = (bytes([number]) * 32 for number in range(3))

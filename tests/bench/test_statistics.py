@@ -7,7 +7,7 @@ from statistics import median
 
 import pytest
 
-from p2pledger.bench.statistics import Interval, bootstrap, failure_bound, least_squares, quantile_line, slope_bound
+from p2pledger.lab.bench.statistics import Interval, bootstrap, failure_bound, least_squares, quantile_line, slope_bound
 from p2pledger.primitives.errors import InvalidInput
 
 

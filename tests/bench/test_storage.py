@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from p2pledger.bench.storage import Settings, StoragePlan, rows_of, run_storage
+from p2pledger.lab.bench.storage import Settings, StoragePlan, rows_of, run_storage
 from p2pledger.primitives.errors import InvalidInput
 from tests.bench.silent import Silent
 

@@ -3,7 +3,7 @@
 import pytest
 import trio
 
-from p2pledger.bench.surge import measure
+from p2pledger.lab.bench.surge import measure
 
 
 @pytest.mark.slow

@@ -4,13 +4,13 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.bench.capacity import FOUR_REGIONS
-from p2pledger.bench.histogram import Histogram
-from p2pledger.bench.machine import Machine
-from p2pledger.bench.tune.samples import rows_of
-from p2pledger.bench.tune.schedule import Schedule
-from p2pledger.bench.tune.settings import Settings, check
-from p2pledger.bench.tune.verdict import summary_of
+from p2pledger.lab.bench.capacity import FOUR_REGIONS
+from p2pledger.lab.bench.histogram import Histogram
+from p2pledger.lab.bench.machine import Machine
+from p2pledger.lab.bench.tune.samples import rows_of
+from p2pledger.lab.bench.tune.schedule import Schedule
+from p2pledger.lab.bench.tune.settings import Settings, check
+from p2pledger.lab.bench.tune.verdict import summary_of
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from tests.bench.surfaces import DEFAULTS, Surface, flat, valley
 

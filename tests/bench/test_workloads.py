@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from p2pledger.bench.workloads import BROKERS, WORKLOADS, workload
-from p2pledger.load.trades import Trade
+from p2pledger.lab.bench.workloads import BROKERS, WORKLOADS, workload
+from p2pledger.lab.load.trades import Trade
 from p2pledger.primitives.errors import InvalidInput
 
 
@@ -91,7 +91,7 @@ def test_a_file_without_its_columns_is_refused(tmp_path: Path) -> None:
 MINE = """
 from __future__ import annotations
 from dataclasses import dataclass
-from p2pledger.load.trades import Trade
+from p2pledger.lab.load.trades import Trade
 
 @dataclass
 class Taste:

@@ -6,15 +6,15 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.bench.report import page
-from p2pledger.bench.results import Results
-from p2pledger.bench.year.books import OwnBooks
-from p2pledger.bench.year.business import Business, consortium_of
-from p2pledger.bench.year.plan import Plan
-from p2pledger.bench.year.run import measure_year
-from p2pledger.bench.year.validator import Validator
-from p2pledger.ledger.market.overview.views import VIEWS
-from p2pledger.ledger.rule import Refused
+from p2pledger.engine.ledger.rule import Refused
+from p2pledger.lab.bench.report import page
+from p2pledger.lab.bench.results import Results
+from p2pledger.lab.bench.year.books import OwnBooks
+from p2pledger.lab.bench.year.business import Business, consortium_of
+from p2pledger.lab.bench.year.plan import Plan
+from p2pledger.lab.bench.year.run import measure_year
+from p2pledger.lab.bench.year.validator import Validator
+from p2pledger.market.overview.views import VIEWS
 from p2pledger.primitives.errors import InvalidInput
 from tests.bench.silent import Silent
 

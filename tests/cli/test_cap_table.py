@@ -5,10 +5,11 @@ from datetime import timedelta
 
 import pytest
 
-from p2pledger import ocf, sync
-from p2pledger.ledger.market.conditions.certificates import entry_key
-from p2pledger.ocf import importer
+from p2pledger import sync
+from p2pledger.market.conditions.certificates import entry_key
 from p2pledger.primitives.errors import InvalidInput
+from p2pledger.services import ocf
+from p2pledger.services.ocf import importer
 from tests.cluster.waiting import wait_at_rest
 from tests.ocf.packages import lantern, stock, transaction
 

@@ -11,15 +11,15 @@ import pytest
 import trio
 
 from p2pledger import core
-from p2pledger.cluster.consortium import load_genesis, load_node_key, node_directory
+from p2pledger.client.access.consortium import load_genesis, load_node_key, node_directory
 from p2pledger.cluster.local import Cluster
-from p2pledger.ledger.finality import FinalityProof
+from p2pledger.engine.ledger.finality import FinalityProof
+from p2pledger.engine.storage.store import Store
+from p2pledger.engine.storage.tables import CHAIN_FILE
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.records import BlockRecord, CertificateRecord
 from p2pledger.primitives.chain.votes import Certificate, Vote, VoteKind
-from p2pledger.storage.store import Store
-from p2pledger.storage.tables import CHAIN_FILE
 from tests.cli.commands import Command
 
 

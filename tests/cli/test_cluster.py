@@ -10,10 +10,10 @@ from pathlib import Path
 
 import pytest
 
-from p2pledger.cluster.consortium import Consortium
-from p2pledger.cluster.directory import ClusterState
-from p2pledger.server.safety_stop import STOP_HINT, clear_stop, record_stop
-from p2pledger.storage.tables import CHAIN_FILE
+from p2pledger.client.access.consortium import Consortium
+from p2pledger.client.access.directory import ClusterState
+from p2pledger.engine.server.safety_stop import STOP_HINT, clear_stop, record_stop
+from p2pledger.engine.storage.tables import CHAIN_FILE
 from tests.cli.commands import Command, environment
 
 pytestmark = pytest.mark.slow

@@ -6,10 +6,10 @@ from functools import partial
 import pytest
 import trio
 
-from p2pledger.bench.costs import comparison
-from p2pledger.bench.costs.findings import Claim, Falsehood, unreconciled
-from p2pledger.bench.costs.registers import settle_by_custody_transfer
-from p2pledger.sim.baseline import BONDS, CASH, custody_transfer, sales
+from p2pledger.lab.bench.costs import comparison
+from p2pledger.lab.bench.costs.findings import Claim, Falsehood, unreconciled
+from p2pledger.lab.bench.costs.registers import settle_by_custody_transfer
+from p2pledger.lab.sim.baseline import BONDS, CASH, custody_transfer, sales
 from tests.cli.commands import Command
 from tests.cluster.nodes import sized_nodes
 

@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from p2pledger.api.client import RequestFailed
-from p2pledger.cluster.remote import Remote
+from p2pledger.client.access.remote import Remote
+from p2pledger.client.api.client import RequestFailed
 from tests.cli.commands import Command
 from tests.cli.conftest import running_cluster
 

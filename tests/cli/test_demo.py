@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from p2pledger.demo.run import Settings
+from p2pledger.lab.demo.run import Settings
 from tests.cli.commands import Command, environment
 from tests.cluster.nodes import sized_nodes
 from tests.sizes import sized

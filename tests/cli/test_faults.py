@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from p2pledger.network.tracing import Timelines
-from p2pledger.server.tracing import TRACE_FILE, read_trace
+from p2pledger.engine.network.tracing import Timelines
+from p2pledger.engine.server.tracing import TRACE_FILE, read_trace
 from tests.cli.commands import Command
 
 pytestmark = pytest.mark.slow

@@ -8,7 +8,7 @@ import pytest
 import trio
 
 from p2pledger import Cluster
-from p2pledger.ledger.market.features.validators import evidence_view as evidence
+from p2pledger.market.features.validators import evidence_view as evidence
 from tests.cli.commands import Command
 
 pytestmark = pytest.mark.slow

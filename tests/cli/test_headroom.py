@@ -8,12 +8,12 @@ import pytest
 import trio
 import trio.testing
 
-from p2pledger.ledger.state_size import memory_bytes, table_sizes
-from p2pledger.ledger.tables import Table
-from p2pledger.server.journal import Journal
-from p2pledger.server.resources import memory
-from p2pledger.server.usage_log import log_usage, read_usage
-from p2pledger.verification.headroom import headroom_checks
+from p2pledger.engine.ledger.state_size import memory_bytes, table_sizes
+from p2pledger.engine.ledger.tables import Table
+from p2pledger.engine.server.journal import Journal
+from p2pledger.engine.server.resources import memory
+from p2pledger.engine.server.usage_log import log_usage, read_usage
+from p2pledger.oversight.verification.headroom import headroom_checks
 from tests.ledger.small_market import founded
 
 MIB = 2**20

@@ -7,7 +7,7 @@ import pytest
 
 from p2pledger.cli import output
 from p2pledger.cli.trading.market import operation_command
-from p2pledger.cluster.consortium import load_genesis
+from p2pledger.client.access.consortium import load_genesis
 from p2pledger.primitives.chain.transactions import OPERATIONS
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import operation_name

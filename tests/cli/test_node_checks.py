@@ -5,10 +5,10 @@ import os
 from contextlib import closing
 from pathlib import Path
 
-from p2pledger.server.journal import Journal
-from p2pledger.storage.holds import place_hold
-from p2pledger.storage.lock import DirectoryLock
-from p2pledger.verification.node_checks import node_checks
+from p2pledger.engine.server.journal import Journal
+from p2pledger.engine.storage.holds import place_hold
+from p2pledger.engine.storage.lock import DirectoryLock
+from p2pledger.oversight.verification.node_checks import node_checks
 
 
 def configure(node: Path, **settings: int) -> None:

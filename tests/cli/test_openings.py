@@ -10,18 +10,18 @@ from types import SimpleNamespace
 import pytest
 import trio
 
-from p2pledger.api.retired import history_of
-from p2pledger.cluster.consortium import MemberPlan
-from p2pledger.cluster.keyfiles import key_path
-from p2pledger.cluster.remote import Remote
-from p2pledger.confidential import past_blocks
-from p2pledger.confidential.audit import audit_pool
-from p2pledger.confidential.disclosing import write_opening
-from p2pledger.confidential.keys import ViewingKey, wallet_seed
-from p2pledger.confidential.legs import prove_leg
-from p2pledger.confidential.notes import Contents, SignedTicket, new_ticket, note_keypair, seal
-from p2pledger.confidential.opening import OpeningFile, check_opening
-from p2pledger.ledger.market.reading.readers import ENTITLED, READERS
+from p2pledger.client.access.consortium import MemberPlan
+from p2pledger.client.access.keyfiles import key_path
+from p2pledger.client.access.remote import Remote
+from p2pledger.client.api.retired import history_of
+from p2pledger.client.confidential import past_blocks
+from p2pledger.client.confidential.audit import audit_pool
+from p2pledger.client.confidential.disclosing import write_opening
+from p2pledger.client.confidential.keys import ViewingKey, wallet_seed
+from p2pledger.client.confidential.legs import prove_leg
+from p2pledger.client.confidential.notes import Contents, SignedTicket, new_ticket, note_keypair, seal
+from p2pledger.client.confidential.opening import OpeningFile, check_opening
+from p2pledger.market.reading.readers import ENTITLED, READERS
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.transactions import Open, SetPolicy, Transaction, Transfer
 from p2pledger.primitives.errors import InvalidInput, PeerFault
@@ -273,7 +273,7 @@ def test_an_audit_catches_a_node_that_lies_about_notes(market, monkeypatch):
     assert "another asset" in lying(lambda page: other).fault
     unproved = lying(lambda page: replace(other, pool=replace(other.pool, asset=BOND)))
     assert (unproved.ok, unproved.is_proved, unproved.fault) == (False, False, "")
-    monkeypatch.setattr("p2pledger.confidential.audit._NOTES_AT_ONCE", 3)
+    monkeypatch.setattr("p2pledger.client.confidential.audit._NOTES_AT_ONCE", 3)
     assert lying(lambda page: page).ok
 
 

@@ -5,12 +5,12 @@ from pathlib import Path
 
 import pytest
 
-from p2pledger.bench.results import Results
-from p2pledger.bench.settlement_run import Plan
-from p2pledger.cluster.consortium import load_genesis
-from p2pledger.cluster.founding import Founding
-from p2pledger.demo.run import Settings
-from p2pledger.ledger.parameters_in_force import CapacityTerms
+from p2pledger.client.access.consortium import load_genesis
+from p2pledger.client.access.founding import Founding
+from p2pledger.engine.ledger.parameters_in_force import CapacityTerms
+from p2pledger.lab.bench.results import Results
+from p2pledger.lab.bench.settlement_run import Plan
+from p2pledger.lab.demo.run import Settings
 from p2pledger.primitives.chain.parameters import VOTED_ONLY
 from p2pledger.primitives.errors import BadConfiguration
 from tests.cli.commands import Command
@@ -147,6 +147,6 @@ def test_a_benchmark_records_its_settings(p2pledger: Command, tmp_path: Path):
 
 @pytest.mark.slow
 def test_the_demonstration_runs_with_more_validators_than_brokers(p2pledger: Command, monkeypatch):
-    monkeypatch.setattr("p2pledger.demo.run._BROKERS", 2)
+    monkeypatch.setattr("p2pledger.lab.demo.run._BROKERS", 2)
     with sized_nodes():
         assert p2pledger("demo", "-n", 3, "--seconds", 0.2, "--rate", 50, "--json").values["committed"] == 10

@@ -13,9 +13,10 @@ from typing import Any
 import pytest
 import typer
 
-from p2pledger import programs, sync
+from p2pledger import sync
 from p2pledger.cli.app import app
-from p2pledger.cluster.keyfiles import KeyFile, development_keypair, key_path
+from p2pledger.client import programs
+from p2pledger.client.access.keyfiles import KeyFile, development_keypair, key_path
 from tests.cli.commands import Command, Done
 from tests.cli.conftest import running_cluster
 from tests.sizes import sized

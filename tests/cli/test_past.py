@@ -10,10 +10,10 @@ from typing import Any
 import pytest
 from typer.main import get_command
 
-from p2pledger import programs
 from p2pledger.cli.app import app
-from p2pledger.contracts.terms import Terms
-from p2pledger.demo import rscoin
+from p2pledger.client import programs
+from p2pledger.lab.demo import rscoin
+from p2pledger.market.contracts.terms import Terms
 from p2pledger.primitives.market.ballots import CallVote
 from p2pledger.primitives.market.repos import OpenRepo
 from p2pledger.primitives.names import account_named, object_id

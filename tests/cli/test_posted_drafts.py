@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 
 from p2pledger import sync
-from p2pledger.api.client import Client, Refused, Viewed
-from p2pledger.api.drafts import Draft
-from p2pledger.cluster.control import running_state
+from p2pledger.client.access.control import running_state
+from p2pledger.client.api.client import Client, Refused, Viewed
+from p2pledger.client.api.drafts import Draft
 from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.responses.keys import DraftLine
 from tests.cli.commands import Command

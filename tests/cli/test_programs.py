@@ -10,10 +10,10 @@ from hashlib import sha256
 import pytest
 
 from p2pledger import Refused, asset_id, sync
-from p2pledger.api.program_results import ProgramFailed
+from p2pledger.client.api.program_results import ProgramFailed
+from p2pledger.client.programs.compiler import TEMPLATE_FOLDER, TEMPLATES, template
+from p2pledger.engine.signers.example import allowed
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.programs.compiler import TEMPLATE_FOLDER, TEMPLATES, template
-from p2pledger.signers.example import allowed
 
 pytestmark = pytest.mark.slow
 
@@ -198,7 +198,7 @@ def test_each_template_passes_the_tests_that_come_with_it(p2pledger, tmp_path):
     options = '{"validators": 1, "members": [MemberPlan("VENUE-A", ("venue",))], "seed": 7, "processes": False}'
     fixture = f'@pytest.fixture(scope="session")\ndef p2pledger_options():\n    return {options}\n'
     (tmp_path / "conftest.py").write_text(
-        f"import pytest\nfrom p2pledger.cluster.consortium import MemberPlan\n{fixture}"
+        f"import pytest\nfrom p2pledger.client.access.consortium import MemberPlan\n{fixture}"
     )
     command = [sys.executable, "-m", "pytest", "-q", "-p", "no:schemathesis"]
     assert "6 passed" in subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False).stdout

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from p2pledger.api.proposals import ProposalFile, change_plain, change_text, ranking_of
+from p2pledger.client.api.proposals import ProposalFile, change_plain, change_text, ranking_of
 from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.changes import ActivateRules, SetParameter

@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from p2pledger import sync
-from p2pledger.api.client import NodeRefused, RequestFailed
-from p2pledger.cluster.consortium import MemberPlan
+from p2pledger.client.access.consortium import MemberPlan
+from p2pledger.client.api.client import NodeRefused, RequestFailed
 from p2pledger.primitives.names import account_named, asset_id
 from tests.cli.commands import Command
 from tests.cli.test_posted_drafts import BOND, CASH, alone

@@ -8,14 +8,14 @@ import sys
 
 import pytest
 
-from p2pledger.server.children import module_command
+from p2pledger.engine.server.children import module_command
 from tests.cli.conftest import running_cluster
 from tests.cluster.nodes import sized_nodes
 
 MONEY = "CNY@PBOC"
 DIES_AFTER = """
 import os, runpy, signal, sys
-from p2pledger.rscoin.committee import Committee
+from p2pledger.services.rscoin.committee import Committee
 name = sys.argv.pop(1)
 step = getattr(Committee, name)
 async def fatal(*arguments, **more):

@@ -5,12 +5,12 @@ from pathlib import Path
 import pytest
 
 from p2pledger import Cluster
+from p2pledger.client.access.remote import Remote
 from p2pledger.cluster.approving import approve
-from p2pledger.cluster.remote import Remote
 from p2pledger.cluster.rules import lay_out, rules_standing
-from p2pledger.importing.market import Market
+from p2pledger.engine.server.rules_file import RulesProposal
 from p2pledger.primitives.chain.activation import NEWEST_RULES
-from p2pledger.server.rules_file import RulesProposal
+from p2pledger.services.importing.market import Market
 from tests.cli.commands import Command
 
 pytestmark = pytest.mark.slow

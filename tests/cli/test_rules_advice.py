@@ -4,8 +4,8 @@ import pytest
 import trio
 
 from p2pledger import Cluster
+from p2pledger.oversight.verification.rules_advice import retention_check, rules_check
 from p2pledger.primitives.chain.versions import NEWEST_RULES, Gate
-from p2pledger.verification.rules_advice import retention_check, rules_check
 
 
 @pytest.mark.slow

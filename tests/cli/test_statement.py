@@ -15,11 +15,11 @@ from decimal import Decimal
 
 import pytest
 
-from p2pledger.api.account_statement import account_statement
-from p2pledger.cluster.consortium import Consortium, MemberPlan
+from p2pledger.client.access.consortium import Consortium, MemberPlan
+from p2pledger.client.api.account_statement import account_statement
+from p2pledger.market.index.reader import INDEX_FILE
 from p2pledger.primitives.names import account_named, account_opened
 from p2pledger.primitives.policies import Policy
-from p2pledger.storage.index_reader import INDEX_FILE
 from p2pledger.sync import Cluster
 from tests.cli.commands import Command
 from tests.reports.conftest import at_noon

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from p2pledger.cli.output import table
-from p2pledger.cluster.keyfiles import KeyFile, development_keypair
+from p2pledger.client.access.keyfiles import KeyFile, development_keypair
 from tests.cli.commands import Command
 
 pytestmark = pytest.mark.slow

@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from p2pledger.bench.results import Results
-from p2pledger.bench.settlement_run import Plan
-from p2pledger.cluster.consortium import load_genesis
+from p2pledger.client.access.consortium import load_genesis
+from p2pledger.lab.bench.results import Results
+from p2pledger.lab.bench.settlement_run import Plan
 from tests.bench.surfaces import Surface, valley
 from tests.cli.commands import environment
 
@@ -22,7 +22,7 @@ def tune(p2pledger, monkeypatch, tmp_path):
     surface = Surface(valley, overhead_s=-30)  # Its runs take no time on the real clock.
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(
-        "p2pledger.bench.tune.fresh_run",
+        "p2pledger.lab.bench.tune.fresh_run",
         lambda kind, plan, progress, within_s, **_: surface.measure("", Plan(**plan), within_s),
     )
     return lambda *options: p2pledger("tune", "--rate", 500, "--objective", 150, *options)

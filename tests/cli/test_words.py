@@ -7,7 +7,7 @@ import pytest
 
 from p2pledger.cli.oversight.orders import order_table
 from p2pledger.cli.trading.tasks import break_table
-from p2pledger.demo.scenario import Clock, expanded
+from p2pledger.lab.demo.scenario import Clock, expanded
 from p2pledger.primitives.names import account_named, asset_id
 from p2pledger.primitives.notation.operations import Names
 from p2pledger.primitives.responses.views import BreakLine, OrderLine, OrderRecord

@@ -8,7 +8,7 @@ records, and must learn nothing else about them.
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from p2pledger.contracts.terms import Terms
+from p2pledger.market.contracts.terms import Terms
 from p2pledger.primitives.chain.transactions import Issue, Open, Transfer
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.market.contracts import AgreeContract, Eligible, EndContract, PublishValue

@@ -16,24 +16,24 @@ from itertools import chain, product
 
 import pytest
 
-from p2pledger.data.source import Selection, Source
-from p2pledger.data.tables import TABLES
-from p2pledger.ledger.market.overview.identifiers import KINDS
+from p2pledger.engine.directory.config import load_config
+from p2pledger.market.index.past import Past
+from p2pledger.market.overview.identifiers import KINDS
+from p2pledger.oversight.data.source import Selection, Source
+from p2pledger.oversight.data.tables import TABLES
+from p2pledger.oversight.reports.trades import trades
+from p2pledger.oversight.reports.trail.replay import trail
+from p2pledger.oversight.reports.trail.subject import find_subject
+from p2pledger.oversight.reports.transaction_report import transaction_report
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.schema.fields import Blob
 from p2pledger.primitives.schema.forms import Field, ListOf
-from p2pledger.reports.trades import trades
-from p2pledger.reports.trail.replay import trail
-from p2pledger.reports.trail.subject import find_subject
-from p2pledger.reports.transaction_report import transaction_report
-from p2pledger.server.config import load_config
-from p2pledger.server.index.past import Past
-from p2pledger.web.app import RESOURCES
-from p2pledger.web.read_context import Look, refusals
-from p2pledger.web.records import json_of
-from p2pledger.web.resources import Resource
+from p2pledger.services.web.app import RESOURCES
+from p2pledger.services.web.read_context import Look, refusals
+from p2pledger.services.web.records import json_of
+from p2pledger.services.web.resources import Resource
 from tests.closed.secret_company import COMMON, LABELS, PREFERRED
 from tests.closed.secret_market import HIDDEN, VARIANTS, VAULT, Planted, plant
 from tests.ledger.market.market_world import BASE_CASH, BOND, CASH, ROLES, account

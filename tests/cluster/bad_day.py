@@ -24,7 +24,7 @@ from random import Random
 import trio
 
 from p2pledger import Reason, StaleAnswer, allow_stale, asset_id
-from p2pledger.api.client import ConnectionLost, TimedOut
+from p2pledger.client.api.client import ConnectionLost, TimedOut
 from p2pledger.cluster.local import Cluster
 from p2pledger.cluster.proposal import Proposal
 from p2pledger.cluster.validator_sets import sets_of

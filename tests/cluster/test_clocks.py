@@ -7,8 +7,8 @@ import pytest
 import trio
 
 from p2pledger import Cluster
+from p2pledger.client.access.control import request
 from p2pledger.cluster.clocks import target_ms
-from p2pledger.cluster.control import request
 from p2pledger.cluster.snapshots import restore_at_rest
 from p2pledger.cluster.supervisor import supervise
 from p2pledger.primitives.chain.blocks import Block

@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from p2pledger import Cluster
-from p2pledger.api.client import RequestFailed
+from p2pledger.client.api.client import RequestFailed
 from p2pledger.cluster.readers import decision
 
 pytestmark = pytest.mark.slow

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from p2pledger.cluster.consortium import (
+from p2pledger.client.access.consortium import (
     Consortium,
     MemberPlan,
     load_genesis,
@@ -14,7 +14,7 @@ from p2pledger.cluster.consortium import (
     suggestion,
     validator_names,
 )
-from p2pledger.cluster.keyfiles import KeyFile, development_keypair
+from p2pledger.client.access.keyfiles import KeyFile, development_keypair
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput
 from p2pledger.primitives.names import account_named
 

@@ -13,7 +13,7 @@ import pytest
 import trio
 
 from p2pledger import Cluster, Ledger
-from p2pledger.contracts.terms import Terms
+from p2pledger.market.contracts.terms import Terms
 from p2pledger.primitives.names import asset_id
 from p2pledger.primitives.responses.views import ContractLine
 from tests.cluster.nodes import PROCESSES

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from p2pledger.cluster.local import Cluster
-from p2pledger.server.config import load_config
+from p2pledger.engine.directory.config import load_config
 from tests.cluster.nodes import PROCESSES
 
 pytestmark = pytest.mark.slow

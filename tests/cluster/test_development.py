@@ -2,8 +2,14 @@
 
 import pytest
 
-from p2pledger.cluster.consortium import Consortium
-from p2pledger.cluster.development import block_ms, chosen, development_parameters, measured_difficulty, needed_weight
+from p2pledger.client.access.consortium import Consortium
+from p2pledger.client.access.development import (
+    block_ms,
+    chosen,
+    development_parameters,
+    measured_difficulty,
+    needed_weight,
+)
 from p2pledger.primitives.chain.genesis import ENGINES, PROFILES, Genesis
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.errors import InvalidInput

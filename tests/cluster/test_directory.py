@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from p2pledger.cluster.directory import (
+from p2pledger.client.access.directory import (
     ClusterState,
     NodeState,
     ProcessIdentity,

@@ -9,11 +9,11 @@ from pathlib import Path
 import pytest
 import trio
 
-from p2pledger.cluster.consortium import Consortium, node_directory
+from p2pledger.client.access.consortium import Consortium, node_directory
 from p2pledger.cluster.processes import NodeProcess
-from p2pledger.network.addressbook import AddressBook
-from p2pledger.server.addresses import ADDRESSES_FILE
-from p2pledger.server.config import load_config, write_config
+from p2pledger.engine.directory.config import load_config, write_config
+from p2pledger.engine.network.addressbook import AddressBook
+from p2pledger.engine.server.addresses import ADDRESSES_FILE
 
 pytestmark = pytest.mark.slow
 

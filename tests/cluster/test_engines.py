@@ -6,9 +6,9 @@ from pathlib import Path
 import pytest
 import trio
 
-from p2pledger.api.client import Client
+from p2pledger.client.api.client import Client
 from p2pledger.cluster.local import Cluster
-from p2pledger.ledger.tables import Table
+from p2pledger.engine.ledger.tables import Table
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.transactions import Operation, SetValidators, Transaction, Transfer
 from p2pledger.primitives.errors import BadConfiguration

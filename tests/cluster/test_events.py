@@ -17,7 +17,7 @@ import pytest
 import trio
 
 from p2pledger import Changed, Cluster, Moved, aio, asset_id, delivery_versus_payment
-from p2pledger.api.client import Client, RequestFailed
+from p2pledger.client.api.client import Client, RequestFailed
 from tests.sizes import sized
 
 pytestmark = pytest.mark.slow

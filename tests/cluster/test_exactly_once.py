@@ -23,7 +23,7 @@ import sys
 from pathlib import Path
 import trio
 from p2pledger import Transfer
-from p2pledger.cluster.remote import Remote
+from p2pledger.client.access.remote import Remote
 from p2pledger.primitives.names import asset_id
 
 async def main(directory, name, asset, trades):

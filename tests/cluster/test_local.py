@@ -10,15 +10,15 @@ from pathlib import Path
 import pytest
 import trio
 
-from p2pledger.api.client import CannotConnect, Client
-from p2pledger.cluster.consortium import Consortium
-from p2pledger.cluster.directory import STATE_FILE, ClusterState, NodeState, ProcessIdentity
+from p2pledger.client.access.consortium import Consortium
+from p2pledger.client.access.directory import STATE_FILE, ClusterState, NodeState, ProcessIdentity
+from p2pledger.client.api.client import CannotConnect, Client
 from p2pledger.cluster.local import Cluster
 from p2pledger.cluster.processes import NodeFailed, NodeProcess
+from p2pledger.engine.storage.lock import DirectoryLock
 from p2pledger.primitives.chain.transactions import Transaction, delivery_versus_payment
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput
 from p2pledger.primitives.names import asset_id
-from p2pledger.storage.lock import DirectoryLock
 from tests.cluster.waiting import wait_at_rest
 
 SHARE, MONEY = "CNE100000007@CSDC", "CNY@ICBC"

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 import trio
 
-from p2pledger.api.ledger import Ledger
+from p2pledger.client.api.ledger import Ledger
 from p2pledger.cluster.local import Cluster
 from p2pledger.cluster.node import NodeFailed
 from p2pledger.primitives.errors import InvalidInput

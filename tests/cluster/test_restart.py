@@ -9,10 +9,11 @@ import pytest
 from p2pledger.cluster import restarting
 from p2pledger.cluster.restart_choice import Report, report_of, restart_after
 from p2pledger.cluster.restart_plan import Plan, propose
-from p2pledger.ledger.finality import NO_TURN, FinalityProof, Turn, check_finality, restarted_epochs, turn_of
-from p2pledger.network.peer import Peer
-from p2pledger.node.archive import Recovery
-from p2pledger.node.replay import replay
+from p2pledger.engine.directory.contacts import Contact
+from p2pledger.engine.ledger.finality import NO_TURN, FinalityProof, Turn, check_finality, restarted_epochs, turn_of
+from p2pledger.engine.network.peer import Peer
+from p2pledger.engine.node.archive import Recovery
+from p2pledger.engine.node.replay import replay
 from p2pledger.primitives.chain.blocks import Block, Header
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.messages import Chain
@@ -22,7 +23,6 @@ from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.chain.votes import Certificate, Vote, VoteKind
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput, NodeStopped, PeerFault
 from p2pledger.primitives.policies import Policy
-from p2pledger.server.contacts import Contact
 from tests.network.small_network import CLIENT_KEY, NODE_KEYS, SmallNetwork, genesis_of
 
 OK = bytes(4)

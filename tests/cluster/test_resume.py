@@ -7,13 +7,13 @@ import pytest
 import trio
 
 from p2pledger import core
-from p2pledger.cluster.directory import STATE_FILE, ClusterState, NodeState
+from p2pledger.client.access.directory import STATE_FILE, ClusterState, NodeState
 from p2pledger.cluster.local import Cluster
 from p2pledger.cluster.processes import NodeFailed
 from p2pledger.cluster.resume import ledger_ahead_ms, waits_for
+from p2pledger.engine.storage.store import Store
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.records import BlockRecord
-from p2pledger.storage.store import Store
 from tests.cluster.nodes import PROCESSES
 from tests.cluster.test_local import trade
 from tests.ledger.small_market import header

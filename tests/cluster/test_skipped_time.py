@@ -6,9 +6,9 @@ from datetime import timedelta
 import pytest
 
 from p2pledger import Cluster
-from p2pledger.ledger.books import Books
-from p2pledger.ledger.market.holdings.due import DueKind, schedule
-from p2pledger.node.skipped_time import MAX_BLOCKS, SkippedTime
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.node.skipped_time import MAX_BLOCKS, SkippedTime
+from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.primitives.text.dates import DAY_MS, day_text
 from tests.ledger.market.market_world import founded
 

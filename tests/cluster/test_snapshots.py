@@ -10,8 +10,8 @@ from typing import Any
 import pytest
 import trio
 
-from p2pledger.api.events import Moved
-from p2pledger.api.ledger import Ledger
+from p2pledger.client.api.events import Moved
+from p2pledger.client.api.ledger import Ledger
 from p2pledger.cluster.faults import Faults
 from p2pledger.cluster.local import Cluster
 from p2pledger.cluster.snapshots import World, finish, prepare, put_back, remove, snapshots_in, take

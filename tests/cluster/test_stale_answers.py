@@ -9,8 +9,9 @@ import trio
 
 import p2pledger
 from p2pledger import StaleAnswer, aio, allow_stale, sync
-from p2pledger.api import failover, index
-from p2pledger.web.launcher import folder_of
+from p2pledger.client.api import index
+from p2pledger.engine.rpc import failover
+from p2pledger.services.web.launcher import folder_of
 from tests.institutions.market import p2pledger as command
 from tests.web.conftest import CNY, served
 from tests.web.test_live import reading

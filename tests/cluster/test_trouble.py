@@ -7,7 +7,7 @@ import pytest
 import trio
 
 import p2pledger
-from p2pledger.api.client import CannotConnect, TimedOut
+from p2pledger.client.api.client import CannotConnect, TimedOut
 from p2pledger.cluster.local import Cluster
 from p2pledger.cluster.processes import NodeFailed
 from tests.sizes import sized

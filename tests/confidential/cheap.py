@@ -8,9 +8,9 @@ from dataclasses import replace
 from functools import cache
 from hashlib import sha256
 
-from p2pledger.confidential.keys import ViewingKey
-from p2pledger.confidential.legs import offset_of, prove_leg, spent_notes
-from p2pledger.confidential.notes import Contents, new_ticket, seal
+from p2pledger.client.confidential.keys import ViewingKey
+from p2pledger.client.confidential.legs import offset_of, prove_leg, spent_notes
+from p2pledger.client.confidential.notes import Contents, new_ticket, seal
 from p2pledger.primitives.responses.confidential import PoolKeys
 
 

@@ -6,15 +6,15 @@ from contextlib import asynccontextmanager
 
 import trio
 
-from p2pledger.api.ledger import Ledger, signed_by
-from p2pledger.cluster.consortium import MemberPlan
+from p2pledger.client.access.consortium import MemberPlan
+from p2pledger.client.access.remote import open_wallet
+from p2pledger.client.api.ledger import Ledger, signed_by
+from p2pledger.client.confidential.oversight import next_key
 from p2pledger.cluster.local import Cluster
-from p2pledger.cluster.remote import open_wallet
-from p2pledger.confidential.keeper.service import Settings, serve
-from p2pledger.confidential.oversight import next_key
 from p2pledger.primitives.market.confidential import OpenPool
 from p2pledger.primitives.names import asset_id
 from p2pledger.primitives.notation.values import Names
+from p2pledger.services.keeper.service import Settings, serve
 
 BOND, SHARE, CNY = "CND100000017@CSDC", "CNE100000007@CSDC", "CNY@ICBC"
 A, B, C = "broker-1", "broker-2", "broker-3"

@@ -7,11 +7,11 @@ from decimal import Decimal
 import pytest
 import trio
 
-from p2pledger.api.client import Client, RequestFailed
-from p2pledger.confidential.keeper.signing import Keeper
-from p2pledger.confidential.wallet import Wallet
+from p2pledger.client.api.client import Client, RequestFailed
+from p2pledger.client.confidential.wallet import Wallet
 from p2pledger.primitives.market.confidential import ReplacePoolKey
 from p2pledger.primitives.text.dates import DAY_MS, day_text
+from p2pledger.services.keeper.signing import Keeper
 from tests.confidential.desk import BOND, CNY, A, B, C, open_desk
 
 pytestmark = pytest.mark.slow

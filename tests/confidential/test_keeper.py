@@ -7,16 +7,14 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.api.ledger import Ledger
-from p2pledger.cluster.remote import open_wallet
-from p2pledger.confidential import messages
-from p2pledger.confidential.channel import Channel, open_channel
-from p2pledger.confidential.keeper import tickets
-from p2pledger.confidential.keeper.register import FILE, open_store
-from p2pledger.confidential.messages import Consent, consent_message, read_body
-from p2pledger.confidential.notes import Contents, new_ticket, seal
-from p2pledger.confidential.oversight import RegisterEntry, seizures
-from p2pledger.confidential.reading import all_pools
+from p2pledger.client.access.remote import open_wallet
+from p2pledger.client.api.ledger import Ledger
+from p2pledger.client.confidential import messages
+from p2pledger.client.confidential.channel import Channel, open_channel
+from p2pledger.client.confidential.messages import Consent, consent_message, read_body
+from p2pledger.client.confidential.notes import Contents, new_ticket, seal
+from p2pledger.client.confidential.oversight import RegisterEntry, seizures
+from p2pledger.client.confidential.reading import all_pools
 from p2pledger.primitives.chain.transactions import SetPolicy, Transfer
 from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.keys import Keypair
@@ -25,6 +23,8 @@ from p2pledger.primitives.names import asset_id
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.responses.confidential import NoteLine
 from p2pledger.primitives.text.dates import DAY_MS
+from p2pledger.services.keeper import tickets
+from p2pledger.services.keeper.register import FILE, open_store
 from tests.confidential.cheap import pool_keys, viewing_key
 from tests.confidential.desk import BOND, CNY, A, B, C, open_desk
 from tests.confidential.test_wallet import code_of

@@ -5,10 +5,10 @@ from dataclasses import replace
 import pytest
 
 from p2pledger import core
-from p2pledger.confidential.group import scalar
-from p2pledger.confidential.legs import prove_leg
-from p2pledger.confidential.notes import Contents, commitment_of, new_ticket
-from p2pledger.confidential.proofs import Half, encrypt, prove_range
+from p2pledger.client.confidential.group import scalar
+from p2pledger.client.confidential.legs import prove_leg
+from p2pledger.client.confidential.notes import Contents, commitment_of, new_ticket
+from p2pledger.client.confidential.proofs import Half, encrypt, prove_range
 from p2pledger.primitives.errors import InvalidInput
 from tests.confidential.cheap import cheap_leg, pool_keys, seed_of, viewing_key
 

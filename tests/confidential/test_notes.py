@@ -7,8 +7,8 @@ from itertools import count
 import pytest
 
 from p2pledger import core
-from p2pledger.confidential.keys import ViewingKey, wallet_seed
-from p2pledger.confidential.notes import (
+from p2pledger.client.confidential.keys import ViewingKey, wallet_seed
+from p2pledger.client.confidential.notes import (
     Contents,
     SignedTicket,
     check_note,
@@ -22,11 +22,11 @@ from p2pledger.confidential.notes import (
     seal,
     zero_statement,
 )
+from p2pledger.engine.signers.external import ExternalSigner
 from p2pledger.primitives.errors import InvalidInput, PeerFault, SignerFailed
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.confidential import BOX_BYTES
 from p2pledger.primitives.policies import Policy
-from p2pledger.signers.external import ExternalSigner
 from tests.confidential.cheap import pool_keys, seed_of, viewing_key
 
 NETWORK, ACCOUNT, SEED = b"network1", seed_of("account"), seed_of("owner")
@@ -61,7 +61,7 @@ def test_derivations_never_change():
 
 def test_an_external_signer_gives_the_same_seed(tmp_path):
     (tmp_path / "key").write_text(f'{{"seed": "{SIGNERS[0].seed.hex()}"}}')
-    signer = ExternalSigner([sys.executable, "-m", "p2pledger.signers.example", str(tmp_path / "key")])
+    signer = ExternalSigner([sys.executable, "-m", "p2pledger.engine.signers.example", str(tmp_path / "key")])
     try:
         assert wallet_seed(signer, NETWORK) == wallet_seed(SIGNERS[0], NETWORK) != wallet_seed(signer, b"network2")
     finally:

@@ -22,12 +22,12 @@ import pytest
 import trio
 
 import p2pledger
-from p2pledger.cluster.consortium import MemberPlan
+from p2pledger.client.access.consortium import MemberPlan
+from p2pledger.client.confidential.reading import note_pages
 from p2pledger.cluster.local import Cluster
-from p2pledger.confidential.reading import note_pages
+from p2pledger.engine.server.children import module_command
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.names import asset_id
-from p2pledger.server.children import module_command
 from tests.cli.commands import environment
 from tests.confidential.desk import BOND, CNY, REGULATORS, open_pools
 from tests.sizes import sized

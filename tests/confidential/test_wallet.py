@@ -6,13 +6,13 @@ from decimal import Decimal
 import pytest
 import trio
 
-from p2pledger.confidential import messages, wallet
-from p2pledger.confidential.channel import Channel
-from p2pledger.confidential.keeper import tickets
-from p2pledger.confidential.legs import prove_leg
-from p2pledger.confidential.notes import new_ticket
-from p2pledger.confidential.wallet import select_notes
+from p2pledger.client.confidential import messages, wallet
+from p2pledger.client.confidential.channel import Channel
+from p2pledger.client.confidential.legs import prove_leg
+from p2pledger.client.confidential.notes import new_ticket
+from p2pledger.client.confidential.wallet import select_notes
 from p2pledger.primitives.errors import P2PLedgerError
+from p2pledger.services.keeper import tickets
 from tests.confidential.desk import BOND, CNY, SHARE, A, B, C, open_desk
 
 

@@ -16,10 +16,10 @@ from itertools import count
 from typing import Any
 
 from p2pledger import core
-from p2pledger.consensus.chain import ChainEngine, Recovered
-from p2pledger.consensus.dpos import DposProof, DposRule
-from p2pledger.consensus.eligibility import DposStanding, PoaStanding, PosStanding, PowStanding, Stake, Standing
-from p2pledger.consensus.engine import (
+from p2pledger.engine.consensus.chain import ChainEngine, Recovered
+from p2pledger.engine.consensus.dpos import DposProof, DposRule
+from p2pledger.engine.consensus.eligibility import DposStanding, PoaStanding, PosStanding, PowStanding, Stake, Standing
+from p2pledger.engine.consensus.engine import (
     Accepted,
     Announce,
     BlockArrived,
@@ -46,10 +46,10 @@ from p2pledger.consensus.engine import (
     WorkChanged,
     WorkDone,
 )
-from p2pledger.consensus.poa import PoaRule
-from p2pledger.consensus.pos import PosRule, kernel, next_modifier
-from p2pledger.consensus.pow import PowRule
-from p2pledger.consensus.rule import Clock, Rule
+from p2pledger.engine.consensus.poa import PoaRule
+from p2pledger.engine.consensus.pos import PosRule, kernel, next_modifier
+from p2pledger.engine.consensus.pow import PowRule
+from p2pledger.engine.consensus.rule import Clock, Rule
 from p2pledger.primitives.chain.blocks import Block, Header, genesis_block
 from p2pledger.primitives.chain.records import BlockRecord, Record
 from p2pledger.primitives.chain.validators import Validator, Validators

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 
 import pytest
 
-from p2pledger.consensus.engine import Proposal
+from p2pledger.engine.consensus.engine import Proposal
 from p2pledger.primitives.chain.validators import faulty_of
 from p2pledger.primitives.chain.votes import Certificate, Vote, VoteKind
 from p2pledger.primitives.hashing import ZERO_HASH

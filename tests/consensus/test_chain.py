@@ -14,10 +14,10 @@ from typing import Any
 
 import pytest
 
-from p2pledger.consensus import chain as chain_module
-from p2pledger.consensus.chain import ChainEngine, Recovered
-from p2pledger.consensus.eligibility import PowStanding
-from p2pledger.consensus.engine import (
+from p2pledger.engine.consensus import chain as chain_module
+from p2pledger.engine.consensus.chain import ChainEngine, Recovered
+from p2pledger.engine.consensus.eligibility import PowStanding
+from p2pledger.engine.consensus.engine import (
     Accepted,
     Announce,
     BlockArrived,
@@ -40,10 +40,10 @@ from p2pledger.consensus.engine import (
     VoteArrived,
     WantBranch,
 )
-from p2pledger.consensus.orphans import Orphans
-from p2pledger.consensus.poa import poa_proof
-from p2pledger.consensus.pow import work_hash
-from p2pledger.consensus.rule import Past
+from p2pledger.engine.consensus.orphans import Orphans
+from p2pledger.engine.consensus.poa import poa_proof
+from p2pledger.engine.consensus.pow import work_hash
+from p2pledger.engine.consensus.rule import Past
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.records import Record
 from p2pledger.primitives.keys import Keypair

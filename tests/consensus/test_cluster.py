@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from p2pledger.consensus.engine import BlockRef, Proposal
+from p2pledger.engine.consensus.engine import BlockRef, Proposal
 from p2pledger.primitives.chain.votes import Certificate, Vote, VoteKind
 from tests.consensus.world import (
     TIMEOUT_MS,

@@ -13,10 +13,10 @@ from typing import Any
 
 import pytest
 
-from p2pledger.consensus.chain import ChainEngine
-from p2pledger.consensus.confirmation import Tally
-from p2pledger.consensus.engine import WantBranch
-from p2pledger.consensus.rule import Members
+from p2pledger.engine.consensus.chain import ChainEngine
+from p2pledger.engine.consensus.confirmation import Tally
+from p2pledger.engine.consensus.engine import WantBranch
+from p2pledger.engine.consensus.rule import Members
 from p2pledger.primitives.chain.evidence import Evidence, check_evidence
 from p2pledger.primitives.chain.validators import faulty_of, quorum_of
 from tests.consensus.chain_world import NETWORK, ChainWorld, Message, Seat, broken_promise, disagreement

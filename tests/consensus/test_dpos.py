@@ -7,10 +7,10 @@ from typing import Any
 
 import pytest
 
-from p2pledger.consensus.dpos import DposProof, DposRule, commitment_to
-from p2pledger.consensus.eligibility import DposStanding
-from p2pledger.consensus.engine import BlockRef, Build, Evidence, TimerFired
-from p2pledger.consensus.rule import Turn
+from p2pledger.engine.consensus.dpos import DposProof, DposRule, commitment_to
+from p2pledger.engine.consensus.eligibility import DposStanding
+from p2pledger.engine.consensus.engine import BlockRef, Build, Evidence, TimerFired
+from p2pledger.engine.consensus.rule import Turn
 from p2pledger.primitives.chain.evidence import check_evidence
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.errors import PeerFault

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import pytest
 
-from p2pledger.consensus.engine import (
+from p2pledger.engine.consensus.engine import (
     BlockRef,
     Build,
     Built,
@@ -29,8 +29,8 @@ from p2pledger.consensus.engine import (
     VoteArrived,
     WorkChanged,
 )
-from p2pledger.consensus.simplex import Recovered, Simplex
-from p2pledger.consensus.simplex.next_epoch import EarlyMessages
+from p2pledger.engine.consensus.simplex import Recovered, Simplex
+from p2pledger.engine.consensus.simplex.next_epoch import EarlyMessages
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.validators import Validators
 from p2pledger.primitives.chain.votes import Certificate, Vote, VoteKind

@@ -6,7 +6,7 @@ from collections import Counter
 
 import pytest
 
-from p2pledger.consensus.engine import BlockRef, Evidence, Proposal
+from p2pledger.engine.consensus.engine import BlockRef, Evidence, Proposal
 from p2pledger.primitives.chain.evidence import Culprit, EvidenceKind, check_evidence
 from p2pledger.primitives.chain.validators import Validators
 from p2pledger.primitives.chain.votes import Vote, VoteKind

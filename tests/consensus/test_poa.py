@@ -6,10 +6,10 @@ from typing import Any
 
 import pytest
 
-from p2pledger.consensus.eligibility import PoaStanding
-from p2pledger.consensus.engine import BlockRef, Evidence, HeadMoved
-from p2pledger.consensus.poa import PoaRule, poa_proof
-from p2pledger.consensus.promise import Promise
+from p2pledger.engine.consensus.eligibility import PoaStanding
+from p2pledger.engine.consensus.engine import BlockRef, Evidence, HeadMoved
+from p2pledger.engine.consensus.poa import PoaRule, poa_proof
+from p2pledger.engine.consensus.promise import Promise
 from p2pledger.primitives.chain.evidence import check_evidence
 from p2pledger.primitives.chain.validators import Validator, Validators
 from p2pledger.primitives.codec import encode

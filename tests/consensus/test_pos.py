@@ -8,11 +8,11 @@ from typing import Any
 
 import pytest
 
-from p2pledger.consensus.eligibility import PosStanding, Stake
-from p2pledger.consensus.engine import BlockRef
-from p2pledger.consensus.pos import PosRule, coin_age, kernel, kernel_wins, next_modifier
-from p2pledger.consensus.pos_rivals import Note, has_more_stake
-from p2pledger.consensus.rule import Past
+from p2pledger.engine.consensus.eligibility import PosStanding, Stake
+from p2pledger.engine.consensus.engine import BlockRef
+from p2pledger.engine.consensus.pos import PosRule, coin_age, kernel, kernel_wins, next_modifier
+from p2pledger.engine.consensus.pos_rivals import Note, has_more_stake
+from p2pledger.engine.consensus.rule import Past
 from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.hashing import ZERO_HASH
 from tests.consensus.chain_world import (

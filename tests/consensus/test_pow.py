@@ -9,9 +9,9 @@ from typing import Any
 import pytest
 
 from p2pledger import core
-from p2pledger.consensus.chain import ChainEngine, Recovered
-from p2pledger.consensus.eligibility import PowStanding
-from p2pledger.consensus.engine import (
+from p2pledger.engine.consensus.chain import ChainEngine, Recovered
+from p2pledger.engine.consensus.eligibility import PowStanding
+from p2pledger.engine.consensus.engine import (
     Accepted,
     Announce,
     BlockArrived,
@@ -26,8 +26,8 @@ from p2pledger.consensus.engine import (
     WorkChanged,
     WorkDone,
 )
-from p2pledger.consensus.pow import PowRule, search_prefix, weight_of_target, work_hash
-from p2pledger.consensus.rule import Past
+from p2pledger.engine.consensus.pow import PowRule, search_prefix, weight_of_target, work_hash
+from p2pledger.engine.consensus.rule import Past
 from p2pledger.primitives.chain.records import VoteRecord
 from tests.consensus.chain_world import (
     DEPTH,

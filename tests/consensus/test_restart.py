@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import pytest
 
-from p2pledger.consensus.engine import BlockRef
+from p2pledger.engine.consensus.engine import BlockRef
 from p2pledger.primitives.chain.records import BlockRecord, CertificateRecord, VoteRecord
 from p2pledger.primitives.chain.votes import VoteKind
 from p2pledger.primitives.hashing import ZERO_HASH

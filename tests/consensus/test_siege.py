@@ -6,8 +6,8 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.consensus import chain as chain_module
-from p2pledger.consensus.engine import (
+from p2pledger.engine.consensus import chain as chain_module
+from p2pledger.engine.consensus.engine import (
     Announce,
     BlockRef,
     BranchArrived,
@@ -18,8 +18,8 @@ from p2pledger.consensus.engine import (
     WantBranch,
     WorkChanged,
 )
-from p2pledger.consensus.orphans import Orphans
-from p2pledger.consensus.poa import poa_proof
+from p2pledger.engine.consensus.orphans import Orphans
+from p2pledger.engine.consensus.poa import poa_proof
 from p2pledger.primitives.chain.blocks import Block
 from tests.consensus.chain_world import CLOCK, DEPTH, PoaToy, make_block
 from tests.consensus.test_chain import KEYS, OTHER, PEER, START, Desk, block_on, chain_on, kinds, offences

@@ -7,7 +7,7 @@ from typing import TypeVar
 
 import pytest
 
-from p2pledger.consensus.engine import (
+from p2pledger.engine.consensus.engine import (
     BlockArrived,
     BlockRef,
     Broadcast,
@@ -35,7 +35,7 @@ from p2pledger.consensus.engine import (
     WantCertificates,
     WorkChanged,
 )
-from p2pledger.consensus.simplex import Recovered, Simplex
+from p2pledger.engine.consensus.simplex import Recovered, Simplex
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.records import BlockRecord, CertificateRecord, VoteRecord
 from p2pledger.primitives.chain.votes import Certificate, Vote, VoteKind

@@ -2,8 +2,8 @@
 
 import pytest
 
-from p2pledger.consensus.engine import Evidence, Offence
-from p2pledger.consensus.tally import Tally, certificate_fault
+from p2pledger.engine.consensus.engine import Evidence, Offence
+from p2pledger.engine.consensus.tally import Tally, certificate_fault
 from p2pledger.primitives.chain.evidence import EvidenceKind
 from p2pledger.primitives.chain.validators import faulty_of, quorum_of
 from p2pledger.primitives.chain.votes import Certificate, Vote, VoteKind

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from p2pledger.consensus.engine import (
+from p2pledger.engine.consensus.engine import (
     BlockArrived,
     BlockRef,
     Broadcast,
@@ -38,7 +38,7 @@ from p2pledger.consensus.engine import (
     WantCertificates,
     WorkChanged,
 )
-from p2pledger.consensus.simplex import Recovered, Simplex
+from p2pledger.engine.consensus.simplex import Recovered, Simplex
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.records import BlockRecord, CertificateRecord, Record, VoteRecord
 from p2pledger.primitives.chain.validators import Validator, Validators

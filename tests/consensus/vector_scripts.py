@@ -12,7 +12,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Any, Final
 
-from p2pledger.consensus.engine import (
+from p2pledger.engine.consensus.engine import (
     BlockArrived,
     BlockRef,
     Built,

@@ -12,7 +12,8 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from itertools import count
 
-from p2pledger.consensus.engine import (
+from p2pledger.core import merkle_root
+from p2pledger.engine.consensus.engine import (
     BlockArrived,
     BlockRef,
     Broadcast,
@@ -42,8 +43,7 @@ from p2pledger.consensus.engine import (
     WantCertificates,
     WorkChanged,
 )
-from p2pledger.consensus.simplex import Recovered, Simplex
-from p2pledger.core import merkle_root
+from p2pledger.engine.consensus.simplex import Recovered, Simplex
 from p2pledger.primitives.chain.blocks import Block, Header, genesis_block
 from p2pledger.primitives.chain.records import Record
 from p2pledger.primitives.chain.validators import Validator, Validators

@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from p2pledger.contracts.terms import Terms
+from p2pledger.market.contracts.terms import Terms
 
 BOND = {
     "contractType": "PAM",

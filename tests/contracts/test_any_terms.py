@@ -6,13 +6,13 @@ from typing import Any
 from hypothesis import given
 from hypothesis import strategies as some
 
-from p2pledger.contracts.applicability import idle_terms
-from p2pledger.contracts.decimals import ONE
-from p2pledger.contracts.moments import DAY, moment_text
-from p2pledger.contracts.observed import Observed, Unplanned
-from p2pledger.contracts.running import State
-from p2pledger.contracts.terms import KINDS, Terms
-from p2pledger.contracts.types import FAMILIES, contract_of, lint
+from p2pledger.market.contracts.applicability import idle_terms
+from p2pledger.market.contracts.decimals import ONE
+from p2pledger.market.contracts.moments import DAY, moment_text
+from p2pledger.market.contracts.observed import Observed, Unplanned
+from p2pledger.market.contracts.running import State
+from p2pledger.market.contracts.terms import KINDS, Terms
+from p2pledger.market.contracts.types import FAMILIES, contract_of, lint
 from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.errors import InvalidInput
 

@@ -5,14 +5,14 @@ from zlib import crc32
 
 import pytest
 
-from p2pledger.contracts.applicability import APPLIED, DESCRIPTIVE, LATE_PAYMENT
-from p2pledger.contracts.checks import faults_of
-from p2pledger.contracts.decimals import ONE
-from p2pledger.contracts.examples import example_of
-from p2pledger.contracts.moments import DAY, moment_of, moment_text
-from p2pledger.contracts.observed import Observed, Unplanned
-from p2pledger.contracts.terms import KINDS, Terms
-from p2pledger.contracts.types import FAMILIES, contract_of, lint
+from p2pledger.market.contracts.applicability import APPLIED, DESCRIPTIVE, LATE_PAYMENT
+from p2pledger.market.contracts.checks import faults_of
+from p2pledger.market.contracts.decimals import ONE
+from p2pledger.market.contracts.examples import example_of
+from p2pledger.market.contracts.moments import DAY, moment_of, moment_text
+from p2pledger.market.contracts.observed import Observed, Unplanned
+from p2pledger.market.contracts.terms import KINDS, Terms
+from p2pledger.market.contracts.types import FAMILIES, contract_of, lint
 
 
 @dataclass(frozen=True)

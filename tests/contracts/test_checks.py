@@ -4,8 +4,8 @@ from typing import Any
 
 import pytest
 
-from p2pledger.contracts.examples import example_of
-from p2pledger.contracts.types import contract_of, lint
+from p2pledger.market.contracts.examples import example_of
+from p2pledger.market.contracts.types import contract_of, lint
 from p2pledger.primitives.errors import InvalidInput
 from tests.contracts.samples import ANNUITY, BOND, terms
 

@@ -5,8 +5,8 @@ from itertools import pairwise
 
 import pytest
 
-from p2pledger.contracts.day_counts import clock_of
-from p2pledger.contracts.moments import cycle_of, moment_of
+from p2pledger.market.contracts.day_counts import clock_of
+from p2pledger.market.contracts.moments import cycle_of, moment_of
 
 
 def fraction(

@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as some
 
-from p2pledger.contracts.decimals import ONE, number_of, number_text
+from p2pledger.market.contracts.decimals import ONE, number_of, number_text
 
 
 @given(some.integers(-(10**41), 10**41))

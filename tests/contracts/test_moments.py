@@ -2,8 +2,8 @@
 
 import pytest
 
-from p2pledger.contracts.moments import cycle_of, later, moment_of, moment_text, repeated
-from p2pledger.contracts.schedules import CALENDARS, cyclic, opened
+from p2pledger.market.contracts.moments import cycle_of, later, moment_of, moment_text, repeated
+from p2pledger.market.contracts.schedules import CALENDARS, cyclic, opened
 
 
 @pytest.mark.parametrize(

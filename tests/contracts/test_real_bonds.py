@@ -5,9 +5,9 @@ import warnings
 
 import pytest
 
-from p2pledger.contracts.decimals import ONE, number_text
-from p2pledger.contracts.moments import moment_text
-from p2pledger.contracts.types import contract_of
+from p2pledger.market.contracts.decimals import ONE, number_text
+from p2pledger.market.contracts.moments import moment_text
+from p2pledger.market.contracts.types import contract_of
 from tests.contracts.samples import BOND, terms
 
 with warnings.catch_warnings():

@@ -6,11 +6,11 @@ from typing import Any
 
 import pytest
 
-from p2pledger.contracts.decimals import ONE
-from p2pledger.contracts.moments import moment_of
-from p2pledger.contracts.reading import Filed, contracts_in, read_contract
-from p2pledger.contracts.running import Event, State
-from p2pledger.contracts.types import FAMILIES, contract_of, lint
+from p2pledger.market.contracts.decimals import ONE
+from p2pledger.market.contracts.moments import moment_of
+from p2pledger.market.contracts.reading import Filed, contracts_in, read_contract
+from p2pledger.market.contracts.running import Event, State
+from p2pledger.market.contracts.types import FAMILIES, contract_of, lint
 
 TOLERANCE = 1e-8
 EXCEPTIONS = {

@@ -6,11 +6,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as some
 
-from p2pledger.contracts.decimals import ONE, number_text
-from p2pledger.contracts.moments import moment_of, moment_text
-from p2pledger.contracts.observed import NOTHING, Observed, Unplanned
-from p2pledger.contracts.running import State
-from p2pledger.contracts.types import contract_of
+from p2pledger.market.contracts.decimals import ONE, number_text
+from p2pledger.market.contracts.moments import moment_of, moment_text
+from p2pledger.market.contracts.observed import NOTHING, Observed, Unplanned
+from p2pledger.market.contracts.running import State
+from p2pledger.market.contracts.types import contract_of
 from p2pledger.primitives.errors import InvalidInput, PeerFault
 from tests.contracts.samples import ANNUITY, BOND, terms
 

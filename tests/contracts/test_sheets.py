@@ -1,8 +1,8 @@
 """What people read of contracts."""
 
-from p2pledger.contracts.decimals import ONE
-from p2pledger.contracts.sheets import amount_text, differences, payments, sheet_of
-from p2pledger.contracts.types import contract_of
+from p2pledger.market.contracts.decimals import ONE
+from p2pledger.market.contracts.sheets import amount_text, differences, payments, sheet_of
+from p2pledger.market.contracts.types import contract_of
 from tests.contracts.samples import ANNUITY, BOND, terms
 
 

@@ -6,9 +6,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as some
 
-from p2pledger.contracts.sheets import sheet_of
-from p2pledger.contracts.terms import KINDS, Terms
-from p2pledger.contracts.words import CHOICES, TERMS
+from p2pledger.market.contracts.sheets import sheet_of
+from p2pledger.market.contracts.terms import KINDS, Terms
+from p2pledger.market.contracts.words import CHOICES, TERMS
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.errors import InvalidInput, PeerFault
 from tests.contracts.samples import ANNUITY, BOND, terms

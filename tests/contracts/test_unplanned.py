@@ -1,9 +1,9 @@
 """Events that no schedule foresees, which a ledger hears of while the contract runs."""
 
-from p2pledger.contracts.decimals import ONE
-from p2pledger.contracts.moments import moment_of, moment_text
-from p2pledger.contracts.observed import NOTHING, Observed, Unplanned
-from p2pledger.contracts.types import contract_of
+from p2pledger.market.contracts.decimals import ONE
+from p2pledger.market.contracts.moments import moment_of, moment_text
+from p2pledger.market.contracts.observed import NOTHING, Observed, Unplanned
+from p2pledger.market.contracts.types import contract_of
 from tests.contracts.samples import ANNUITY, BOND, terms
 
 CALL_MONEY = {name: value for name, value in BOND.items() if name != "maturityDate"} | {

@@ -21,7 +21,7 @@ from typing import Any
 
 from p2pledger import _core, _reference
 from p2pledger._reference import MalformedBytes, Proof
-from p2pledger.ledger.tables import Table
+from p2pledger.engine.ledger.tables import Table
 from p2pledger.primitives.chain.transactions import OPERATIONS
 from p2pledger.primitives.market.instruments import SetHolderRules
 from p2pledger.primitives.market.offers import TakeOffer

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from p2pledger._reference import StateReleased
-from p2pledger.ledger.tables import Table
+from p2pledger.engine.ledger.tables import Table
 from p2pledger.primitives.chain.blocks import sign_batch
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.market.instruments import SetHolderRules

@@ -8,41 +8,41 @@ from pathlib import Path
 
 import p2pledger
 from p2pledger import core
-from p2pledger.ledger import gas
-from p2pledger.ledger.containment import BULK_OPERATIONS
-from p2pledger.ledger.market.conditions.corporate_actions import ClaimDays, Entitled, MarketClaim
-from p2pledger.ledger.market.conditions.markets import MarketRow, Member
-from p2pledger.ledger.market.conditions.permissions import Flagging
-from p2pledger.ledger.market.conditions.reorganisations import Converting, Reorganised
-from p2pledger.ledger.market.conditions.retired import Horizon, RetiredIds
-from p2pledger.ledger.market.features.exchange import order_rules, rows, uncrossing
-from p2pledger.ledger.market.features.netting import cycles
-from p2pledger.ledger.market.features.netting.defaults import DefaultRow
-from p2pledger.ledger.market.features.netting.guarantees import Guarantee
-from p2pledger.ledger.market.features.offers.ended import EndedOffer
-from p2pledger.ledger.market.features.programs import host, receipts, running
-from p2pledger.ledger.market.features.programs.rows import File, FileRow, ProgramRow, Slot
-from p2pledger.ledger.market.features.retention.feature import PAGE_COST
-from p2pledger.ledger.market.features.retention.instructions import CORE_ROW_COST, MAX_CYCLES
-from p2pledger.ledger.market.features.settlement import indexes
-from p2pledger.ledger.market.features.settlement.credit.commitments import CommitmentRow
-from p2pledger.ledger.market.features.settlement.credit.usage import UseRow
-from p2pledger.ledger.market.features.settlement.fails.parts import PieceOf, Pieces
-from p2pledger.ledger.market.features.settlement.fails.penalty_rows import Penalty
-from p2pledger.ledger.market.features.settlement.market_claims import LateLeg
-from p2pledger.ledger.market.features.settlement.match_index import MAX_SIMILAR
-from p2pledger.ledger.market.features.settlement.matching import MOST_COUNTERPARTS, MOST_NEIGHBOURS
-from p2pledger.ledger.market.features.settlement.rows import (
+from p2pledger.engine.ledger import gas
+from p2pledger.engine.ledger.tables import AccountFlag, AssetFlag, Table
+from p2pledger.market.conditions.corporate_actions import ClaimDays, Entitled, MarketClaim
+from p2pledger.market.conditions.markets import MarketRow, Member
+from p2pledger.market.conditions.permissions import Flagging
+from p2pledger.market.conditions.reorganisations import Converting, Reorganised
+from p2pledger.market.conditions.retired import Horizon, RetiredIds
+from p2pledger.market.containment import BULK_OPERATIONS
+from p2pledger.market.features.exchange import order_rules, rows, uncrossing
+from p2pledger.market.features.netting import cycles
+from p2pledger.market.features.netting.defaults import DefaultRow
+from p2pledger.market.features.netting.guarantees import Guarantee
+from p2pledger.market.features.offers.ended import EndedOffer
+from p2pledger.market.features.programs import host, receipts, running
+from p2pledger.market.features.programs.rows import File, FileRow, ProgramRow, Slot
+from p2pledger.market.features.retention.feature import PAGE_COST
+from p2pledger.market.features.retention.instructions import CORE_ROW_COST, MAX_CYCLES
+from p2pledger.market.features.settlement import indexes
+from p2pledger.market.features.settlement.credit.commitments import CommitmentRow
+from p2pledger.market.features.settlement.credit.usage import UseRow
+from p2pledger.market.features.settlement.fails.parts import PieceOf, Pieces
+from p2pledger.market.features.settlement.fails.penalty_rows import Penalty
+from p2pledger.market.features.settlement.market_claims import LateLeg
+from p2pledger.market.features.settlement.match_index import MAX_SIMILAR
+from p2pledger.market.features.settlement.matching import MOST_COUNTERPARTS, MOST_NEIGHBOURS
+from p2pledger.market.features.settlement.rows import (
     EXPIRY_BUSINESS_DAYS,
     RULES_VERSION,
     Matched,
     Processing,
     Settlement,
 )
-from p2pledger.ledger.market.holdings.due import DueKind, Parked
-from p2pledger.ledger.market.holdings.packed import MAX_ENTRIES
-from p2pledger.ledger.market.reading.indexes import PAGE_BYTES, SUBJECT_BYTES, IndexCount, IndexPage
-from p2pledger.ledger.tables import AccountFlag, AssetFlag, Table
+from p2pledger.market.holdings.due import DueKind, Parked
+from p2pledger.market.holdings.packed import MAX_ENTRIES
+from p2pledger.market.reading.indexes import PAGE_BYTES, SUBJECT_BYTES, IndexCount, IndexPage
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.market import trading

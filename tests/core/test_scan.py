@@ -11,7 +11,7 @@ import pytest
 
 from p2pledger import _reference
 from p2pledger._reference import Limits, MalformedBytes
-from p2pledger.ledger.tables import replay_key
+from p2pledger.engine.ledger.tables import replay_key
 from tests.core import builders as b
 from tests.sizes import FULL_SIZE
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from p2pledger.server.index.past import Past
+from p2pledger.market.index.past import Past
 from tests.cli.conftest import p2pledger, p2pledger_process  # noqa: F401
 from tests.data import forking, markets
 

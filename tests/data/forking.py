@@ -14,18 +14,18 @@ from pathlib import Path
 import pytest
 
 from p2pledger import core
-from p2pledger.ledger.chainspec import Chainspec
-from p2pledger.ledger.transition import Outcome
+from p2pledger.engine.directory.config import INDEX_FOLDER
+from p2pledger.engine.ledger.chainspec import Chainspec
+from p2pledger.engine.server import ServerConfig, write_node_directory
+from p2pledger.engine.storage.final_blocks import Finals
+from p2pledger.engine.storage.store import Store
+from p2pledger.market.execution.transition import Outcome
+from p2pledger.market.index.follower import Follower
+from p2pledger.market.index.store import Index
 from p2pledger.primitives.chain.activation import NEWEST_RULES, ActivateRules
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.transactions import Report, SetValidators
 from p2pledger.primitives.schema.forms import Operation
-from p2pledger.server import ServerConfig, write_node_directory
-from p2pledger.server.config import INDEX_FOLDER
-from p2pledger.server.index.follower import Follower
-from p2pledger.storage.final_blocks import Finals
-from p2pledger.storage.index import Index
-from p2pledger.storage.store import Store
 from tests.ledger.market.walk import stage as stages
 from tests.ledger.market.walk.room import KINDS, Room, SeededDice
 from tests.ledger.market.walk.ways import spots

@@ -7,14 +7,14 @@ from itertools import count
 from pathlib import Path
 
 from p2pledger import sync
-from p2pledger.cluster.consortium import Consortium, MemberPlan
+from p2pledger.client.access.consortium import Consortium, MemberPlan
+from p2pledger.engine.directory.config import INDEX_FOLDER, load_config, load_genesis, load_keypair
+from p2pledger.engine.storage.final_blocks import Finals
+from p2pledger.market.index.follower import Follower
+from p2pledger.market.index.store import Index
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.names import account_named, account_opened
 from p2pledger.primitives.policies import Policy
-from p2pledger.server.config import INDEX_FOLDER, load_config, load_genesis, load_keypair
-from p2pledger.server.index.follower import Follower
-from p2pledger.storage.final_blocks import Finals
-from p2pledger.storage.index import Index
 
 BOND, SHARE, CASH = "CND100000017@CSDC", "CNE100000007@CSDC", "CNY@ICBC"
 FINE, HUGE = "XAU@ICBC", "IRR@ICBC"

@@ -11,12 +11,18 @@ from pathlib import Path
 
 import pytest
 
-from p2pledger.api.events import Moved, events_of
-from p2pledger.data.checking import check_part
-from p2pledger.data.export import export, parts_in
-from p2pledger.data.source import Selection, Source
-from p2pledger.data.tables import TABLES
-from p2pledger.ledger.market.features.settlement.rows import InstructionRow
+from p2pledger.client.api.events import Moved, events_of
+from p2pledger.engine.directory.config import INDEX_FOLDER, load_config, load_genesis
+from p2pledger.engine.storage.final_blocks import Finals
+from p2pledger.market.features.settlement.rows import InstructionRow
+from p2pledger.market.index.follower import Follower
+from p2pledger.market.index.migration import Migration
+from p2pledger.market.index.past import Past
+from p2pledger.market.index.store import INDEX_FILE, Index
+from p2pledger.oversight.data.checking import check_part
+from p2pledger.oversight.data.export import export, parts_in
+from p2pledger.oversight.data.source import Selection, Source
+from p2pledger.oversight.data.tables import TABLES
 from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.business_causes import BusinessCause
@@ -25,12 +31,6 @@ from p2pledger.primitives.market.repos import RollRepo
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.responses.history import without_cause_details
 from p2pledger.primitives.text.dates import day_text
-from p2pledger.server.config import INDEX_FOLDER, load_config, load_genesis
-from p2pledger.server.index.follower import Follower
-from p2pledger.server.index.migration import Migration
-from p2pledger.server.index.past import Past
-from p2pledger.storage.final_blocks import Finals
-from p2pledger.storage.index import INDEX_FILE, Index
 from tests.data.trading_days import ALICE, BOB, HELD_DAYS, NODE_KEY, made, trading_days
 from tests.ledger.market import test_contracts, test_repos, test_servicing
 from tests.ledger.market.market_world import BOND, CASH, SHARE, account

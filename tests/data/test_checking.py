@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from p2pledger.server.config import load_genesis
+from p2pledger.engine.directory.config import load_genesis
 from tests.cli.commands import Command
 from tests.data.forking import Walked
 from tests.data.markets import CASH

@@ -15,10 +15,10 @@ import duckdb
 import pyarrow.parquet
 import pytest
 
-from p2pledger.data import export
-from p2pledger.data.columns import COLUMNS, SCHEMA_VERSION
-from p2pledger.data.tables import TABLES
-from p2pledger.server.config import load_genesis
+from p2pledger.engine.directory.config import load_genesis
+from p2pledger.oversight.data import export
+from p2pledger.oversight.data.columns import COLUMNS, SCHEMA_VERSION
+from p2pledger.oversight.data.tables import TABLES
 from tests.cli.commands import Command
 from tests.data.markets import BOND, FINE, FORMULAS, FUND, HUGE, PLAIN, SHARE
 

@@ -14,17 +14,17 @@ import pyarrow.fs
 import pyarrow.parquet
 import pytest
 
-from p2pledger.data.arrow import batch_of
-from p2pledger.data.export import export
-from p2pledger.data.follow import Reached, Waiting, Written, follow
-from p2pledger.data.source import Selection, Source
-from p2pledger.data.tables import TABLES
+from p2pledger.engine.storage.holds import lowest_hold
+from p2pledger.market.index.past import Past
+from p2pledger.market.index.pruning import prune_step, waiting_for
+from p2pledger.market.index.store import Index
+from p2pledger.oversight.data.arrow import batch_of
+from p2pledger.oversight.data.export import export
+from p2pledger.oversight.data.follow import Reached, Waiting, Written, follow
+from p2pledger.oversight.data.source import Selection, Source
+from p2pledger.oversight.data.tables import TABLES
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.responses.storage import Pruned
-from p2pledger.server.index.past import Past
-from p2pledger.server.index.pruning import prune_step, waiting_for
-from p2pledger.storage.holds import lowest_hold
-from p2pledger.storage.index import Index
 from tests.data.trading_days import TradingDays, trading_days
 from tests.ledger.market.market_world import BOND
 from tests.ledger.small_market import key

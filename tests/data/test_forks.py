@@ -14,18 +14,18 @@ from typing import Any
 
 import pytest
 
-from p2pledger.data.rules import load_rules
-from p2pledger.data.source import Selection, Source
-from p2pledger.data.sql import Limits, Session
-from p2pledger.data.tables import TABLES
-from p2pledger.ledger.books import Books
-from p2pledger.ledger.market.conditions.parties import holder_of
-from p2pledger.ledger.queries import rows
-from p2pledger.ledger.tables import Asset, Holding, Table
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.queries import rows
+from p2pledger.engine.ledger.tables import Asset, Holding, Table
+from p2pledger.market.conditions.parties import holder_of
+from p2pledger.market.index.past import Past
+from p2pledger.market.index.reader import RECENT
+from p2pledger.oversight.data.rules import load_rules
+from p2pledger.oversight.data.source import Selection, Source
+from p2pledger.oversight.data.sql import Limits, Session
+from p2pledger.oversight.data.tables import TABLES
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.responses.history import VIEW_INDEX_KINDS, VIEW_INDEX_TABLE
-from p2pledger.server.index.past import Past
-from p2pledger.storage.index_reader import RECENT
 from tests.data.forking import Walked
 from tests.data.markets import rebuild_index
 from tests.ledger.market.market_world import BOND, account

@@ -4,12 +4,12 @@ from contextlib import closing
 
 import pytest
 
-from p2pledger.ledger.market.reading.access import NoView, Reading
+from p2pledger.market.index.past import Past
+from p2pledger.market.reading.access import NoView, Reading
+from p2pledger.oversight.reports.exposure import exposures
 from p2pledger.primitives.market.programs import DeployProgram
 from p2pledger.primitives.responses.programs import ProgramRuns, ProgramTrace
 from p2pledger.primitives.responses.views import unpack
-from p2pledger.reports.exposure import exposures
-from p2pledger.server.index.past import Past
 from tests.data.test_business import pick, read
 from tests.data.trading_days import ALICE, BOB, CAROL, trading_days
 from tests.ledger.market.market_world import CASH, account

@@ -5,19 +5,19 @@ from contextlib import closing
 
 import pytest
 
-from p2pledger.ledger.market.features.netting import guarantees
-from p2pledger.ledger.market.features.netting.novation import side_id
-from p2pledger.ledger.market.features.settlement.rows import InstructionRow
+from p2pledger.engine.directory.config import INDEX_FOLDER
+from p2pledger.market.features.netting import guarantees
+from p2pledger.market.features.netting.novation import side_id
+from p2pledger.market.features.settlement.rows import InstructionRow
+from p2pledger.market.index.past import Past
+from p2pledger.market.index.store import Index
+from p2pledger.oversight.reports.period import reading_at
+from p2pledger.oversight.reports.trades import trades
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market.contracts import PublishValue
 from p2pledger.primitives.market.fails import AllocateBlock, Allocation, AllowPartial, SettlePart, part_id
 from p2pledger.primitives.market.instructions import Cancel, SetHold, Settle
 from p2pledger.primitives.names import asset_text
-from p2pledger.reports.period import reading_at
-from p2pledger.reports.trades import trades
-from p2pledger.server.config import INDEX_FOLDER
-from p2pledger.server.index.past import Past
-from p2pledger.storage.index import Index
 from tests.data.test_business import pick, read
 from tests.data.test_rare_business import finish
 from tests.data.trading_days import ALICE, BOB, CAROL, made, trading_days

@@ -5,11 +5,12 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.data.checking import check_part
-from p2pledger.data.export import export
-from p2pledger.data.source import Selection, Source
-from p2pledger.data.tables import TABLES
-from p2pledger.ledger.market.features.netting.novation import side_id
+from p2pledger.market.features.netting.novation import side_id
+from p2pledger.market.index.past import Past
+from p2pledger.oversight.data.checking import check_part
+from p2pledger.oversight.data.export import export
+from p2pledger.oversight.data.source import Selection, Source
+from p2pledger.oversight.data.tables import TABLES
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.market.fails import AllocateBlock, Allocation, SettlePart, part_id
@@ -17,7 +18,6 @@ from p2pledger.primitives.market.instructions import AuthoriseVenue, Cancel, Set
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.reorganisations import ReorganisationKind as Kind
 from p2pledger.primitives.names import asset_text
-from p2pledger.server.index.past import Past
 from tests.data.test_business import pick, read
 from tests.data.trading_days import ALICE, BOB, CAROL, DAVE, made, trading_days
 from tests.ledger.market import test_contracts

@@ -7,12 +7,12 @@ from pathlib import Path
 
 import pytest
 
-from p2pledger.ledger.tables import Table
+from p2pledger.engine.ledger.tables import Table
+from p2pledger.engine.storage.errors import StorageFailed
+from p2pledger.market.index.past import NotKept, Past
+from p2pledger.market.index.reader import IndexReader
+from p2pledger.market.index.store import Index, remove_index
 from p2pledger.primitives.responses.history import History
-from p2pledger.server.index.past import NotKept, Past
-from p2pledger.storage.errors import StorageFailed
-from p2pledger.storage.index import Index, remove_index
-from p2pledger.storage.index_reader import IndexReader
 from tests.cli.commands import Command
 from tests.data.markets import node_of
 

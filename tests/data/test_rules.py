@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from p2pledger.data.exceptions import Acknowledgement, ExceptionsList
-from p2pledger.ledger.tables import Holding, Table
+from p2pledger.engine.ledger.tables import Holding, Table
+from p2pledger.oversight.data.exceptions import Acknowledgement, ExceptionsList
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import account_named, asset_id
 from tests.cli.commands import Command

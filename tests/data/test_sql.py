@@ -7,10 +7,10 @@ from typing import Any
 
 import pytest
 
-from p2pledger.data.source import Selection
-from p2pledger.data.sql import Limits, Session
+from p2pledger.market.index.past import Past
+from p2pledger.oversight.data.source import Selection
+from p2pledger.oversight.data.sql import Limits, Session
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.server.index.past import Past
 from tests.cli.commands import Command
 from tests.data.markets import CASH, FINE, FUND, HUGE, node_of
 

@@ -14,8 +14,14 @@ from pathlib import Path
 from typing import Any
 
 from p2pledger import core
-from p2pledger.ledger.market.features.netting.novation import side_id
-from p2pledger.ledger.market.reading.readers import ENTITLED, READERS
+from p2pledger.engine.directory.config import INDEX_FOLDER
+from p2pledger.engine.server import ServerConfig, write_node_directory
+from p2pledger.engine.storage.final_blocks import Finals
+from p2pledger.engine.storage.store import Store
+from p2pledger.market.features.netting.novation import side_id
+from p2pledger.market.index.follower import Follower
+from p2pledger.market.index.store import Index
+from p2pledger.market.reading.readers import ENTITLED, READERS
 from p2pledger.primitives.chain.blocks import Block, sign_batch
 from p2pledger.primitives.chain.records import BatchRecord, BlockRecord, FinalRecord
 from p2pledger.primitives.chain.transactions import Define, Issue, Transfer
@@ -29,12 +35,6 @@ from p2pledger.primitives.market.orders import Order, Power
 from p2pledger.primitives.market.parties import IssueClaim, TrustIssuer
 from p2pledger.primitives.names import AssetKind, asset_text
 from p2pledger.primitives.schema.forms import Operation
-from p2pledger.server import ServerConfig, write_node_directory
-from p2pledger.server.config import INDEX_FOLDER
-from p2pledger.server.index.follower import Follower
-from p2pledger.storage.final_blocks import Finals
-from p2pledger.storage.index import Index
-from p2pledger.storage.store import Store
 from tests.ledger.market.closing import KEEPERS
 from tests.ledger.market.market_world import BOND, CASH, ROLES, SHARE, World, account, genesis
 from tests.ledger.market.netting.house import NET, terms

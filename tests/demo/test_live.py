@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.demo.live import LiveView, NodeView, PlainView, Snapshot, view_for
+from p2pledger.lab.demo.live import LiveView, NodeView, PlainView, Snapshot, view_for
 
 SNAPSHOT = Snapshot(
     1.0, 20.0, 42, 100, 90, 1, 95.0, 123.4,

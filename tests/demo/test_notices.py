@@ -1,6 +1,6 @@
 """What clients are told must fit together: settled once, alike everywhere, and nothing afterwards."""
 
-from p2pledger.demo.notices import Notices
+from p2pledger.lab.demo.notices import Notices
 from p2pledger.primitives.chain.messages import ProgressStatus
 
 ONE, OTHER = b"1" * 32, b"2" * 32

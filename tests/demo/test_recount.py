@@ -5,10 +5,10 @@ from typing import Any, cast
 
 import pytest
 
-from p2pledger.api.client import Client, RowsAnswer
-from p2pledger.demo.recount import recount
-from p2pledger.ledger.market.holdings.buckets import Bucket, Encumbrance
-from p2pledger.ledger.tables import Asset, Flow, Holding, Lock, Table
+from p2pledger.client.api.client import Client, RowsAnswer
+from p2pledger.engine.ledger.tables import Asset, Flow, Holding, Lock, Table
+from p2pledger.lab.demo.recount import recount
+from p2pledger.market.holdings.buckets import Bucket, Encumbrance
 from p2pledger.primitives.names import AssetKind, asset_id
 
 HERE, THERE = asset_id("CND100000017@CCDC"), asset_id("CND100000017@CSDC")

@@ -3,7 +3,7 @@
 import json
 from dataclasses import replace
 
-from p2pledger.demo.report import Check, FinalityMs, NodeReport, Report
+from p2pledger.lab.demo.report import Check, FinalityMs, NodeReport, Report
 
 REPORT = Report(
     seed=7,

@@ -8,8 +8,18 @@ from typing import Any
 import pytest
 from typer.testing import CliRunner
 
-from p2pledger.demo.play import operation_fields
-from p2pledger.demo.scenario import LOOKS, Act, Advance, Clock, Look, Scenario, expanded, find_scenario, read_scenario
+from p2pledger.lab.demo.play import operation_fields
+from p2pledger.lab.demo.scenario import (
+    LOOKS,
+    Act,
+    Advance,
+    Clock,
+    Look,
+    Scenario,
+    expanded,
+    find_scenario,
+    read_scenario,
+)
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.calendars import NO_OFFSET
 from p2pledger.primitives.text.typed_times import read_utc_offset

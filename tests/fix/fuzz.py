@@ -14,15 +14,15 @@ from collections import Counter
 from contextlib import suppress
 from pathlib import Path
 
-from p2pledger.fix.codec import Framer, encode, frame
-from p2pledger.fix.dictionary import FIX44, FIXT11
-from p2pledger.fix.message import Message
-from p2pledger.fix.quickfix import read_dictionary
-from p2pledger.fix.session import Session, State
-from p2pledger.fix.settings import Settings
-from p2pledger.fix.standard import standard_dictionary
-from p2pledger.fix.store import Store
 from p2pledger.primitives.errors import BadConfiguration
+from p2pledger.services.fix.codec import Framer, encode, frame
+from p2pledger.services.fix.dictionary import FIX44, FIXT11
+from p2pledger.services.fix.message import Message
+from p2pledger.services.fix.quickfix import read_dictionary
+from p2pledger.services.fix.session import Session, State
+from p2pledger.services.fix.settings import Settings
+from p2pledger.services.fix.standard import standard_dictionary
+from p2pledger.services.fix.store import Store
 from tests.fix.harness import ORDER, FakeClock, Recorder, Script, drained, framed, frames_of, order, report
 from tests.fix.small_dictionary import XML
 

@@ -1,11 +1,11 @@
 """A clock that tests move, and a scripted counterparty for a session without sockets."""
 
-from p2pledger.fix.codec import Framer, frame
-from p2pledger.fix.dictionary import FIX44, FIXT11
-from p2pledger.fix.message import Message, format_timestamp
-from p2pledger.fix.session import Application, Session
-from p2pledger.fix.settings import Clock, Settings
-from p2pledger.fix.store import Store
+from p2pledger.services.fix.codec import Framer, frame
+from p2pledger.services.fix.dictionary import FIX44, FIXT11
+from p2pledger.services.fix.message import Message, format_timestamp
+from p2pledger.services.fix.session import Application, Session
+from p2pledger.services.fix.settings import Clock, Settings
+from p2pledger.services.fix.store import Store
 
 ORDER = "11=A|55=X|54=1|60=20260101-00:00:00|40=2"
 

@@ -9,9 +9,9 @@ from pathlib import Path
 
 import trio
 
-from p2pledger.fix.codec import Framer, encode
-from p2pledger.fix.dictionary import FIX44
-from p2pledger.fix.standard import standard_dictionary
+from p2pledger.services.fix.codec import Framer, encode
+from p2pledger.services.fix.dictionary import FIX44
+from p2pledger.services.fix.standard import standard_dictionary
 from tests.fix.harness import report
 from tests.fix.test_acceptor import assert_echoes, serving
 

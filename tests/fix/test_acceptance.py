@@ -2,9 +2,9 @@
 
 import pytest
 
-from p2pledger.fix.echo import echo_sessions
-from p2pledger.fix.session import State
-from p2pledger.fix.store import Store
+from p2pledger.services.fix.echo import echo_sessions
+from p2pledger.services.fix.session import State
+from p2pledger.services.fix.store import Store
 from tests.fix.acceptance import VERSIONS, Wire, play, play_all
 from tests.fix.harness import FakeClock
 

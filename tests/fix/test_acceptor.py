@@ -16,16 +16,16 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from p2pledger.fix.acceptor import Acceptor, listen, server_tls
-from p2pledger.fix.codec import encode
-from p2pledger.fix.dictionary import FIX44, FIXT11
-from p2pledger.fix.echo import echo_sessions
-from p2pledger.fix.initiator import Disconnected, connect
-from p2pledger.fix.message import Message
-from p2pledger.fix.session import Application, Session
-from p2pledger.fix.settings import Settings
-from p2pledger.fix.store import Store
-from p2pledger.storage.errors import DirectoryInUse, StorageFailed
+from p2pledger.engine.storage.errors import DirectoryInUse, StorageFailed
+from p2pledger.services.fix.acceptor import Acceptor, listen, server_tls
+from p2pledger.services.fix.codec import encode
+from p2pledger.services.fix.dictionary import FIX44, FIXT11
+from p2pledger.services.fix.echo import echo_sessions
+from p2pledger.services.fix.initiator import Disconnected, connect
+from p2pledger.services.fix.message import Message
+from p2pledger.services.fix.session import Application, Session
+from p2pledger.services.fix.settings import Settings
+from p2pledger.services.fix.store import Store
 from tests.fix.harness import Script, framed, order, report
 
 HOST = "127.0.0.1"
@@ -216,8 +216,8 @@ async def test_a_shutdown_logs_out() -> None:
 KILLED = """
 import os, sys
 from pathlib import Path
-from p2pledger.fix.session import Application
-from p2pledger.fix.store import Store
+from p2pledger.services.fix.session import Application
+from p2pledger.services.fix.store import Store
 from tests.fix.harness import ORDER, Script, report
 
 class Dying(Application):

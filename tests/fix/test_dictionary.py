@@ -5,12 +5,12 @@ from decimal import Decimal
 
 import pytest
 
-from p2pledger.fix.codec import DATA_FIELDS, Framer, Oversized, encode
-from p2pledger.fix.dictionary import FIX44, FIXT11
-from p2pledger.fix.message import Message
-from p2pledger.fix.quickfix import MAX_FILE_BYTES, read_dictionary
-from p2pledger.fix.standard import standard_dictionary
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput
+from p2pledger.services.fix.codec import DATA_FIELDS, Framer, Oversized, encode
+from p2pledger.services.fix.dictionary import FIX44, FIXT11
+from p2pledger.services.fix.message import Message
+from p2pledger.services.fix.quickfix import MAX_FILE_BYTES, read_dictionary
+from p2pledger.services.fix.standard import standard_dictionary
 from tests.fix.harness import ORDER, framed
 from tests.fix.small_dictionary import XML
 

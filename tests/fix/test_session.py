@@ -2,11 +2,11 @@
 
 import pytest
 
-from p2pledger.fix.codec import Oversized
-from p2pledger.fix.dictionary import FIXT11
-from p2pledger.fix.message import BusinessReason, BusinessReject, Message, Reason, Reject
-from p2pledger.fix.session import MAX_QUEUED_BYTES, Application, State
-from p2pledger.fix.store import Store
+from p2pledger.services.fix.codec import Oversized
+from p2pledger.services.fix.dictionary import FIXT11
+from p2pledger.services.fix.message import BusinessReason, BusinessReject, Message, Reason, Reject
+from p2pledger.services.fix.session import MAX_QUEUED_BYTES, Application, State
+from p2pledger.services.fix.store import Store
 from tests.fix.harness import ORDER, Script, frames_of, report
 
 

@@ -26,8 +26,8 @@ from itertools import permutations, product
 from pathlib import Path
 from typing import Any, TypeVar
 
-from p2pledger.network.shaping import LinkShape
-from p2pledger.network.topology import Topology
+from p2pledger.engine.network.shaping import LinkShape
+from p2pledger.engine.network.topology import Topology
 from tests.cli.commands import Done, environment
 
 PATIENCE_S = 120

@@ -15,7 +15,7 @@ from pathlib import Path
 
 import pytest
 
-from p2pledger.load.generator import percentile
+from p2pledger.lab.load.generator import percentile
 from tests.hosts.institutions import P2PLEDGER, Institution, decide, each, found, issue
 from tests.hosts.namespaces import PATIENCE_S, Network, hosts_of, wait_until
 from tests.sizes import sized

@@ -12,7 +12,7 @@ import trio
 
 import p2pledger
 from p2pledger.cli.options import DEFAULT_DIRECTORY
-from p2pledger.cluster.consortium import Consortium
+from p2pledger.client.access.consortium import Consortium
 
 LONGEST_S = 300
 

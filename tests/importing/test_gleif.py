@@ -11,9 +11,9 @@ import pytest
 import trio
 
 from p2pledger import Keypair
-from p2pledger.importing.gleif import Entity, read_gleif
-from p2pledger.importing.onboarding import extract, onboard
 from p2pledger.primitives.errors import InvalidInput
+from p2pledger.services.importing.gleif import Entity, read_gleif
+from p2pledger.services.importing.onboarding import extract, onboard
 from p2pledger.sync import Cluster, connect
 
 

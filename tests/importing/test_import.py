@@ -19,10 +19,10 @@ from typer.testing import CliRunner
 
 from p2pledger import KeyFile, Keypair, sync
 from p2pledger.cli.app import app
-from p2pledger.importing import Counts, Report, import_market_sync, write_sample
-from p2pledger.ledger.market.features.netting import guarantees
+from p2pledger.market.features.netting import guarantees
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.responses.views import InstructionLine
+from p2pledger.services.importing import Counts, Report, import_market_sync, write_sample
 
 pytestmark = pytest.mark.slow
 
@@ -171,7 +171,7 @@ def test_every_bad_row_is_named_and_nothing_is_sent(desk: Desk) -> None:
 def test_a_row_that_was_edited_after_its_import_is_refused(desk: Desk, monkeypatch, scans: bool) -> None:
     desk.run(trades=[trade(number) for number in "1234"]).check()
     if not scans:  # The ledger then has too many instructions for so small a file.
-        monkeypatch.setattr("p2pledger.importing.instructions._PAGE", 1)
+        monkeypatch.setattr("p2pledger.services.importing.instructions._PAGE", 1)
     report = desk.run(
         parties=[f"{ANN};investor;IE;", MARKET["parties"][1]],
         instruments=[f"{BOND};CCDC;Bond"],

@@ -12,9 +12,9 @@ import pytest
 from openpyxl import Workbook
 from openpyxl.xml.constants import SHARED_STRINGS, SHEET_MAIN_NS
 
-from p2pledger.importing import Format, Problem, read_rows, write_sample, write_template
-from p2pledger.importing.workbook import sheets
 from p2pledger.primitives.errors import InvalidInput
+from p2pledger.services.importing import Format, Problem, read_rows, write_sample, write_template
+from p2pledger.services.importing.workbook import sheets
 
 HEADER = "reference,trade_date,settlement_date,seller,buyer,instrument,quantity,amount,currency"
 PLAIN = f"""{HEADER}
@@ -241,7 +241,7 @@ def test_a_bad_workbook_is_a_problem(tmp_path: Path, old: bytes, new: bytes, cau
 
 
 def test_a_missing_extra_is_named(tmp_path: Path, monkeypatch) -> None:
-    monkeypatch.setattr("p2pledger.importing.workbook.find_spec", lambda name: None)
+    monkeypatch.setattr("p2pledger.services.importing.workbook.find_spec", lambda name: None)
     with pytest.raises(InvalidInput, match=r"pip install '.\[xlsx\]'"):
         list(read_rows(workbook(tmp_path / "t.xlsx")))
 

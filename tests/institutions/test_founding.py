@@ -5,10 +5,10 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.cluster.cards import Card
-from p2pledger.cluster.founding import Founding, agreed
-from p2pledger.cluster.institution import Institution
-from p2pledger.cluster.network_file import NetworkFile
+from p2pledger.client.access.cards import Card
+from p2pledger.client.access.founding import Founding, agreed
+from p2pledger.client.access.institution import Institution
+from p2pledger.client.access.network_file import NetworkFile
 from p2pledger.primitives.chain.activation import NEWEST_RULES
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.transactions import Transaction, Transfer

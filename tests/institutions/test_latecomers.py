@@ -6,11 +6,11 @@ from pathlib import Path
 import pytest
 
 from p2pledger import sync
-from p2pledger.api.names import node_names
+from p2pledger.client.api.names import node_names
+from p2pledger.engine.directory.config import ServerConfig
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import account_named, account_of_key
 from p2pledger.primitives.notation.operations import Names, operation_of
-from p2pledger.server.config import ServerConfig
 from tests.institutions.market import PATIENCE_S, Market, p2pledger
 
 BOND = "DE0001102580@LATE"

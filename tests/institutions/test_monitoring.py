@@ -13,9 +13,9 @@ from pathlib import Path
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
-from p2pledger.cluster.directory import ClusterState
-from p2pledger.server.safety_stop import clear_stop, record_stop
-from p2pledger.storage.holds import HOLDS_FOLDER, place_hold
+from p2pledger.client.access.directory import ClusterState
+from p2pledger.engine.server.safety_stop import clear_stop, record_stop
+from p2pledger.engine.storage.holds import HOLDS_FOLDER, place_hold
 from p2pledger.sync import Cluster
 from tests.institutions.market import PATIENCE_S, Market, ok
 from tests.institutions.test_running import eventually, get

@@ -13,18 +13,18 @@ import trio
 
 import p2pledger
 from p2pledger import sync
-from p2pledger.cluster.consortium import load_genesis
-from p2pledger.cluster.network_file import NetworkFile
+from p2pledger.client.access.consortium import load_genesis
+from p2pledger.client.access.network_file import NetworkFile
 from p2pledger.cluster.restart_choice import restart_after
-from p2pledger.node.archive import EmptyArchive, Recovery
-from p2pledger.node.replay import replay
+from p2pledger.engine.directory.config import load_keypair
+from p2pledger.engine.directory.restore_detection import has_later_vote
+from p2pledger.engine.node.archive import EmptyArchive, Recovery
+from p2pledger.engine.node.replay import replay
+from p2pledger.engine.storage.store import Store
+from p2pledger.oversight.verification.walk import walk
 from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.keys import Keypair
-from p2pledger.server.config import load_keypair
-from p2pledger.server.restore_detection import has_later_vote
-from p2pledger.storage.store import Store
-from p2pledger.verification.walk import walk
 from tests.institutions.market import PATIENCE_S, Market, ok
 from tests.institutions.test_running import eventually
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from p2pledger.cluster.founding import Founding
+from p2pledger.client.access.founding import Founding
 from tests.institutions.market import Market, p2pledger
 from tests.institutions.test_running import eventually
 

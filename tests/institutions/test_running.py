@@ -16,14 +16,14 @@ from prometheus_client.parser import text_string_to_metric_families
 
 import p2pledger
 from p2pledger import sync
-from p2pledger.cluster.institution import Institution
-from p2pledger.cluster.remote import Remote
-from p2pledger.ledger.snapshot import export_chunks, import_chunks
-from p2pledger.ledger.tables import Native, Table
+from p2pledger.client.access.institution import Institution
+from p2pledger.client.access.remote import Remote
+from p2pledger.engine.directory.contacts import host_and_port
+from p2pledger.engine.ledger.snapshot import export_chunks, import_chunks
+from p2pledger.engine.ledger.tables import Native, Table
+from p2pledger.engine.storage.snapshots import Snapshots
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.reasons import Reason
-from p2pledger.server.contacts import host_and_port
-from p2pledger.storage.snapshots import Snapshots
 from tests.institutions.market import PATIENCE_S, Market
 
 pytestmark = pytest.mark.slow

@@ -13,18 +13,18 @@ from typing import Any
 
 import pytest
 
-from p2pledger.cluster.consortium import Consortium, MemberPlan
-from p2pledger.iso20022 import inbox
-from p2pledger.iso20022.example import example
-from p2pledger.iso20022.outgoing import Recipient, status_advice
-from p2pledger.iso20022.schemas import write
-from p2pledger.iso20022.settings import SETTINGS_FILE, Settings
-from p2pledger.iso20022.versions import CANCELLATION
-from p2pledger.ledger.market.features.settlement.reasons import MEANINGS
+from p2pledger.client.access.consortium import Consortium, MemberPlan
+from p2pledger.market.features.settlement.reasons import MEANINGS
+from p2pledger.market.index.past import Past
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import account_named, account_opened
 from p2pledger.primitives.policies import Policy
-from p2pledger.server.index.past import Past
+from p2pledger.services.iso20022 import inbox
+from p2pledger.services.iso20022.example import example
+from p2pledger.services.iso20022.outgoing import Recipient, status_advice
+from p2pledger.services.iso20022.schemas import write
+from p2pledger.services.iso20022.settings import SETTINGS_FILE, Settings
+from p2pledger.services.iso20022.versions import CANCELLATION
 from p2pledger.sync import Cluster
 from tests.iso20022.official import validated
 from tests.reports.conftest import BOND, CASH, LEI, SHARE, Market, at_noon

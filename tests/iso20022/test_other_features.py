@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from p2pledger.cluster.consortium import Consortium
-from p2pledger.iso20022.schemas import write
-from p2pledger.iso20022.versions import CANCELLATION
+from p2pledger.client.access.consortium import Consortium
+from p2pledger.services.iso20022.schemas import write
+from p2pledger.services.iso20022.versions import CANCELLATION
 from p2pledger.sync import Cluster
 from tests.iso20022.official import validated
 from tests.iso20022.test_messages import Office, code

@@ -13,12 +13,12 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 from p2pledger import core
-from p2pledger.ledger.chainspec import Chainspec
-from p2pledger.ledger.elections import pos
-from p2pledger.ledger.elections.dpos import Schedule
-from p2pledger.ledger.genesis_state import genesis_state
-from p2pledger.ledger.receipts import Receipt
-from p2pledger.ledger.transition import Outcome, execute_block, execute_block_in_python
+from p2pledger.engine.ledger.chainspec import Chainspec
+from p2pledger.engine.ledger.elections import pos
+from p2pledger.engine.ledger.elections.dpos import Schedule
+from p2pledger.engine.ledger.genesis_state import genesis_state
+from p2pledger.engine.ledger.receipts import Receipt
+from p2pledger.market.execution.transition import Outcome, execute_block, execute_block_in_python
 from p2pledger.primitives.chain.blocks import Header, sign_batch
 from p2pledger.primitives.chain.genesis import Genesis, Money, Stake
 from p2pledger.primitives.chain.parameters import Parameters

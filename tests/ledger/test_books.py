@@ -7,8 +7,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from p2pledger import core
-from p2pledger.ledger.books import Books
-from p2pledger.ledger.tables import KEY_WIDTHS, Flow, Holding, Lock, Table, TableRow, holding_key
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.tables import KEY_WIDTHS, Flow, Holding, Lock, Table, TableRow, holding_key
 from tests.ledger.small_market import BOND, account, founded
 
 ALICE, DAVE = account("alice"), account("dave")

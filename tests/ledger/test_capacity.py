@@ -8,9 +8,12 @@ from itertools import product
 import pytest
 
 from p2pledger import _reference, core
-from p2pledger.ledger.books import Books
-from p2pledger.ledger.capacity import block_limits
-from p2pledger.ledger.market.features.validators.elastic import (
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.capacity import block_limits
+from p2pledger.engine.ledger.parameters_in_force import CapacityTerms, change_parameters, parameters_in_force, settings
+from p2pledger.engine.ledger.queries import parameters_of
+from p2pledger.engine.ledger.rule import Refused
+from p2pledger.market.features.validators.elastic import (
     PERIOD_MS,
     DecisionRow,
     Finding,
@@ -19,9 +22,6 @@ from p2pledger.ledger.market.features.validators.elastic import (
     period_of,
     weighted_median,
 )
-from p2pledger.ledger.parameters_in_force import CapacityTerms, change_parameters, parameters_in_force, settings
-from p2pledger.ledger.queries import parameters_of
-from p2pledger.ledger.rule import Refused
 from p2pledger.primitives.chain.capacity import AttestLatency
 from p2pledger.primitives.chain.genesis import Money
 from p2pledger.primitives.chain.transactions import OPERATIONS, Define, Issue, Transaction, Transfer

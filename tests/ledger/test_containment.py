@@ -7,13 +7,14 @@ from pathlib import Path
 
 import pytest
 
-from p2pledger import _reference, core, ledger
-from p2pledger.ledger.books import Books
-from p2pledger.ledger.containment import has_local_cause
-from p2pledger.ledger.market.catalogue import RULES
-from p2pledger.ledger.market.overview.views import view
-from p2pledger.ledger.rule import Refused
-from p2pledger.ledger.tables import BrokenState, Holding, Native, Party, Table, holding_key
+from p2pledger import _reference, core
+from p2pledger.engine import ledger
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import Refused
+from p2pledger.engine.ledger.tables import BrokenState, Holding, Native, Party, Table, holding_key
+from p2pledger.market.catalogue import RULES
+from p2pledger.market.containment import has_local_cause
+from p2pledger.market.overview.views import view
 from p2pledger.primitives import codec
 from p2pledger.primitives.chain.transactions import Issue, Transaction, Transfer
 from p2pledger.primitives.codec import encode

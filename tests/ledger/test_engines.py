@@ -10,16 +10,16 @@ from dataclasses import replace
 import msgpack
 import pytest
 
-from p2pledger.ledger.elections.dpos import Schedule
-from p2pledger.ledger.queries import check_conservation, check_native
-from p2pledger.ledger.securities import securities_root
+from p2pledger.engine.ledger.elections.dpos import Schedule
+from p2pledger.engine.ledger.queries import check_conservation, check_native
+from p2pledger.engine.ledger.securities import securities_root
+from p2pledger.lab.sim.checkers.books import Books
 from p2pledger.primitives.chain import transactions as tx
 from p2pledger.primitives.chain.genesis import ENGINES
 from p2pledger.primitives.chain.transactions import Operation
 from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.chain.votes import Vote, VoteKind
 from p2pledger.primitives.names import account_of_key, stake_id
-from p2pledger.sim.checkers.books import Books
 from tests.ledger.engines import PRODUCERS, Chain, keys_of, network
 from tests.ledger.small_market import BOND, account, key
 from tests.sizes import sized

@@ -4,9 +4,8 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.ledger.genesis_state import genesis_state
-from p2pledger.ledger.market.conditions.lookalikes import Lookalike, NameKind
-from p2pledger.ledger.queries import (
+from p2pledger.engine.ledger.genesis_state import genesis_state
+from p2pledger.engine.ledger.queries import (
     account_of,
     accounts_named,
     check_conservation,
@@ -15,7 +14,8 @@ from p2pledger.ledger.queries import (
     registers,
     validators_of,
 )
-from p2pledger.ledger.tables import Account, Party, Register, Table
+from p2pledger.engine.ledger.tables import Account, Party, Register, Table
+from p2pledger.market.conditions.lookalikes import Lookalike, NameKind
 from p2pledger.primitives.chain.genesis import Genesis, Money, Stake
 from p2pledger.primitives.chain.genesis import Register as GenesisRegister
 from p2pledger.primitives.codec import encode

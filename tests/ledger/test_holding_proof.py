@@ -9,10 +9,10 @@ from typing import Any
 import pytest
 
 from p2pledger import core
-from p2pledger.ledger import proofs
-from p2pledger.ledger.finality import FinalityProof
-from p2pledger.ledger.holding_proof import HoldingProof, ProvedHolding, check_holding, owner_in, rows_to_prove
-from p2pledger.ledger.tables import Table
+from p2pledger.engine.ledger import proofs
+from p2pledger.engine.ledger.finality import FinalityProof
+from p2pledger.engine.ledger.tables import Table
+from p2pledger.market.proofs.holding_proof import HoldingProof, ProvedHolding, check_holding, owner_in, rows_to_prove
 from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.chain.transactions import Lock, Transfer
 from p2pledger.primitives.chain.votes import Certificate, Vote, VoteKind

@@ -2,8 +2,8 @@
 
 import pytest
 
-from p2pledger.ledger.queries import check_native, native_of, stakes_owned_by
-from p2pledger.ledger.tables import Account, Stake, Staked, Table
+from p2pledger.engine.ledger.queries import check_native, native_of, stakes_owned_by
+from p2pledger.engine.ledger.tables import Account, Stake, Staked, Table
 from p2pledger.primitives.chain import transactions as tx
 from p2pledger.primitives.chain.transactions import Operation
 from p2pledger.primitives.names import stake_id

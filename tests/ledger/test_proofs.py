@@ -7,9 +7,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from p2pledger import core
-from p2pledger.ledger import proofs
-from p2pledger.ledger.queries import rows
-from p2pledger.ledger.tables import KEY_WIDTHS, Table, holding_key
+from p2pledger.engine.ledger import proofs
+from p2pledger.engine.ledger.queries import rows
+from p2pledger.engine.ledger.tables import KEY_WIDTHS, Table, holding_key
 from p2pledger.primitives.codec import decode, encode
 from p2pledger.primitives.errors import PeerFault
 from tests.ledger.small_market import BOND, BOND_ACROSS, STRANGER, account, founded

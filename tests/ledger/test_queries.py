@@ -2,10 +2,10 @@
 
 import pytest
 
-from p2pledger.ledger import queries
-from p2pledger.ledger.market.reading.budget import Budgeted
-from p2pledger.ledger.queries import Finding, HoldingLine, LockLine
-from p2pledger.ledger.tables import Holding, Lock, Table, holding_key, lock_key, parameter_key
+from p2pledger.engine.ledger import queries
+from p2pledger.engine.ledger.queries import Finding, HoldingLine, LockLine
+from p2pledger.engine.ledger.tables import Holding, Lock, Table, holding_key, lock_key, parameter_key
+from p2pledger.market.reading.budget import Budgeted
 from p2pledger.primitives.chain.transactions import Issue, Open, SignedTransaction, Transfer
 from p2pledger.primitives.chain.transactions import Lock as LockOperation
 from p2pledger.primitives.names import account_opened

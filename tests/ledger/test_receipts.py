@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from p2pledger import core
-from p2pledger.ledger.receipts import Receipt
+from p2pledger.engine.ledger.receipts import Receipt
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason

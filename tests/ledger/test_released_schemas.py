@@ -12,10 +12,10 @@ from enum import IntEnum
 from pathlib import Path
 from typing import Annotated
 
-import p2pledger.ledger.transition  # noqa: F401  (it imports every kind of row)
-from p2pledger.contracts.terms import KINDS, LATER_TERMS
-from p2pledger.ledger.parameters_in_force import CapacityTerms
-from p2pledger.ledger.tables import Account, Asset, PartRow, ReplayRow, TableRow
+import p2pledger.market.execution.transition  # noqa: F401  (it imports every kind of row)
+from p2pledger.engine.ledger.parameters_in_force import CapacityTerms
+from p2pledger.engine.ledger.tables import Account, Asset, PartRow, ReplayRow, TableRow
+from p2pledger.market.contracts.terms import KINDS, LATER_TERMS
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.transactions import OPERATIONS
 from p2pledger.primitives.chain.work import costs_in

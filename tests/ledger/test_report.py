@@ -8,11 +8,11 @@ from __future__ import annotations
 
 from collections import defaultdict
 
-from p2pledger.ledger.market.holdings.buckets import FREE_SPOT, Spot
-from p2pledger.ledger.market.holdings.movement import Cause, Movement
-from p2pledger.ledger.queries import rows
-from p2pledger.ledger.report import ReportedMovement, changed_rows, movements
-from p2pledger.ledger.tables import Holding, Table
+from p2pledger.engine.ledger.queries import rows
+from p2pledger.engine.ledger.tables import Holding, Table
+from p2pledger.market.history.report import ReportedMovement, changed_rows, movements
+from p2pledger.market.holdings.buckets import FREE_SPOT, Spot
+from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.primitives.chain.transactions import Issue, Lock, Redeem, Release, Transfer
 from p2pledger.primitives.market.buckets import Bucket
 from tests.ledger.small_market import BOND, CASH, account, batch, founded, signed

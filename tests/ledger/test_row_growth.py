@@ -7,8 +7,8 @@ from typing import Annotated, ClassVar
 import pytest
 
 from p2pledger import _reference, core
-from p2pledger.ledger.market.holdings.due import next_due_ms
-from p2pledger.ledger.tables import Holding, Table, TableRow, holding_key
+from p2pledger.engine.ledger.tables import Holding, Table, TableRow, holding_key
+from p2pledger.market.holdings.due import next_due_ms
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.codec import Fields, decode_own, encode
 from p2pledger.primitives.errors import PeerFault

@@ -4,9 +4,9 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.ledger.rules_in_force import activations, next_activation, rules_after
-from p2pledger.ledger.securities import securities_root
-from p2pledger.ledger.transition import simulate
+from p2pledger.engine.ledger.rules_in_force import activations, next_activation, rules_after
+from p2pledger.engine.ledger.securities import securities_root
+from p2pledger.market.execution.transition import simulate
 from p2pledger.primitives.chain.activation import FIRST_RULES, ActivateRules
 from tests.ledger.engines import PRODUCERS, Chain, network
 from tests.ledger.small_market import key

@@ -4,11 +4,11 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.ledger.books import validators_in_force
-from p2pledger.ledger.elections import poa
-from p2pledger.ledger.elections.dpos import Schedule
-from p2pledger.ledger.queries import account_of, native_of
-from p2pledger.ledger.tables import EvidenceRow, Table, evidence_key
+from p2pledger.engine.ledger.books import validators_in_force
+from p2pledger.engine.ledger.elections import poa
+from p2pledger.engine.ledger.elections.dpos import Schedule
+from p2pledger.engine.ledger.queries import account_of, native_of
+from p2pledger.engine.ledger.tables import EvidenceRow, Table, evidence_key
 from p2pledger.primitives.chain import transactions as tx
 from p2pledger.primitives.chain.transactions import SetValidators
 from p2pledger.primitives.chain.validators import Validator

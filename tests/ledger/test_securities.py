@@ -5,9 +5,9 @@ import hashlib
 import pytest
 
 from p2pledger import core
-from p2pledger.ledger.queries import rows
-from p2pledger.ledger.securities import SECURITIES_TABLES, securities_root
-from p2pledger.ledger.tables import KEY_WIDTHS, PART_KEY_WIDTH, Table
+from p2pledger.engine.ledger.queries import rows
+from p2pledger.engine.ledger.securities import SECURITIES_TABLES, securities_root
+from p2pledger.engine.ledger.tables import KEY_WIDTHS, PART_KEY_WIDTH, Table
 from p2pledger.primitives.chain.transactions import Transfer
 from tests.core.builders import naive_table_root
 from tests.ledger.small_market import BOND, account, founded, signed

@@ -5,9 +5,9 @@ import weakref
 
 import pytest
 
-from p2pledger.ledger.queries import rows
-from p2pledger.ledger.snapshot import MAX_CHUNK_BYTES, Importer, export_chunks, import_chunks, verified_chunks
-from p2pledger.ledger.tables import KEY_WIDTHS, Holding, Table, holding_key
+from p2pledger.engine.ledger.queries import rows
+from p2pledger.engine.ledger.snapshot import MAX_CHUNK_BYTES, Importer, export_chunks, import_chunks, verified_chunks
+from p2pledger.engine.ledger.tables import KEY_WIDTHS, Holding, Table, holding_key
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.codec import decode, encode
 from p2pledger.primitives.errors import PeerFault

@@ -6,9 +6,9 @@ from collections import Counter
 import pytest
 
 from p2pledger import _reference, core
-from p2pledger.ledger.market.features.validators.elastic import period_of
-from p2pledger.ledger.tables import Table
-from p2pledger.ledger.transition import execute_block, execute_block_in_python
+from p2pledger.engine.ledger.tables import Table
+from p2pledger.market.execution.transition import execute_block, execute_block_in_python
+from p2pledger.market.features.validators.elastic import period_of
 from p2pledger.primitives.chain.transactions import Issue, Lock, Release, Transaction, Transfer
 from p2pledger.primitives.chain.work import COSTS, costs_in
 from p2pledger.primitives.market.orders import Order, Power

@@ -11,10 +11,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from p2pledger import core
-from p2pledger.ledger.books import Books
-from p2pledger.ledger.market.holdings.buckets import Bucket, Encumbrance, encumbrance_key
-from p2pledger.ledger.market.holdings.due import Due, DueKind, due_key
-from p2pledger.ledger.tables import (
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.tables import (
     KEY_WIDTHS,
     PART_KEY_WIDTH,
     Account,
@@ -45,6 +43,8 @@ from p2pledger.ledger.tables import (
     replay_key,
     validators_key,
 )
+from p2pledger.market.holdings.buckets import Bucket, Encumbrance, encumbrance_key
+from p2pledger.market.holdings.due import Due, DueKind, due_key
 from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.codec import U64_MAX, encode
 from p2pledger.primitives.names import AssetKind, asset_id

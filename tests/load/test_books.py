@@ -2,8 +2,8 @@
 
 from collections import Counter
 
-from p2pledger.load.books import Books
-from p2pledger.load.trades import Instrument, Trade, World
+from p2pledger.lab.load.books import Books
+from p2pledger.lab.load.trades import Instrument, Trade, World
 
 WORLD = World(
     ("ann", "bob"),

@@ -14,10 +14,10 @@ import pytest
 import trio
 import trio.testing
 
-from p2pledger.load.generator import Generator, Load, Outcome, Session, percentile
-from p2pledger.load.orders import Order
-from p2pledger.load.spool import PREPARATION_S, Spool
-from p2pledger.load.trades import Trade
+from p2pledger.lab.load.generator import Generator, Load, Outcome, Session, percentile
+from p2pledger.lab.load.orders import Order
+from p2pledger.lab.load.spool import PREPARATION_S, Spool
+from p2pledger.lab.load.trades import Trade
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.reasons import Reason
 

@@ -4,8 +4,8 @@ from itertools import islice
 
 import pytest
 
-from p2pledger.bench.settlement_run import Plan, run_plan
-from p2pledger.load.order_flow import TICK, OrderFlow, Recount
+from p2pledger.lab.bench.settlement_run import Plan, run_plan
+from p2pledger.lab.load.order_flow import TICK, OrderFlow, Recount
 from p2pledger.primitives.market.trading import CancelTradingOrder, EnterTradingOrder, Side
 from tests.bench.silent import Silent
 

@@ -1,6 +1,6 @@
 """What is signed for a trade."""
 
-from p2pledger.cluster.consortium import Consortium
+from p2pledger.client.access.consortium import Consortium
 from p2pledger.cluster.opening import (
     AssetPlan,
     define_transactions,
@@ -9,8 +9,8 @@ from p2pledger.cluster.opening import (
     sample_assets,
     sample_holdings,
 )
-from p2pledger.load.orders import OrderDesk
-from p2pledger.load.trades import Trade
+from p2pledger.lab.load.orders import OrderDesk
+from p2pledger.lab.load.trades import Trade
 from p2pledger.primitives.chain.transactions import Define, SignedTransaction, Transfer
 from p2pledger.primitives.market.links import AgreeLink, Cross
 from p2pledger.primitives.names import AssetKind, asset_id, isin_is_valid

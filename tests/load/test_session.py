@@ -3,9 +3,9 @@
 from types import SimpleNamespace
 from typing import cast
 
-from p2pledger.api.client import Client, News, Outcome, Progressions, ProgressStatus, Settlements
-from p2pledger.load.generator import Outcome as Final
-from p2pledger.load.session import ClientSession
+from p2pledger.client.api.client import Client, News, Outcome, Progressions, ProgressStatus, Settlements
+from p2pledger.lab.load.generator import Outcome as Final
+from p2pledger.lab.load.session import ClientSession
 from p2pledger.primitives.chain.messages import Settled
 
 NOBODY = cast("Client", SimpleNamespace(check_loop=lambda: None))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import trio
 
-from p2pledger.load.timer import alarm
+from p2pledger.lab.load.timer import alarm
 
 
 async def test_nobody_is_woken_before_the_moment() -> None:

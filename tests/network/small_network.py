@@ -1,6 +1,6 @@
 """Four peers in one room: every message takes one millisecond, every disk is a dictionary, nothing fails by itself.
 
-For tests of a peer's own rules. Delay, loss, crashes and villains are the simulator's (``p2pledger.sim``).
+For tests of a peer's own rules. Delay, loss, crashes and villains are the simulator's (``p2pledger.lab.sim``).
 """
 
 from __future__ import annotations
@@ -10,8 +10,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from itertools import count
 
-from p2pledger.ledger.transition import Outcome
-from p2pledger.network.effects import (
+from p2pledger.engine.network.effects import (
     CLIENT,
     VALIDATOR,
     Compute,
@@ -29,10 +28,11 @@ from p2pledger.network.effects import (
     Started,
     TimerFired,
 )
-from p2pledger.network.peer import Peer
-from p2pledger.network.reads import WAIT_MS
-from p2pledger.network.routes import Routing
-from p2pledger.node.archive import Recovery
+from p2pledger.engine.network.peer import Peer
+from p2pledger.engine.network.reads import WAIT_MS
+from p2pledger.engine.network.routes import Routing
+from p2pledger.engine.node.archive import Recovery
+from p2pledger.market.execution.transition import Outcome
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.genesis import Genesis, Member, Money, Register, Stake
 from p2pledger.primitives.chain.messages import (

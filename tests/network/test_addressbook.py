@@ -11,7 +11,7 @@ from collections import Counter
 
 import pytest
 
-from p2pledger.network.addressbook import (
+from p2pledger.engine.network.addressbook import (
     BUCKET_SIZE,
     MOST_NEW,
     MOST_TRIED,

@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from p2pledger.ledger.elections.pos import stakes_of
+from p2pledger.engine.ledger.elections.pos import stakes_of
 from p2pledger.primitives.chain import genesis
 from p2pledger.primitives.chain import transactions as tx
 from tests.network.small_network import ACCOUNTS, NODE_KEYS, SmallNetwork, chain_genesis

@@ -5,13 +5,13 @@ from __future__ import annotations
 import pytest
 
 from p2pledger import core
-from p2pledger.network.admission import Admission
-from p2pledger.network.branches import Branches
-from p2pledger.network.effects import VALIDATOR, Identity
-from p2pledger.network.peer_scores import LIMIT_POINTS, Conduct
-from p2pledger.network.rate_limits import Allowance
-from p2pledger.network.session import PeerSession
-from p2pledger.network.sync import Sync
+from p2pledger.engine.network.admission import Admission
+from p2pledger.engine.network.branches import Branches
+from p2pledger.engine.network.effects import VALIDATOR, Identity
+from p2pledger.engine.network.peer_scores import LIMIT_POINTS, Conduct
+from p2pledger.engine.network.rate_limits import Allowance
+from p2pledger.engine.network.session import PeerSession
+from p2pledger.engine.network.sync import Sync
 from p2pledger.primitives.chain.blocks import Block, Header
 from p2pledger.primitives.errors import PeerFault
 from tests.network.small_network import NODE_KEYS, genesis_of

@@ -4,13 +4,13 @@ import pytest
 import trio
 from trio.testing import wait_all_tasks_blocked
 
-from p2pledger.network.certificates import NodeCertificate
-from p2pledger.network.effects import CLIENT, SessionClosed
-from p2pledger.network.handshake import LocalEnd, Refused
-from p2pledger.network.transport.callers import address_group
-from p2pledger.network.transport.opening import open_session
-from p2pledger.network.transport.session import Session
-from p2pledger.network.transport.sessions import MAX_HANDSHAKES
+from p2pledger.engine.network.certificates import NodeCertificate
+from p2pledger.engine.network.effects import CLIENT, SessionClosed
+from p2pledger.engine.network.handshake import LocalEnd, Refused
+from p2pledger.engine.network.transport.callers import address_group
+from p2pledger.engine.network.transport.opening import open_session
+from p2pledger.engine.network.transport.session import Session
+from p2pledger.engine.network.transport.sessions import MAX_HANDSHAKES
 from tests.network.test_transport import GENESIS, SMALL, VISITOR, Node, running
 
 pytestmark = pytest.mark.usefixtures("mock_clock")  # No handshake times out.

@@ -6,9 +6,9 @@ from collections.abc import Callable
 
 import pytest
 
-from p2pledger.consensus.chain import ChainEngine
-from p2pledger.network import heaviest, sync
-from p2pledger.network.peer import Peer
+from p2pledger.engine.consensus.chain import ChainEngine
+from p2pledger.engine.network import heaviest, sync
+from p2pledger.engine.network.peer import Peer
 from p2pledger.primitives.chain.messages import BatchMessage, BlockMessage, Chain, Message, decode_message
 from tests.network.small_network import SmallNetwork, chain_genesis
 from tests.network.test_chain_family import founded, head_of

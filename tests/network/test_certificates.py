@@ -9,8 +9,8 @@ from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import Encoding
 
-from p2pledger.network import certificates
-from p2pledger.network.certificates import NodeCertificate, open_authority
+from p2pledger.engine.network import certificates
+from p2pledger.engine.network.certificates import NodeCertificate, open_authority
 
 Ends = tuple[ssl.SSLObject, ssl.SSLObject]
 

@@ -2,10 +2,10 @@
 
 import pytest
 
-from p2pledger.ledger.elections.pos import stakes_of
+from p2pledger.engine.ledger.elections.pos import stakes_of
+from p2pledger.engine.storage.store import Store
+from p2pledger.oversight.verification.divergence import compare_stores
 from p2pledger.primitives.chain import transactions as tx
-from p2pledger.storage.store import Store
-from p2pledger.verification.divergence import compare_stores
 from tests.network.small_network import ACCOUNTS, NODE_KEYS
 from tests.network.test_silent_forks import parted, row_of
 

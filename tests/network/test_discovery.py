@@ -9,9 +9,9 @@ import itertools
 
 import pytest
 
-from p2pledger.network.addressbook import AddressBook, Endpoint
-from p2pledger.network.discovery import Discovery
-from p2pledger.network.effects import Dial
+from p2pledger.engine.network.addressbook import AddressBook, Endpoint
+from p2pledger.engine.network.discovery import Discovery
+from p2pledger.engine.network.effects import Dial
 from p2pledger.primitives.chain.messages import MAX_ADDRESSES, Addresses
 from p2pledger.primitives.errors import PeerFault
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from p2pledger.ledger.tables import Table
-from p2pledger.network.effects import OBSERVER, VALIDATOR, Identity
+from p2pledger.engine.ledger.tables import Table
+from p2pledger.engine.network.effects import OBSERVER, VALIDATOR, Identity
 from p2pledger.primitives.chain.messages import VoteMessage
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.records import VoteRecord

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from p2pledger.network.fetch import Fetcher, Request
+from p2pledger.engine.network.fetch import Fetcher, Request
 
 A, B, C = b"a" * 32, b"b" * 32, b"c" * 32
 ITEM, OTHER = b"1" * 32, b"2" * 32

@@ -4,10 +4,10 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.ledger.books import Books
-from p2pledger.ledger.market.features.governance.rows import proposal_of
-from p2pledger.ledger.market.reading.readers import ENTITLED, READERS, is_closed
-from p2pledger.network.effects import CLIENT, OBSERVER, VALIDATOR, Identity, SessionOpened
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.network.effects import CLIENT, OBSERVER, VALIDATOR, Identity, SessionOpened
+from p2pledger.market.features.governance.rows import proposal_of
+from p2pledger.market.reading.readers import ENTITLED, READERS, is_closed
 from p2pledger.primitives.chain.activation import NEWEST_RULES, RULES_VERSIONS
 from p2pledger.primitives.chain.genesis import Member
 from p2pledger.primitives.chain.parameters import Parameters

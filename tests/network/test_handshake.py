@@ -6,9 +6,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from p2pledger.network.effects import CLIENT, OBSERVER, VALIDATOR, Identity
-from p2pledger.network.frames import HANDSHAKE_LIMIT_BYTES
-from p2pledger.network.handshake import (
+from p2pledger.engine.network.effects import CLIENT, OBSERVER, VALIDATOR, Identity
+from p2pledger.engine.network.frames import HANDSHAKE_LIMIT_BYTES
+from p2pledger.engine.network.handshake import (
     Accept,
     Handshake,
     Hello,

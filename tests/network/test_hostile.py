@@ -7,12 +7,12 @@ from dataclasses import replace
 import pytest
 
 from p2pledger import core
-from p2pledger.network import peer as peer_module
-from p2pledger.network import voting
-from p2pledger.network.effects import Effect, Event, Received, Send, SetTimer
-from p2pledger.network.peer import Peer
-from p2pledger.node import node as node_module
-from p2pledger.node.proposals import Proposals
+from p2pledger.engine.network import peer as peer_module
+from p2pledger.engine.network import voting
+from p2pledger.engine.network.effects import Effect, Event, Received, Send, SetTimer
+from p2pledger.engine.network.peer import Peer
+from p2pledger.engine.node import node as node_module
+from p2pledger.engine.node.proposals import Proposals
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.messages import (
     BatchMessage,

@@ -5,10 +5,10 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.network.effects import SessionOpened
-from p2pledger.network.last_vote import LATER_VOTE_KNOWN, REQUEST
-from p2pledger.network.peer import Peer
-from p2pledger.node.archive import Recovery
+from p2pledger.engine.network.effects import SessionOpened
+from p2pledger.engine.network.last_vote import LATER_VOTE_KNOWN, REQUEST
+from p2pledger.engine.network.peer import Peer
+from p2pledger.engine.node.archive import Recovery
 from p2pledger.primitives.chain.messages import Answer
 from p2pledger.primitives.chain.records import VoteRecord
 from p2pledger.primitives.chain.votes import Vote, VoteKind

@@ -7,7 +7,7 @@ import socket
 
 import pytest
 
-from p2pledger.network.transport.liveness import is_gone, keep_alive, silent_ms
+from p2pledger.engine.network.transport.liveness import is_gone, keep_alive, silent_ms
 
 Seen = tuple[int, int, int, int, int]
 """unanswered, probes, backoff, rto_ms, last_heard_ms"""

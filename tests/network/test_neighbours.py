@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from p2pledger.network.neighbours import neighbours_of
+from p2pledger.engine.network.neighbours import neighbours_of
 
 KEYS = [bytes([number]) * 32 for number in range(32)]
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from p2pledger import core
-from p2pledger.ledger.proofs import verify
-from p2pledger.ledger.tables import Holding, Table
-from p2pledger.network.effects import (
+from p2pledger.engine.ledger.proofs import verify
+from p2pledger.engine.ledger.tables import Holding, Table
+from p2pledger.engine.network.effects import (
     CLIENT,
     OBSERVER,
     VALIDATOR,
@@ -19,7 +19,7 @@ from p2pledger.network.effects import (
     SessionClosed,
     TimerFired,
 )
-from p2pledger.node import mempool
+from p2pledger.engine.node import mempool
 from p2pledger.primitives.chain.blocks import Block, sign_batch
 from p2pledger.primitives.chain.messages import (
     BatchMessage,

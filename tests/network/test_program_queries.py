@@ -6,7 +6,7 @@ from threading import Thread
 import pytest
 
 from p2pledger import core
-from p2pledger.network.effects import CLIENT, Compute, Computed, Identity, Received, SessionClosed, SessionOpened
+from p2pledger.engine.network.effects import CLIENT, Compute, Computed, Identity, Received, SessionClosed, SessionOpened
 from p2pledger.primitives.chain.messages import Query
 from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.codec import encode

@@ -5,8 +5,8 @@ from typing import Any
 
 import pytest
 
-from p2pledger.ledger.tables import KEY_WIDTHS, Table
-from p2pledger.network.queries import answer, heavy_answer
+from p2pledger.engine.ledger.tables import KEY_WIDTHS, Table
+from p2pledger.engine.network.queries import answer, heavy_answer
 from p2pledger.primitives.chain.activation import FIRST_RULES
 from p2pledger.primitives.chain.messages import Query
 from tests.ledger.market.market_world import founded

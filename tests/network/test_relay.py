@@ -13,7 +13,7 @@ from hashlib import sha256
 
 import pytest
 
-from p2pledger.network.relay import HEARTBEAT_MS, Delivery, Outgoing, Relay
+from p2pledger.engine.network.relay import HEARTBEAT_MS, Delivery, Outgoing, Relay
 from p2pledger.primitives.chain.messages import (
     PIECE_BYTES,
     HavePayloads,

@@ -6,8 +6,8 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.consensus.producer import Producer
-from p2pledger.ledger.elections.pos import stakes_of
+from p2pledger.engine.consensus.producer import Producer
+from p2pledger.engine.ledger.elections.pos import stakes_of
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.genesis import Money
 from p2pledger.primitives.chain.genesis import Stake as GenesisStake

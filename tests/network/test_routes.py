@@ -6,9 +6,9 @@ from collections import Counter
 
 import pytest
 
-from p2pledger.network.effects import Send, SessionClosed
-from p2pledger.network.routes import NEAR_MS, Routing
-from p2pledger.node.voting import MANY_VALIDATORS
+from p2pledger.engine.network.effects import Send, SessionClosed
+from p2pledger.engine.network.routes import NEAR_MS, Routing
+from p2pledger.engine.node.voting import MANY_VALIDATORS
 from p2pledger.primitives.chain.messages import BatchForLeader, CertificateMessage, Pong, Settled, decode_message
 from p2pledger.primitives.chain.parameters import Parameters
 from tests.network.small_network import NODE_KEYS, SmallNetwork, genesis_of

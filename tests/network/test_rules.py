@@ -6,11 +6,11 @@ from contextlib import contextmanager
 
 import pytest
 
-import p2pledger.node.rules as node_rules
+import p2pledger.engine.node.rules as node_rules
 from p2pledger import core
-from p2pledger.ledger import rules_in_force
-from p2pledger.network.effects import RulesRead
-from p2pledger.node.batches import likely_digest
+from p2pledger.engine.ledger import rules_in_force
+from p2pledger.engine.network.effects import RulesRead
+from p2pledger.engine.node.batches import likely_digest
 from p2pledger.primitives.chain import activation as rules
 from p2pledger.primitives.chain.activation import NEWEST_RULES, ActivateRules
 from p2pledger.primitives.chain.blocks import Block, sign_batch

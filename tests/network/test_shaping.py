@@ -7,7 +7,7 @@ from random import Random
 
 import pytest
 
-from p2pledger.network.shaping import (
+from p2pledger.engine.network.shaping import (
     INITIAL_WINDOW_BYTES,
     SEGMENT_BYTES,
     UNSHAPED,

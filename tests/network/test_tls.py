@@ -21,8 +21,8 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 from trio.testing import wait_all_tasks_blocked
 
-from p2pledger.network.certificates import NodeCertificate
-from p2pledger.network.transport.tls import TlsStream
+from p2pledger.engine.network.certificates import NodeCertificate
+from p2pledger.engine.network.transport.tls import TlsStream
 
 HERE, THERE = NodeCertificate.fresh(), NodeCertificate.fresh()
 MIB = 1_048_576

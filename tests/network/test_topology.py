@@ -8,9 +8,9 @@ from random import Random
 
 import pytest
 
-from p2pledger.network.regions import REGIONS, one_way_ms
-from p2pledger.network.shaping import UNSHAPED, LinkShape, Uplink
-from p2pledger.network.topology import NodeLinks, Topology, Trouble
+from p2pledger.engine.network.regions import REGIONS, one_way_ms
+from p2pledger.engine.network.shaping import UNSHAPED, LinkShape, Uplink
+from p2pledger.engine.network.topology import NodeLinks, Topology, Trouble
 from p2pledger.primitives.errors import BadConfiguration
 
 MANIFEST = """

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from p2pledger.network.tracing import Moment, Timelines, Trace, header_line, line_of, parse_trace
-from p2pledger.node.effects import Mark, Stage
+from p2pledger.engine.network.tracing import Moment, Timelines, Trace, header_line, line_of, parse_trace
+from p2pledger.engine.node.effects import Mark, Stage
 from p2pledger.primitives.errors import BadConfiguration
 
 KEY = bytes(range(32))

@@ -19,12 +19,20 @@ import pytest
 import trio
 from trio.testing import MockClock, wait_all_tasks_blocked
 
-from p2pledger.network.certificates import NodeCertificate
-from p2pledger.network.effects import DialFailed, Event, Identity, Received, SessionClosed, SessionOpened, TimedReceived
-from p2pledger.network.frames import HANDSHAKE_LIMIT_BYTES, MESSAGE_LIMIT_BYTES, FrameReader, frame
-from p2pledger.network.handshake import Handshake, Hello, Refuse, decode_handshake
-from p2pledger.network.shaping import Link, LinkShape, Uplink
-from p2pledger.network.transport import (
+from p2pledger.engine.network.certificates import NodeCertificate
+from p2pledger.engine.network.effects import (
+    DialFailed,
+    Event,
+    Identity,
+    Received,
+    SessionClosed,
+    SessionOpened,
+    TimedReceived,
+)
+from p2pledger.engine.network.frames import HANDSHAKE_LIMIT_BYTES, MESSAGE_LIMIT_BYTES, FrameReader, frame
+from p2pledger.engine.network.handshake import Handshake, Hello, Refuse, decode_handshake
+from p2pledger.engine.network.shaping import Link, LinkShape, Uplink
+from p2pledger.engine.network.transport import (
     CLIENT,
     OBSERVER,
     VALIDATOR,
@@ -37,7 +45,7 @@ from p2pledger.network.transport import (
     connect,
     open_session,
 )
-from p2pledger.network.transport.tls import TlsStream
+from p2pledger.engine.network.transport.tls import TlsStream
 from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.keys import Keypair
 
@@ -528,7 +536,7 @@ async def test_a_receiver_that_takes_nothing_stops_the_reading(mock_clock: MockC
 async def test_a_session_is_renewed_before_its_key_has_carried_too_much(
     mock_clock: MockClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("p2pledger.network.transport.tls.KEY_LIMIT_BYTES", 50_000)
+    monkeypatch.setattr("p2pledger.engine.network.transport.tls.KEY_LIMIT_BYTES", 50_000)
     one, other = Node(SMALL), Node(LARGE)
     async with running(one, other):
         one.sessions.set_peers({other.key: other.address})

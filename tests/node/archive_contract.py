@@ -11,7 +11,7 @@ import random
 from collections.abc import Callable, Iterable, Sequence
 from typing import Protocol
 
-from p2pledger.node.archive import Archive, Recovery
+from p2pledger.engine.node.archive import Archive, Recovery
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.records import (
     SEAL_KIND,

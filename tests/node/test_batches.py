@@ -6,7 +6,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from p2pledger import core
-from p2pledger.node.batches import BadBatch, BatchPool, HeldBatch, check_batch, likely_digest, make_batch
+from p2pledger.engine.node.batches import BadBatch, BatchPool, HeldBatch, check_batch, likely_digest, make_batch
 from p2pledger.primitives.chain.blocks import sign_batch
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.keys import Keypair

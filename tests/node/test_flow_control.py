@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from p2pledger.node.flow_control import Backlog, BlockRoom
+from p2pledger.engine.node.flow_control import Backlog, BlockRoom
 
 MIB = 1_048_576
 

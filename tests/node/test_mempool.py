@@ -8,9 +8,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from p2pledger.node import mempool as module
-from p2pledger.node.batches import Segment
-from p2pledger.node.mempool import Candidate, Mempool, check_transactions
+from p2pledger.engine.node import mempool as module
+from p2pledger.engine.node.batches import Segment
+from p2pledger.engine.node.mempool import Candidate, Mempool, check_transactions
 from p2pledger.primitives.chain.parameters import BATCH_OVERHEAD_BYTES, Parameters
 from p2pledger.primitives.reasons import Reason
 from tests.network.small_network import ACCOUNTS, SHARE, SmallNetwork

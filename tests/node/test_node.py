@@ -9,10 +9,10 @@ from typing import TypeVar
 import pytest
 
 from p2pledger import core
-from p2pledger.consensus.engine import Broadcast, Offence, Proposal, ProposalArrived, Send
-from p2pledger.node import flow_control as room_module
-from p2pledger.node.effects import Admitted, Compute, Halt, Persist, Settle, StreamBatch, WantBatches
-from p2pledger.node.node import Node, NodeEffect
+from p2pledger.engine.consensus.engine import Broadcast, Offence, Proposal, ProposalArrived, Send
+from p2pledger.engine.node import flow_control as room_module
+from p2pledger.engine.node.effects import Admitted, Compute, Halt, Persist, Settle, StreamBatch, WantBatches
+from p2pledger.engine.node.node import Node, NodeEffect
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.records import BatchRecord, BlockRecord, Record, VoteRecord

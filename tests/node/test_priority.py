@@ -3,10 +3,10 @@
 from dataclasses import replace
 
 from p2pledger import core
-from p2pledger.ledger.capacity import BlockLimits, block_limits
-from p2pledger.node.batches import HeldBatch
-from p2pledger.node.effects import Admitted, StreamBatch, TellFinal
-from p2pledger.node.priority import FastLane, choose
+from p2pledger.engine.ledger.capacity import BlockLimits, block_limits
+from p2pledger.engine.node.batches import HeldBatch
+from p2pledger.engine.node.effects import Admitted, StreamBatch, TellFinal
+from p2pledger.engine.node.priority import FastLane, choose
 from p2pledger.primitives.chain.activation import NEWEST_RULES
 from p2pledger.primitives.chain.blocks import sign_batch
 from p2pledger.primitives.chain.genesis import Member

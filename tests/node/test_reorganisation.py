@@ -7,7 +7,7 @@ import random
 
 import pytest
 
-from p2pledger.node.node import Node
+from p2pledger.engine.node.node import Node
 from p2pledger.primitives.reasons import Reason
 from tests.network.small_network import NODE_KEYS
 from tests.node.forked_node import CLIENT, ForkedNode

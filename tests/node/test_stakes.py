@@ -7,9 +7,9 @@ from hashlib import sha256
 import pytest
 
 from p2pledger import core
-from p2pledger.ledger.tables import Stake, Staked, Table
-from p2pledger.node import stakes as stakes_module
-from p2pledger.node.stakes import StakeFinder
+from p2pledger.engine.ledger.tables import Stake, Staked, Table
+from p2pledger.engine.node import stakes as stakes_module
+from p2pledger.engine.node.stakes import StakeFinder
 
 MINE, OTHERS = b"m" * 32, b"o" * 32
 

@@ -5,9 +5,9 @@ from dataclasses import replace
 import pytest
 
 from p2pledger import core
-from p2pledger.node.batches import HeldBatch, Segment
-from p2pledger.node.effects import StreamBatch, TellFinal
-from p2pledger.node.submissions import Desk
+from p2pledger.engine.node.batches import HeldBatch, Segment
+from p2pledger.engine.node.effects import StreamBatch, TellFinal
+from p2pledger.engine.node.submissions import Desk
 from p2pledger.primitives.chain.parameters import limits_of
 from p2pledger.primitives.reasons import Reason
 from tests.node.test_node import ALONE, CLIENT, Room

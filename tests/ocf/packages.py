@@ -4,17 +4,17 @@ import json
 from copy import deepcopy
 from dataclasses import replace
 
-from p2pledger.ocf.export import package_of
-from p2pledger.ocf.importer import made_up_isin
-from p2pledger.ocf.package import files_of, read_package, write_files
-from p2pledger.ocf.recorder import Identities
-from p2pledger.ocf.replay import Replay
-from p2pledger.ocf.translation import translate
 from p2pledger.primitives.market.cap_table import MAX_IMPORTED, ImportedHolding, ImportHistory, IssueImported
 from p2pledger.primitives.market.cap_table_events import decode_event
 from p2pledger.primitives.names import asset_id
 from p2pledger.primitives.responses.cap_table import CapTable, Grants
 from p2pledger.primitives.text.dates import day_of_text
+from p2pledger.services.ocf.export import package_of
+from p2pledger.services.ocf.importer import made_up_isin
+from p2pledger.services.ocf.package import files_of, read_package, write_files
+from p2pledger.services.ocf.recorder import Identities
+from p2pledger.services.ocf.replay import Replay
+from p2pledger.services.ocf.translation import translate
 from tests.ledger.market.cap_table.company import ISSUER, define, journal, table
 from tests.ledger.market.market_world import CASH, DAY_MS, START_MS, account, founded
 

@@ -8,10 +8,10 @@ from itertools import groupby
 
 import pytest
 
-from p2pledger.ocf.package import MANIFEST, read_package
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.responses.cap_table import Vesting
 from p2pledger.primitives.text.dates import day_text
+from p2pledger.services.ocf.package import MANIFEST, read_package
 from tests.ledger.market.cap_table.company import ISSUER, journal, table, vesting
 from tests.ocf.packages import Imported, grant, lantern, ratio, replay, stock, summary, transaction
 

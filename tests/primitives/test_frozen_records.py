@@ -7,8 +7,8 @@ from dataclasses import FrozenInstanceError, dataclass, field
 
 import pytest
 
-from p2pledger.ledger.market.features.settlement.rows import InstructionRow, IsoReason, Moment
-from p2pledger.ledger.tables import Holding
+from p2pledger.engine.ledger.tables import Holding
+from p2pledger.market.features.settlement.rows import InstructionRow, IsoReason, Moment
 from p2pledger.primitives.frozen_records import function_that_makes, replace
 from p2pledger.primitives.market.instructions import Origin, SetHold
 

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 import p2pledger
-from p2pledger.ledger.rule import BlockContext
+from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.primitives.chain.transactions import Operation, Transfer, _by_code
 from p2pledger.primitives.chain.versions import RULES_VERSIONS, Gate
 

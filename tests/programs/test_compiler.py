@@ -6,8 +6,8 @@ from importlib import metadata
 
 import pytest
 
+from p2pledger.client.programs.compiler import TEMPLATE_FOLDER, compile_file, compile_source, template
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.programs.compiler import TEMPLATE_FOLDER, compile_file, compile_source, template
 
 FUNCTION = "@external\ndef f(amount: uint256):\n    pass\n"
 
@@ -60,7 +60,9 @@ def test_without_the_extra_only_templates_compile(monkeypatch):
 
 @pytest.mark.slow
 def test_neither_a_node_nor_the_library_loads_the_tools():
-    script = "import sys, p2pledger.server.process, p2pledger.sync; print({'vyper', 'eth_abi'} & set(sys.modules))"
+    script = (
+        "import sys, p2pledger.engine.server.process, p2pledger.sync; print({'vyper', 'eth_abi'} & set(sys.modules))"
+    )
     assert (
         subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, check=True).stdout == "set()\n"
     )

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from p2pledger.programs.compiler import TEMPLATE_FOLDER, TEMPLATES, compile_source, template
+from p2pledger.client.programs.compiler import TEMPLATE_FOLDER, TEMPLATES, compile_source, template
 
 
 def recompiled(name):

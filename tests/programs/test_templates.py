@@ -4,9 +4,11 @@ from datetime import UTC, datetime
 
 import pytest
 
-from p2pledger.api.program_calls import prepare_deployment
-from p2pledger.ledger.market.features.programs.alarms import wake_up_of
-from p2pledger.ledger.market.features.programs.rows import program_of
+from p2pledger.client.api.program_calls import prepare_deployment
+from p2pledger.client.programs.compiler import template
+from p2pledger.client.programs.values import allowances_of
+from p2pledger.market.features.programs.alarms import wake_up_of
+from p2pledger.market.features.programs.rows import program_of
 from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.market.contracts import PublishValue
 from p2pledger.primitives.market.instruments import SetHolderRules
@@ -14,8 +16,6 @@ from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.programs import CallProgram, SweepProgram
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.notation.values import Names
-from p2pledger.programs.compiler import template
-from p2pledger.programs.values import allowances_of
 from tests.ledger.market.authority import by_authority, release
 from tests.ledger.market.market_world import CASH, DAY_MS, ROLES, SHARE, account, founded
 from tests.ledger.market.reorganising import MANDATORY, reorganise, with_outturns
@@ -227,7 +227,7 @@ def test_a_note_keeps_observing_while_its_issuer_is_frozen(world):
 
 def test_anybody_winds_up_a_note_whose_wake_ups_fail(world, monkeypatch):
     program = note(world)
-    monkeypatch.setattr("p2pledger.ledger.market.features.programs.lifecycle.WAKE_UP_GAS", 12_000)
+    monkeypatch.setattr("p2pledger.market.features.programs.lifecycle.WAKE_UP_GAS", 12_000)
     world.pass_days(34)
     assert wake_up_of(world.books, program.id).failures
     program.call("bob", "wind_up", reverts="it is too early")

@@ -6,11 +6,11 @@ from decimal import Decimal
 
 import pytest
 
+from p2pledger.client.programs.interface import Interface
+from p2pledger.client.programs.values import Coder, value_text
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import account_named, asset_id
 from p2pledger.primitives.notation.values import Names
-from p2pledger.programs.interface import Interface
-from p2pledger.programs.values import Coder, value_text
 
 CNY, BOND = asset_id("CNY@ICBC"), asset_id("CND100000017@CSDC")
 NAMES = Names({name: account_named(name) for name in ("ann", "Smith, Jones")}, {CNY: 2, BOND: 0})

@@ -4,10 +4,10 @@ import io
 
 import pytest
 
-from p2pledger.bench.two_ledgers.faults import run_faults
-from p2pledger.bench.two_ledgers.speed import measure
-from p2pledger.demo.live import PlainView
-from p2pledger.demo.two_ledgers import played
+from p2pledger.lab.bench.two_ledgers.faults import run_faults
+from p2pledger.lab.bench.two_ledgers.speed import measure
+from p2pledger.lab.demo.live import PlainView
+from p2pledger.lab.demo.two_ledgers import played
 
 pytestmark = pytest.mark.slow
 

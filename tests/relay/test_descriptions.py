@@ -4,7 +4,7 @@ import pytest
 
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.changes import LinkLedger
-from p2pledger.relay.descriptions import Description
+from p2pledger.services.relay.descriptions import Description
 from tests.cluster.test_restart import Survivors
 
 

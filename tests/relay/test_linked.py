@@ -12,16 +12,16 @@ import trio
 from typer.testing import CliRunner
 
 from p2pledger import Cluster, LinkedLedgers, Reason, linked_clusters, sync
-from p2pledger.api.client import TimedOut
 from p2pledger.cli.app import app
+from p2pledger.client.api.client import TimedOut
 from p2pledger.cluster.readers import decision
-from p2pledger.ledger.market.features.cross_ledger import voting
+from p2pledger.market.features.cross_ledger import voting
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.changes import ForceVotes, LinkLedger, UnlinkLedger
 from p2pledger.primitives.market.cross_ledger import TradeVote
 from p2pledger.primitives.market.governance import CastVote, Option, Propose
 from p2pledger.primitives.names import account_named
-from p2pledger.relay.descriptions import Description
+from p2pledger.services.relay.descriptions import Description
 
 pytestmark = pytest.mark.slow
 

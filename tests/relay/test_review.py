@@ -2,7 +2,7 @@ import pytest
 
 from p2pledger.primitives.market.cross_ledger import CrossLeg, CrossTerms, LedgerPart
 from p2pledger.primitives.notation.values import Names
-from p2pledger.relay.review import risks
+from p2pledger.services.relay.review import risks
 
 A, B, SELLER, BUYER, TWIN = (bytes([each]) * 32 for each in range(5))
 SELLERS_NAMES = Names({"Seller": SELLER, "Buyer": BUYER, "SeIler": TWIN}, keys={"Seller": bytes(32)})

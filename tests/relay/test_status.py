@@ -1,6 +1,6 @@
 import pytest
 
-from p2pledger.relay.status import PartStatus, combined
+from p2pledger.services.relay.status import PartStatus, combined
 
 
 @pytest.mark.parametrize(

@@ -8,17 +8,17 @@ from pathlib import Path
 import pytest
 
 from p2pledger import sync
-from p2pledger.api.drafts import Draft
-from p2pledger.api.outbox import Outbox
-from p2pledger.cluster.consortium import load_genesis
-from p2pledger.cluster.keyfiles import KeyFile
+from p2pledger.client.access.consortium import load_genesis
+from p2pledger.client.access.keyfiles import KeyFile
+from p2pledger.client.api.drafts import Draft
+from p2pledger.client.api.outbox import Outbox
 from p2pledger.cluster.proposal import Proposal
-from p2pledger.iso20022.inbox import Inbox
-from p2pledger.network.addressbook import AddressBook
+from p2pledger.engine.directory.contacts import Contacts
+from p2pledger.engine.network.addressbook import AddressBook
 from p2pledger.primitives.errors import BadConfiguration
 from p2pledger.primitives.keys import verify
-from p2pledger.server.contacts import Contacts
-from p2pledger.web.tokens import read_token
+from p2pledger.services.iso20022.inbox import Inbox
+from p2pledger.services.web.tokens import read_token
 from tests.released.history import RECORDED
 from tests.released.surface import answer_faults
 

@@ -5,10 +5,10 @@ from math import inf
 
 import pytest
 
-from p2pledger.server.config import INDEX_FOLDER, load_genesis, load_keypair
-from p2pledger.server.index.migration import Migration
-from p2pledger.storage.final_blocks import Finals
-from p2pledger.storage.index import INDEX_FILE, Index, IndexReader
+from p2pledger.engine.directory.config import INDEX_FOLDER, load_genesis, load_keypair
+from p2pledger.engine.storage.final_blocks import Finals
+from p2pledger.market.index.migration import Migration
+from p2pledger.market.index.store import INDEX_FILE, Index, IndexReader
 from tests.released.stored import unpacked
 
 

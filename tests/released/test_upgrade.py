@@ -17,22 +17,22 @@ from pathlib import Path
 
 import pytest
 import trio
-from p2pledger.load.readings import holdings_of, look_up, open_world, supply_of
+from p2pledger.lab.load.readings import holdings_of, look_up, open_world, supply_of
 
-from p2pledger.api.client import Client
-from p2pledger.cluster.consortium import BANK, load_node_key, node_directory, validator_names
+from p2pledger.client.access.consortium import BANK, load_node_key, node_directory, validator_names
+from p2pledger.client.api.client import Client
 from p2pledger.cluster.local import Cluster
 from p2pledger.cluster.rules import lay_out
-from p2pledger.ledger.tables import Table
-from p2pledger.load.books import Books
-from p2pledger.load.chain import wait_agreement
-from p2pledger.load.generator import Load, Outcome
-from p2pledger.load.orders import Order, OrderDesk
-from p2pledger.load.trades import generated_trades, generated_world
+from p2pledger.engine.directory.config import SNAPSHOTS_FOLDER, load_config, write_config
+from p2pledger.engine.ledger.tables import Table
+from p2pledger.engine.server.rules_file import RulesProposal
+from p2pledger.lab.load.books import Books
+from p2pledger.lab.load.chain import wait_agreement
+from p2pledger.lab.load.generator import Load, Outcome
+from p2pledger.lab.load.orders import Order, OrderDesk
+from p2pledger.lab.load.trades import generated_trades, generated_world
 from p2pledger.primitives.chain.activation import FIRST_RULES, NEWEST_RULES, ActivateRules
 from p2pledger.primitives.chain.blocks import Block
-from p2pledger.server.config import SNAPSHOTS_FOLDER, load_config, write_config
-from p2pledger.server.rules_file import RulesProposal
 from tests.released.history import NEWEST_RULES_OF, RELEASED, REPOSITORY, environment_of, program_of
 from tests.sizes import sized
 

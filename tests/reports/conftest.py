@@ -14,7 +14,7 @@ import pytest
 from typer.main import get_command
 
 from p2pledger.cli.app import app
-from p2pledger.cluster.consortium import Consortium, MemberPlan
+from p2pledger.client.access.consortium import Consortium, MemberPlan
 from p2pledger.sync import Cluster
 from tests.cli.commands import Done
 

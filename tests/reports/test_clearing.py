@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from p2pledger.cluster.consortium import MemberPlan
+from p2pledger.client.access.consortium import MemberPlan
 from p2pledger.sync import Cluster
 from tests.reports.conftest import BOND, CASH, Market, at_noon
 

@@ -7,16 +7,16 @@ from datetime import timedelta
 
 import pytest
 
-from p2pledger.cluster.consortium import Consortium
-from p2pledger.ledger.market.conditions.published import PublishedValue
+from p2pledger.client.access.consortium import Consortium
+from p2pledger.market.conditions.published import PublishedValue
+from p2pledger.market.index.past import Past
+from p2pledger.oversight.reports.period import reading_at
+from p2pledger.oversight.reports.trail.proof import check_trail, read_records
+from p2pledger.oversight.reports.trail.replay import evidence_of, replay, trail
+from p2pledger.oversight.reports.trail.steps import step_of
+from p2pledger.oversight.reports.trail.subject import find_subject
 from p2pledger.primitives.codec import decode
 from p2pledger.primitives.errors import PeerFault
-from p2pledger.reports.period import reading_at
-from p2pledger.reports.trail.proof import check_trail, read_records
-from p2pledger.reports.trail.replay import evidence_of, replay, trail
-from p2pledger.reports.trail.steps import step_of
-from p2pledger.reports.trail.subject import find_subject
-from p2pledger.server.index.past import Past
 from p2pledger.sync import Cluster
 from tests.data.markets import node_of
 from tests.reports.conftest import CASH, Market, at_noon

@@ -12,19 +12,19 @@ from typing import Any
 
 import pytest
 
-from p2pledger.data.source import Selection, Source
-from p2pledger.data.tables import TABLES
-from p2pledger.ledger.market.conditions.orders import OrderRow
-from p2pledger.ledger.market.features.settlement.rows import InstructionRow
-from p2pledger.reports.exposure import exposures
-from p2pledger.reports.fails import fails
-from p2pledger.reports.period import reading_at
-from p2pledger.reports.trades import trades
-from p2pledger.reports.venues import venue_times
-from p2pledger.server.config import INDEX_FOLDER
-from p2pledger.server.index.past import Past
-from p2pledger.storage.index import Index
-from p2pledger.storage.index_reader import IndexReader
+from p2pledger.engine.directory.config import INDEX_FOLDER
+from p2pledger.market.conditions.orders import OrderRow
+from p2pledger.market.features.settlement.rows import InstructionRow
+from p2pledger.market.index.past import Past
+from p2pledger.market.index.reader import IndexReader
+from p2pledger.market.index.store import Index
+from p2pledger.oversight.data.source import Selection, Source
+from p2pledger.oversight.data.tables import TABLES
+from p2pledger.oversight.reports.exposure import exposures
+from p2pledger.oversight.reports.fails import fails
+from p2pledger.oversight.reports.period import reading_at
+from p2pledger.oversight.reports.trades import trades
+from p2pledger.oversight.reports.venues import venue_times
 from tests.data.trading_days import HELD_DAYS, TradingDays, trading_days
 from tests.ledger.market.market_world import account
 from tests.ledger.small_market import key

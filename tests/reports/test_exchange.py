@@ -15,15 +15,15 @@ import duckdb
 import pytest
 import trio
 
-from p2pledger.api.client import RequestFailed
-from p2pledger.api.index import Earlier
-from p2pledger.api.queries import Viewed
-from p2pledger.cluster.consortium import MemberPlan
+from p2pledger.client.access.consortium import MemberPlan
+from p2pledger.client.api.client import RequestFailed
+from p2pledger.client.api.index import Earlier
+from p2pledger.client.api.queries import Viewed
+from p2pledger.market.index import tape
+from p2pledger.market.index.past import Past
 from p2pledger.primitives.responses.views import unpack
-from p2pledger.server.index import tape
-from p2pledger.server.index.past import Past
+from p2pledger.services.web.launcher import folder_of
 from p2pledger.sync import Cluster
-from p2pledger.web.launcher import folder_of
 from tests.reports.conftest import BOND, CASH, Market, at_noon
 from tests.web.conftest import bearer, keypair, served
 
@@ -104,7 +104,7 @@ def test_the_tables_keep_the_other_side_of_a_fill_secret(exchange, tmp_path):
         engine.sql(f"create view movements as from '{tmp_path}/out/movements/*.parquet'")
         lost = "own_reference = 'B-3' and execution_kind = 'fill'"
         engine.sql(f"create view executions as from '{tmp_path}/out/executions/*.parquet' where not ({lost})")
-        rule = tomllib.loads(files("p2pledger.data").joinpath("rules.toml").read_text())["fills-differ"]
+        rule = tomllib.loads(files("p2pledger.oversight.data").joinpath("rules.toml").read_text())["fills-differ"]
         assert engine.sql(rule["sql"]).select("asset").order("asset").fetchall() == [(BOND,), (CASH,)]
 
 

@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from p2pledger.cluster.consortium import MemberPlan
+from p2pledger.client.access.consortium import MemberPlan
+from p2pledger.services.web.launcher import folder_of
 from p2pledger.sync import Cluster
-from p2pledger.web.launcher import folder_of
 from tests.reports.conftest import BOND, CASH, Market, at_noon
 from tests.reports.test_clearing import catch_up
 from tests.web.conftest import bearer, keypair, served

@@ -1,6 +1,6 @@
 """Funding, liquidity and margin of three trades, worked out by hand."""
 
-from p2pledger.reports.liquidity import Credit, Ended, Trade, figures_of, funding_for
+from p2pledger.oversight.reports.liquidity import Credit, Ended, Trade, figures_of, funding_for
 
 A, B, C, SHARE, MONEY = b"a", b"b", b"c", b"share", b"money"
 TRADES = [Trade(0, *sides, SHARE, units, MONEY, 100 * units) for *sides, units in ((A, B, 10), (B, C, 8), (C, A, 5))]

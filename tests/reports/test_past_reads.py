@@ -6,18 +6,18 @@ from contextlib import closing
 import pytest
 
 from p2pledger import core
-from p2pledger.ledger import proofs
-from p2pledger.ledger.market.features.settlement.indexes import open_instructions
-from p2pledger.ledger.market.features.settlement.rows import InstructionRow
-from p2pledger.ledger.market.holdings.due import DueKind
-from p2pledger.ledger.subtrees import Top, changed_groups
-from p2pledger.ledger.tables import KEY_WIDTHS, Table
-from p2pledger.reports.period import reading_at
-from p2pledger.reports.trail.trees import Trees
-from p2pledger.server.index import follower
-from p2pledger.server.index.past import Past
-from p2pledger.storage.index import Index
-from p2pledger.storage.index_reader import PastState
+from p2pledger.engine.ledger import proofs
+from p2pledger.engine.ledger.tables import KEY_WIDTHS, Table
+from p2pledger.market.features.settlement.indexes import open_instructions
+from p2pledger.market.features.settlement.rows import InstructionRow
+from p2pledger.market.history.subtrees import Top, changed_groups
+from p2pledger.market.holdings.due import DueKind
+from p2pledger.market.index import follower
+from p2pledger.market.index.past import Past
+from p2pledger.market.index.reader import PastState
+from p2pledger.market.index.store import Index
+from p2pledger.oversight.reports.period import reading_at
+from p2pledger.oversight.reports.trail.trees import Trees
 from tests.data.trading_days import made, trading_days
 from tests.ledger.market.netting.house import NET
 from tests.ledger.market.trading import TODAY, at, dvp

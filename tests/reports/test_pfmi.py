@@ -13,9 +13,9 @@ from pathlib import Path
 
 import pytest
 
-from p2pledger import pfmi
-from p2pledger.cluster.consortium import MemberPlan
-from p2pledger.pfmi.principles import PRINCIPLES, Role
+from p2pledger.client.access.consortium import MemberPlan
+from p2pledger.oversight import pfmi
+from p2pledger.oversight.pfmi.principles import PRINCIPLES, Role
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.sync import Cluster, LinkedClusters
 from tests.reports.conftest import BOND, CASH, Market

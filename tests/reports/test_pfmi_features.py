@@ -5,9 +5,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from p2pledger.ledger.market.reading.readers import Reader
-from p2pledger.ledger.tables import Table
-from p2pledger.pfmi.disclosure import disclosure_of
+from p2pledger.engine.ledger.tables import Table
+from p2pledger.market.reading.readers import Reader
+from p2pledger.oversight.pfmi.disclosure import disclosure_of
 from p2pledger.primitives.chain.genesis import Parameters, Stake
 from p2pledger.primitives.chain.transactions import Issue, Report
 from p2pledger.primitives.chain.votes import Vote, VoteKind

@@ -10,11 +10,12 @@ from typing import Any
 
 import pytest
 
-from p2pledger.ledger.receipts import Receipt
-from p2pledger.primitives.errors import PeerFault
-from p2pledger.primitives.names import account_named
-from p2pledger.reports.period import reading_at
-from p2pledger.reports.trail.proof import (
+from p2pledger.engine.directory.config import load_keypair
+from p2pledger.engine.ledger.receipts import Receipt
+from p2pledger.market.index.past import Past
+from p2pledger.market.index.reader import IndexReader
+from p2pledger.oversight.reports.period import reading_at
+from p2pledger.oversight.reports.trail.proof import (
     check_trail,
     provable_height,
     proved_steps,
@@ -22,12 +23,11 @@ from p2pledger.reports.trail.proof import (
     records_of,
     write_records,
 )
-from p2pledger.reports.trail.replay import trail
-from p2pledger.reports.trail.subject import find_subject
-from p2pledger.server.config import load_keypair
-from p2pledger.server.index.past import Past
-from p2pledger.storage.index_reader import IndexReader
-from p2pledger.web.launcher import folder_of
+from p2pledger.oversight.reports.trail.replay import trail
+from p2pledger.oversight.reports.trail.subject import find_subject
+from p2pledger.primitives.errors import PeerFault
+from p2pledger.primitives.names import account_named
+from p2pledger.services.web.launcher import folder_of
 from tests.reports.conftest import BOND, JUDGMENT, SHARE, Market
 
 pytestmark = pytest.mark.slow

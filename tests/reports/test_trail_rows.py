@@ -2,10 +2,10 @@
 
 from dataclasses import replace
 
-from p2pledger.ledger.market.features.repo.rows import AgreementRow, RepoRow
-from p2pledger.ledger.tables import Table
+from p2pledger.engine.ledger.tables import Table
+from p2pledger.market.features.repo.rows import AgreementRow, RepoRow
+from p2pledger.oversight.reports.trail.rows import change_of
 from p2pledger.primitives.names import asset_id
-from p2pledger.reports.trail.rows import change_of
 from tests.ledger.market import test_repos as repos
 from tests.ledger.market.market_world import founded
 from tests.ledger.market.test_contract_defaults import repo_market

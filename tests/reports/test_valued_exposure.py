@@ -5,18 +5,18 @@ from decimal import Decimal
 import pytest
 from defusedxml import ElementTree
 
-from p2pledger.ledger.market.conditions.published import Published
-from p2pledger.ledger.market.conditions.valuation import Valuation
-from p2pledger.ledger.market.reading.access import Reading
+from p2pledger.market.conditions.published import Published
+from p2pledger.market.conditions.valuation import Valuation
+from p2pledger.market.reading.access import Reading
+from p2pledger.oversight.reports.exposure import Exposure, exposures
+from p2pledger.oversight.reports.exposure_graph import captions_of, exposure_svg
+from p2pledger.oversight.reports.valued_exposure import valued_exposure
 from p2pledger.primitives.chain.transactions import Define
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.contracts import PublishValue
 from p2pledger.primitives.market.escrow import OpenEscrow
 from p2pledger.primitives.market.parties import IssueClaim, TrustIssuer
 from p2pledger.primitives.names import AssetKind, asset_id, asset_text
-from p2pledger.reports.exposure import Exposure, exposures
-from p2pledger.reports.exposure_graph import captions_of, exposure_svg
-from p2pledger.reports.valued_exposure import valued_exposure
 from tests.ledger.market.confidential.notes import pooled
 from tests.ledger.market.exchange.venue import FEN, ask, bid, enter, listed
 from tests.ledger.market.market_world import BOND, CASH, DAY_MS, OTHER_CASH, SHARE, account, founded

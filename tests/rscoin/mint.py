@@ -3,10 +3,10 @@
 from hashlib import sha256
 
 from p2pledger.primitives.market.rscoin import MintetteAddress, Note
-from p2pledger.rscoin.audit import audit
-from p2pledger.rscoin.committee import Settlement
-from p2pledger.rscoin.mintette import CheatingMintette, Mintette
-from p2pledger.rscoin.protocol import Output, Payment, Period, Tally, by_shard, genuine, root_of, total_of
+from p2pledger.services.rscoin.audit import audit
+from p2pledger.services.rscoin.committee import Settlement
+from p2pledger.services.rscoin.mintette import CheatingMintette, Mintette
+from p2pledger.services.rscoin.protocol import Output, Payment, Period, Tally, by_shard, genuine, root_of, total_of
 from tests.ledger.small_market import key
 
 PAYER, PAYEE = key("payer"), key("payee")

@@ -5,7 +5,7 @@ from collections import Counter
 
 import pytest
 
-from p2pledger.rscoin.protocol import LogEntry, Tally, decoded, note_of, total_of
+from p2pledger.services.rscoin.protocol import LogEntry, Tally, decoded, note_of, total_of
 from tests.rscoin.mint import Mint
 
 

@@ -6,11 +6,14 @@ from dataclasses import replace
 
 import pytest
 
+from p2pledger.engine.storage import record_log
+from p2pledger.engine.storage.errors import DamagedStore
+from p2pledger.engine.storage.tables import LOG_FILE
 from p2pledger.primitives.market.rscoin import Note
-from p2pledger.rscoin import mintette
-from p2pledger.rscoin.journal import Journal
-from p2pledger.rscoin.mintette import Mintette
-from p2pledger.rscoin.protocol import (
+from p2pledger.services.rscoin import mintette
+from p2pledger.services.rscoin.journal import Journal
+from p2pledger.services.rscoin.mintette import Mintette
+from p2pledger.services.rscoin.protocol import (
     LogEntry,
     Output,
     Payment,
@@ -23,11 +26,8 @@ from p2pledger.rscoin.protocol import (
     note_of,
     root_of,
 )
-from p2pledger.rscoin.purse import Purse, Sent, Status
-from p2pledger.rscoin.server import Service
-from p2pledger.storage import record_log
-from p2pledger.storage.errors import DamagedStore
-from p2pledger.storage.tables import LOG_FILE
+from p2pledger.services.rscoin.purse import Purse, Sent, Status
+from p2pledger.services.rscoin.server import Service
 from tests.rscoin.mint import PAYEE, PAYER, SCHEME, Mint
 
 BANK = b"b" * 32

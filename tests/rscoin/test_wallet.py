@@ -9,17 +9,17 @@ import pytest
 import trio
 
 from p2pledger.cluster.local import Cluster
-from p2pledger.demo.rscoin import CENTRAL_BANK, MONEY, found_money
+from p2pledger.engine.storage.files import write_durably
+from p2pledger.lab.demo.rscoin import CENTRAL_BANK, MONEY, found_money
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.rscoin import bank as bank_module
-from p2pledger.rscoin import wallet as wallet_module
-from p2pledger.rscoin.bank import Bank
-from p2pledger.rscoin.committee import Committee, address_text
-from p2pledger.rscoin.party import Party
-from p2pledger.rscoin.protocol import RscoinFailed
-from p2pledger.rscoin.server import serve
-from p2pledger.rscoin.wallet import Wallet
-from p2pledger.storage.files import write_durably
+from p2pledger.services.rscoin import bank as bank_module
+from p2pledger.services.rscoin import wallet as wallet_module
+from p2pledger.services.rscoin.bank import Bank
+from p2pledger.services.rscoin.committee import Committee, address_text
+from p2pledger.services.rscoin.party import Party
+from p2pledger.services.rscoin.protocol import RscoinFailed
+from p2pledger.services.rscoin.server import serve
+from p2pledger.services.rscoin.wallet import Wallet
 
 
 class Killed(OSError):

@@ -42,7 +42,7 @@ import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 
-from p2pledger.consensus.engine import (
+from p2pledger.engine.consensus.engine import (
     BlockArrived,
     BlockRef,
     Broadcast,
@@ -71,7 +71,7 @@ from p2pledger.consensus.engine import (
     WantCertificates,
     WorkChanged,
 )
-from p2pledger.consensus.simplex import Recovered, Simplex
+from p2pledger.engine.consensus.simplex import Recovered, Simplex
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.records import BlockRecord, CertificateRecord, Record, VoteRecord
 from p2pledger.primitives.chain.validators import Validator, Validators

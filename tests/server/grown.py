@@ -12,16 +12,16 @@ from typing import Any
 
 import trio
 
-from p2pledger.api.client import Client
+from p2pledger.client.api.client import Client
+from p2pledger.engine.directory.config import PeerAddress, ServerConfig, load_config, write_config
+from p2pledger.engine.server import serve
+from p2pledger.engine.server.running import RunningServer
+from p2pledger.engine.storage.store import Store
 from p2pledger.primitives.chain.genesis import Member
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.transactions import Issue, Operation, SetValidators, approval_message
 from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.policies import Policy
-from p2pledger.server import serve
-from p2pledger.server.config import PeerAddress, ServerConfig, load_config, write_config
-from p2pledger.server.running import RunningServer
-from p2pledger.storage.store import Store
 from tests.server.small_node import (
     BANK,
     BANK_KEY,

@@ -4,10 +4,10 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Any
 
-from p2pledger.network.effects import Effect, Event, Received, Send
-from p2pledger.network.peer import Peer
+from p2pledger.engine.network.effects import Effect, Event, Received, Send
+from p2pledger.engine.network.peer import Peer
+from p2pledger.engine.server.running import MakePeer
 from p2pledger.primitives.chain.messages import Answer, MarkedAnswer, Query, decode_message
-from p2pledger.server.running import MakePeer
 
 
 def flipped(data: bytes) -> bytes:

@@ -9,15 +9,15 @@ from typing import Any
 
 import trio
 
-from p2pledger.api.client import Client
+from p2pledger.client.api.client import Client
+from p2pledger.engine.server import ServerConfig, load_keypair, serve, write_node_directory
+from p2pledger.engine.server.serve import RunningServer
 from p2pledger.primitives.chain.genesis import Genesis, Member, Register
 from p2pledger.primitives.chain.transactions import Define, Issue, Operation, Transaction
 from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import AssetKind, account_named, asset_id
 from p2pledger.primitives.policies import Policy
-from p2pledger.server import ServerConfig, load_keypair, serve, write_node_directory
-from p2pledger.server.serve import RunningServer
 
 BANK_KEY = Keypair.from_seed(b"bank".ljust(32))
 BANK = account_named("bank")

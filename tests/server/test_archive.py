@@ -6,6 +6,8 @@ from pathlib import Path
 import pytest
 
 from p2pledger import core
+from p2pledger.engine.server.archive import StoreArchive, recovery_of
+from p2pledger.engine.storage.store import Store
 from p2pledger.primitives.chain.blocks import Block, Header
 from p2pledger.primitives.chain.records import (
     BatchRecord,
@@ -18,8 +20,6 @@ from p2pledger.primitives.chain.records import (
 )
 from p2pledger.primitives.chain.votes import VoteKind
 from p2pledger.primitives.hashing import ZERO_HASH
-from p2pledger.server.archive import StoreArchive, recovery_of
-from p2pledger.storage.store import Store
 
 NETWORK, KEY = bytes(8), bytes(32)
 

@@ -7,7 +7,7 @@ from itertools import pairwise
 import pytest
 from trio.testing import MockClock
 
-from p2pledger.server.clock import Clock
+from p2pledger.engine.server.clock import Clock
 
 
 class Machine:

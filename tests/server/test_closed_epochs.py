@@ -4,17 +4,17 @@ from pathlib import Path
 
 import pytest
 
-from p2pledger.network.effects import Received
-from p2pledger.node.retention import Retention
+from p2pledger.engine.network.effects import Received
+from p2pledger.engine.node.retention import Retention
+from p2pledger.engine.server.retention import RetainingArchive
+from p2pledger.engine.storage.snapshots import Snapshots
+from p2pledger.engine.storage.store import Store
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.messages import VoteMessage, decode_message
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.records import ForgetRecord
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.chain.votes import Vote, VoteKind
-from p2pledger.server.retention import RetainingArchive
-from p2pledger.storage.snapshots import Snapshots
-from p2pledger.storage.store import Store
 from tests.network.small_network import ACCOUNTS, CASH, SmallNetwork, genesis_of
 
 EPOCH_BLOCKS = 2

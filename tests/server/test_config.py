@@ -7,8 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from p2pledger.primitives.errors import BadConfiguration
-from p2pledger.server import (
+from p2pledger.engine.server import (
     PeerAddress,
     ServerConfig,
     load_config,
@@ -17,6 +16,7 @@ from p2pledger.server import (
     write_config,
     write_node_directory,
 )
+from p2pledger.primitives.errors import BadConfiguration
 from tests.server.small_node import genesis_of, make_directory, node_key
 
 PEER = PeerAddress(node_key(1).public_key.hex(), "127.0.0.1", 40_123)

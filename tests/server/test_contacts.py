@@ -5,11 +5,11 @@ from pathlib import Path
 
 import pytest
 
-from p2pledger.network.effects import OBSERVER, Identity, SessionOpened
+from p2pledger.engine.directory.contacts import Contact, Contacts
+from p2pledger.engine.network.effects import OBSERVER, Identity, SessionOpened
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.keys import Keypair
-from p2pledger.server.contacts import Contact, Contacts
 from tests.network.small_network import ACCOUNTS, CASH, SmallNetwork
 
 NETWORK, KEYPAIR = b"n" * 8, Keypair.from_seed(b"k" * 32)

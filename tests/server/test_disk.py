@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from p2pledger.server.disk import Disk
+from p2pledger.engine.server.disk import Disk
 
 SMALL, LARGE = 10_000, 100_000
 
@@ -106,7 +106,7 @@ async def test_waiting_for_a_processor_is_not_held_against_the_disk(watch, monke
     def real_clock():
         return watch.now_s
 
-    monkeypatch.setattr("p2pledger.server.disk.perf_counter", real_clock)
+    monkeypatch.setattr("p2pledger.engine.server.disk.perf_counter", real_clock)
     monkeypatch.setattr(os, "pread", lambda *_: b"1 %d 1\n" % (len(watch.threads) * queued_s * 1e9))
     with Disk(real_clock) as disk:
         for _ in range(20):

@@ -12,7 +12,7 @@ import pytest
 import trio
 from trio.testing import MockClock, wait_all_tasks_blocked
 
-from p2pledger.network.effects import (
+from p2pledger.engine.network.effects import (
     Compute,
     Computed,
     Disconnect,
@@ -29,10 +29,10 @@ from p2pledger.network.effects import (
     Started,
     TimerFired,
 )
+from p2pledger.engine.server.clock import Clock
+from p2pledger.engine.server.driver import Driver, Steps
 from p2pledger.primitives.chain.records import LAZY_MS, FinalRecord, Record, VoteRecord
 from p2pledger.primitives.errors import NodeStopped
-from p2pledger.server.clock import Clock
-from p2pledger.server.driver import Driver, Steps
 
 A, B, C = (VoteRecord(0, view, 1, bytes([view]) * 32, b"") for view in (1, 2, 3))
 LAZY = FinalRecord(1, bytes(32))

@@ -8,13 +8,13 @@ import pytest
 import trio
 import trio.lowlevel
 
-from p2pledger.api.client import Client
+from p2pledger.client.api.client import Client
+from p2pledger.engine.server.serve import RunningServer
 from p2pledger.primitives.chain.genesis import Genesis, Stake
 from p2pledger.primitives.chain.messages import ProgressStatus
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.names import account_of_key
-from p2pledger.server.serve import RunningServer
 from tests.server.small_node import (
     BANK,
     CASH,

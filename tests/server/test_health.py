@@ -6,10 +6,10 @@ import pytest
 import trio
 from trio.testing import MockClock
 
-from p2pledger.network.effects import ProbeWanted
+from p2pledger.engine.directory.config import ServerConfig
+from p2pledger.engine.network.effects import ProbeWanted
+from p2pledger.engine.server.health import Monitor
 from p2pledger.primitives.chain.transactions import Transfer
-from p2pledger.server.config import ServerConfig
-from p2pledger.server.health import Monitor
 from tests.network.small_network import ACCOUNTS, CASH, SmallNetwork, chain_genesis, genesis_of
 
 

@@ -12,19 +12,19 @@ from typing import Any
 import pytest
 import trio
 
-from p2pledger.api.client import CannotConnect, ConnectionLost, RequestFailed
-from p2pledger.api.index import index_of
-from p2pledger.api.queries import Questions, Viewed
-from p2pledger.ledger.tables import Table
+from p2pledger.client.api.client import CannotConnect, ConnectionLost, RequestFailed
+from p2pledger.client.api.index import index_of
+from p2pledger.client.api.queries import Questions, Viewed
+from p2pledger.engine.directory.config import INDEX_FOLDER
+from p2pledger.engine.ledger.tables import Table
+from p2pledger.engine.storage.final_blocks import Finals
+from p2pledger.market.index.follower import Follower
+from p2pledger.market.index.past import NotKept, Past
+from p2pledger.market.index.store import Index
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.responses.history import Position
 from p2pledger.primitives.responses.queries import Reply
 from p2pledger.primitives.responses.views import pack
-from p2pledger.server.config import INDEX_FOLDER
-from p2pledger.server.index.follower import Follower
-from p2pledger.server.index.past import NotKept, Past
-from p2pledger.storage.final_blocks import Finals
-from p2pledger.storage.index import Index
 from tests.server.small_node import (
     BANK,
     CASH,

@@ -4,7 +4,7 @@ import json
 from datetime import datetime
 from pathlib import Path
 
-from p2pledger.server.journal import Journal
+from p2pledger.engine.server.journal import Journal
 
 
 def lines_of(path: Path) -> list[dict[str, object]]:

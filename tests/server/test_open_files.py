@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from p2pledger.server.open_files import NEEDED_FILES
+from p2pledger.engine.server.open_files import NEEDED_FILES
 from tests.server.small_node import PATIENCE_S, genesis_of, make_directory
 from tests.server.test_process import COMMAND
 

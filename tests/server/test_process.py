@@ -13,12 +13,12 @@ from typing import IO, Any
 import pytest
 import trio
 
-from p2pledger.api.client import Client
+from p2pledger.client.api.client import Client
+from p2pledger.engine.server import load_config
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.transactions import Define
 from p2pledger.primitives.market.offers import PlaceOffer
 from p2pledger.primitives.names import AssetKind, asset_id
-from p2pledger.server import load_config
 from tests.server.small_node import (
     BANK,
     BANK_KEY,
@@ -34,7 +34,7 @@ from tests.server.small_node import (
 
 pytestmark = pytest.mark.slow
 
-COMMAND = [sys.executable, "-W", "error", "-m", "p2pledger.server"]
+COMMAND = [sys.executable, "-W", "error", "-m", "p2pledger.engine.server"]
 
 
 class Process:

@@ -15,14 +15,13 @@ import pytest
 import trio
 
 from p2pledger import core
-from p2pledger.api.client import RequestFailed
+from p2pledger.client.api.client import RequestFailed
 from p2pledger.cluster.proofs import fetch_holding_proof
-from p2pledger.ledger.chainspec import Chainspec
-from p2pledger.ledger.finality import check_finality
-from p2pledger.ledger.holding_proof import check_holding
-from p2pledger.ledger.queries import holding_of
-from p2pledger.ledger.transition import execute_block
-from p2pledger.network.effects import (
+from p2pledger.engine.directory.restore_detection import mark_original, require_newest_votes
+from p2pledger.engine.ledger.chainspec import Chainspec
+from p2pledger.engine.ledger.finality import check_finality
+from p2pledger.engine.ledger.queries import holding_of
+from p2pledger.engine.network.effects import (
     OBSERVER,
     Compute,
     Computed,
@@ -33,26 +32,27 @@ from p2pledger.network.effects import (
     SessionOpened,
     Started,
 )
-from p2pledger.network.peer import Peer
+from p2pledger.engine.network.peer import Peer
+from p2pledger.engine.server import ServerConfig, serve
+from p2pledger.engine.server.anchor import final_block, scanned
+from p2pledger.engine.server.archive import recovery_of
+from p2pledger.engine.server.disk_usage import usage_of
+from p2pledger.engine.server.journal import Journal
+from p2pledger.engine.server.pruning import prune_directory
+from p2pledger.engine.server.retention import RetainingArchive
+from p2pledger.engine.server.snapshots import with_snapshot
+from p2pledger.engine.storage.holds import HOLDS_FOLDER, place_hold, release_hold
+from p2pledger.engine.storage.snapshots import Snapshots
+from p2pledger.market.execution.transition import execute_block
+from p2pledger.market.proofs.holding_proof import check_holding
+from p2pledger.oversight.verification.finality import export_finality
+from p2pledger.oversight.verification.stores import Audit, audit_store
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.messages import BatchMessage, Chain
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.votes import Certificate, VoteKind, vote_message
 from p2pledger.primitives.errors import BadConfiguration, NodeStopped, P2PLedgerError
 from p2pledger.primitives.responses.storage import Pruned
-from p2pledger.server import ServerConfig, serve
-from p2pledger.server.anchor import final_block, scanned
-from p2pledger.server.archive import recovery_of
-from p2pledger.server.disk_usage import usage_of
-from p2pledger.server.journal import Journal
-from p2pledger.server.pruning import prune_directory
-from p2pledger.server.restore_detection import mark_original, require_newest_votes
-from p2pledger.server.retention import RetainingArchive
-from p2pledger.server.snapshots import with_snapshot
-from p2pledger.storage.holds import HOLDS_FOLDER, place_hold, release_hold
-from p2pledger.storage.snapshots import Snapshots
-from p2pledger.verification.finality import export_finality
-from p2pledger.verification.stores import Audit, audit_store
 from tests.released.history import RELEASED, environment_of, source_of
 from tests.server.grown import (
     GENESIS,
@@ -173,7 +173,9 @@ async def test_a_pruned_node_with_forged_snapshots_does_not_start(tmp_path: Path
 def test_a_power_cut_at_any_sync_leaves_a_store_that_verifies_and_prunes_on(tmp_path: Path) -> None:
     config = grown(tmp_path)
     whole, disk, chance = audit(config), Disk(config.directory), random.Random(1)
-    script = "import sys, pathlib, p2pledger.server.pruning as p; p.prune_directory(pathlib.Path(sys.argv[1]), 15)"
+    script = (
+        "import sys, pathlib, p2pledger.engine.server.pruning as p; p.prune_directory(pathlib.Path(sys.argv[1]), 15)"
+    )
     recorder = {**os.environ, **recording(config.directory, tmp_path)}
     subprocess.run([sys.executable, "-c", script, config.directory], env=recorder, check=True)
     firsts = set()
@@ -292,7 +294,8 @@ async def test_a_chain_without_certificates_is_pruned_and_goes_on(tmp_path: Path
 def test_a_released_program_reads_an_archive_and_refuses_a_pruned_store(tmp_path: Path) -> None:
     config = grown(tmp_path)
     script = (
-        "import sys, pathlib, p2pledger.storage.store as s; print(*s.verify_directory(pathlib.Path('.'), name='x'))"
+        "import sys, pathlib, p2pledger.engine.storage.store as s; "
+        "print(*s.verify_directory(pathlib.Path('.'), name='x'))"
     )
 
     old = {**os.environ, **environment_of(source_of(RELEASED[0], tmp_path / "old")), "P2PLEDGER_CORE": "reference"}

@@ -7,26 +7,26 @@ from dataclasses import replace
 import pytest
 
 from p2pledger import core
-from p2pledger.ledger import proofs
-from p2pledger.ledger.market.features.netting.cycles import CycleRow, Entry
-from p2pledger.ledger.market.features.repo.rows import RepoRow
-from p2pledger.ledger.market.features.retention.rows import RetiredRoot
-from p2pledger.ledger.market.features.settlement.rows import InstructionRow, LegRow
-from p2pledger.ledger.market.reading.access import NoView
-from p2pledger.ledger.market.sweep import next_work_ms
-from p2pledger.ledger.tables import Table
+from p2pledger.engine.ledger import proofs
+from p2pledger.engine.ledger.tables import Table
+from p2pledger.market.features.netting.cycles import CycleRow, Entry
+from p2pledger.market.features.repo.rows import RepoRow
+from p2pledger.market.features.retention.rows import RetiredRoot
+from p2pledger.market.features.settlement.rows import InstructionRow, LegRow
+from p2pledger.market.index.past import Past
+from p2pledger.market.index.record_proofs import part_of
+from p2pledger.market.reading.access import NoView
+from p2pledger.market.sweep import next_work_ms
+from p2pledger.oversight.reports.period import reading_at
+from p2pledger.oversight.reports.trail.proof import proved_period
+from p2pledger.oversight.reports.trail.replay import trail
+from p2pledger.oversight.reports.trail.subject import find_subject
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market.contracts import PublishValue
 from p2pledger.primitives.market.instructions import Instruct
 from p2pledger.primitives.market.repos import AgreeRepoTerms, Eligible, EndRepo, OpenRepo, RepoKind
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.text.rates import read_rate
-from p2pledger.reports.period import reading_at
-from p2pledger.reports.trail.proof import proved_period
-from p2pledger.reports.trail.replay import trail
-from p2pledger.reports.trail.subject import find_subject
-from p2pledger.server.index.past import Past
-from p2pledger.server.index.record_proofs import part_of
 from tests.data.trading_days import ALICE, BOB, CAROL, TradingDays, made, trading_days
 from tests.ledger.market.market_world import BOND, CASH
 from tests.ledger.market.netting.house import NET

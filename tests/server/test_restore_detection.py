@@ -7,9 +7,14 @@ import time
 
 import pytest
 
+from p2pledger.engine.directory.config import KEY_FILE
+from p2pledger.engine.directory.restore_detection import (
+    VIEW_FILE,
+    mark_original,
+    require_newest_votes,
+    require_original,
+)
 from p2pledger.primitives.errors import BadConfiguration
-from p2pledger.server.config import KEY_FILE
-from p2pledger.server.restore_detection import VIEW_FILE, mark_original, require_newest_votes, require_original
 
 
 def next_tick(path):

@@ -10,24 +10,24 @@ from pathlib import Path
 import pytest
 
 from p2pledger import check_record
-from p2pledger.api import retired
-from p2pledger.api.client import RequestFailed
-from p2pledger.api.index import Earlier
-from p2pledger.api.retired import past_identifiers
-from p2pledger.cluster.consortium import Consortium, MemberPlan
-from p2pledger.iso20022.example import example
-from p2pledger.ledger.market.reading.access import NoView
-from p2pledger.ledger.tables import Table
+from p2pledger.client.access.consortium import Consortium, MemberPlan
+from p2pledger.client.api import retired
+from p2pledger.client.api.client import RequestFailed
+from p2pledger.client.api.index import Earlier
+from p2pledger.client.api.retired import past_identifiers
+from p2pledger.engine.directory.config import load_config, load_keypair, write_config
+from p2pledger.engine.ledger.tables import Table
+from p2pledger.market.index.past import Past
+from p2pledger.market.index.reader import IndexReader
+from p2pledger.market.index.record_proofs import record_proof
+from p2pledger.market.reading.access import NoView
 from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.responses.storage import Pruned
 from p2pledger.primitives.responses.views import InstructionStatement
 from p2pledger.primitives.text.dates import time_text
-from p2pledger.server.config import load_config, load_keypair, write_config
-from p2pledger.server.index.past import Past
-from p2pledger.server.index.record_proofs import record_proof
-from p2pledger.storage.index_reader import IndexReader
+from p2pledger.services.iso20022.example import example
+from p2pledger.services.web.launcher import folder_of
 from p2pledger.sync import Cluster
-from p2pledger.web.launcher import folder_of
 from tests.reports.conftest import BOND, CASH, Market, at_noon
 from tests.web.conftest import bearer, keypair, served
 

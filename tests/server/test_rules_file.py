@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
+from p2pledger.engine.server.rules_file import RulesProposal
 from p2pledger.primitives.errors import BadConfiguration
 from p2pledger.primitives.keys import Keypair
-from p2pledger.server.rules_file import RulesProposal
 
 KEYS = [Keypair.from_seed(bytes([number]) * 32) for number in (1, 2)]
 

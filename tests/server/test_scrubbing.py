@@ -9,15 +9,15 @@ from pathlib import Path
 import pytest
 import trio
 
+from p2pledger.engine.server import ServerConfig, scrubbing
+from p2pledger.engine.server.anchor import final_block
+from p2pledger.engine.server.pruning import Pruner
+from p2pledger.engine.server.scrubbing import SCRUB_FILE, Progress, Scrubber, Throttle
+from p2pledger.engine.storage.snapshots import Snapshots
+from p2pledger.engine.storage.tables import BATCHES, RECEIPTS
+from p2pledger.oversight.verification.node_checks import node_checks
 from p2pledger.primitives.chain.votes import VoteKind
 from p2pledger.primitives.text.parsers import parse_json
-from p2pledger.server import ServerConfig, scrubbing
-from p2pledger.server.anchor import final_block
-from p2pledger.server.pruning import Pruner
-from p2pledger.server.scrubbing import SCRUB_FILE, Progress, Scrubber, Throttle
-from p2pledger.storage.snapshots import Snapshots
-from p2pledger.storage.tables import BATCHES, RECEIPTS
-from p2pledger.verification.node_checks import node_checks
 from tests.server.grown import GENESIS, client_of, events, grown, started, store_of, trade, until
 
 FLIPPED = "CAST(substr({0}, 1, length({0}) - 1) || 'xx' AS BLOB)"

@@ -11,25 +11,25 @@ from pathlib import Path
 import pytest
 import trio
 
-from p2pledger.api.client import RequestFailed
-from p2pledger.ledger.market.overview import views
-from p2pledger.network import queries
-from p2pledger.network.effects import Effect, Event, Halt, Identity, Started
-from p2pledger.network.peer import Peer
-from p2pledger.node.archive import Archive, Recovery
+from p2pledger.client.api.client import RequestFailed
+from p2pledger.engine.directory.config import load_keypair
+from p2pledger.engine.network import queries
+from p2pledger.engine.network.effects import Effect, Event, Halt, Identity, Started
+from p2pledger.engine.network.peer import Peer
+from p2pledger.engine.node.archive import Archive, Recovery
+from p2pledger.engine.server import ServerConfig, serve
+from p2pledger.engine.server.safety_stop import clear_stop
+from p2pledger.engine.server.serve import PeerFace, RunningServer
+from p2pledger.engine.storage.database import Connection
+from p2pledger.engine.storage.errors import StorageFailed
+from p2pledger.engine.storage.final_blocks import Finals
+from p2pledger.engine.storage.tables import LOG_FILE
+from p2pledger.market.overview import views
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.errors import InvalidInput, NodeStopped, P2PLedgerError
 from p2pledger.primitives.keys import Keypair
-from p2pledger.server import ServerConfig, serve
-from p2pledger.server.config import load_keypair
-from p2pledger.server.safety_stop import clear_stop
-from p2pledger.server.serve import PeerFace, RunningServer
-from p2pledger.storage.database import Connection
-from p2pledger.storage.errors import StorageFailed
-from p2pledger.storage.final_blocks import Finals
-from p2pledger.storage.tables import LOG_FILE
 from tests.server.small_node import (
     BANK,
     CASH,

@@ -5,9 +5,9 @@ from types import SimpleNamespace
 import pytest
 
 from p2pledger import core
-from p2pledger.ledger.tables import KEY_WIDTHS, Table
-from p2pledger.server.pacing import Pacer
-from p2pledger.server.snapshots import Schedule, SnapshotWriter
+from p2pledger.engine.ledger.tables import KEY_WIDTHS, Table
+from p2pledger.engine.server.pacing import Pacer
+from p2pledger.engine.server.snapshots import Schedule, SnapshotWriter
 
 GIB = 2**30
 

@@ -16,13 +16,13 @@ import pytest
 import trio
 import trio.testing
 
-from p2pledger.api.client import Client, Place, RequestFailed
+from p2pledger.client.api.client import Client, Place, RequestFailed
+from p2pledger.engine.directory.config import PeerAddress, ServerConfig, load_config, write_config
+from p2pledger.engine.server import serve
+from p2pledger.engine.server.journal import Journal
+from p2pledger.engine.server.state_sync import StateSync, _offers, _Source
+from p2pledger.engine.storage.snapshots import Snapshots
 from p2pledger.primitives.errors import NodeStopped
-from p2pledger.server import serve
-from p2pledger.server.config import PeerAddress, ServerConfig, load_config, write_config
-from p2pledger.server.journal import Journal
-from p2pledger.server.state_sync import StateSync, _offers, _Source
-from p2pledger.storage.snapshots import Snapshots
 from tests.released.history import RELEASED, environment_of, source_of
 from tests.server.grown import (
     FOUNDER,

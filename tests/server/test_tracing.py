@@ -7,12 +7,12 @@ from pathlib import Path
 
 import pytest
 
-from p2pledger.network.effects import Event, Mark, Stage, TimedReceived
-from p2pledger.network.tracing import Timelines
+from p2pledger.engine.directory.config import NETWORK_FILE, load_config, load_network
+from p2pledger.engine.network.effects import Event, Mark, Stage, TimedReceived
+from p2pledger.engine.network.tracing import Timelines
+from p2pledger.engine.server import write_config
+from p2pledger.engine.server.tracing import TRACE_FILE, Tracer, clock_us, read_trace
 from p2pledger.primitives.errors import BadConfiguration
-from p2pledger.server import write_config
-from p2pledger.server.config import NETWORK_FILE, load_config, load_network
-from p2pledger.server.tracing import TRACE_FILE, Tracer, clock_us, read_trace
 from tests.server.grown import caught_up
 from tests.server.small_node import BANK_KEY, connect, genesis_of, make_directory, open_books, running
 

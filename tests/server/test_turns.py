@@ -7,8 +7,8 @@ import pytest
 import trio
 from trio.testing import wait_all_tasks_blocked
 
-from p2pledger.network.certificates import NodeCertificate
-from p2pledger.network.effects import (
+from p2pledger.engine.network.certificates import NodeCertificate
+from p2pledger.engine.network.effects import (
     CLIENT,
     Compute,
     Computed,
@@ -23,13 +23,13 @@ from p2pledger.network.effects import (
     TimedReceived,
     TimerFired,
 )
-from p2pledger.network.queries import is_check
-from p2pledger.network.transport import VALIDATOR, LocalEnd, Sessions
-from p2pledger.network.transport.poller import Poller
+from p2pledger.engine.network.queries import is_check
+from p2pledger.engine.network.transport import VALIDATOR, LocalEnd, Sessions
+from p2pledger.engine.network.transport.poller import Poller
+from p2pledger.engine.server.clock import Clock
+from p2pledger.engine.server.driver import Driver
 from p2pledger.primitives.chain.messages import Query
 from p2pledger.primitives.chain.records import LAZY_MS, BatchRecord
-from p2pledger.server.clock import Clock
-from p2pledger.server.driver import Driver
 from tests.network.test_transport import GENESIS, LARGE, visit
 from tests.server.test_driver import LAZY, NOON_MS, A, B, Disk, Script, driving
 
@@ -37,7 +37,7 @@ from tests.server.test_driver import LAZY, NOON_MS, A, B, Disk, Script, driving
 @pytest.fixture(autouse=True)
 def frozen_time(mock_clock, monkeypatch):
     """No turn is long, however crowded the machine."""
-    monkeypatch.setattr("p2pledger.server.driver.perf_counter", lambda: 0.0)
+    monkeypatch.setattr("p2pledger.engine.server.driver.perf_counter", lambda: 0.0)
 
 
 class Voter(Script):
@@ -237,7 +237,7 @@ async def test_a_check_does_not_overtake_the_opening_of_its_session():
 
 async def test_a_check_that_arrives_during_a_turn_is_answered_between_its_steps(monkeypatch):
     def take_a_millisecond():
-        monkeypatch.setattr("p2pledger.server.driver.perf_counter", lambda: 0.001)
+        monkeypatch.setattr("p2pledger.engine.server.driver.perf_counter", lambda: 0.001)
         client.send(CHECK)
         client.write_at_once()
 

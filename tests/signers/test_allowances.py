@@ -3,10 +3,10 @@
 import pytest
 from nacl.signing import SigningKey
 
+from p2pledger.engine.signers.example import answer
 from p2pledger.primitives.chain.transactions import Transaction
 from p2pledger.primitives.market.programs import Allowance, CallProgram, DeployProgram
 from p2pledger.primitives.names import asset_id
-from p2pledger.signers.example import answer
 
 
 @pytest.mark.parametrize(

@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from p2pledger.cluster.keyfiles import KeyFile, development_keypair
+from p2pledger.client.access.keyfiles import KeyFile, development_keypair
+from p2pledger.engine.signers.passphrases import FILE_VARIABLE, VARIABLE
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput
-from p2pledger.signers.passphrases import FILE_VARIABLE, VARIABLE
 
 KEY, WORDS = development_keypair(1, "member", "alice"), "grüne Äpfel 北京"
 

@@ -10,16 +10,16 @@ from unittest.mock import AsyncMock
 import pytest
 import trio
 
-from p2pledger.cluster.keyfiles import KeyFile, development_keypair
-from p2pledger.network.certificates import NodeCertificate
-from p2pledger.network.effects import CLIENT, VALIDATOR
-from p2pledger.network.handshake import LocalEnd
-from p2pledger.network.transport import Sessions
-from p2pledger.network.transport.opening import connect, open_session
+from p2pledger.client.access.keyfiles import KeyFile, development_keypair
+from p2pledger.engine.network.certificates import NodeCertificate
+from p2pledger.engine.network.effects import CLIENT, VALIDATOR
+from p2pledger.engine.network.handshake import LocalEnd
+from p2pledger.engine.network.transport import Sessions
+from p2pledger.engine.network.transport.opening import connect, open_session
+from p2pledger.engine.signers.external import ExternalSigner
 from p2pledger.primitives.chain.transactions import Pay, Transaction, Transfer
 from p2pledger.primitives.errors import BadConfiguration, P2PLedgerError, SignerFailed
 from p2pledger.primitives.market.drafts import SignDraft
-from p2pledger.signers.external import ExternalSigner
 
 KEY = development_keypair(1, "member", "alice")
 GREETS = f"""echo $$ > pid; read line; echo '{{"public_key": "{KEY.public_key.hex()}"}}'; """
@@ -27,7 +27,7 @@ GREETS = f"""echo $$ > pid; read line; echo '{{"public_key": "{KEY.public_key.he
 
 def test_the_example_signs_like_the_key_and_sees_what_it_signs(tmp_path: Path) -> None:
     KeyFile("alice", KEY).save(tmp_path / "secret.json")
-    command = [sys.executable, "-m", "p2pledger.signers.example", str(tmp_path / "secret.json"), "--refuse", "9"]
+    command = [sys.executable, "-m", "p2pledger.engine.signers.example", str(tmp_path / "secret.json"), "--refuse", "9"]
     signer = ExternalSigner(command)
     body = Transaction(bytes(8), 1, bytes(16), bytes(32), (Transfer(bytes(32), bytes(32), bytes(16), 1),) * 600)
     with pytest.raises(SignerFailed, match="operation 9 is not allowed"):

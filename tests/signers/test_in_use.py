@@ -7,13 +7,13 @@ from pathlib import Path
 import pytest
 
 from p2pledger import SignerFailed, sync
-from p2pledger.cluster.consortium import Consortium
-from p2pledger.server.config import load_keypair
-from p2pledger.server.restore_detection import is_marked_original
-from p2pledger.signers.passphrases import VARIABLE
+from p2pledger.client.access.consortium import Consortium
+from p2pledger.engine.directory.config import load_keypair
+from p2pledger.engine.directory.restore_detection import is_marked_original
+from p2pledger.engine.signers.passphrases import VARIABLE
 from tests.institutions.market import market_in, ok, p2pledger
 
-EXAMPLE = ("--", sys.executable, "-m", "p2pledger.signers.example")
+EXAMPLE = ("--", sys.executable, "-m", "p2pledger.engine.signers.example")
 
 
 @pytest.mark.slow

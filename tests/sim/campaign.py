@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from p2pledger.sim.market import Market
-from p2pledger.sim.random_streams import stream
-from p2pledger.sim.scenario import Fault, Scenario
+from p2pledger.lab.sim.market import Market
+from p2pledger.lab.sim.random_streams import stream
+from p2pledger.lab.sim.scenario import Fault, Scenario
 
 NAMES = tuple(f"node-{index}" for index in range(4))
 

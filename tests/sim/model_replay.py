@@ -13,7 +13,7 @@ from __future__ import annotations
 import random
 from collections import Counter
 
-from p2pledger.consensus.engine import (
+from p2pledger.engine.consensus.engine import (
     BlockArrived,
     BlockRef,
     Broadcast,
@@ -36,12 +36,12 @@ from p2pledger.consensus.engine import (
     WantBlock,
     WorkChanged,
 )
-from p2pledger.consensus.simplex import Recovered, Simplex
+from p2pledger.engine.consensus.simplex import Recovered, Simplex
+from p2pledger.lab.sim.model import Model, Step, block_name
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.records import Record, VoteRecord
 from p2pledger.primitives.chain.votes import Certificate, Vote, VoteKind
 from p2pledger.primitives.hashing import ZERO_HASH
-from p2pledger.sim.model import Model, Step, block_name
 from tests.consensus.world import (
     CAP_MS,
     NETWORK,

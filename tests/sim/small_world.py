@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from p2pledger import core
-from p2pledger.ledger.genesis_state import genesis_state
-from p2pledger.network.effects import Effect, Event, Identity, Received
-from p2pledger.node.archive import Archive, Recovery
+from p2pledger.engine.ledger.genesis_state import genesis_state
+from p2pledger.engine.network.effects import Effect, Event, Identity, Received
+from p2pledger.engine.node.archive import Archive, Recovery
+from p2pledger.lab.sim.links import Delay, Weather
+from p2pledger.lab.sim.market import Market
+from p2pledger.lab.sim.random_streams import stream
+from p2pledger.lab.sim.world import Machine, World
 from p2pledger.primitives.keys import Keypair
-from p2pledger.sim.links import Delay, Weather
-from p2pledger.sim.market import Market
-from p2pledger.sim.random_streams import stream
-from p2pledger.sim.world import Machine, World
 
 
 class Puppet:

@@ -7,9 +7,9 @@ from typer.testing import CliRunner
 
 from p2pledger import core
 from p2pledger.cli.app import app
-from p2pledger.sim import attacks
-from p2pledger.sim.byzantine.forgers import Replayer
-from p2pledger.sim.evidence import Violation
+from p2pledger.lab.sim import attacks
+from p2pledger.lab.sim.byzantine.forgers import Replayer
+from p2pledger.lab.sim.evidence import Violation
 
 pytestmark = pytest.mark.slow
 

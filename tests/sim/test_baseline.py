@@ -4,8 +4,7 @@ from datetime import date
 
 import pytest
 
-from p2pledger.primitives.errors import InvalidInput
-from p2pledger.sim.baseline import (
+from p2pledger.lab.sim.baseline import (
     BROKERS,
     Calendar,
     Sale,
@@ -15,6 +14,7 @@ from p2pledger.sim.baseline import (
     percentile,
     sales,
 )
+from p2pledger.primitives.errors import InvalidInput
 
 MONDAY, FRIDAY = date(2026, 3, 2), date(2026, 3, 6)
 BOND, UNITS = "CND100000017", 10**9

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from p2pledger.sim.assumptions import ASSUMPTIONS
-from p2pledger.sim.checkers import judge_beyond
-from p2pledger.sim.checkers.agreement import check_agreement
-from p2pledger.sim.checkers.alarm import check_alarm, has_alarm
-from p2pledger.sim.run import Run
-from p2pledger.sim.scenario import Scenario
+from p2pledger.lab.sim.assumptions import ASSUMPTIONS
+from p2pledger.lab.sim.checkers import judge_beyond
+from p2pledger.lab.sim.checkers.agreement import check_agreement
+from p2pledger.lab.sim.checkers.alarm import check_alarm, has_alarm
+from p2pledger.lab.sim.run import Run
+from p2pledger.lab.sim.scenario import Scenario
 
 pytestmark = pytest.mark.slow
 

@@ -7,11 +7,11 @@ import random
 import pytest
 
 from p2pledger import core
-from p2pledger.ledger.genesis_state import genesis_state
+from p2pledger.engine.ledger.genesis_state import genesis_state
+from p2pledger.lab.sim.checkers.books import Books, isin_is_right, list_root, table_root
+from p2pledger.lab.sim.market import Market
+from p2pledger.lab.sim.random_streams import stream
 from p2pledger.primitives.names import isin_is_valid
-from p2pledger.sim.checkers.books import Books, isin_is_right, list_root, table_root
-from p2pledger.sim.market import Market
-from p2pledger.sim.random_streams import stream
 
 
 @pytest.mark.parametrize("count", [0, 1, 2, 3, 7, 8, 9, 64])

@@ -11,18 +11,18 @@ import pytest
 from typer.testing import CliRunner
 
 from p2pledger.cli.measurement.sim import app
-from p2pledger.ledger.market import agenda
-from p2pledger.ledger.market.features.contracts.rows import ContractRow
-from p2pledger.ledger.market.features.exchange.rows import FinishedOrder
-from p2pledger.ledger.market.features.obligations import collection
-from p2pledger.ledger.market.holdings.due import DueKind
+from p2pledger.lab.sim.checkers import judge
+from p2pledger.lab.sim.checkers.books import replay
+from p2pledger.lab.sim.checkers.debts import audit
+from p2pledger.lab.sim.evidence import Evidence
+from p2pledger.lab.sim.run import Run, run_scenario
+from p2pledger.lab.sim.scenario import Scenario
+from p2pledger.market import agenda
+from p2pledger.market.features.contracts.rows import ContractRow
+from p2pledger.market.features.exchange.rows import FinishedOrder
+from p2pledger.market.features.obligations import collection
+from p2pledger.market.holdings.due import DueKind
 from p2pledger.primitives.chain.versions import NEWEST_RULES, Gate
-from p2pledger.sim.checkers import judge
-from p2pledger.sim.checkers.books import replay
-from p2pledger.sim.checkers.debts import audit
-from p2pledger.sim.evidence import Evidence
-from p2pledger.sim.run import Run, run_scenario
-from p2pledger.sim.scenario import Scenario
 
 CASES = [
     (Gate.EXPIRED_ORDERS_YIELD, 4, "fault_contained"),

@@ -7,9 +7,9 @@ from dataclasses import replace
 import msgpack
 import pytest
 
-from p2pledger.sim.byzantine import disguise, villains_of
-from p2pledger.sim.byzantine.producers import Grinder
-from p2pledger.sim.run import Run, run_scenario
+from p2pledger.lab.sim.byzantine import disguise, villains_of
+from p2pledger.lab.sim.byzantine.producers import Grinder
+from p2pledger.lab.sim.run import Run, run_scenario
 from tests.sim.campaign import calm
 from tests.sim.small_world import SmallWorld
 

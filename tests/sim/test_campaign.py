@@ -7,9 +7,9 @@ import signal
 
 import pytest
 
-from p2pledger.sim.campaign import Orders, Progress, campaign
-from p2pledger.sim.evidence import Violation
-from p2pledger.sim.run import run_seed
+from p2pledger.lab.sim.campaign import Orders, Progress, campaign
+from p2pledger.lab.sim.evidence import Violation
+from p2pledger.lab.sim.run import run_seed
 
 pytestmark = pytest.mark.slow
 

@@ -13,14 +13,20 @@ from itertools import pairwise
 
 import pytest
 
-from p2pledger.ledger.chainspec import Chainspec
-from p2pledger.ledger.market.features.validators.elastic import PERIOD_MS
-from p2pledger.ledger.market.overview.views import view
-from p2pledger.ledger.rule import BlockContext
-from p2pledger.network.effects import Compute, Effect, Event
-from p2pledger.network.peer import Peer
-from p2pledger.node import attester, intake, proposals
-from p2pledger.node.node import Node
+from p2pledger.engine.ledger.chainspec import Chainspec
+from p2pledger.engine.ledger.rule import BlockContext
+from p2pledger.engine.network.effects import Compute, Effect, Event
+from p2pledger.engine.network.peer import Peer
+from p2pledger.engine.node import attester, intake, proposals
+from p2pledger.engine.node.node import Node
+from p2pledger.lab.sim.checkers.agreement import check_agreement
+from p2pledger.lab.sim.checkers.finality import check_finality
+from p2pledger.lab.sim.clients import Client
+from p2pledger.lab.sim.links import Weather
+from p2pledger.lab.sim.market import CASH, Market, Order
+from p2pledger.lab.sim.world import Machine, World
+from p2pledger.market.features.validators.elastic import PERIOD_MS
+from p2pledger.market.overview.views import view
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.capacity import MOST_LATENCY_MS, AttestLatency, Capacity
 from p2pledger.primitives.chain.transactions import Transaction, Transfer
@@ -30,12 +36,6 @@ from p2pledger.primitives.market.governance import CastVote, Option, Propose
 from p2pledger.primitives.names import account_named, account_of_key
 from p2pledger.primitives.responses.views import unpack
 from p2pledger.primitives.schema.forms import Operation
-from p2pledger.sim.checkers.agreement import check_agreement
-from p2pledger.sim.checkers.finality import check_finality
-from p2pledger.sim.clients import Client
-from p2pledger.sim.links import Weather
-from p2pledger.sim.market import CASH, Market, Order
-from p2pledger.sim.world import Machine, World
 
 pytestmark = pytest.mark.slow
 

@@ -9,10 +9,10 @@ from dataclasses import replace
 import msgpack
 import pytest
 
+from p2pledger.lab.sim.checkers import judge
+from p2pledger.lab.sim.evidence import Evidence, FinalClaim, ProgressNotice, QueuePeak, RootClaim, VoteSent
+from p2pledger.lab.sim.run import Run
 from p2pledger.primitives.codec import encode
-from p2pledger.sim.checkers import judge
-from p2pledger.sim.evidence import Evidence, FinalClaim, ProgressNotice, QueuePeak, RootClaim, VoteSent
-from p2pledger.sim.run import Run
 from tests.sim.campaign import calm
 
 HOLDINGS, LOCKS, REPLAY = 3, 4, 8

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from p2pledger.sim.checkers.delivery import CONFIRMED, PENDING, REVERTED, check_delivery
-from p2pledger.sim.evidence import Evidence, ProgressNotice
+from p2pledger.lab.sim.checkers.delivery import CONFIRMED, PENDING, REVERTED, check_delivery
+from p2pledger.lab.sim.evidence import Evidence, ProgressNotice
 
 ORDER = b"o" * 32
 

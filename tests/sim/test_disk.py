@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from p2pledger.node.archive import Recovery
+from p2pledger.engine.node.archive import Recovery
+from p2pledger.lab.sim.disk import Disk
 from p2pledger.primitives.chain.records import Record, VoteRecord
-from p2pledger.sim.disk import Disk
 from tests.node.archive_contract import check_alike, check_archive
 from tests.storage.test_archive import StoreKeeper
 from tests.storage.workload import NODE, NOTARISE, Chain, make_batch, vote

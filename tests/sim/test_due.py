@@ -6,11 +6,11 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.ledger.tables import Table
-from p2pledger.sim.assumptions import ASSUMPTIONS
-from p2pledger.sim.checkers import judge
-from p2pledger.sim.run import Run
-from p2pledger.sim.scenario import Scenario
+from p2pledger.engine.ledger.tables import Table
+from p2pledger.lab.sim.assumptions import ASSUMPTIONS
+from p2pledger.lab.sim.checkers import judge
+from p2pledger.lab.sim.run import Run
+from p2pledger.lab.sim.scenario import Scenario
 
 pytestmark = pytest.mark.slow
 

@@ -6,11 +6,11 @@ import random
 
 import pytest
 
-from p2pledger.ledger.elections import dpos
-from p2pledger.ledger.elections.dpos import Delegate
-from p2pledger.ledger.tables import Staked, Table
+from p2pledger.engine.ledger.elections import dpos
+from p2pledger.engine.ledger.elections.dpos import Delegate
+from p2pledger.engine.ledger.tables import Staked, Table
+from p2pledger.lab.sim.checkers.elections import Delegation, View
 from p2pledger.primitives.chain.parameters import Parameters
-from p2pledger.sim.checkers.elections import Delegation, View
 
 
 class Rows:

@@ -2,8 +2,8 @@
 
 import pytest
 
+from p2pledger.lab.sim.engines import EngineRun, recount, run_engine, trades
 from p2pledger.primitives.chain.genesis import ENGINES
-from p2pledger.sim.engines import EngineRun, recount, run_engine, trades
 
 pytestmark = pytest.mark.slow
 

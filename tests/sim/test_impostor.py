@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from p2pledger.network.handshake import Handshake
-from p2pledger.sim.impostor import let_in
-from p2pledger.sim.market import Market
-from p2pledger.sim.random_streams import stream
+from p2pledger.engine.network.handshake import Handshake
+from p2pledger.lab.sim.impostor import let_in
+from p2pledger.lab.sim.market import Market
+from p2pledger.lab.sim.random_streams import stream
 
 
 def test_nobody_is_fooled_by_a_replayed_hello(monkeypatch: pytest.MonkeyPatch) -> None:

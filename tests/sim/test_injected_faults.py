@@ -6,10 +6,10 @@ from dataclasses import replace
 
 import pytest
 
+from p2pledger.lab.sim.injected_faults import PLANTS
+from p2pledger.lab.sim.run import run_scenario, run_seed
+from p2pledger.lab.sim.scenario import Scenario
 from p2pledger.primitives.faults import NO_FAULTS
-from p2pledger.sim.injected_faults import PLANTS
-from p2pledger.sim.run import run_scenario, run_seed
-from p2pledger.sim.scenario import Scenario
 from tests.sizes import sized
 
 pytestmark = pytest.mark.slow

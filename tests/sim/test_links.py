@@ -6,9 +6,9 @@ from itertools import pairwise
 
 import pytest
 
-from p2pledger.network.topology import Topology
-from p2pledger.sim.links import DISTRIBUTIONS, Cut, Delay, Lane, Weather
-from p2pledger.sim.random_streams import stream
+from p2pledger.engine.network.topology import Topology
+from p2pledger.lab.sim.links import DISTRIBUTIONS, Cut, Delay, Lane, Weather
+from p2pledger.lab.sim.random_streams import stream
 
 
 def weather(**settings: int) -> Weather:

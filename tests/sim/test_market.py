@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
+from p2pledger.lab.sim.market import Market
+from p2pledger.lab.sim.random_streams import stream
 from p2pledger.primitives.chain.transactions import SignedTransaction
 from p2pledger.primitives.errors import PeerFault
-from p2pledger.sim.market import Market
-from p2pledger.sim.random_streams import stream
 
 KINDS = {
     "define", "issue", "transfer", "trade", "lock", "release", "redeem", "open", "overdraft", "unauthorised",

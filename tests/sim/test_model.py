@@ -15,7 +15,7 @@ import pytest
 from typer.testing import CliRunner
 
 from p2pledger.cli.app import app
-from p2pledger.sim.model import PROPERTIES, Model, Rule, choices, survey
+from p2pledger.lab.sim.model import PROPERTIES, Model, Rule, choices, survey
 from tests.sim.model_replay import Replay
 
 

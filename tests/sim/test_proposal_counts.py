@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.sim.run import Run
+from p2pledger.lab.sim.run import Run
 from tests.network.small_network import SmallNetwork, chain_genesis, genesis_of
 from tests.sim.campaign import calm
 

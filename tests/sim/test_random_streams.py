@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from p2pledger.sim.random_streams import secret_of, stream
+from p2pledger.lab.sim.random_streams import secret_of, stream
 
 
 def test_a_stream_is_known_by_its_labels() -> None:

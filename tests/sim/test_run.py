@@ -16,14 +16,14 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.network.topology import Topology
+from p2pledger.engine.network.topology import Topology
+from p2pledger.lab.sim.assumptions import ASSUMPTIONS
+from p2pledger.lab.sim.byzantine import villains_of
+from p2pledger.lab.sim.checkers import judge
+from p2pledger.lab.sim.market import Market, Order
+from p2pledger.lab.sim.run import Run, run_scenario, run_seed
+from p2pledger.lab.sim.scenario import FAULTS, Fault, Scenario
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.sim.assumptions import ASSUMPTIONS
-from p2pledger.sim.byzantine import villains_of
-from p2pledger.sim.checkers import judge
-from p2pledger.sim.market import Market, Order
-from p2pledger.sim.run import Run, run_scenario, run_seed
-from p2pledger.sim.scenario import FAULTS, Fault, Scenario
 from tests.sim.campaign import blackouts, calm, split
 from tests.sizes import sized
 
@@ -158,7 +158,7 @@ def test_the_same_seed_is_the_same_run() -> None:
 
 @pytest.mark.slow
 def test_the_interpreter_s_hash_seed_changes_nothing() -> None:
-    script = "from p2pledger.sim.run import run_seed\nprint(run_seed(21), run_seed(22), run_seed(0, business=True))"
+    script = "from p2pledger.lab.sim.run import run_seed\nprint(run_seed(21), run_seed(22), run_seed(0, business=True))"
     told = set()
     for hash_seed in ("1", "4242"):
         environment = {**os.environ, "PYTHONHASHSEED": hash_seed}

@@ -1,7 +1,7 @@
 """Cores that threads share. Whole timed networks are tested in tests/bench/test_predict.py."""
 
-from p2pledger.sim.schedule import Schedule
-from p2pledger.sim.timed import Cores, resume
+from p2pledger.lab.sim.schedule import Schedule
+from p2pledger.lab.sim.timed import Cores, resume
 
 
 def ends_us(cores_count, durations_us):

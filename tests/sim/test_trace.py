@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import io
 
+from p2pledger.lab.sim.trace import Trace
 from p2pledger.primitives.chain.messages import Status, VoteMessage
 from p2pledger.primitives.chain.votes import Vote, VoteKind
 from p2pledger.primitives.hashing import ZERO_HASH
-from p2pledger.sim.trace import Trace
 
 
 def hash_of(*events: tuple[int, str, str, int, bytes]) -> str:

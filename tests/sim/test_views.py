@@ -8,7 +8,7 @@ import pytest
 from typer.testing import CliRunner
 
 from p2pledger.cli.measurement.sim import app
-from p2pledger.sim.views import measure_views
+from p2pledger.lab.sim.views import measure_views
 
 pytestmark = pytest.mark.slow
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from p2pledger.network.effects import (
+from p2pledger.engine.network.effects import (
     Compute,
     Computed,
     Disconnect,
@@ -20,9 +20,9 @@ from p2pledger.network.effects import (
     Started,
     TimerFired,
 )
+from p2pledger.lab.sim.evidence import QueuePeak
+from p2pledger.lab.sim.links import Cut
 from p2pledger.primitives.chain.records import LAZY_MS, BatchRecord, VoteRecord
-from p2pledger.sim.evidence import QueuePeak
-from p2pledger.sim.links import Cut
 from tests.sim.small_world import Puppet, SmallWorld
 
 

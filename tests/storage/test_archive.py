@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from p2pledger.node.archive import Recovery
+from p2pledger.engine.node.archive import Recovery
+from p2pledger.engine.server.archive import StoreArchive, recovery_of
 from p2pledger.primitives.chain.records import Record
-from p2pledger.server.archive import StoreArchive, recovery_of
 from tests.node.archive_contract import check_archive
 from tests.storage.power_cut import Arrived, Disk, traced
 from tests.storage.workload import open_store

@@ -12,9 +12,9 @@ from pathlib import Path
 
 import pytest
 
-from p2pledger.storage.errors import DamagedStore, DirectoryInUse, StorageFailed
-from p2pledger.storage.snapshots import Snapshots
-from p2pledger.storage.store import Store, verify_directory
+from p2pledger.engine.storage.errors import DamagedStore, DirectoryInUse, StorageFailed
+from p2pledger.engine.storage.snapshots import Snapshots
+from p2pledger.engine.storage.store import Store, verify_directory
 from tests.sizes import sized
 from tests.storage.power_cut import Arrived, Disk, Event, traced
 from tests.storage.read_only import read_only_copy

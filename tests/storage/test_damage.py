@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
+from p2pledger.engine.storage.errors import DamagedStore, DirectoryInUse, UnknownFormat
+from p2pledger.engine.storage.store import verify_directory
+from p2pledger.engine.storage.tables import BLOCKS
 from p2pledger.primitives.errors import P2PLedgerError
-from p2pledger.storage.errors import DamagedStore, DirectoryInUse, UnknownFormat
-from p2pledger.storage.store import verify_directory
-from p2pledger.storage.tables import BLOCKS
 from tests.storage.workload import NULLIFY, Chain, open_store, vote
 
 

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
+from p2pledger.engine.storage.errors import DamagedStore
 from p2pledger.primitives.chain.records import BatchRecord, BlockRecord, FinalRecord, ForgetRecord, Record
-from p2pledger.storage.errors import DamagedStore
 from tests.storage.workload import GENESIS, Chain, block_record, make_batch, make_block, open_store
 
 TABLES = ("batches", "blocks", "certificates", "finals", "receipts", "open_batches", "open_blocks", "meta")

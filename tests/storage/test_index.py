@@ -14,12 +14,15 @@ from typing import Any
 import pytest
 
 from p2pledger import core
-from p2pledger.ledger import queries
-from p2pledger.ledger.books import Books
-from p2pledger.ledger.history import first_history, history_of
-from p2pledger.ledger.market.features.settlement.feature import SETTLEMENT
-from p2pledger.ledger.tables import Holding, Table, holding_key
-from p2pledger.ledger.transition import Outcome, execute_block
+from p2pledger.engine.ledger import queries
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.tables import Holding, Table, holding_key
+from p2pledger.engine.storage.errors import DirectoryInUse, StorageFailed
+from p2pledger.market.execution.transition import Outcome, execute_block
+from p2pledger.market.features.settlement.feature import SETTLEMENT
+from p2pledger.market.history.by_account import first_history, history_of
+from p2pledger.market.index.reader import RECENT, IndexReader
+from p2pledger.market.index.store import Index
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.history import (
@@ -33,9 +36,6 @@ from p2pledger.primitives.responses.history import (
     OutcomeLine,
 )
 from p2pledger.primitives.schema.forms import reader_of
-from p2pledger.storage.errors import DirectoryInUse, StorageFailed
-from p2pledger.storage.index import Index
-from p2pledger.storage.index_reader import RECENT, IndexReader
 from tests.ledger.market.walk import stage
 from tests.ledger.market.walk.walker import walk
 from tests.storage import workload

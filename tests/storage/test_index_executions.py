@@ -4,10 +4,10 @@ from contextlib import closing
 
 import pytest
 
+from p2pledger.market.index.reader import CHUNK_ENTRIES
+from p2pledger.market.index.store import Index
 from p2pledger.primitives.responses.history import History
 from p2pledger.primitives.responses.storage import Pruned
-from p2pledger.storage.index import Index
-from p2pledger.storage.index_reader import CHUNK_ENTRIES
 
 SIZES = 0, 3, 0, 2 * CHUNK_ENTRIES + 7, CHUNK_ENTRIES, 1
 PLACES = [(height, place) for height, size in enumerate(SIZES) for place in range(1, size + 1)]

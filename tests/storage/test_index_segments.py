@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
+from p2pledger.market.index.reader import INDEX_FILE, RECENT, IndexReader
+from p2pledger.market.index.store import Index
 from p2pledger.primitives.responses.history import VIEW_INDEX_KINDS, VIEW_INDEX_TABLE, History
 from p2pledger.primitives.responses.storage import Pruned
-from p2pledger.storage.index import Index
-from p2pledger.storage.index_reader import INDEX_FILE, RECENT, IndexReader
 
 NETWORK, ACCOUNT, TABLE = b"\7" * 8, b"\1" * 32, 30
 PAGE = bytes([VIEW_INDEX_KINDS[0]]).ljust(81, b"\0")
@@ -96,7 +96,7 @@ def test_old_indexes_of_views_are_deleted_and_no_reader_takes_them_for_empty(mad
     turnover, index = made
     past = index.at(84)
     assert past.get(VIEW_INDEX_TABLE, PAGE)
-    monkeypatch.setattr("p2pledger.storage.index._SPARE_VERSIONS", 0)
+    monkeypatch.setattr("p2pledger.market.index.store._SPARE_VERSIONS", 0)
     for _ in range(12):
         index.write(turnover.blocks(1))
     assert asked(index, f"SELECT count(*) FROM segments WHERE tbl = {RECENT}") <= 2

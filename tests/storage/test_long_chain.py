@@ -4,11 +4,11 @@ from contextlib import closing
 from hashlib import sha256
 from pathlib import Path
 
+from p2pledger.engine.storage.database import CHAIN, Connection
+from p2pledger.engine.storage.digest_filter import DigestFilter
+from p2pledger.engine.storage.pruning import number_in, set_anchor
+from p2pledger.engine.storage.tables import PROVED_NAME
 from p2pledger.primitives.chain.records import TurnRecord
-from p2pledger.storage.database import CHAIN, Connection
-from p2pledger.storage.digest_filter import DigestFilter
-from p2pledger.storage.pruning import number_in, set_anchor
-from p2pledger.storage.tables import PROVED_NAME
 from tests.storage.workload import open_store
 
 

@@ -13,16 +13,16 @@ from pathlib import Path
 
 import pytest
 
+from p2pledger.engine.server.archive import StoreArchive
+from p2pledger.engine.storage import record_log
+from p2pledger.engine.storage.copies import checked_height, copy_database
+from p2pledger.engine.storage.errors import DamagedStore, StorageFailed
+from p2pledger.engine.storage.final_blocks import Finals
+from p2pledger.engine.storage.log_recovery import complete_chain, logged_entries
+from p2pledger.engine.storage.record_log import PAGE_BYTES
+from p2pledger.engine.storage.store import Store, newest_block_of, verify_directory
+from p2pledger.engine.storage.tables import LOG_FILE
 from p2pledger.primitives.chain.records import BatchRecord, FinalRecord, Record, TurnRecord
-from p2pledger.server.archive import StoreArchive
-from p2pledger.storage import record_log
-from p2pledger.storage.copies import checked_height, copy_database
-from p2pledger.storage.errors import DamagedStore, StorageFailed
-from p2pledger.storage.final_blocks import Finals
-from p2pledger.storage.log_recovery import complete_chain, logged_entries
-from p2pledger.storage.record_log import PAGE_BYTES
-from p2pledger.storage.store import Store, newest_block_of, verify_directory
-from p2pledger.storage.tables import LOG_FILE
 from tests.released.history import RELEASED, environment_of, source_of
 from tests.sizes import sized
 from tests.storage.power_cut import Arrived, Disk, Event, recorded, recording, traced
@@ -229,7 +229,7 @@ def test_a_released_program_refuses_a_crashed_directory_and_opens_a_stopped_one(
     store.close()
     script = f"""
 import pathlib
-from p2pledger.storage.store import Store
+from p2pledger.engine.storage.store import Store
 for name in ("node", "crashed"):
     with Store.open(pathlib.Path(name), network_id={NETWORK}, node_key={NODE}, name="old", fresh=False) as store:
         print(store.load().vote_count, store.may_vote, list(store.verify()))

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from p2pledger.storage.errors import DamagedStore, SnapshotFailed, UnknownFormat, WrongStore
-from p2pledger.storage.snapshots import Snapshot, Snapshots
+from p2pledger.engine.storage.errors import DamagedStore, SnapshotFailed, UnknownFormat, WrongStore
+from p2pledger.engine.storage.snapshots import Snapshot, Snapshots
 from tests.storage.workload import GENESIS, NETWORK, NODE, finish_child, snapshot_rows, start_child
 
 

@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
+from p2pledger.engine.storage.errors import DirectoryInUse, StorageFailed, UnknownFormat, WrongStore
+from p2pledger.engine.storage.store import Store
 from p2pledger.primitives.chain.records import FinalRecord, Record
-from p2pledger.storage.errors import DirectoryInUse, StorageFailed, UnknownFormat, WrongStore
-from p2pledger.storage.store import Store
 from tests.storage.workload import (
     FINALISE,
     GENESIS,

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from p2pledger.storage.wal import WalTail, inspect_wal
+from p2pledger.engine.storage.wal import WalTail, inspect_wal
 
 FRAME_BYTES = 24 + 4096
 COMMITS = 4

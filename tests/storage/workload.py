@@ -16,6 +16,11 @@ from hashlib import sha256
 from pathlib import Path
 
 from p2pledger import core
+from p2pledger.engine.storage import database, record_log
+from p2pledger.engine.storage.files import remove_durably, write_durably
+from p2pledger.engine.storage.snapshots import Snapshots
+from p2pledger.engine.storage.store import Recovered, Store
+from p2pledger.market.index.store import Index
 from p2pledger.primitives.chain.blocks import Block, Header
 from p2pledger.primitives.chain.records import (
     BatchRecord,
@@ -28,11 +33,6 @@ from p2pledger.primitives.chain.records import (
     VoteRecord,
 )
 from p2pledger.primitives.errors import P2PLedgerError
-from p2pledger.storage import database, record_log
-from p2pledger.storage.files import remove_durably, write_durably
-from p2pledger.storage.index import Index
-from p2pledger.storage.snapshots import Snapshots
-from p2pledger.storage.store import Recovered, Store
 
 NETWORK = b"network1"
 NODE = b"\x11" * 32

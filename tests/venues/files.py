@@ -7,8 +7,8 @@ from pathlib import Path
 import trio
 
 from p2pledger import KeyFile
-from p2pledger.cluster.keyfiles import development_keypair
-from p2pledger.venues.apply import apply_venues
+from p2pledger.client.access.keyfiles import development_keypair
+from p2pledger.services.venues.apply import apply_venues
 
 SHARE, BOND, CASH = "CNE100000007@CSDC", "CND100000017@CCDC", "CNY@ICBC"
 DEFAULTS = f"""

@@ -10,10 +10,10 @@ from typer.testing import CliRunner
 
 from p2pledger import sync
 from p2pledger.cli.app import app
-from p2pledger.cluster.consortium import MemberPlan
+from p2pledger.client.access.consortium import MemberPlan
 from p2pledger.primitives.market.trading import book_id
 from p2pledger.primitives.names import account_named
-from p2pledger.venues.apply import apply_venues
+from p2pledger.services.venues.apply import apply_venues
 from tests.venues.files import BOND, CASH, DEFAULTS, SHARE, directory_of, run, venue
 
 pytestmark = pytest.mark.slow

@@ -17,18 +17,18 @@ from typer.testing import CliRunner
 import p2pledger
 from p2pledger import sync
 from p2pledger.cli.app import app
-from p2pledger.cluster.consortium import MemberPlan
-from p2pledger.fix.codec import Framer, frame
-from p2pledger.fix.dictionary import FIX44
-from p2pledger.fix.gateway.credentials import self_signed
-from p2pledger.fix.gateway.server import serve
-from p2pledger.fix.initiator import connect
-from p2pledger.fix.message import format_timestamp
-from p2pledger.fix.settings import Settings
+from p2pledger.client.access.consortium import MemberPlan
 from p2pledger.primitives.errors import BadConfiguration
-from p2pledger.venues.conformance import check_venue
-from p2pledger.venues.fix_steps import FixOptions
-from p2pledger.venues.gateway import served_config
+from p2pledger.services.fix.codec import Framer, frame
+from p2pledger.services.fix.dictionary import FIX44
+from p2pledger.services.fix.gateway.credentials import self_signed
+from p2pledger.services.fix.gateway.server import serve
+from p2pledger.services.fix.initiator import connect
+from p2pledger.services.fix.message import format_timestamp
+from p2pledger.services.fix.settings import Settings
+from p2pledger.services.venues.conformance import check_venue
+from p2pledger.services.venues.fix_steps import FixOptions
+from p2pledger.services.venues.gateway import served_config
 from tests.venues.files import BOND, DEFAULTS, SHARE, directory_of, run, venue
 
 pytestmark = pytest.mark.slow
@@ -272,7 +272,7 @@ def test_in_a_closed_network_each_party_sees_its_own_steps(tmp_path):
 
 LAGGING_INDEX = """
 import sys
-from p2pledger.server.index.__main__ import Follower, Service, main
+from p2pledger.market.index.__main__ import Follower, Service, main
 
 def admit_then_follow(service, identity, admit=Service.admit, behind=Follower.behind):
     if refusal := admit(service, identity):
@@ -287,7 +287,7 @@ sys.exit(main())
 def test_a_new_member_waits_for_an_index_that_does_not_know_it_yet(tmp_path, monkeypatch):
     """This index stays at the genesis until it has refused somebody."""
     command = [sys.executable, "-c", LAGGING_INDEX]
-    monkeypatch.setattr("p2pledger.server.index.launcher.module_command", lambda _, folder: [*command, folder])
+    monkeypatch.setattr("p2pledger.market.index.launcher.module_command", lambda _, folder: [*command, folder])
     with sync.Cluster(1, seed=7, directory=tmp_path / "cluster", brokers=2, processes=False, index=True) as cluster:
         assert run(tmp_path, FILE, cluster.directory).is_complete
         home = directory_of(cluster, tmp_path / "Harbour", "Harbour")

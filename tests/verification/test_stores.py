@@ -12,11 +12,11 @@ from pathlib import Path
 import pytest
 import trio
 
-from p2pledger.cluster.consortium import Consortium, load_genesis, node_directory
+from p2pledger.client.access.consortium import Consortium, load_genesis, node_directory
 from p2pledger.cluster.local import Cluster
+from p2pledger.engine.storage.tables import BATCHES, BLOCKS, CERTIFICATES, CHAIN_FILE, RECEIPTS, Column, Table
+from p2pledger.oversight.verification.stores import Audit, audit_store
 from p2pledger.primitives.errors import P2PLedgerError
-from p2pledger.storage.tables import BATCHES, BLOCKS, CERTIFICATES, CHAIN_FILE, RECEIPTS, Column, Table
-from p2pledger.verification.stores import Audit, audit_store
 
 
 @pytest.fixture(scope="module")

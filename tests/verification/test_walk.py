@@ -4,13 +4,13 @@ from pathlib import Path
 
 import pytest
 
-import p2pledger.node.rules as node_rules
-from p2pledger.network.effects import RulesRead
+import p2pledger.engine.node.rules as node_rules
+from p2pledger.engine.network.effects import RulesRead
+from p2pledger.engine.storage.store import Store
+from p2pledger.oversight.verification.walk import walk
 from p2pledger.primitives.chain.activation import ActivateRules
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.errors import PeerFault
-from p2pledger.storage.store import Store
-from p2pledger.verification.walk import walk
 from tests.network.small_network import NODE_KEYS, SmallNetwork, chain_genesis, genesis_of
 
 pytestmark = pytest.mark.slow

@@ -26,10 +26,10 @@ from tempfile import TemporaryDirectory
 
 import trio
 
-from p2pledger.iso20022.example import example
-from p2pledger.iso20022.inbox import FOLDER
+from p2pledger.services.iso20022.example import example
+from p2pledger.services.iso20022.inbox import FOLDER
+from p2pledger.services.web.connections import MAX_CONNECTIONS
 from p2pledger.sync import Cluster
-from p2pledger.web.connections import MAX_CONNECTIONS
 from tests.web.conftest import Web
 
 CLIENTS = 6

@@ -18,13 +18,13 @@ from urllib.parse import urlsplit
 import pytest
 import trio
 
-from p2pledger.cluster.keyfiles import KeyFile
+from p2pledger.client.access.keyfiles import KeyFile
 from p2pledger.primitives.keys import Keypair
+from p2pledger.services.web.guard import Reach
+from p2pledger.services.web.launcher import folder_of, listening_on
+from p2pledger.services.web.serving import serve
+from p2pledger.services.web.tokens import Token
 from p2pledger.sync import Cluster
-from p2pledger.web.guard import Reach
-from p2pledger.web.launcher import folder_of, listening_on
-from p2pledger.web.serving import serve
-from p2pledger.web.tokens import Token
 from tests.web.market import MEMBERS, play
 
 CND, CNY = "CND100000017@CSDC", "CNY@ICBC"

@@ -6,11 +6,11 @@ from datetime import UTC, datetime, timedelta
 from functools import partial
 
 from p2pledger import sync
-from p2pledger.cluster.consortium import MemberPlan, load_genesis
-from p2pledger.contracts.terms import Terms
-from p2pledger.iso20022.inbox import Inbox
+from p2pledger.client.access.consortium import MemberPlan, load_genesis
+from p2pledger.market.contracts.terms import Terms
 from p2pledger.primitives.market.changes import SetParameter
 from p2pledger.primitives.names import account_named
+from p2pledger.services.iso20022.inbox import Inbox
 
 BOND = "CND100000017@CSDC"
 SHARE = "CNE100000007@CSDC"

@@ -5,8 +5,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from p2pledger.ledger.market.holdings.due import DueKind
-from p2pledger.ledger.market.reading.readers import Reader
+from p2pledger.market.holdings.due import DueKind
+from p2pledger.market.reading.readers import Reader
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market.instructions import Leg, Origin, SetHold
 from p2pledger.primitives.market.instruments import SetVenue
@@ -14,9 +14,9 @@ from p2pledger.primitives.market.money import Quarantine
 from p2pledger.primitives.market.netting import DeclareDefault
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import AccountKind, RegisterAccount, Tier
-from p2pledger.web import attention, ladder, members, read_context, repos
-from p2pledger.web.read_context import Look
-from p2pledger.web.records import json_of
+from p2pledger.services.web import attention, ladder, members, read_context, repos
+from p2pledger.services.web.read_context import Look
+from p2pledger.services.web.records import json_of
 from tests.ledger.market import (
     test_bonds,
     test_contracts,

@@ -11,9 +11,16 @@ from starlette.requests import Request
 from starlette.responses import Response
 from trio.testing import wait_all_tasks_blocked
 
-from p2pledger.web import connections
-from p2pledger.web.connections import HEAD_WITHIN_S, MAX_CHUNKS, MAX_HEAD_BYTES, MAX_HEADERS, STALLED_S, serve_http
-from p2pledger.web.guard import Guard, Reach
+from p2pledger.services.web import connections
+from p2pledger.services.web.connections import (
+    HEAD_WITHIN_S,
+    MAX_CHUNKS,
+    MAX_HEAD_BYTES,
+    MAX_HEADERS,
+    STALLED_S,
+    serve_http,
+)
+from p2pledger.services.web.guard import Guard, Reach
 
 pytestmark = pytest.mark.usefixtures("mock_clock")
 CHUNKED = "Transfer-Encoding: chunked"

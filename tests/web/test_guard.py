@@ -8,9 +8,9 @@ import pytest
 
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.keys import Keypair
+from p2pledger.services.web.guard import MOST_BODY_BYTES, Reach
+from p2pledger.services.web.launcher import folder_of
 from p2pledger.sync import Cluster
-from p2pledger.web.guard import MOST_BODY_BYTES, Reach
-from p2pledger.web.launcher import folder_of
 from tests.web.conftest import Web, bearer, keypair, served
 
 pytestmark = pytest.mark.slow

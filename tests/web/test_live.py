@@ -13,10 +13,10 @@ from urllib.parse import urlsplit
 import pytest
 from starlette.datastructures import Headers
 
+from p2pledger.services.web import live
+from p2pledger.services.web.guard import Reach
+from p2pledger.services.web.launcher import folder_of
 from p2pledger.sync import Cluster
-from p2pledger.web import live
-from p2pledger.web.guard import Reach
-from p2pledger.web.launcher import folder_of
 from tests.web.conftest import CND, CNY, Web, served
 
 pytestmark = pytest.mark.slow

@@ -12,8 +12,8 @@ from pathlib import Path
 import pytest
 import schemathesis
 
+from p2pledger.client.programs.compiler import template
 from p2pledger.primitives.codec import encode
-from p2pledger.programs.compiler import template
 from p2pledger.sync import Cluster
 from tests.sizes import sized
 from tests.web.conftest import Web, bearer, keypair

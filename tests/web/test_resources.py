@@ -6,9 +6,9 @@ from urllib.parse import quote
 import pytest
 
 from p2pledger.primitives.names import account_opened
+from p2pledger.services.web.app import RESOURCES
+from p2pledger.services.web.openapi import described
 from p2pledger.sync import Cluster
-from p2pledger.web.app import RESOURCES
-from p2pledger.web.openapi import described
 from tests.web.conftest import CND, CNY, Web, keypair
 from tests.web.market import FUND
 

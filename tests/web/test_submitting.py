@@ -5,15 +5,15 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.api.drafts import Draft
-from p2pledger.cluster.consortium import load_genesis
-from p2pledger.cluster.development import development_parameters
-from p2pledger.ledger.finality import check_finality
-from p2pledger.ledger.holding_proof import check_holding
+from p2pledger.client.access.consortium import load_genesis
+from p2pledger.client.access.development import development_parameters
+from p2pledger.client.api.drafts import Draft
+from p2pledger.engine.ledger.finality import check_finality
+from p2pledger.market.proofs.holding_proof import check_holding
 from p2pledger.primitives.market.drafts import PostDraft, SignDraft, encoded
+from p2pledger.services.web import draft_store
+from p2pledger.services.web.launcher import folder_of
 from p2pledger.sync import Cluster
-from p2pledger.web import draft_store
-from p2pledger.web.launcher import folder_of
 from tests.web.conftest import CND, CNY, Web, bearer, keypair, served_apart
 
 pytestmark = pytest.mark.slow

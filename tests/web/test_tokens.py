@@ -18,9 +18,9 @@ from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import account_named, account_opened
 from p2pledger.primitives.policies import Policy
+from p2pledger.services.web.app import RESOURCES
+from p2pledger.services.web.tokens import LONGEST_MS, Token, read_token
 from p2pledger.sync import Cluster
-from p2pledger.web.app import RESOURCES
-from p2pledger.web.tokens import LONGEST_MS, Token, read_token
 from tests.web.conftest import CND, CNY, Web, bearer, keypair
 
 pytestmark = pytest.mark.slow

@@ -38,9 +38,9 @@ def serve(
     import trio
 
     from p2pledger.cli.shared.services import until_signal
-    from p2pledger.cluster.remote import Remote
-    from p2pledger.confidential.keeper import service
+    from p2pledger.client.access.remote import Remote
     from p2pledger.primitives.errors import InvalidInput
+    from p2pledger.services.keeper import service
 
     if host in ("", "0.0.0.0", "::") and not address:
         raise InvalidInput("wallets cannot reach a wildcard address", hint="Add --address HOST:PORT", code="usage")

@@ -13,8 +13,8 @@ from p2pledger.cli.proofs.certificate import checked
 from p2pledger.cli.shared.views import LookOption
 
 if TYPE_CHECKING:
-    from p2pledger.confidential.audit import PoolAudit
-    from p2pledger.confidential.opening import OpenedLeg, OpenedNote, Opening
+    from p2pledger.client.confidential.audit import PoolAudit
+    from p2pledger.client.confidential.opening import OpenedLeg, OpenedNote, Opening
 
 
 @command
@@ -43,13 +43,13 @@ def open_transaction(
     """
     import trio
 
-    from p2pledger.api.prefixes import is_whole
-    from p2pledger.api.references import line_named
-    from p2pledger.cluster.keyfiles import KeyFile
-    from p2pledger.cluster.remote import Remote
-    from p2pledger.confidential.disclosing import write_opening
-    from p2pledger.confidential.opening import check_opening
-    from p2pledger.storage.files import write_durably
+    from p2pledger.client.access.keyfiles import KeyFile
+    from p2pledger.client.access.remote import Remote
+    from p2pledger.client.api.prefixes import is_whole
+    from p2pledger.client.api.references import line_named
+    from p2pledger.client.confidential.disclosing import write_opening
+    from p2pledger.client.confidential.opening import check_opening
+    from p2pledger.engine.storage.files import write_durably
 
     remote = Remote(directory)
     keypairs = [KeyFile.load(path).keypair for path in old_keys or ()]
@@ -90,7 +90,7 @@ def verify(
     Example: p2pledger confidential verify trade.opening --genesis HASH
     """
     from p2pledger.cli.proofs.verify import known_genesis
-    from p2pledger.confidential.opening import check_opening
+    from p2pledger.client.confidential.opening import check_opening
 
     schema, known = "p2pledger.confidential.verify/1", known_genesis(genesis, directory)
     opening = checked(path, lambda data: check_opening(data, known), schema, as_json)
@@ -190,8 +190,8 @@ def audit(
     """
     import trio
 
-    from p2pledger.cluster.remote import Remote
-    from p2pledger.confidential.audit import audit_pool, pooled_assets
+    from p2pledger.client.access.remote import Remote
+    from p2pledger.client.confidential.audit import audit_pool, pooled_assets
     from p2pledger.primitives.errors import InvalidInput
     from p2pledger.primitives.names import asset_id, asset_text
     from p2pledger.primitives.text.amounts import amount_text

@@ -15,8 +15,8 @@ from p2pledger.cli.shared.draft_output import DraftOption
 from p2pledger.cli.shared.sending import TimeoutOption, send
 
 if TYPE_CHECKING:
-    from p2pledger.cluster.remote import Remote
-    from p2pledger.confidential.oversight import RegisterEntry
+    from p2pledger.client.access.remote import Remote
+    from p2pledger.client.confidential.oversight import RegisterEntry
     from p2pledger.primitives.chain.transactions import Operation
     from p2pledger.primitives.market.confidential import PoolKey
     from p2pledger.primitives.responses.confidential import PoolLine
@@ -36,7 +36,7 @@ def pools(directory: DirectoryOption = DEFAULT_DIRECTORY, node: NodeOption = "",
     \b
     Example: p2pledger confidential pools
     """
-    from p2pledger.cluster.remote import Remote
+    from p2pledger.client.access.remote import Remote
     from p2pledger.primitives.names import asset_text
     from p2pledger.primitives.text.amounts import amount_text
 
@@ -67,7 +67,7 @@ def key(
     \b
     Example: p2pledger confidential key CND100000017@CSDC CSDC
     """
-    from p2pledger.cluster.remote import Remote
+    from p2pledger.client.access.remote import Remote
 
     made = _next_key(Remote(directory), asset, party, node)
     print((made.key + made.proof + made.box_key).hex())
@@ -98,7 +98,7 @@ def enable(
 
     import trio
 
-    from p2pledger.cluster.remote import Remote, decimals_of, issuer_of, keeper_of
+    from p2pledger.client.access.remote import Remote, decimals_of, issuer_of, keeper_of
     from p2pledger.primitives.errors import InvalidInput
     from p2pledger.primitives.market.confidential import OpenPool, PoolKey
     from p2pledger.primitives.names import asset_id
@@ -149,7 +149,7 @@ def replace_key(
     \b
     Example: p2pledger confidential replace-key CND100000017@CSDC CSRC
     """
-    from p2pledger.cluster.remote import Remote
+    from p2pledger.client.access.remote import Remote
     from p2pledger.primitives.market.confidential import ReplacePoolKey
 
     remote = Remote(directory)
@@ -172,7 +172,7 @@ def register(
     \b
     Example: p2pledger confidential register CND100000017@CSDC CSRC
     """
-    from p2pledger.cluster.remote import Remote
+    from p2pledger.client.access.remote import Remote
     from p2pledger.primitives.text.amounts import amount_text
 
     remote = Remote(directory)
@@ -226,7 +226,7 @@ def freeze(
     """
     import os
 
-    from p2pledger.cluster.remote import Remote
+    from p2pledger.client.access.remote import Remote
     from p2pledger.primitives.market.confidential import FreezeNotes
 
     remote = Remote(directory)
@@ -255,7 +255,7 @@ def release(
     \b
     Example: p2pledger confidential release CND100000017@CSDC broker-1 --approver PBOC
     """
-    from p2pledger.cluster.remote import Remote
+    from p2pledger.client.access.remote import Remote
     from p2pledger.primitives.errors import InvalidInput
     from p2pledger.primitives.market.confidential import ReleaseNotes
 
@@ -295,8 +295,8 @@ def claw_back(
     \b
     Example: p2pledger confidential claw-back CND100000017@CSDC broker-1 broker-2 --approver PBOC --amount 40
     """
-    from p2pledger.cluster.remote import Remote
-    from p2pledger.confidential.oversight import seizures
+    from p2pledger.client.access.remote import Remote
+    from p2pledger.client.confidential.oversight import seizures
     from p2pledger.primitives.text.amounts import units_of
 
     remote = Remote(directory)
@@ -315,7 +315,7 @@ def _name(remote: Remote, account: bytes) -> str:
 def _pools(remote: Remote, node: str) -> dict[bytes, PoolLine]:
     import trio
 
-    from p2pledger.confidential.reading import all_pools
+    from p2pledger.client.confidential.reading import all_pools
 
     async def ask() -> dict[bytes, PoolLine]:
         async with remote.connect(node=node) as client:
@@ -325,7 +325,7 @@ def _pools(remote: Remote, node: str) -> dict[bytes, PoolLine]:
 
 
 def _pool(remote: Remote, asset: str, node: str) -> PoolLine:
-    from p2pledger.confidential.reading import pool_of
+    from p2pledger.client.confidential.reading import pool_of
     from p2pledger.primitives.names import asset_id
 
     return pool_of(_pools(remote, node), asset_id(asset))
@@ -334,7 +334,7 @@ def _pool(remote: Remote, asset: str, node: str) -> PoolLine:
 def _next_key(remote: Remote, asset: str, party: str, node: str) -> PoolKey:
     import trio
 
-    from p2pledger.confidential.oversight import next_key
+    from p2pledger.client.confidential.oversight import next_key
     from p2pledger.primitives.names import asset_id
 
     account, keypairs = remote.consortium.account(party), remote.consortium.keypairs(party)
@@ -349,7 +349,7 @@ def _next_key(remote: Remote, asset: str, party: str, node: str) -> PoolKey:
 def _entries(remote: Remote, pool: PoolLine, reader: bytes, node: str) -> list[RegisterEntry]:
     import trio
 
-    from p2pledger.confidential.oversight import read_register
+    from p2pledger.client.confidential.oversight import read_register
 
     async def ask() -> list[RegisterEntry]:
         async with remote.connect(node=node) as client:

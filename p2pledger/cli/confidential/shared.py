@@ -12,9 +12,9 @@ import typer
 from p2pledger.cli.output import emit, say, say_refusal
 
 if TYPE_CHECKING:
-    from p2pledger.api.client import Outcome
-    from p2pledger.api.ledger import Ledger
-    from p2pledger.cluster.remote import Remote
+    from p2pledger.client.access.remote import Remote
+    from p2pledger.client.api.client import Outcome
+    from p2pledger.client.api.ledger import Ledger
 
 ConfidentialOption = Annotated[
     bool, typer.Option("--confidential", help="Settle in confidential notes, through the keeper.")
@@ -44,8 +44,8 @@ async def wallet_ledger(
     remote: Remote, parties: Sequence[str], assets: Sequence[str], node: str
 ) -> AsyncIterator[Ledger]:
     """Connect to the own node, or else to that of an asset's keeper: no other node then sees when a party is active."""
-    from p2pledger.api.ledger import Ledger
-    from p2pledger.cluster.remote import open_wallet
+    from p2pledger.client.access.remote import open_wallet
+    from p2pledger.client.api.ledger import Ledger
     from p2pledger.primitives.names import account_named, asset_id, asset_text
 
     if remote.institution is None or not remote.institution.card.has_node:

@@ -12,9 +12,9 @@ from p2pledger.cli.output import command, emit, print_rows, say
 from p2pledger.cli.shared.sending import TimeoutOption
 
 if TYPE_CHECKING:
-    from p2pledger.api.client import Outcome
-    from p2pledger.api.wallets import NoteBalance
-    from p2pledger.cluster.remote import Remote
+    from p2pledger.client.access.remote import Remote
+    from p2pledger.client.api.client import Outcome
+    from p2pledger.client.api.wallets import NoteBalance
 
 _Owner = Annotated[str, typer.Argument(metavar="PARTY", help="The owner, whose key must be here.")]
 _Amount = Annotated[str, typer.Argument(help="The amount in units, with decimals if the asset has them.")]
@@ -36,7 +36,7 @@ def enter(
     \b
     Example: p2pledger confidential enter broker-1 CND100000017@CSDC 500
     """
-    from p2pledger.cluster.remote import Remote
+    from p2pledger.client.access.remote import Remote
 
     settle(
         Remote(directory),
@@ -65,7 +65,7 @@ def leave(
     \b
     Example: p2pledger confidential leave broker-1 CND100000017@CSDC 100
     """
-    from p2pledger.cluster.remote import Remote
+    from p2pledger.client.access.remote import Remote
 
     settle(
         Remote(directory),
@@ -95,7 +95,7 @@ def lodge(
     """
     import trio
 
-    from p2pledger.cluster.remote import Remote
+    from p2pledger.client.access.remote import Remote
 
     remote = Remote(directory)
     remote.consortium.account(party)  # An unknown name is reported first.
@@ -125,7 +125,7 @@ def withdraw(
     """
     import trio
 
-    from p2pledger.cluster.remote import Remote
+    from p2pledger.client.access.remote import Remote
 
     async def run() -> list[Outcome]:
         async with wallet_ledger(Remote(directory), [party], [], node) as ledger:
@@ -141,7 +141,7 @@ def show_holdings(remote: Remote, member: str, node: str, *, as_json: bool, has_
 
     import trio
 
-    from p2pledger.cluster.remote import open_wallet
+    from p2pledger.client.access.remote import open_wallet
     from p2pledger.primitives.errors import InvalidInput
     from p2pledger.primitives.names import asset_text
     from p2pledger.primitives.text.amounts import amount_text

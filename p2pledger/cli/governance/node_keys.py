@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from p2pledger.cli.output import say
 
 if TYPE_CHECKING:
-    from p2pledger.cluster.remote import Remote
+    from p2pledger.client.access.remote import Remote
 
 
 def tell_time_lock(remote: Remote, node: str, message: bytes) -> None:
@@ -17,7 +17,7 @@ def tell_time_lock(remote: Remote, node: str, message: bytes) -> None:
     import trio
 
     from p2pledger.cli.governance.proposal_text import standing_text
-    from p2pledger.ledger.market.features.governance.node_keys import proposal_id
+    from p2pledger.market.features.governance.node_keys import proposal_id
     from p2pledger.primitives.errors import P2PLedgerError
 
     async def ask() -> None:

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from p2pledger.api.proposals import change_text, option_names
 from p2pledger.cli.output import listing, table
 from p2pledger.cli.shared.views import time_text
+from p2pledger.client.api.proposals import change_text, option_names
 from p2pledger.primitives.market.governance import Option
 from p2pledger.primitives.notation.operations import Names
 from p2pledger.primitives.responses.governance import ProposalLine, ProposalStatement, ProposalStatus, VoterLine

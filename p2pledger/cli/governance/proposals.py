@@ -24,12 +24,12 @@ from p2pledger.cli.shared.sending import SimulateOption, TimeoutOption, finish, 
 from p2pledger.cli.shared.views import emit_statement, number_named, plain_of, read_view
 
 if TYPE_CHECKING:
-    from p2pledger.api.client import Client
-    from p2pledger.api.drafts import Draft
-    from p2pledger.api.proposals import ProposalFile
-    from p2pledger.api.queries import Questions, Viewed
     from p2pledger.cli.shared.sending import Ending
-    from p2pledger.cluster.remote import Remote
+    from p2pledger.client.access.remote import Remote
+    from p2pledger.client.api.client import Client
+    from p2pledger.client.api.drafts import Draft
+    from p2pledger.client.api.proposals import ProposalFile
+    from p2pledger.client.api.queries import Questions, Viewed
     from p2pledger.primitives.market.governance import CastVote, Decree, Option, Propose, WithdrawProposal
     from p2pledger.primitives.notation.operations import Names
     from p2pledger.primitives.responses.governance import ProposalLine, Proposals, ProposalStatement
@@ -122,7 +122,7 @@ def vote(
     """
     from itertools import takewhile
 
-    from p2pledger.api.proposals import ranking_of
+    from p2pledger.client.api.proposals import ranking_of
     from p2pledger.primitives.market.governance import CastVote
 
     number = number_named(directory, node, "proposal", proposal)
@@ -209,8 +209,8 @@ def show(
     \b
     Example: p2pledger network proposal show 1 --wait
     """
-    from p2pledger.api.proposals import change_plain
     from p2pledger.cli.governance.proposal_text import proposal_text
+    from p2pledger.client.api.proposals import change_plain
 
     number = number_named(directory, node, "proposal", proposal)
 
@@ -274,8 +274,8 @@ async def _ended(client: Questions, number: int, timeout_s: float) -> Viewed[Pro
     """The proposal once it has ended, or governs the next block."""
     import trio
 
-    from p2pledger.api.connection import TimedOut
     from p2pledger.cli.governance.proposal_text import standing_text
+    from p2pledger.engine.rpc.connection import TimedOut
 
     said, until_s = "", trio.current_time() + timeout_s
     while True:
@@ -295,7 +295,7 @@ async def _ended(client: Questions, number: int, timeout_s: float) -> Viewed[Pro
 
 
 def _written(file: Path | None, settings: Sequence[str], title: str) -> ProposalFile:
-    from p2pledger.api.proposals import ProposalFile
+    from p2pledger.client.api.proposals import ProposalFile
     from p2pledger.primitives.errors import InvalidInput
 
     if (file is None) != bool(settings) or not all("=" in setting for setting in settings):
@@ -354,7 +354,7 @@ def _carried(told: ProposalStatement, vote: CastVote) -> Sequence[Option]:
     """Return the option that would win with this vote, at once or at the deadline. An objection is never held up."""
     from dataclasses import replace
 
-    from p2pledger.ledger.market.features.governance.count import verdict_of
+    from p2pledger.market.features.governance.count import verdict_of
     from p2pledger.primitives.market.governance import NO_CHANGE
     from p2pledger.primitives.responses.governance import ProposalStatus
 
@@ -374,9 +374,9 @@ def _send(
 
     import trio
 
-    from p2pledger.api.ledger import signed_by
     from p2pledger.cli.governance.proposal_text import standing_text
-    from p2pledger.cluster.remote import Remote
+    from p2pledger.client.access.remote import Remote
+    from p2pledger.client.api.ledger import signed_by
     from p2pledger.primitives.market.governance import Decree, Propose
     from p2pledger.primitives.names import account_named, account_of_key
     from p2pledger.primitives.schema.forms import operation_name

@@ -14,7 +14,7 @@ from p2pledger.cli.shared.views import AtOption, ReaderOption, emit_statement, r
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from p2pledger.cluster.remote import Remote
+    from p2pledger.client.access.remote import Remote
     from p2pledger.primitives.responses.views import Readers
     from p2pledger.primitives.schema.forms import Operation
 
@@ -114,7 +114,7 @@ def _decide(
 ) -> None:
     import trio
 
-    from p2pledger.cluster.remote import Remote
+    from p2pledger.client.access.remote import Remote
 
     remote = Remote(directory)
     keepers = named or trio.run(_keepers_here, remote, node)

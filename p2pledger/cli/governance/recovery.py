@@ -19,7 +19,7 @@ from p2pledger.cli.trading.market import send_operation
 from p2pledger.primitives.errors import InvalidInput
 
 if TYPE_CHECKING:
-    from p2pledger.api.queries import Viewed
+    from p2pledger.client.api.queries import Viewed
     from p2pledger.primitives.notation.operations import Names
     from p2pledger.primitives.responses.keys import KeyLine, Recovery
 
@@ -207,7 +207,7 @@ def _listed(names: Sequence[str]) -> str:
 def _policy(keys: Sequence[str], needed: int) -> str:
     from nacl.bindings import crypto_core_ed25519_is_valid_point
 
-    from p2pledger.cluster.keyfiles import KeyFile
+    from p2pledger.client.access.keyfiles import KeyFile
 
     found = []
     for key in keys:
@@ -222,7 +222,7 @@ def _policy(keys: Sequence[str], needed: int) -> str:
 
 
 def _text(told: Recovery, names: Names) -> str:
-    from p2pledger.api.drafts import aligned
+    from p2pledger.client.api.drafts import aligned
 
     def keys(threshold: int, lines: Sequence[KeyLine]) -> str:
         return f"{threshold} of " + ", ".join(one.key.hex() + f":{one.weight}" * (one.weight > 1) for one in lines)

@@ -72,7 +72,7 @@ def _sections(book: Rulebook) -> _Sections:
 
 def _message_versions() -> dict[str, dict[str, Any]]:
     """Return the ISO 20022 versions of this program's gateway. They are not part of the ledger's state."""
-    from p2pledger.iso20022.versions import READ, WRITTEN, family
+    from p2pledger.services.iso20022.versions import READ, WRITTEN, family
 
     return {
         name: {"direction": direction, "versions": tuple(each for each in versions if family(each) == name)}

@@ -17,9 +17,9 @@ from p2pledger.cli.output import command, counted, emit, say
 from p2pledger.cli.shared.sending import MaxFeeOption, SimulateOption, TimeoutOption, send
 
 if TYPE_CHECKING:
-    from p2pledger.cluster.consortium import Consortium
+    from p2pledger.client.access.consortium import Consortium
     from p2pledger.cluster.rules import RulesStanding
-    from p2pledger.server.rules_file import RulesProposal
+    from p2pledger.engine.server.rules_file import RulesProposal
 
 __all__ = ["app"]
 
@@ -38,7 +38,7 @@ def show(directory: DirectoryOption = DEFAULT_DIRECTORY, node: NodeOption = "", 
     """
     import trio
 
-    from p2pledger.cluster.remote import Remote
+    from p2pledger.client.access.remote import Remote
     from p2pledger.cluster.rules import rules_standing
     from p2pledger.primitives.chain.activation import NEWEST_RULES, RULES_VERSIONS
 
@@ -95,12 +95,12 @@ def propose(
     """
     import trio
 
-    from p2pledger.cluster.remote import Remote
+    from p2pledger.client.access.remote import Remote
     from p2pledger.cluster.rules import rules_standing
-    from p2pledger.ledger.market.features.validators.seats import EPOCHS_AHEAD
+    from p2pledger.engine.server.rules_file import RulesProposal
+    from p2pledger.market.features.validators.seats import EPOCHS_AHEAD
     from p2pledger.primitives.chain.activation import NEWEST_RULES
     from p2pledger.primitives.errors import InvalidInput
-    from p2pledger.server.rules_file import RulesProposal
 
     remote = Remote(directory)
     standing = trio.run(rules_standing, remote, node)
@@ -139,9 +139,9 @@ def approve(
     \b
     Example: p2pledger network rules approve rules.json CCDC
     """
+    from p2pledger.client.access.consortium import Consortium
     from p2pledger.cluster.approving import approve
-    from p2pledger.cluster.consortium import Consortium
-    from p2pledger.server.rules_file import RulesProposal
+    from p2pledger.engine.server.rules_file import RulesProposal
 
     proposal = approve(RulesProposal.load(file), file, validator, directory)
     _show(proposal, file, Consortium.load(directory), as_json)
@@ -174,12 +174,12 @@ def submit(
     """
     import trio
 
+    from p2pledger.client.access.remote import Remote
     from p2pledger.cluster.approving import require_network
-    from p2pledger.cluster.remote import Remote
     from p2pledger.cluster.rules import lay_out, require_quorum, rules_standing
+    from p2pledger.engine.server.rules_file import RulesProposal
     from p2pledger.primitives.chain.activation import rules_message
     from p2pledger.primitives.chain.versions import Gate
-    from p2pledger.server.rules_file import RulesProposal
 
     remote = Remote(directory)
     proposal = RulesProposal.load(file)

@@ -61,9 +61,9 @@ def stake_show(
     """
     import trio
 
-    from p2pledger.cluster.remote import Remote, table_rows
-    from p2pledger.ledger.elections.pos import coin_age
-    from p2pledger.ledger.tables import Native, Stake, Table
+    from p2pledger.client.access.remote import Remote, table_rows
+    from p2pledger.engine.ledger.elections.pos import coin_age
+    from p2pledger.engine.ledger.tables import Native, Stake, Table
 
     remote = Remote(directory)
     consortium, names = remote.consortium, remote.names
@@ -219,9 +219,9 @@ def delegates_show(
     """
     import trio
 
-    from p2pledger.cluster.remote import Remote, TableReader, table_rows
-    from p2pledger.ledger.elections.dpos import Schedule, last_epoch, shuffled
-    from p2pledger.ledger.tables import Staked, Table
+    from p2pledger.client.access.remote import Remote, TableReader, table_rows
+    from p2pledger.engine.ledger.elections.dpos import Schedule, last_epoch, shuffled
+    from p2pledger.engine.ledger.tables import Staked, Table
     from p2pledger.primitives.chain.blocks import Block
     from p2pledger.primitives.errors import InvalidInput
 
@@ -314,7 +314,7 @@ def _stake(
 ) -> None:
     import os
 
-    from p2pledger.cluster.remote import Remote
+    from p2pledger.client.access.remote import Remote
     from p2pledger.primitives.chain.transactions import Stake
 
     remote = Remote(directory)
@@ -339,7 +339,7 @@ def _unstake(
     max_fee: int | None,
     as_json: bool,
 ) -> None:
-    from p2pledger.cluster.remote import Remote
+    from p2pledger.client.access.remote import Remote
     from p2pledger.primitives.chain.transactions import Unstake
     from p2pledger.primitives.errors import InvalidInput
 

@@ -30,8 +30,8 @@ from p2pledger.cli.shared.risks import AcceptRiskOption, confirm, warn
 from p2pledger.cli.shared.sending import MaxFeeOption, SimulateOption, TimeoutOption, send
 
 if TYPE_CHECKING:
+    from p2pledger.client.access.remote import Remote
     from p2pledger.cluster.proposal import Proposal
-    from p2pledger.cluster.remote import Remote
 
 __all__ = ["app", "validator_sets"]  # noqa: F822 (moved)
 
@@ -53,7 +53,7 @@ def show(directory: DirectoryOption = DEFAULT_DIRECTORY, node: NodeOption = "", 
     """
     import trio
 
-    from p2pledger.cluster.remote import Remote
+    from p2pledger.client.access.remote import Remote
     from p2pledger.cluster.validator_sets import validator_sets
 
     remote = Remote(directory)
@@ -119,9 +119,9 @@ def attendance(
 
     import trio
 
-    from p2pledger.cluster.remote import Remote
+    from p2pledger.client.access.remote import Remote
+    from p2pledger.engine.server.attendance import Attendance
     from p2pledger.primitives.codec import Fields
-    from p2pledger.server.attendance import Attendance
 
     async def ask() -> tuple[str, Fields]:
         async with Remote(directory).connect(node=node) as client:
@@ -169,10 +169,10 @@ def propose(
     """
     import trio
 
+    from p2pledger.client.access.remote import Remote
     from p2pledger.cluster.proposal import Proposal, changed
-    from p2pledger.cluster.remote import Remote
     from p2pledger.cluster.validator_sets import validator_sets
-    from p2pledger.ledger.market.features.validators.seats import EPOCHS_AHEAD
+    from p2pledger.market.features.validators.seats import EPOCHS_AHEAD
     from p2pledger.primitives.errors import InvalidInput
 
     remote = Remote(directory)
@@ -225,8 +225,8 @@ def submit(
     \b
     Example: p2pledger network validators submit change.json
     """
+    from p2pledger.client.access.remote import Remote
     from p2pledger.cluster.proposal import Proposal
-    from p2pledger.cluster.remote import Remote
     from p2pledger.primitives.chain.transactions import approval_message
 
     remote, proposal = Remote(directory), Proposal.load(file)

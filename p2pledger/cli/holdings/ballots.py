@@ -57,7 +57,7 @@ def votes(
     at: AtOption = "",
 ) -> None:
     """List the holders' votes of a share class, the latest record date first."""
-    from p2pledger.api.ballots import votes_of
+    from p2pledger.client.api.ballots import votes_of
 
     answer, _ = read_view(directory, node, lambda client, _: votes_of(client, asset), reader, at=at, lists="votes")
     if as_json:
@@ -95,7 +95,7 @@ def show(
     at: AtOption = "",
 ) -> None:
     """Show the terms, the count and the result of a holders' vote."""
-    from p2pledger.api.ballots import vote_named, vote_of
+    from p2pledger.client.api.ballots import vote_named, vote_of
 
     answer, names = read_view(directory, node, lambda client, _: vote_named(client, vote), reader, at=at)
     if as_json:
@@ -148,7 +148,7 @@ def ballots(
 
     Customers of an omnibus account appear only to readers who may look through it.
     """
-    from p2pledger.api.ballots import ballots_of
+    from p2pledger.client.api.ballots import ballots_of
     from p2pledger.primitives.names import asset_text
     from p2pledger.primitives.text.amounts import amount_text
 

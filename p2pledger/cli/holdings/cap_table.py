@@ -18,8 +18,8 @@ from p2pledger.cli.shared.views import AtOption, LookOption, asked_at, day_text,
 from p2pledger.primitives.errors import InvalidInput
 
 if TYPE_CHECKING:
-    from p2pledger.api.cap_table import Viewer
-    from p2pledger.api.client import Client
+    from p2pledger.client.api.cap_table import Viewer
+    from p2pledger.client.api.client import Client
     from p2pledger.primitives.notation.operations import Names
     from p2pledger.primitives.responses.cap_table import CapTable
 
@@ -34,7 +34,7 @@ def _with_client(
 ) -> tuple[_T, Names]:
     import trio
 
-    from p2pledger.cluster.remote import Remote
+    from p2pledger.client.access.remote import Remote
 
     async def run() -> tuple[_T, Names]:
         remote = Remote(directory)
@@ -49,9 +49,9 @@ def _read(
     directory: Path, node: str, reader: str, company: str, at: str, ask: Callable[[Viewer, bytes], Awaitable[_T]]
 ) -> tuple[_T, Names]:
     """A date is answered from the journal, which reaches into imported history; else an index answers."""
-    from p2pledger.api.client import RequestFailed
-    from p2pledger.api.index import read_moment
-    from p2pledger.ocf.replay import replayed
+    from p2pledger.client.api.client import RequestFailed
+    from p2pledger.client.api.index import read_moment
+    from p2pledger.services.ocf.replay import replayed
 
     kind, day = read_moment(at) if at else ("", 0)
 
@@ -101,7 +101,7 @@ def show(
     Examples: p2pledger captable show "Acme Holdings Limited"
               p2pledger captable show "Acme Holdings Limited" --at 2023-01-15 --csv
     """
-    from p2pledger.api.cap_table import cap_table_of
+    from p2pledger.client.api.cap_table import cap_table_of
 
     answer, names = _read(directory, node, reader, company, at, cap_table_of)
     if as_json:
@@ -182,7 +182,7 @@ def chain(
     \b
     Example: p2pledger captable chain "Acme Holdings Limited" OA-7
     """
-    from p2pledger.api.cap_table import chain_of
+    from p2pledger.client.api.cap_table import chain_of
 
     answer, names = _read(
         directory, node, reader, company, at, lambda source, account: chain_of(source, account, label)
@@ -220,7 +220,7 @@ def grants(
     \b
     Example: p2pledger captable grants "Acme Holdings Limited"
     """
-    from p2pledger.api.cap_table import grants_of
+    from p2pledger.client.api.cap_table import grants_of
     from p2pledger.primitives.names import asset_text
 
     answer, names = _read(directory, node, reader, company, at, grants_of)
@@ -257,7 +257,7 @@ def vesting(
     \b
     Example: p2pledger captable vesting "Acme Holdings Limited" EC-1
     """
-    from p2pledger.api.cap_table import vesting_of
+    from p2pledger.client.api.cap_table import vesting_of
 
     answer, _ = _read(directory, node, reader, company, at, lambda source, account: vesting_of(source, account, label))
     if as_json:
@@ -291,7 +291,7 @@ def history(
     \b
     Example: p2pledger captable history "Acme Holdings Limited"
     """
-    from p2pledger.api.cap_table import journal_of
+    from p2pledger.client.api.cap_table import journal_of
 
     lines, names = _with_client(directory, node, reader, company, journal_of)
     if as_json:
@@ -324,7 +324,7 @@ def isin(
     \b
     Example: p2pledger captable isin Acme Common
     """
-    from p2pledger.ocf.importer import made_up_isin
+    from p2pledger.services.ocf.importer import made_up_isin
 
     if as_json:
         emit("p2pledger.isin/1", {"isin": made_up_isin(company, share_class)})
@@ -368,7 +368,7 @@ def import_package(
     Example: p2pledger captable import acme.zip --dry-run
     """
     from p2pledger.cli.trading.importing import Progress
-    from p2pledger.ocf import import_package_sync
+    from p2pledger.services.ocf import import_package_sync
 
     report = import_package_sync(
         path,
@@ -416,7 +416,7 @@ def export_package(
     \b
     Example: p2pledger captable export "Acme Holdings Limited" acme.zip
     """
-    from p2pledger import ocf
+    from p2pledger.services import ocf
 
     done, _ = _with_client(directory, node, reader, company, lambda client, of: ocf.export_package(client, of, path))
     if as_json:

@@ -32,9 +32,9 @@ from p2pledger.cli.shared.views import LookOption
 from p2pledger.primitives.errors import InvalidInput
 
 if TYPE_CHECKING:
-    from p2pledger.data.source import Source
-    from p2pledger.data.sql import Result
-    from p2pledger.data.tables import DataTable
+    from p2pledger.oversight.data.source import Source
+    from p2pledger.oversight.data.sql import Result
+    from p2pledger.oversight.data.tables import DataTable
 
 __all__ = ["cell_text", "export", "sql"]
 
@@ -109,10 +109,10 @@ def export(
               p2pledger report export all --follow --out s3://lake/market
               p2pledger report export all --dry
     """
-    from p2pledger.data import export as files
-    from p2pledger.data.packages import require_packages
-    from p2pledger.data.register_proofs import proofs_path, write_proofs
-    from p2pledger.data.tables import TABLES, table_named
+    from p2pledger.oversight.data import export as files
+    from p2pledger.oversight.data.packages import require_packages
+    from p2pledger.oversight.data.register_proofs import proofs_path, write_proofs
+    from p2pledger.oversight.data.tables import TABLES, table_named
 
     named = [table_named(name) for name in dict.fromkeys(names) if name != "all"]
     tables = list(TABLES.values()) if "all" in names else named
@@ -125,7 +125,7 @@ def export(
             raise InvalidInput(what, code="usage")
         require_packages("--follow", "pyarrow")
         from p2pledger.cli.holdings.followed_export import report
-        from p2pledger.data import follow as following
+        from p2pledger.oversight.data import follow as following
 
         with selected(directory, node, reader, first, "", asset, party, must_be_current=once, is_followed=not once) as (
             folder,
@@ -181,7 +181,7 @@ def export(
 
 def _provable(source: Source) -> Source:
     """The state root after a block is signed with the next one, so the newest state cannot be proved."""
-    from p2pledger.data.source import Source
+    from p2pledger.oversight.data.source import Source
 
     engine, last = source.past.genesis.engine, source.selection.last
     if engine != "simplex":
@@ -194,7 +194,7 @@ def _provable(source: Source) -> Source:
 
 
 def _describe(tables: Sequence[DataTable], *, as_json: bool) -> None:
-    from p2pledger.data.columns import SCHEMA_VERSION
+    from p2pledger.oversight.data.columns import SCHEMA_VERSION
 
     described = []
     for each in tables:
@@ -235,11 +235,11 @@ def sql(
     Examples: p2pledger report sql "select party, asset, total from register" --at 2026-03-02
               p2pledger report sql "select asset, sum(amount) from movements group by asset" --format csv
     """
-    from p2pledger.data.sql import Limits, Session
+    from p2pledger.oversight.data.sql import Limits, Session
     from p2pledger.primitives.text.saved_text import text_of
 
     if query is None:
-        from p2pledger.data.tables import TABLES
+        from p2pledger.oversight.data.tables import TABLES
 
         _describe(list(TABLES.values()), as_json=as_json)
         return
@@ -249,7 +249,7 @@ def sql(
     if as_json and form is not ResultFormat.TABLE:
         raise InvalidInput(f"--json and --format {form} exclude each other", code="usage")
     if query == "-":
-        from p2pledger.storage.files import read_stream
+        from p2pledger.engine.storage.files import read_stream
 
         query = text_of(read_stream(sys.stdin.buffer, "stdin"), "stdin")
     with (
@@ -263,7 +263,7 @@ def sql(
         elif form is ResultFormat.TABLE:
             _print(result)
         else:
-            from p2pledger.data.formats import csv_lines, json_lines
+            from p2pledger.oversight.data.formats import csv_lines, json_lines
 
             lines = (csv_lines if form is ResultFormat.CSV else json_lines)(result.columns, result.rows())
             sys.stdout.buffer.writelines(line.encode() for line in lines)
@@ -273,8 +273,8 @@ def sql(
 
 
 def _print(result: Result) -> None:
-    from p2pledger.data.columns import Kind
-    from p2pledger.data.source import pages
+    from p2pledger.oversight.data.columns import Kind
+    from p2pledger.oversight.data.source import pages
 
     titles = [column.name for column in result.columns]
     right = [column.name for column in result.columns if column.kind in (Kind.INTEGER, Kind.AMOUNT)]

@@ -6,14 +6,14 @@ from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
-from p2pledger.api.paging import all_pages
 from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
 from p2pledger.cli.output import command, counted, emit, list_command, print_list, say, short_id
 from p2pledger.cli.shared.views import AtOption, LookOption, plain_of, read_view, time_of, who_text
+from p2pledger.client.api.paging import all_pages
 
 if TYPE_CHECKING:
-    from p2pledger.api.queries import Questions
-    from p2pledger.ledger.market.conditions.instruments import InstrumentRow
+    from p2pledger.client.api.queries import Questions
+    from p2pledger.market.conditions.instruments import InstrumentRow
     from p2pledger.primitives.notation.operations import Names
     from p2pledger.primitives.responses.queries import AssetLine
     from p2pledger.primitives.responses.views import DirectoryLine
@@ -99,8 +99,8 @@ def show_asset(
     \b
     Example: p2pledger asset show CND100000017@CSDC
     """
-    from p2pledger.cluster.remote import require_asset
-    from p2pledger.ledger.market.conditions.instruments import InstrumentRow
+    from p2pledger.client.access.remote import require_asset
+    from p2pledger.market.conditions.instruments import InstrumentRow
     from p2pledger.primitives.errors import InvalidInput
     from p2pledger.primitives.names import AssetKind, asset_id, asset_text
     from p2pledger.primitives.text.amounts import amount_text

@@ -12,7 +12,7 @@ from p2pledger.cli.shared.views import AtOption, LookOption, emit_statement, rea
 from p2pledger.primitives.codec import U64_MAX
 
 if TYPE_CHECKING:
-    from p2pledger.api.queries import Questions, Viewed
+    from p2pledger.client.api.queries import Questions, Viewed
     from p2pledger.primitives.notation.operations import Names
     from p2pledger.primitives.responses.escrow import HashLock
 
@@ -27,7 +27,7 @@ def secret(
     at: AtOption = "",
 ) -> None:
     """Show the status of a hash-locked escrow, and its secret once it is claimed or fulfilled (rules version 5)."""
-    from p2pledger.api.references import identifier_named
+    from p2pledger.client.api.references import identifier_named
 
     async def ask(client: Questions, _: Names) -> Viewed[HashLock]:
         return await client.hash_lock(await identifier_named(client, "escrow", escrow))

@@ -11,7 +11,7 @@ from p2pledger.cli.output import command, emit, print_csv
 from p2pledger.cli.shared.views import ReaderOption, WhoArgument
 
 if TYPE_CHECKING:
-    from p2pledger.api.events import Event, Events
+    from p2pledger.client.api.events import Event, Events
     from p2pledger.primitives.responses.history import IndexStatus
 
 __all__ = ["follow", "index"]
@@ -51,8 +51,8 @@ def follow(
 
     import trio
 
-    from p2pledger.api.ledger import Ledger
-    from p2pledger.cluster.remote import Remote, decimals_of
+    from p2pledger.client.access.remote import Remote, decimals_of
+    from p2pledger.client.api.ledger import Ledger
     from p2pledger.primitives.names import asset_id
 
     remote = Remote(directory)
@@ -78,7 +78,7 @@ async def _print_csv(events: Events) -> None:
     from dataclasses import fields
     from decimal import Decimal
 
-    from p2pledger.api.events import Changed, Moved
+    from p2pledger.client.api.events import Changed, Moved
 
     names = ["event", "time", *dict.fromkeys(each.name for kind in (Moved, Changed) for each in fields(kind))]
 
@@ -113,8 +113,8 @@ def index(directory: DirectoryOption = DEFAULT_DIRECTORY, node: NodeOption = "",
     """Show which node has an index, its height, and its size on disk."""
     import trio
 
-    from p2pledger.api.index import index_of
-    from p2pledger.cluster.remote import Remote
+    from p2pledger.client.access.remote import Remote
+    from p2pledger.client.api.index import index_of
 
     async def run() -> tuple[str, IndexStatus]:
         async with Remote(directory).connect(node=node) as client:

@@ -10,7 +10,7 @@ from dataclasses import asdict
 from typing import Final
 
 from p2pledger.cli.output import counted, emit, say
-from p2pledger.data.follow import Reached, Waiting, Written
+from p2pledger.oversight.data.follow import Reached, Waiting, Written
 
 _SIGNALS: Final = (signal.SIGINT, signal.SIGTERM)
 

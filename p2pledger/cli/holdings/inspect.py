@@ -21,8 +21,8 @@ from p2pledger.cli.shared.views import AtOption, LookOption, asked_at, number_na
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from p2pledger.api.block_contents import Ended
-    from p2pledger.api.client import BlockAnswer, Client, HoldingsAnswer
+    from p2pledger.client.api.block_contents import Ended
+    from p2pledger.client.api.client import BlockAnswer, Client, HoldingsAnswer
     from p2pledger.primitives.chain.blocks import Block
     from p2pledger.primitives.notation.operations import Names
     from p2pledger.primitives.responses.views import SettledLine
@@ -56,7 +56,7 @@ def holdings(
     """
     import trio
 
-    from p2pledger.cluster.remote import Remote, decimals_of
+    from p2pledger.client.access.remote import Remote, decimals_of
     from p2pledger.primitives.names import asset_text
     from p2pledger.primitives.text.amounts import amount_text
 
@@ -112,8 +112,8 @@ def holdings(
 
 async def _native_money(client: Client, account: bytes) -> dict[str, int]:
     """Return the certified balance and its height; nothing if there is none, or the reader may not see it."""
-    from p2pledger.api.client import RequestFailed
-    from p2pledger.ledger.tables import Native, Table
+    from p2pledger.client.api.client import RequestFailed
+    from p2pledger.engine.ledger.tables import Native, Table
 
     try:
         row = await client.row(Table.NATIVE, account)
@@ -142,9 +142,9 @@ def show(
     """
     import trio
 
-    from p2pledger.api.block_contents import filled_in, kept_block, taken_in, transactions_of
     from p2pledger.cli.shared.names import known_names
-    from p2pledger.cluster.remote import Remote
+    from p2pledger.client.access.remote import Remote
+    from p2pledger.client.api.block_contents import filled_in, kept_block, taken_in, transactions_of
     from p2pledger.primitives.chain.blocks import Block
     from p2pledger.primitives.names import asset_text
     from p2pledger.primitives.reasons import Reason
@@ -232,7 +232,7 @@ def show(
 
 
 async def _has_books(client: Client) -> bool:
-    from p2pledger.api.client import RequestFailed
+    from p2pledger.client.api.client import RequestFailed
 
     try:
         return bool((await client.books()).statement.lines)

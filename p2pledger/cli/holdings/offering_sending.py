@@ -14,9 +14,9 @@ from p2pledger.cli.holdings.offerings import CampaignArgument, OfferingArgument
 from p2pledger.cli.options import JsonOption
 from p2pledger.cli.output import command, emit, say
 from p2pledger.cli.trading.book_sending import sends
+from p2pledger.engine.storage.files import read_bounded, write_durably
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.text.saved_text import text_of
-from p2pledger.storage.files import read_bounded, write_durably
 
 _HEX_32: Final = re.compile(r"[0-9a-fA-F]{64}")
 _Who = Annotated[str, typer.Argument(metavar="WHO", help="The party or account that signs.")]

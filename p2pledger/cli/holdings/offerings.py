@@ -41,7 +41,7 @@ def offerings(
     at: AtOption = "",
 ) -> None:
     """List the offerings and campaigns, the latest close first."""
-    from p2pledger.api.offerings import offerings_of
+    from p2pledger.client.api.offerings import offerings_of
 
     answer, _ = read_view(
         directory, node, lambda client, _: offerings_of(client, security), reader, at=at, lists="offerings"
@@ -112,7 +112,7 @@ def show(
     at: AtOption = "",
 ) -> None:
     """Show the terms and the results of an offering."""
-    from p2pledger.api.offerings import offering_named
+    from p2pledger.client.api.offerings import offering_named
 
     answer, names = read_view(directory, node, lambda client, _: offering_named(client, offering), reader, at=at)
     if as_json:
@@ -133,7 +133,7 @@ def campaign(
     at: AtOption = "",
 ) -> None:
     """Show a campaign's terms, money, milestones and votes."""
-    from p2pledger.api.offerings import campaign_named
+    from p2pledger.client.api.offerings import campaign_named
 
     answer, names = read_view(directory, node, lambda client, _: campaign_named(client, campaign), reader, at=at)
     if as_json:
@@ -187,7 +187,7 @@ def subscriptions(
     at: AtOption = "",
 ) -> None:
     """List the subscriptions to an offering with their results, or a party's in all running offerings and campaigns."""
-    from p2pledger.api.offerings import subscriptions_of
+    from p2pledger.client.api.offerings import subscriptions_of
 
     answer, names = read_view(
         directory, node, lambda client, names: subscriptions_of(client, names, offering, party), reader, at=at
@@ -234,7 +234,7 @@ def draw(
 
     Winners are shown by the numbers of their subscriptions, so anybody may do this, in a closed network too.
     """
-    from p2pledger.api.offerings import checked_draw
+    from p2pledger.client.api.offerings import checked_draw
 
     found, _ = read_view(directory, node, lambda client, _: checked_draw(client, offering), reader)
     if as_json:

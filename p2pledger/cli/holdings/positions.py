@@ -107,7 +107,7 @@ def holders(
     """
     import trio
 
-    from p2pledger.cluster.remote import Remote, decimals_of
+    from p2pledger.client.access.remote import Remote, decimals_of
     from p2pledger.primitives.names import asset_id
     from p2pledger.primitives.text.amounts import amount_text
 

@@ -37,7 +37,7 @@ def show(
     \b
     Example: p2pledger asset action show 5c1f9e02
     """
-    from p2pledger.api.reorganisations import reorganisation_named
+    from p2pledger.client.api.reorganisations import reorganisation_named
     from p2pledger.primitives.names import asset_text
 
     answer, names = read_view(directory, node, lambda client, _: reorganisation_named(client, action), at=at)
@@ -74,7 +74,7 @@ def outturns(
     \b
     Example: p2pledger asset action outturns broker-2
     """
-    from p2pledger.api.reorganisations import outturns_of
+    from p2pledger.client.api.reorganisations import outturns_of
     from p2pledger.primitives.names import asset_text
 
     answer, names = read_view(

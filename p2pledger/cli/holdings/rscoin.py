@@ -18,9 +18,9 @@ from p2pledger.primitives.errors import InvalidInput
 
 if TYPE_CHECKING:
     from p2pledger.primitives.market.rscoin import MintetteAddress
-    from p2pledger.rscoin.bank import Bank
-    from p2pledger.rscoin.party import Party
-    from p2pledger.rscoin.wallet import Wallet
+    from p2pledger.services.rscoin.bank import Bank
+    from p2pledger.services.rscoin.party import Party
+    from p2pledger.services.rscoin.wallet import Wallet
 
 _T = TypeVar("_T")
 _Who = Annotated[str, typer.Argument(metavar="WHO", help="The party whose key owns the notes.")]
@@ -38,9 +38,9 @@ _MAX_RECEIPT_BYTES = 65_536
 def _as_party(who: str, asset: str, directory: Path, node: str, work: Callable[[Party], Awaitable[_T]]) -> _T:
     import trio
 
-    from p2pledger.api.ledger import Ledger
-    from p2pledger.cluster.remote import Remote
-    from p2pledger.rscoin.party import Party
+    from p2pledger.client.access.remote import Remote
+    from p2pledger.client.api.ledger import Ledger
+    from p2pledger.services.rscoin.party import Party
 
     async def run() -> _T:
         remote = Remote(directory)
@@ -54,13 +54,13 @@ def _as_party(who: str, asset: str, directory: Path, node: str, work: Callable[[
 def _with_wallet(
     who: str, asset: str, directory: Path, node: str, folder: Path | None, work: Callable[[Wallet], Awaitable[_T]]
 ) -> _T:
-    from p2pledger.rscoin.wallet import Wallet
+    from p2pledger.services.rscoin.wallet import Wallet
 
     return _as_party(who, asset, directory, node, lambda party: work(Wallet(party, folder or directory / "rscoin")))
 
 
 def _bank(party: Party, directory: Path, folder: Path | None, wait_s: float) -> Bank:
-    from p2pledger.rscoin.bank import Bank
+    from p2pledger.services.rscoin.bank import Bank
 
     return Bank(party, folder or directory / "rscoin", timeout_s=wait_s)
 
@@ -84,7 +84,7 @@ def _notice(ends_ms: int) -> str:
 
 
 def _read_receipt(path: Path) -> bytes:
-    from p2pledger.storage.files import read_bounded
+    from p2pledger.engine.storage.files import read_bounded
 
     try:
         return read_bounded(path, _MAX_RECEIPT_BYTES)
@@ -193,7 +193,7 @@ def pay(
     \b
     Example: p2pledger money rscoin pay ICBC broker-1 CNY@PBOC 12.50 --once invoice-7
     """
-    from p2pledger.storage.files import write_durably
+    from p2pledger.engine.storage.files import write_durably
 
     paid = _with_wallet(who, asset, directory, node, folder, lambda wallet: wallet.pay(payee, amount, once=once))
     path = (folder or directory / "rscoin") / f"{paid.id[:16]}.receipt"
@@ -369,7 +369,7 @@ def end(
     \b
     Example: p2pledger money rscoin end PBOC CNY@PBOC
     """
-    from p2pledger.rscoin.bank import Bank
+    from p2pledger.services.rscoin.bank import Bank
 
     scheme = _as_party(who, asset, directory, node, lambda party: Bank(party, folder or directory / "rscoin").end())
     text = _notice(scheme.ends_ms) if scheme.mintettes else "the notes have ended; the mintettes can stop"
@@ -395,12 +395,12 @@ def mintette(
     """
     import trio
 
-    from p2pledger.api.ledger import Ledger
-    from p2pledger.cluster.remote import Remote, issuer_of
+    from p2pledger.client.access.remote import Remote, issuer_of
+    from p2pledger.client.api.ledger import Ledger
     from p2pledger.primitives.market.rscoin import scheme_id
-    from p2pledger.rscoin.committee import address_text
-    from p2pledger.rscoin.party import KEY_PREFIX, asset_named, key_named
-    from p2pledger.rscoin.server import serve
+    from p2pledger.services.rscoin.committee import address_text
+    from p2pledger.services.rscoin.party import KEY_PREFIX, asset_named, key_named
+    from p2pledger.services.rscoin.server import serve
 
     def announce(address: MintetteAddress) -> None:
         print(address_text(address), flush=True)

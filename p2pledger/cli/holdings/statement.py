@@ -21,7 +21,7 @@ from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.text.display import visible
 
 if TYPE_CHECKING:
-    from p2pledger.api.account_statement import AccountStatement, Balance, Line
+    from p2pledger.client.api.account_statement import AccountStatement, Balance, Line
     from p2pledger.primitives.notation.operations import Names
 
 __all__ = ["statement"]
@@ -59,8 +59,8 @@ def statement(
     """
     import trio
 
-    from p2pledger.api.account_statement import account_statement
-    from p2pledger.cluster.remote import Remote, require_asset
+    from p2pledger.client.access.remote import Remote, require_asset
+    from p2pledger.client.api.account_statement import account_statement
     from p2pledger.primitives.names import asset_id
 
     show = {"json": _print_json, "csv": _print_csv, "table": _print}[one_format(as_json, as_csv)]

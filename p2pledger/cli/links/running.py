@@ -12,7 +12,7 @@ from p2pledger.cli.options import JsonOption
 from p2pledger.cli.output import command, emit, say, table
 
 if TYPE_CHECKING:
-    from p2pledger.relay.linked import LinkedLedgers
+    from p2pledger.services.relay.linked import LinkedLedgers
 
 _FolderOption = Annotated[Path, typer.Option("--directory", "-d", help="The directory of both networks.")]
 
@@ -45,11 +45,11 @@ def up(
     import trio
 
     from p2pledger.cli.shared.detaching import report_ready, run_reporting, start_detached
-    from p2pledger.cluster.consortium import has_genesis
+    from p2pledger.client.access.consortium import has_genesis
     from p2pledger.cluster.supervisor import supervise
     from p2pledger.primitives.errors import InvalidInput
-    from p2pledger.relay.clusters import linked_clusters
-    from p2pledger.web.launcher import explorer_beside, is_installed
+    from p2pledger.services.relay.clusters import linked_clusters
+    from p2pledger.services.web.launcher import explorer_beside, is_installed
 
     if has_genesis(directory):
         raise InvalidInput("this is the directory of one network", where=str(directory), code="usage")
@@ -87,9 +87,9 @@ def up(
 
 
 def _show(directory: Path, as_json: bool) -> None:
-    from p2pledger.cluster.control import running_state
-    from p2pledger.relay.linked import ledger_directories
-    from p2pledger.web.launcher import address_in
+    from p2pledger.client.access.control import running_state
+    from p2pledger.services.relay.linked import ledger_directories
+    from p2pledger.services.web.launcher import address_in
 
     rows = []
     for name, path in ledger_directories([directory]).items():
@@ -112,7 +112,7 @@ def down(
     from contextlib import suppress
 
     from p2pledger.cli.operating import cluster
-    from p2pledger.relay.clusters import CASH, SECURITIES
+    from p2pledger.services.relay.clusters import CASH, SECURITIES
 
     for name in (SECURITIES, CASH):
         cluster.down(directory / name, purge)

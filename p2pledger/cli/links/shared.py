@@ -12,7 +12,7 @@ from p2pledger.cli.output import say
 from p2pledger.primitives.errors import InvalidInput
 
 if TYPE_CHECKING:
-    from p2pledger.relay.linked import LinkedLedgers
+    from p2pledger.services.relay.linked import LinkedLedgers
 
 _T = TypeVar("_T")
 
@@ -40,7 +40,7 @@ def with_ledgers(
     """Without ``needs_all``, the work goes on with the ledgers that answer."""
     import trio
 
-    from p2pledger.relay.linked import connect_linked
+    from p2pledger.services.relay.linked import connect_linked
 
     def warn(name: str) -> None:
         say(f"warning: no node of {name} answers, so that ledger is left out")

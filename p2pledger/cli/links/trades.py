@@ -18,8 +18,8 @@ if TYPE_CHECKING:
     from p2pledger.primitives.market.cross_ledger import CrossTerms, LedgerPart
     from p2pledger.primitives.notation.values import Names
     from p2pledger.primitives.responses.cross_ledger import CrossTrade
-    from p2pledger.relay.linked import LinkedLedgers
-    from p2pledger.relay.status import TradeStatus
+    from p2pledger.services.relay.linked import LinkedLedgers
+    from p2pledger.services.relay.status import TradeStatus
 
 _Terms = Annotated[Path, typer.Argument(metavar="FILE", help="The terms of the trade.")]
 _Trade = Annotated[
@@ -50,7 +50,7 @@ def write_terms(
                                              "cash: broker-2 -> broker-1 5012.50 CNY@ICBC"
     """
     from p2pledger.primitives.errors import InvalidInput
-    from p2pledger.relay.terms import save_terms
+    from p2pledger.services.relay.terms import save_terms
 
     if "->" in str(file):
         raise InvalidInput(f"{str(file)!r} is a leg", hint="Give the file to write first", code="usage")
@@ -68,7 +68,7 @@ def write_terms(
 @command
 def show(file: _Terms, directories: DirectoriesOption = None, as_json: JsonOption = False) -> None:
     """Print the terms of a trade in words, with the names that your own ledgers know."""
-    from p2pledger.relay.terms import load_terms
+    from p2pledger.services.relay.terms import load_terms
 
     terms = load_terms(file)
     _tell_terms(terms, with_ledgers(directories, lambda linked: linked.text(terms), needs_all=False), as_json)
@@ -103,8 +103,8 @@ def earmark(
     Example: p2pledger link earmark bond.terms --by broker-1
     """
     from p2pledger.primitives.errors import InvalidInput
-    from p2pledger.relay.review import obstacles
-    from p2pledger.relay.terms import load_terms
+    from p2pledger.services.relay.review import obstacles
+    from p2pledger.services.relay.terms import load_terms
 
     terms = load_terms(file)
 
@@ -144,8 +144,8 @@ def refuse(
     Example: p2pledger link refuse bond.terms --by broker-1
     """
     from p2pledger.primitives.errors import InvalidInput
-    from p2pledger.relay.review import refusers_of
-    from p2pledger.relay.terms import load_terms
+    from p2pledger.services.relay.review import refusers_of
+    from p2pledger.services.relay.terms import load_terms
 
     terms = load_terms(file)
 
@@ -174,8 +174,8 @@ async def _ledgers_of(
 
     Without ``who``, those on which a party with a local key is, or else all.
     """
-    from p2pledger.relay.review import own_accounts
-    from p2pledger.relay.views import hash_of
+    from p2pledger.services.relay.review import own_accounts
+    from p2pledger.services.relay.views import hash_of
 
     parts = {part.ledger: part for part in terms.parts}
     connected, found = [name for name, ledger in linked.ledgers.items() if hash_of(ledger.client) in parts], []
@@ -220,7 +220,7 @@ def status(
 def _named(trade: str) -> CrossTerms | str:
     import re
 
-    from p2pledger.relay.terms import load_terms
+    from p2pledger.services.relay.terms import load_terms
 
     return trade if re.fullmatch("[0-9a-fA-F]{4,64}", trade) and not Path(trade).exists() else load_terms(trade)
 
@@ -253,7 +253,7 @@ def trades(
 ) -> None:
     """List the open earmarks on each ledger, and what they wait for."""
     from p2pledger.primitives.market.cross_ledger import CrossLeg
-    from p2pledger.relay.terms import leg_text
+    from p2pledger.services.relay.terms import leg_text
 
     names: dict[str, Names] = {}
 

@@ -18,8 +18,8 @@ from p2pledger.primitives.text.amounts import amount_text
 if TYPE_CHECKING:
     from p2pledger.primitives.responses.cross_ledger import LedgerLinkLine
     from p2pledger.primitives.responses.governance import ProposalLine
-    from p2pledger.relay.descriptions import Description
-    from p2pledger.relay.linked import LinkedLedgers
+    from p2pledger.services.relay.descriptions import Description
+    from p2pledger.services.relay.linked import LinkedLedgers
 
 _Described = Annotated[Path, typer.Argument(metavar="FILE", help="The other network's description.")]
 _By = Annotated[str, typer.Option("--by", metavar="MEMBER", help="The member that signs.")]
@@ -41,7 +41,7 @@ def describe(
     \b
     Example: p2pledger link describe cash.description -d cash
     """
-    from p2pledger.storage.files import write_durably
+    from p2pledger.engine.storage.files import write_durably
 
     found = with_ledgers(directories, lambda linked: linked.describe(chosen(on, list(linked.ledgers))))
     try:
@@ -78,7 +78,7 @@ def propose(
     \b
     Example: p2pledger link propose cash.description --name cash --by CCDC -d securities
     """
-    from p2pledger.api.expiry import duration_ms
+    from p2pledger.client.api.expiry import duration_ms
 
     if not (period_ms := duration_ms(trust_period)):
         raise InvalidInput(f"{trust_period!r} is not a duration", hint="Write it like 14d", code="usage")
@@ -116,7 +116,7 @@ def vote(
 
 
 def _described(file: Path, genesis_hash: str | None) -> Description:
-    from p2pledger.relay.descriptions import Description
+    from p2pledger.services.relay.descriptions import Description
 
     other = Description.load(file, genesis_hash)
     say(other.text())

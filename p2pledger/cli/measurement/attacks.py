@@ -12,7 +12,7 @@ from p2pledger.cli.output import command, emit, say, table
 from p2pledger.primitives.errors import InvalidInput
 
 if TYPE_CHECKING:
-    from p2pledger.sim.attacks import Attack
+    from p2pledger.lab.sim.attacks import Attack
 
 
 @command
@@ -41,8 +41,8 @@ def attacks(
     Examples: p2pledger bench sim attacks
               p2pledger bench sim attacks --engine simplex --behaviour twins --runs 10 --json
     """
-    from p2pledger.sim.assumptions import ASSUMPTIONS
-    from p2pledger.sim.attacks import attack, behaviours_of
+    from p2pledger.lab.sim.assumptions import ASSUMPTIONS
+    from p2pledger.lab.sim.attacks import attack, behaviours_of
 
     _require_among("engine", engines or [], list(ASSUMPTIONS))
     cases = [(engine, each) for engine in dict.fromkeys(engines or ASSUMPTIONS) for each in behaviours_of(engine)]

@@ -21,7 +21,7 @@ from p2pledger.cli.output import command, emit, listing, say, table
 from p2pledger.cli.shared.overrides import SetOption, read_overrides
 
 if TYPE_CHECKING:
-    from p2pledger.bench.coupon import Phase
+    from p2pledger.lab.bench.coupon import Phase
 
 app = typer.Typer(help="Run benchmarks on this machine.", no_args_is_help=True)
 
@@ -63,8 +63,8 @@ def bench_core(
     from dataclasses import asdict
 
     from p2pledger import core
-    from p2pledger.bench.core import SECTIONS, Amounts, describe, measure
-    from p2pledger.bench.machine import require_memory
+    from p2pledger.lab.bench.core import SECTIONS, Amounts, describe, measure
+    from p2pledger.lab.bench.machine import require_memory
     from p2pledger.primitives.errors import InvalidInput
 
     unknown = sorted(set(level or []) - set(core.levels()))
@@ -128,7 +128,7 @@ def bench_contracts(
     """
     from dataclasses import asdict
 
-    from p2pledger.bench.contracts import measure
+    from p2pledger.lab.bench.contracts import measure
 
     figures = list(measure(count))
     if as_json:
@@ -167,8 +167,8 @@ def bench_day(
     import sys
     from dataclasses import asdict
 
-    from p2pledger.bench.day import measure
     from p2pledger.cli.shared.liquidity_table import day_text
+    from p2pledger.lab.bench.day import measure
 
     counts, most = members or (16, 100), limit or sys.maxsize
     days = measure(trades, counts, every_minutes=cycle_minutes, limit=most, seed=seed, say=say)
@@ -221,10 +221,10 @@ def bench_coupon(
 
     import trio
 
-    from p2pledger.bench import coupon, holders_cluster
-    from p2pledger.bench.holders import measure
-    from p2pledger.bench.machine import require_memory
     from p2pledger.cli.measurement.bench_actions import print_runs, read_actions
+    from p2pledger.lab.bench import coupon, holders_cluster
+    from p2pledger.lab.bench.holders import measure
+    from p2pledger.lab.bench.machine import require_memory
 
     needs = {"--index": has_index, "--validators": validators}
     of_cluster = {"--restart": restarts, "--set": set_options, "--rate": rate != 100, "--seconds": seconds != 30}
@@ -261,8 +261,8 @@ def bench_netting(
     \b
     Example: p2pledger bench netting --instructions 10000
     """
-    from p2pledger.bench.cycles import measure
-    from p2pledger.bench.machine import require_memory
+    from p2pledger.lab.bench.cycles import measure
+    from p2pledger.lab.bench.machine import require_memory
 
     require_memory("--instructions", instructions * 500)
     _print_phases("p2pledger.bench.netting/1", list(measure(instructions, members, securities, short)), as_json)
@@ -288,7 +288,7 @@ def bench_programs(
     """
     from dataclasses import asdict
 
-    from p2pledger.bench.program_blocks import BUDGET_GAS, HALF_VIEW_MS, measure
+    from p2pledger.lab.bench.program_blocks import BUDGET_GAS, HALF_VIEW_MS, measure
 
     found = measure(only, rounds, gas or BUDGET_GAS)
     if as_json:
@@ -388,8 +388,8 @@ def bench_finality(
               p2pledger bench finality --rates 200 --network network.toml --broadcast
               p2pledger bench finality --arrivals poisson:300 --arrivals burst:300,50 --workload hot-account --json
     """
-    from p2pledger.bench.finality import Settings, measure_finality
-    from p2pledger.bench.settlement_run import Plan
+    from p2pledger.lab.bench.finality import Settings, measure_finality
+    from p2pledger.lab.bench.settlement_run import Plan
 
     text = "" if network is None else read_network(network)
     plan = Plan(
@@ -457,8 +457,8 @@ def bench_gossip(
               p2pledger bench gossip --load 1000@1000 --seconds 61
               p2pledger bench gossip --nodes 32 --degree 4 --load 1000@50 --load 100000@5 --json
     """
-    from p2pledger.bench.gossip import DEFAULT_LOADS, Settings, measure_gossip
-    from p2pledger.bench.gossip_run import SpreadPlan
+    from p2pledger.lab.bench.gossip import DEFAULT_LOADS, Settings, measure_gossip
+    from p2pledger.lab.bench.gossip_run import SpreadPlan
 
     plan = SpreadPlan(nodes, degree, seconds=seconds, warmup_s=warmup, limit_s=limit, seed=seed)
     with Watched() as watched:
@@ -513,15 +513,15 @@ def bench_capacity(
               p2pledger bench capacity --network network.toml --objective 800 --json
               p2pledger bench capacity --engine pow --block-ms 5000 --sizes 100000,1000000
     """
-    from p2pledger.bench.capacity import (
+    from p2pledger.lab.bench.capacity import (
         DEFAULT_SIZES,
         FOUR_REGIONS,
         Settings,
         interval_parameters,
         measure_capacity,
     )
-    from p2pledger.bench.capacity.settings import varied_parameters
-    from p2pledger.bench.settlement_run import Plan
+    from p2pledger.lab.bench.capacity.settings import varied_parameters
+    from p2pledger.lab.bench.settlement_run import Plan
     from p2pledger.primitives.errors import InvalidInput
 
     if sizes and not all(part.strip().isdecimal() for part in sizes.split(",")):
@@ -571,7 +571,7 @@ def bench_storage(
     \b
     Example: p2pledger bench storage --trades 50000 --runs 1
     """
-    from p2pledger.bench.storage import Settings, StoragePlan, measure_storage
+    from p2pledger.lab.bench.storage import Settings, StoragePlan, measure_storage
 
     with Watched() as watched:
         settings = Settings(runs, StoragePlan(trades, workload, validators, engine, seed, read_overrides(set_options)))
@@ -619,8 +619,8 @@ def bench_year(
               p2pledger bench year --days 250 --trades 10000
               p2pledger bench year --days 10 --trades 400000 --no-index
     """
-    from p2pledger.bench.year.plan import Plan
-    from p2pledger.bench.year.run import measure_year
+    from p2pledger.lab.bench.year.plan import Plan
+    from p2pledger.lab.bench.year.run import measure_year
 
     plan = Plan(days, trades, retention, duplicate_window, index, measure_every, runs, seed)
     with Watched() as watched:
@@ -640,9 +640,9 @@ def bench_all(
     \b
     Example: p2pledger bench all --out results
     """
-    from p2pledger.bench import capacity, finality, gossip, storage
-    from p2pledger.bench.gossip_run import SpreadPlan
-    from p2pledger.bench.settlement_run import Plan
+    from p2pledger.lab.bench import capacity, finality, gossip, storage
+    from p2pledger.lab.bench.gossip_run import SpreadPlan
+    from p2pledger.lab.bench.settlement_run import Plan
 
     top = folder_of("all", out)
     plan, four = Plan(seed=seed), Plan(seed=seed, network=capacity.FOUR_REGIONS)
@@ -676,8 +676,8 @@ def bench_rerun(
     \b
     Example: p2pledger bench rerun p2pledger-bench/finality-1 --out again
     """
-    from p2pledger.bench.rerun import run_again
-    from p2pledger.bench.results import Results
+    from p2pledger.lab.bench.rerun import run_again
+    from p2pledger.lab.bench.results import Results
 
     before = Results.open(folder)
     with Watched() as watched:
@@ -705,7 +705,7 @@ def bench_surge(
 
     import trio
 
-    from p2pledger.bench.surge import measure
+    from p2pledger.lab.bench.surge import measure
 
     surge = trio.run(measure, block_bytes, seconds, say)
     if as_json:
@@ -751,7 +751,7 @@ def bench_confidential(
 
     import trio
 
-    from p2pledger.bench.confidential import measure
+    from p2pledger.lab.bench.confidential import measure
 
     run = trio.run(measure, rate, seconds, validators, proofs, say)
     if as_json:
@@ -778,9 +778,9 @@ def bench_compare(
     """
     from dataclasses import asdict
 
-    from p2pledger.bench.compare import compare
-    from p2pledger.bench.headings import heading
-    from p2pledger.bench.results import Results
+    from p2pledger.lab.bench.compare import compare
+    from p2pledger.lab.bench.headings import heading
+    from p2pledger.lab.bench.results import Results
 
     differences = compare(Results.open(before), Results.open(after))
     worse = any(difference.verdict == "worse" for difference in differences)
@@ -801,8 +801,8 @@ def bench_report(folder: Annotated[Path, typer.Argument(help="A result folder.")
     \b
     Example: p2pledger bench report p2pledger-bench/finality-1
     """
-    from p2pledger.bench.report import write_report
-    from p2pledger.bench.results import Results
+    from p2pledger.lab.bench.report import write_report
+    from p2pledger.lab.bench.results import Results
 
     print(write_report(Results.open(folder)))
 
@@ -832,9 +832,9 @@ def bench_links(
 
     import trio
 
-    from p2pledger.bench import links
-    from p2pledger.network.topology import Topology
-    from p2pledger.server.config import load_manifest
+    from p2pledger.engine.directory.config import load_manifest
+    from p2pledger.engine.network.topology import Topology
+    from p2pledger.lab.bench import links
 
     topology = Topology.parse(links.MANIFEST) if network is None else load_manifest(network)
     report = trio.run(partial(links.measure, topology, samples=samples, tell=say))

@@ -17,7 +17,7 @@ from p2pledger.cli.output import say, table
 if TYPE_CHECKING:
     from rich.progress import Progress as Bar
 
-    from p2pledger.bench.results import Results
+    from p2pledger.lab.bench.results import Results
 
 __all__ = ["NetworkOption", "OutOption", "Watched", "folder_of", "read_network", "show", "tell"]
 
@@ -44,10 +44,10 @@ def folder_of(kind: str, out: Path | None) -> Path:
 
 def read_network(path: Path) -> str:
     """The text of a network.toml. InvalidInput if it cannot be read, or is none."""
-    from p2pledger.network.topology import Topology
+    from p2pledger.engine.network.topology import Topology
+    from p2pledger.engine.storage.files import read_bounded
     from p2pledger.primitives.errors import InvalidInput
     from p2pledger.primitives.text.saved_text import text_of
-    from p2pledger.storage.files import read_bounded
 
     try:
         data = read_bounded(path)
@@ -112,8 +112,8 @@ def tell(results: Results, as_json: bool, with_summary: bool = True) -> bool:
 
     Whether everything in them is correct: a fast wrong run has failed.
     """
-    from p2pledger.bench.headings import heading
-    from p2pledger.bench.report import write_report
+    from p2pledger.lab.bench.headings import heading
+    from p2pledger.lab.bench.report import write_report
 
     path = write_report(results)
     is_correct = all(row.get("correct", True) for row in results.rows)
@@ -140,7 +140,7 @@ def tell(results: Results, as_json: bool, with_summary: bool = True) -> bool:
 
 
 def _rows_text(rows: Sequence[Mapping[str, Any]]) -> str:
-    from p2pledger.bench.headings import TEXTS, cell_text, heading, telling_columns
+    from p2pledger.lab.bench.headings import TEXTS, cell_text, heading, telling_columns
 
     shown = telling_columns(rows)
     titles = [textwrap.fill(heading(name), _TITLE_WIDTH) for name in shown]

@@ -11,7 +11,7 @@ from p2pledger.cli.options import JsonOption
 from p2pledger.cli.output import ExitCode, command, emit, say, table
 
 if TYPE_CHECKING:
-    from p2pledger.bench.costs.comparison import Cell, Comparison
+    from p2pledger.lab.bench.costs.comparison import Cell, Comparison
 
 _TITLES: Final = ("registrar (measured)", "consortium (measured)", "T+1 (modelled)")
 
@@ -36,8 +36,8 @@ def costs(
     """
     import trio
 
-    from p2pledger.bench.costs.comparison import METHOD, compare
-    from p2pledger.bench.costs.registers import ASSUMPTIONS
+    from p2pledger.lab.bench.costs.comparison import METHOD, compare
+    from p2pledger.lab.bench.costs.registers import ASSUMPTIONS
     from p2pledger.primitives.text.display import plain_of
 
     found = trio.run(partial(compare, trades, seed=seed, validators=validators, rate_per_s=rate, say=say))

@@ -12,7 +12,7 @@ from p2pledger.cli.output import command, emit, listing
 from p2pledger.cli.shared.overrides import SetOption, read_overrides
 
 if TYPE_CHECKING:
-    from p2pledger.bench.predict.prediction import Report
+    from p2pledger.lab.bench.predict.prediction import Report
 
 _IDLE_LOAD = 1.0
 
@@ -60,9 +60,9 @@ def predict(
     """
     from dataclasses import asdict
 
-    from p2pledger.bench.predict import prediction
-    from p2pledger.bench.predict.placement import DEFAULT_REGIONS, in_regions
-    from p2pledger.network.topology import Topology
+    from p2pledger.engine.network.topology import Topology
+    from p2pledger.lab.bench.predict import prediction
+    from p2pledger.lab.bench.predict.placement import DEFAULT_REGIONS, in_regions
     from p2pledger.primitives.errors import InvalidInput
 
     if network is None:

@@ -17,9 +17,9 @@ from p2pledger.cli.output import ExitCode, command, counted, emit, say, table
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from p2pledger.sim.campaign import Progress
-    from p2pledger.sim.evidence import Violation
-    from p2pledger.sim.run import Outcome
+    from p2pledger.lab.sim.campaign import Progress
+    from p2pledger.lab.sim.evidence import Violation
+    from p2pledger.lab.sim.run import Outcome
 
 EngineOption = Annotated[str, typer.Option("--engine", help="The consensus engine: simplex, pow, pos, dpos or poa.")]
 PlantOption = Annotated[
@@ -89,9 +89,9 @@ def run(
     """
     from contextlib import nullcontext
 
+    from p2pledger.engine.directory.config import load_manifest
+    from p2pledger.lab.sim.run import run_seed
     from p2pledger.primitives.errors import InvalidInput
-    from p2pledger.server.config import load_manifest
-    from p2pledger.sim.run import run_seed
 
     wanted = _range_of(seeds) if seeds else range(1 if seed is None else seed, 2 if seed is None else seed + 1)
     if seeds and seed is not None:
@@ -176,8 +176,8 @@ def model(
     """
     import time
 
+    from p2pledger.lab.sim.model import PROPERTIES, Model, Rule, Survey, choices, survey
     from p2pledger.primitives.errors import InvalidInput
-    from p2pledger.sim.model import PROPERTIES, Model, Rule, Survey, choices, survey
 
     if without and without not in list(Rule):
         raise InvalidInput(f"no rule is called {without!r}", hint=f"One of {', '.join(Rule)}", code="usage")
@@ -281,9 +281,9 @@ def campaign(
     Examples: p2pledger bench sim campaign --seeds 1..2000
               p2pledger bench sim campaign --seeds 1..500 --engine pos --plant keep-coin-age
     """
-    from p2pledger.sim.campaign import Orders
-    from p2pledger.sim.campaign import campaign as live_through
-    from p2pledger.sim.scenario import Scenario
+    from p2pledger.lab.sim.campaign import Orders
+    from p2pledger.lab.sim.campaign import campaign as live_through
+    from p2pledger.lab.sim.scenario import Scenario
 
     wanted = _range_of(seeds)
     _check(engine, plant)
@@ -355,7 +355,7 @@ def views(
               p2pledger bench sim views --validators 100 --views 10 --json
     """
     from p2pledger import core
-    from p2pledger.sim.views import measure_views
+    from p2pledger.lab.sim.views import measure_views
 
     found = measure_views(validators, count, delay_ms=delay_ms)
     if as_json:
@@ -406,8 +406,8 @@ def engines(
     Examples: p2pledger bench sim engines --trades 200
               p2pledger bench sim engines --trades 2000 --seed 7 --json
     """
+    from p2pledger.lab.sim.engines import EngineRun, recount, run_engine
     from p2pledger.primitives.chain.genesis import ENGINES
-    from p2pledger.sim.engines import EngineRun, recount, run_engine
 
     expected = recount(seed, trades)
     runs: list[EngineRun] = []
@@ -465,7 +465,7 @@ def baseline(
     Examples: p2pledger bench sim baseline
               p2pledger bench sim baseline --trades 1000 --seed 7 --json
     """
-    from p2pledger.sim.baseline import MODELLED, compare, percentile
+    from p2pledger.lab.sim.baseline import MODELLED, compare, percentile
 
     found = compare(seed, trades)
     before, ledger = found.before, found.ledger
@@ -536,9 +536,9 @@ app.command()(predict)
 
 
 def _check(engine: str, plant: str) -> None:
+    from p2pledger.lab.sim.assumptions import ASSUMPTIONS
+    from p2pledger.lab.sim.injected_faults import PLANTS
     from p2pledger.primitives.errors import InvalidInput
-    from p2pledger.sim.assumptions import ASSUMPTIONS
-    from p2pledger.sim.injected_faults import PLANTS
 
     if engine not in ASSUMPTIONS:
         raise InvalidInput(f"no engine is called {engine!r}", hint=f"One of {', '.join(ASSUMPTIONS)}", code="usage")

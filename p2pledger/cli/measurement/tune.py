@@ -46,7 +46,7 @@ def tune(
     Examples: p2pledger bench tune --rate 500 --objective 100
               p2pledger bench tune --rate 2000 --objective 800 --network network.toml --set batch_delay_ms=50 --json
     """
-    from p2pledger.bench import tune as tuning
+    from p2pledger.lab.bench import tune as tuning
 
     manifest, fixed = "" if network is None else read_network(network), read_overrides(set_options)
     settings = tuning.Settings(

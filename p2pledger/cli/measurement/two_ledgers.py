@@ -32,7 +32,7 @@ def speed(
 
     import trio
 
-    from p2pledger.bench.two_ledgers.speed import MAX_RATIO, measure
+    from p2pledger.lab.bench.two_ledgers.speed import MAX_RATIO, measure
 
     phases = trio.run(partial(measure, rate, seconds, validators=validators, seed=seed, tell=say))
     if as_json:
@@ -76,7 +76,7 @@ def faults(
 
     import trio
 
-    from p2pledger.bench.two_ledgers.faults import run_faults
+    from p2pledger.lab.bench.two_ledgers.faults import run_faults
 
     report = trio.run(partial(run_faults, trades, seed=seed, tell=say))
     if as_json:

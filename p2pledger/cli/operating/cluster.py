@@ -13,7 +13,7 @@ from p2pledger.cli.output import command, emit, list_command, print_rows, say, w
 from p2pledger.cli.shared.overrides import SetOption, read_overrides
 
 if TYPE_CHECKING:
-    from p2pledger.cluster.directory import ClusterState, NodeState
+    from p2pledger.client.access.directory import ClusterState, NodeState
     from p2pledger.primitives.chain.genesis import Genesis
 
 app = typer.Typer(help="Run a development network on this machine.", no_args_is_help=True)
@@ -100,12 +100,12 @@ def up(
               p2pledger cluster up --set block_interval_ms=40
               p2pledger cluster up --scenario joint_bond_ledger
     """
-    from p2pledger.cluster.consortium import load_genesis
-    from p2pledger.cluster.development import chosen
-    from p2pledger.cluster.directory import is_cluster
+    from p2pledger.client.access.consortium import load_genesis
+    from p2pledger.client.access.development import chosen
+    from p2pledger.client.access.directory import is_cluster
     from p2pledger.primitives.chain.parameters import unused_under
     from p2pledger.primitives.errors import InvalidInput
-    from p2pledger.web.launcher import is_installed, require_installed
+    from p2pledger.services.web.launcher import is_installed, require_installed
 
     _, new_engine = chosen(profile, engine)
     if degree == 1:
@@ -155,8 +155,8 @@ class _Plan:
         """Who takes part, where a scenario says it: arguments of ``Cluster``. InvalidInput."""
         if not self.scenario:
             return {}
-        from p2pledger.demo.play import operation_fields
-        from p2pledger.demo.scenario import find_scenario, read_scenario
+        from p2pledger.lab.demo.play import operation_fields
+        from p2pledger.lab.demo.scenario import find_scenario, read_scenario
 
         found = read_scenario(find_scenario(self.scenario), operation_fields())
         return {"brokers": found.brokers, "members": found.members}
@@ -166,10 +166,10 @@ def _foreground(directory: Path, plan: _Plan, market: dict[str, Any], ready_fd: 
     import trio
 
     from p2pledger.cli.shared.detaching import report_ready, run_reporting
-    from p2pledger.cluster.control import running_state
+    from p2pledger.client.access.control import running_state
     from p2pledger.cluster.local import Cluster
     from p2pledger.cluster.supervisor import supervise
-    from p2pledger.web.launcher import explorer_beside
+    from p2pledger.services.web.launcher import explorer_beside
 
     async def run() -> str:
         cluster_to_be = Cluster(
@@ -206,8 +206,8 @@ def _foreground(directory: Path, plan: _Plan, market: dict[str, Any], ready_fd: 
 
 def _detach(directory: Path, plan: _Plan, as_json: bool) -> None:
     from p2pledger.cli.shared.detaching import start_detached
-    from p2pledger.cluster.control import running_state
-    from p2pledger.cluster.directory import refuse_foreign
+    from p2pledger.client.access.control import running_state
+    from p2pledger.client.access.directory import refuse_foreign
 
     refuse_foreign(directory)
     directory.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -244,9 +244,9 @@ def _show(
     heights: dict[str, tuple[int, int]],
     health: dict[str, tuple[str, str]] | None = None,
 ) -> None:
-    from p2pledger.cluster.consortium import load_genesis
-    from p2pledger.cluster.directory import usage_of
-    from p2pledger.web.launcher import address_in
+    from p2pledger.client.access.consortium import load_genesis
+    from p2pledger.client.access.directory import usage_of
+    from p2pledger.services.web.launcher import address_in
 
     rows: list[dict[str, Any]] = []
     for node in state.nodes:
@@ -343,9 +343,9 @@ def _word(value: object) -> object:
 
 def _warn(state: ClusterState, genesis: Genesis, health: dict[str, tuple[str, str]]) -> None:
     """Which nodes failed, which are unhealthy and which do not vote, as long as somebody runs the cluster."""
-    from p2pledger.cluster.development import needed_weight
+    from p2pledger.client.access.development import needed_weight
     from p2pledger.cluster.node_health import NO_ANSWER
-    from p2pledger.server.health import HEALTHY
+    from p2pledger.engine.server.health import HEALTHY
 
     if not state.supervisor.is_alive:
         return
@@ -377,10 +377,10 @@ def ps(directory: DirectoryOption = DEFAULT_DIRECTORY, as_json: JsonOption = Fal
     """Show the state, height and health of each node."""
     import trio
 
-    from p2pledger.cluster.consortium import load_genesis
-    from p2pledger.cluster.directory import ClusterState, refuse_institution
+    from p2pledger.client.access.consortium import load_genesis
+    from p2pledger.client.access.directory import ClusterState, refuse_institution
+    from p2pledger.client.access.remote import heights_of
     from p2pledger.cluster.node_health import states_of
-    from p2pledger.cluster.remote import heights_of
     from p2pledger.primitives.errors import InvalidInput
 
     load_genesis(directory)
@@ -408,7 +408,7 @@ def logs(
     import time
     from collections import deque
 
-    from p2pledger.cluster.consortium import load_genesis, suggestion
+    from p2pledger.client.access.consortium import load_genesis, suggestion
     from p2pledger.primitives.errors import InvalidInput
 
     known = [seat.name for seat in load_genesis(directory).validators]
@@ -472,9 +472,9 @@ def advance(
 
     import trio
 
-    from p2pledger.cluster.consortium import load_genesis
-    from p2pledger.cluster.control import request, running_state
-    from p2pledger.cluster.directory import is_institution
+    from p2pledger.client.access.consortium import load_genesis
+    from p2pledger.client.access.control import request, running_state
+    from p2pledger.client.access.directory import is_institution
     from p2pledger.primitives.errors import BadConfiguration
     from p2pledger.primitives.text.dates import time_text
 
@@ -500,8 +500,8 @@ def ask(directory: Path, do: str, node: str, as_json: bool, **details: object) -
 
     import trio
 
-    from p2pledger.cluster.consortium import load_genesis
-    from p2pledger.cluster.control import request, running_state
+    from p2pledger.client.access.consortium import load_genesis
+    from p2pledger.client.access.control import request, running_state
 
     load_genesis(directory)
     note = trio.run(partial(request, directory, do, node, details=details))
@@ -523,9 +523,9 @@ def down(
 
     import trio
 
-    from p2pledger.cluster.consortium import load_genesis
-    from p2pledger.cluster.control import request
-    from p2pledger.cluster.directory import ClusterState, refuse_institution
+    from p2pledger.client.access.consortium import load_genesis
+    from p2pledger.client.access.control import request
+    from p2pledger.client.access.directory import ClusterState, refuse_institution
     from p2pledger.primitives.errors import P2PLedgerError
 
     load_genesis(directory)

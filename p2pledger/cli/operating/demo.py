@@ -15,8 +15,8 @@ from p2pledger.cli.shared.overrides import SetOption, read_overrides
 __all__ = ["demo"]
 
 if TYPE_CHECKING:
-    from p2pledger.demo.live import View
-    from p2pledger.demo.play import PlayReport
+    from p2pledger.lab.demo.live import View
+    from p2pledger.lab.demo.play import PlayReport
 
 _T = TypeVar("_T")
 
@@ -93,9 +93,9 @@ def demo(
               p2pledger demo --engine pow --partition
               p2pledger demo --engine dpos --kill
     """
-    from p2pledger.demo import venues
+    from p2pledger.lab.demo import venues
     from p2pledger.primitives.errors import InvalidInput
-    from p2pledger.web.launcher import is_installed, require_installed
+    from p2pledger.services.web.launcher import is_installed, require_installed
 
     if explorer:
         require_installed()
@@ -116,8 +116,8 @@ def demo(
     import os
     import sys
 
-    from p2pledger.demo.live import view_for
-    from p2pledger.demo.run import Settings, run_demo
+    from p2pledger.lab.demo.live import view_for
+    from p2pledger.lab.demo.run import Settings, run_demo
 
     rate_per_s = rate or (200.0 if trades is None else 500.0)
     settings = Settings(
@@ -180,10 +180,17 @@ def _play(
 
     import trio
 
-    from p2pledger.demo import confidential_trade, programs, rscoin, two_ledgers
-    from p2pledger.demo.live import PlainView
-    from p2pledger.demo.play import operation_fields, played
-    from p2pledger.demo.scenario import CONFIDENTIAL_TRADE, PROGRAMS, RSCOIN, TWO_LEDGERS, find_scenario, read_scenario
+    from p2pledger.lab.demo import confidential_trade, programs, rscoin, two_ledgers
+    from p2pledger.lab.demo.live import PlainView
+    from p2pledger.lab.demo.play import operation_fields, played
+    from p2pledger.lab.demo.scenario import (
+        CONFIDENTIAL_TRADE,
+        PROGRAMS,
+        RSCOIN,
+        TWO_LEDGERS,
+        find_scenario,
+        read_scenario,
+    )
 
     view = PlainView(sys.stderr if as_json else sys.stdout)
     if name == PROGRAMS:
@@ -246,9 +253,9 @@ def _play_venues(
 
     from p2pledger.cli.output import emit
     from p2pledger.cli.shared.liquidity_table import venues_text
-    from p2pledger.demo.live import PlainView
-    from p2pledger.demo.venues import NAME
-    from p2pledger.demo.venues.trading import played
+    from p2pledger.lab.demo.live import PlainView
+    from p2pledger.lab.demo.venues import NAME
+    from p2pledger.lab.demo.venues.trading import played
 
     view = PlainView(sys.stderr if as_json else sys.stdout)
 
@@ -270,6 +277,6 @@ def _play_venues(
 
 def _world_before_s() -> float:
     """The median time of a sale into the other register by custody transfer at T+1, modelled, in seconds."""
-    from p2pledger.sim.baseline import custody_transfer, percentile, sales
+    from p2pledger.lab.sim.baseline import custody_transfer, percentile, sales
 
     return float(percentile(custody_transfer(sales(1, 1_000)).times_s, 0.5))

@@ -34,13 +34,13 @@ def doctor(
     """
     import os
 
-    from p2pledger.api.staleness import allow_stale
-    from p2pledger.server.config import GENESIS_FILE
-    from p2pledger.verification.headroom import headroom_checks
-    from p2pledger.verification.machine import check_machine
-    from p2pledger.verification.node_checks import node_checks
-    from p2pledger.verification.region_loss import region_check
-    from p2pledger.verification.rules_advice import retention_check, rules_check
+    from p2pledger.engine.directory.config import GENESIS_FILE
+    from p2pledger.engine.rpc.staleness import allow_stale
+    from p2pledger.oversight.verification.headroom import headroom_checks
+    from p2pledger.oversight.verification.machine import check_machine
+    from p2pledger.oversight.verification.node_checks import node_checks
+    from p2pledger.oversight.verification.region_loss import region_check
+    from p2pledger.oversight.verification.rules_advice import retention_check, rules_check
 
     checks = check_machine((directory or Path()).absolute())
     if directory is None and network is None:

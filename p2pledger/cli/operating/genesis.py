@@ -14,7 +14,7 @@ from p2pledger.cli.shared.overrides import SetOption, read_overrides
 from p2pledger.cli.shared.risks import AcceptRiskOption, confirm, warn
 
 if TYPE_CHECKING:
-    from p2pledger.cluster.founding import Founding
+    from p2pledger.client.access.founding import Founding
 
 __all__ = ["app", "write_new"]
 
@@ -44,9 +44,9 @@ def draft(
     \b
     Example: p2pledger network genesis draft founding.toml cards/*.toml --name bonds --set epoch_blocks=100
     """
-    from p2pledger.cluster.cards import Card, cards_in, read_toml
-    from p2pledger.cluster.development import chosen
-    from p2pledger.cluster.founding import Founding
+    from p2pledger.client.access.cards import Card, cards_in, read_toml
+    from p2pledger.client.access.development import chosen
+    from p2pledger.client.access.founding import Founding
 
     # The defaults of a founding file never change, so a new file states the safer values.
     safer = {"voted_powers": 1} | ({"coin_age_cap": 30} if chosen(profile, engine)[1] == "pos" else {})
@@ -70,7 +70,7 @@ def draft(
 @command
 def show(file: FoundingArgument, as_json: JsonOption = False) -> None:
     """Check a founding file, and show its founders, quorum and hash."""
-    from p2pledger.cluster.founding import Founding
+    from p2pledger.client.access.founding import Founding
 
     founding = Founding.load(file)
     confirm(_risks(founding), is_accepted=True)
@@ -91,8 +91,8 @@ def sign(
     \b
     Example: p2pledger network genesis sign founding.toml -d alpha
     """
-    from p2pledger.cluster.founding import Founding
-    from p2pledger.cluster.institution import Institution
+    from p2pledger.client.access.founding import Founding
+    from p2pledger.client.access.institution import Institution
 
     founding, institution = Founding.load(file), Institution.load(directory)
     confirm(_risks(founding), is_accepted=accept_risk)
@@ -117,8 +117,8 @@ def assemble(
     \b
     Example: p2pledger network genesis assemble founding.toml *.signature
     """
-    from p2pledger.cluster.founding import Founding, Signature, agreed
-    from p2pledger.cluster.network_file import NetworkFile
+    from p2pledger.client.access.founding import Founding, Signature, agreed
+    from p2pledger.client.access.network_file import NetworkFile
 
     founding = Founding.load(file)
     signed = agreed(founding, [Signature.load(path) for path in signatures or ()])
@@ -129,8 +129,8 @@ def assemble(
 
 def write_new(path: Path, data: bytes) -> None:
     """InvalidInput if the file exists with other contents."""
+    from p2pledger.engine.storage.files import write_durably
     from p2pledger.primitives.errors import InvalidInput
-    from p2pledger.storage.files import write_durably
 
     try:
         write_durably(path, data, fresh=True)

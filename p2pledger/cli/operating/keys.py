@@ -11,7 +11,7 @@ from p2pledger.cli.options import JsonOption
 from p2pledger.cli.output import command, emit, say
 
 if TYPE_CHECKING:
-    from p2pledger.cluster.keyfiles import KeyFile
+    from p2pledger.client.access.keyfiles import KeyFile
 
 app = typer.Typer(help="Create, encrypt and inspect key files.", no_args_is_help=True)
 
@@ -39,9 +39,9 @@ def new(
     """
     import os
 
-    from p2pledger.cluster.keyfiles import KeyFile, development_keypair
+    from p2pledger.client.access.keyfiles import KeyFile, development_keypair
+    from p2pledger.engine.signers.passphrases import for_new_key
     from p2pledger.primitives.keys import Keypair
-    from p2pledger.signers.passphrases import for_new_key
 
     path, owner = _destination(path, name)
     if seed is None:
@@ -70,9 +70,9 @@ def encrypt(
     \b
     Example: p2pledger keys encrypt alice.json
     """
-    from p2pledger.cluster.keyfiles import KeyFile
+    from p2pledger.client.access.keyfiles import KeyFile
+    from p2pledger.engine.signers.passphrases import for_new_key, from_file, typed_twice
     from p2pledger.primitives.errors import BadConfiguration
-    from p2pledger.signers.passphrases import for_new_key, from_file, typed_twice
 
     is_plain = _protection(KeyFile.load(path)) == "plain"
 
@@ -93,7 +93,7 @@ def encrypt(
 @command
 def decrypt(path: KeyArgument, as_json: JsonOption = False) -> None:
     """Remove the passphrase from a key file."""
-    from p2pledger.cluster.keyfiles import KeyFile
+    from p2pledger.client.access.keyfiles import KeyFile
 
     _show(KeyFile.set_passphrase(path, lambda: None), path, as_json)
 
@@ -112,10 +112,10 @@ def external(
     The file has no secret: another program signs, such as the driver of a hardware module.
 
     \b
-    Example: p2pledger keys external alice.json -- python -m p2pledger.signers.example secret.json
+    Example: p2pledger keys external alice.json -- python -m p2pledger.engine.signers.example secret.json
     """
-    from p2pledger.cluster.keyfiles import KeyFile
-    from p2pledger.signers.external import ExternalSigner
+    from p2pledger.client.access.keyfiles import KeyFile
+    from p2pledger.engine.signers.external import ExternalSigner
 
     path, owner = _destination(path, name)
     key = KeyFile(owner, ExternalSigner(program, timeout_s=timeout))
@@ -129,7 +129,7 @@ def check(path: KeyArgument, as_json: JsonOption = False) -> None:
     """Test a passphrase or an external signer with a signature."""
     import os
 
-    from p2pledger.cluster.keyfiles import KeyFile
+    from p2pledger.client.access.keyfiles import KeyFile
     from p2pledger.primitives.hashing import KEY_CHECK_TAG
 
     key = KeyFile.load(path)
@@ -145,14 +145,14 @@ def show(
     as_json: JsonOption = False,
 ) -> None:
     """Show the public part of a key file. The secret part is never shown."""
-    from p2pledger.cluster.keyfiles import KeyFile
+    from p2pledger.client.access.keyfiles import KeyFile
 
     _show(KeyFile.load(path), path, as_json)
 
 
 def _destination(path: Path, name: str) -> tuple[Path, str]:
     """Return the file and the name of a new key."""
-    from p2pledger.cluster.keyfiles import key_path
+    from p2pledger.client.access.keyfiles import key_path
     from p2pledger.primitives.names import account_named
 
     account_named(name or path.stem)  # Refuses an invalid text before anything is written.
@@ -170,7 +170,7 @@ def _show_new(key: KeyFile, path: Path, as_json: bool) -> None:
 
 
 def _protection(key: KeyFile) -> str:
-    from p2pledger.signers.encrypted import EncryptedKey
+    from p2pledger.engine.signers.encrypted import EncryptedKey
 
     return "external" if key.keypair.is_external else "encrypted" if isinstance(key.keypair, EncryptedKey) else "plain"
 

@@ -14,8 +14,8 @@ from p2pledger.cli.output import command, emit, listing, say
 from p2pledger.cli.shared.risks import warn
 
 if TYPE_CHECKING:
-    from p2pledger.cluster.cards import Card
-    from p2pledger.cluster.institution import Institution
+    from p2pledger.client.access.cards import Card
+    from p2pledger.client.access.institution import Institution
 
 __all__ = ["app"]
 
@@ -66,9 +66,9 @@ def init(
     \b
     Example: p2pledger node init Alpha --role bank --address ledger.alpha.example:7400 -d alpha
     """
-    from p2pledger.cluster.cards import Card
-    from p2pledger.cluster.directory import CARD_FILE
-    from p2pledger.cluster.institution import Institution
+    from p2pledger.client.access.cards import Card
+    from p2pledger.client.access.directory import CARD_FILE
+    from p2pledger.client.access.institution import Institution
 
     card = Card(name, kind, tuple(roles or ()), address=address, region=region, registers=tuple(registers or ()))
     made = Institution.make(
@@ -107,12 +107,12 @@ def join(
     Example: p2pledger node join network.json -d alpha
     """
     from p2pledger.cli.proofs.verify import known_hash
+    from p2pledger.client.access.institution import Institution
+    from p2pledger.client.access.network_file import NetworkFile
     from p2pledger.cluster.admitting import write_admission
-    from p2pledger.cluster.institution import Institution
-    from p2pledger.cluster.network_file import NetworkFile
+    from p2pledger.engine.directory.config import GENESIS_FILE, load_config
+    from p2pledger.engine.storage.tables import CHAIN_FILE
     from p2pledger.primitives.errors import InvalidInput
-    from p2pledger.server.config import GENESIS_FILE, load_config
-    from p2pledger.storage.tables import CHAIN_FILE
 
     institution, network = Institution.load(directory), NetworkFile.load(file)
     found = network.genesis.hash
@@ -161,12 +161,12 @@ def run(
     directory: InstitutionOption = DEFAULT_DIRECTORY,
 ) -> None:
     """Run the node until Ctrl-C or SIGTERM. It reports its progress, and anything that it is waiting for."""
-    from p2pledger.cluster.institution import Institution
+    from p2pledger.client.access.institution import Institution
+    from p2pledger.engine.directory.config import load_config, load_genesis
+    from p2pledger.engine.server.foreground import run_in_foreground
+    from p2pledger.engine.storage.tables import CHAIN_FILE
+    from p2pledger.oversight.verification.stores import audit_store
     from p2pledger.primitives.errors import BadConfiguration, NodeStopped
-    from p2pledger.server.config import load_config, load_genesis
-    from p2pledger.server.foreground import run_in_foreground
-    from p2pledger.storage.tables import CHAIN_FILE
-    from p2pledger.verification.stores import audit_store
 
     institution = Institution.load(directory)
     genesis, folder, card = institution.network().genesis, institution.folder, institution.card
@@ -202,7 +202,7 @@ def status(
 
     import trio
 
-    from p2pledger.cluster.institution import Institution
+    from p2pledger.client.access.institution import Institution
     from p2pledger.cluster.status import status_of
 
     institution = Institution.load(directory)
@@ -233,7 +233,7 @@ def status(
 async def _wait_healthy(institution: Institution, wait_s: float) -> None:
     import trio
 
-    from p2pledger.api.client import CannotConnect, ConnectionLost, NodeRefused
+    from p2pledger.client.api.client import CannotConnect, ConnectionLost, NodeRefused
     from p2pledger.cluster.status import status_of
 
     last = ""
@@ -285,8 +285,8 @@ def backup(
     \b
     Example: p2pledger node backup alpha.backup -d alpha
     """
+    from p2pledger.client.access.institution import Institution
     from p2pledger.cluster.backups import back_up
-    from p2pledger.cluster.institution import Institution
 
     institution = Institution.load(directory)
     height = back_up(institution, file)
@@ -336,8 +336,8 @@ def rekey(
     as_json: JsonOption = False,
 ) -> None:
     """Give a stopped node a new key. The key has to be voted in. The node keeps its blocks."""
+    from p2pledger.client.access.institution import Institution
     from p2pledger.cluster import backups
-    from p2pledger.cluster.institution import Institution
     from p2pledger.primitives.errors import InvalidInput
 
     institution = Institution.load(directory)
@@ -359,8 +359,8 @@ def moved(directory: InstitutionOption = DEFAULT_DIRECTORY) -> None:
 
     The files must have been copied after the node last stopped, and the original must never run again.
     """
-    from p2pledger.cluster.institution import Institution
-    from p2pledger.server.restore_detection import mark_original
+    from p2pledger.client.access.institution import Institution
+    from p2pledger.engine.directory.restore_detection import mark_original
 
     institution = Institution.load(directory)
     with institution.stopped():
@@ -380,10 +380,10 @@ def clear_stop(
     A node stops for safety when it sees a fork or a differing state root. Without --yes the command only prints the
     reason for the stop.
     """
-    from p2pledger.cluster.consortium import node_directory, suggestion
-    from p2pledger.cluster.institution import stored_nodes
+    from p2pledger.client.access.consortium import node_directory, suggestion
+    from p2pledger.client.access.institution import stored_nodes
+    from p2pledger.engine.server import safety_stop
     from p2pledger.primitives.errors import InvalidInput
-    from p2pledger.server import safety_stop
 
     names = list(stored_nodes(directory))
     if node and node not in names:
@@ -409,10 +409,10 @@ def report_stop(directory: InstitutionOption = DEFAULT_DIRECTORY) -> None:
     """
     import trio
 
-    from p2pledger.cluster.institution import Institution
-    from p2pledger.server import metrics
-    from p2pledger.server.config import load_config
-    from p2pledger.server.safety_stop import stop_in_force
+    from p2pledger.client.access.institution import Institution
+    from p2pledger.engine.directory.config import load_config
+    from p2pledger.engine.server import metrics
+    from p2pledger.engine.server.safety_stop import stop_in_force
 
     config = load_config(Institution.load(directory).folder)
     if not stop_in_force(config.directory):

@@ -47,10 +47,10 @@ def report(
     \b
     Example: p2pledger network restart report Alpha.report --yes -d alpha
     """
+    from p2pledger.client.access.institution import Institution
     from p2pledger.cluster import restarting
-    from p2pledger.cluster.institution import Institution
+    from p2pledger.engine.storage.files import write_durably
     from p2pledger.primitives.errors import InvalidInput
-    from p2pledger.storage.files import write_durably
 
     institution = Institution.load(directory)
     restarting.restartable_genesis(directory)
@@ -90,9 +90,9 @@ def propose(
     \b
     Example: p2pledger network restart propose draft.restart *.report --validator cards.toml -d alpha
     """
+    from p2pledger.client.access.cards import cards_in, read_toml
+    from p2pledger.client.access.institution import Institution
     from p2pledger.cluster import restarting
-    from p2pledger.cluster.cards import cards_in, read_toml
-    from p2pledger.cluster.institution import Institution
 
     institution, genesis = Institution.load(directory), restarting.restartable_genesis(directory)
     _require_new(file)
@@ -142,9 +142,9 @@ def sign(
     \b
     Example: p2pledger network restart sign draft.restart --genesis-hash HASH -d alpha
     """
+    from p2pledger.client.access.institution import Institution
+    from p2pledger.client.access.keyfiles import KeyFile
     from p2pledger.cluster import restarting
-    from p2pledger.cluster.institution import Institution
-    from p2pledger.cluster.keyfiles import KeyFile
 
     plan, institution = restarting.load_plan(file), Institution.load(directory)
     _require_new(out := out or Path(f"{institution.card.name}.approval"))
@@ -199,8 +199,8 @@ def accept(
     \b
     Example: p2pledger network restart accept signed.restart --genesis-hash HASH -d alpha
     """
+    from p2pledger.client.access.institution import Institution
     from p2pledger.cluster import restarting
-    from p2pledger.cluster.institution import Institution
     from p2pledger.primitives.errors import InvalidInput
 
     plan, known = restarting.load_plan(file), _hash(genesis_hash, directory)

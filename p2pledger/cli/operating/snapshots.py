@@ -34,8 +34,8 @@ def snapshot(
     """
     import trio
 
-    from p2pledger.cluster.consortium import load_genesis
-    from p2pledger.cluster.control import request
+    from p2pledger.client.access.consortium import load_genesis
+    from p2pledger.client.access.control import request
     from p2pledger.cluster.snapshots import remove
     from p2pledger.primitives.errors import InvalidInput
 
@@ -64,7 +64,7 @@ def restore(
     \b
     Example: p2pledger cluster restore opening
     """
-    from p2pledger.cluster.directory import ClusterState, refuse_institution
+    from p2pledger.client.access.directory import ClusterState, refuse_institution
     from p2pledger.cluster.snapshots import restore_at_rest
 
     refuse_institution(directory)

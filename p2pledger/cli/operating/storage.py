@@ -29,7 +29,7 @@ _MIB = 1_048_576
 @list_command
 def show(directory: DirectoryOption = DEFAULT_DIRECTORY, as_json: JsonOption = False) -> None:
     """Show the heights that each node keeps, and its disk use. The nodes may be running."""
-    from p2pledger.server.disk_usage import usage_of
+    from p2pledger.engine.server.disk_usage import usage_of
 
     found = [usage_of(folder) for folder in _folders(directory).values()]
     if as_json:
@@ -63,10 +63,10 @@ def prune(
     \b
     Example: p2pledger node storage prune VENUE-A --keep 100000
     """
+    from p2pledger.engine.server.disk_usage import usage_of
+    from p2pledger.engine.server.pruning import prune_directory
+    from p2pledger.engine.storage.holds import lowest_hold
     from p2pledger.primitives.names import suggestion
-    from p2pledger.server.disk_usage import usage_of
-    from p2pledger.server.pruning import prune_directory
-    from p2pledger.storage.holds import lowest_hold
 
     folders = _folders(directory)
     if node not in folders:
@@ -111,9 +111,9 @@ def prune_index(
     \b
     Example: p2pledger node storage prune-index VENUE-A --keep-days 400
     """
+    from p2pledger.engine.storage.holds import lowest_hold
+    from p2pledger.market.index import pruning
     from p2pledger.primitives.names import suggestion
-    from p2pledger.server.index import pruning
-    from p2pledger.storage.holds import lowest_hold
 
     folders = _folders(directory)
     if node not in folders:
@@ -134,7 +134,7 @@ def prune_index(
 
 def _folders(directory: Path) -> dict[str, Path]:
     """By name: the nodes of a cluster or an institution, or the one node whose directory this is."""
-    from p2pledger.server.config import CONFIG_FILE, load_config
+    from p2pledger.engine.directory.config import CONFIG_FILE, load_config
 
     found = [*directory.glob(CONFIG_FILE), *sorted(directory.glob(f"nodes/*/{CONFIG_FILE}"))]
     if not found:

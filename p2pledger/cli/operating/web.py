@@ -53,7 +53,7 @@ def web(
     """
     if context.invoked_subcommand:
         return
-    from p2pledger.web.launcher import folder_of, listening_on, require_installed
+    from p2pledger.services.web.launcher import folder_of, listening_on, require_installed
 
     require_installed()
     import os
@@ -62,8 +62,8 @@ def web(
 
     import trio
 
-    from p2pledger.web.guard import Reach
-    from p2pledger.web.serving import give_way, serve
+    from p2pledger.services.web.guard import Reach
+    from p2pledger.services.web.serving import give_way, serve
 
     if members_only is None:
         members_only = bool(names or prefix or proxies) or host not in ("127.0.0.1", "::1", "localhost")
@@ -107,9 +107,9 @@ def token(
     """
     import time
 
-    from p2pledger.cluster.remote import load_consortium
-    from p2pledger.web.launcher import folder_of
-    from p2pledger.web.tokens import Token
+    from p2pledger.client.access.remote import load_consortium
+    from p2pledger.services.web.launcher import folder_of
+    from p2pledger.services.web.tokens import Token
 
     consortium = load_consortium(directory)
     keypair, name = consortium.keypair(who), consortium.session_name(who)

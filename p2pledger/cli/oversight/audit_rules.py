@@ -28,7 +28,7 @@ from p2pledger.cli.shared.views import LookOption
 from p2pledger.primitives.errors import InvalidInput
 
 if TYPE_CHECKING:
-    from p2pledger.data.exceptions import ExceptionsList, Finding
+    from p2pledger.oversight.data.exceptions import ExceptionsList, Finding
 
 __all__ = ["acknowledge", "check", "exceptions", "rules"]
 
@@ -46,7 +46,7 @@ _DIGITS: Final = 12
 
 
 def _opened(path: Path | None, directory: Path, network_id: bytes | None = None) -> closing[ExceptionsList]:
-    from p2pledger.data.exceptions import EXCEPTIONS_FILE, ExceptionsList
+    from p2pledger.oversight.data.exceptions import EXCEPTIONS_FILE, ExceptionsList
 
     return closing(ExceptionsList(path or directory / EXCEPTIONS_FILE, network_id))
 
@@ -58,7 +58,7 @@ def rules(names: RulesArgument = None, files: FilesOption = None, as_json: JsonO
     \b
     Example: p2pledger audit rules round-trip
     """
-    from p2pledger.data.rules import load_rules
+    from p2pledger.oversight.data.rules import load_rules
 
     found = load_rules(files or (), names or ())
     if as_json:
@@ -89,8 +89,8 @@ def check(
     \b
     Example: p2pledger audit check --rules our-rules.toml
     """
-    from p2pledger.data.rules import load_rules
-    from p2pledger.data.sql import Limits, Session
+    from p2pledger.oversight.data.rules import load_rules
+    from p2pledger.oversight.data.sql import Limits, Session
 
     chosen, lines = load_rules(files or (), names or ()), list[dict[str, Any]]()
     # An index that is behind would clear exceptions that still stand.
@@ -142,7 +142,7 @@ def exceptions(
     \b
     Example: p2pledger audit exceptions --rule free-delivery --all
     """
-    from p2pledger.data.source import pages
+    from p2pledger.oversight.data.source import pages
 
     def notes(each: Finding) -> str:
         return "; ".join(f"{said.by}, {said.time}: {said.note}" for said in each.acknowledgements)
@@ -187,7 +187,7 @@ def acknowledge(
     """
     from time import time
 
-    from p2pledger.data.exceptions import Acknowledgement
+    from p2pledger.oversight.data.exceptions import Acknowledgement
     from p2pledger.primitives.text.dates import time_text
 
     if bool(identifiers) == bool(rule):

@@ -30,7 +30,7 @@ def read(
     """
     from itertools import chain
 
-    from p2pledger.importing.gleif import Entity, Relationship, read_gleif
+    from p2pledger.services.importing.gleif import Entity, Relationship, read_gleif
 
     def is_wanted(each: Entity | Relationship) -> bool:
         own, is_bad = (each.lei, each.flag) if isinstance(each, Entity) else (each.child, not each.is_in_force)
@@ -68,7 +68,7 @@ def onboard(
     """
     import trio
 
-    from p2pledger.importing import onboarding
+    from p2pledger.services.importing import onboarding
 
     form = one_format(as_json, as_csv)
     keys = {lei.strip().upper(): key for lei, _, key in (each.partition("=") for each in register or ())}

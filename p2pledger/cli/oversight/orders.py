@@ -21,7 +21,7 @@ from p2pledger.cli.shared.names import account_named_by
 from p2pledger.cli.shared.views import AtOption, LookOption, plain_of, read_view, state_of, time_text, who_text
 
 if TYPE_CHECKING:
-    from p2pledger.api.queries import Questions, Viewed
+    from p2pledger.client.api.queries import Questions, Viewed
     from p2pledger.primitives.notation.operations import Names
     from p2pledger.primitives.responses.views import OrderLine, OrderRecord, OrderRecords
 
@@ -38,7 +38,7 @@ def orders_table(as_json: JsonOption = False) -> None:
     \b
     Example: p2pledger account orders table
     """
-    from p2pledger.ledger.market.conditions.powers import TABLE, render
+    from p2pledger.market.conditions.powers import TABLE, render
 
     if as_json:
         cells = [

@@ -12,7 +12,7 @@ from p2pledger.cli.shared.names import account_named_by
 from p2pledger.cli.shared.views import AtOption, emit_statement, read_view
 
 if TYPE_CHECKING:
-    from p2pledger.api.queries import Questions, Viewed
+    from p2pledger.client.api.queries import Questions, Viewed
     from p2pledger.primitives.notation.operations import Names
 
 __all__ = ["permissions_app"]

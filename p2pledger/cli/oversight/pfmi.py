@@ -38,11 +38,11 @@ def pfmi(
     \b
     Example: p2pledger report pfmi --operator operator.toml --since 2026-03-02 --out pfmi.html
     """
-    from p2pledger.pfmi.disclosure import disclosure_of
-    from p2pledger.pfmi.operator_file import QUESTIONS, read_answers, template
-    from p2pledger.pfmi.page import page_of
+    from p2pledger.oversight.pfmi.disclosure import disclosure_of
+    from p2pledger.oversight.pfmi.operator_file import QUESTIONS, read_answers, template
+    from p2pledger.oversight.pfmi.page import page_of
+    from p2pledger.oversight.reports.period import height_of
     from p2pledger.primitives.text.display import plain_of
-    from p2pledger.reports.period import height_of
 
     if only_template:
         if as_json:

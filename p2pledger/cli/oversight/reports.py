@@ -24,7 +24,7 @@ from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.text.display import visible
 
 if TYPE_CHECKING:
-    from p2pledger.reports.valued_exposure import ValuedReport
+    from p2pledger.oversight.reports.valued_exposure import ValuedReport
 
 __all__ = ["app"]
 
@@ -35,13 +35,13 @@ PartyOption = Annotated[str, typer.Option("--party", metavar="NAME", help="Only 
 
 
 def _party(source: Source, text: str) -> bytes:
-    from p2pledger.reports.names import find_party
+    from p2pledger.oversight.reports.names import find_party
 
     return find_party(source.read.books, text) if text else b""
 
 
 def _assets(source: Source, text: str) -> bytes:
-    from p2pledger.reports.names import find_assets
+    from p2pledger.oversight.reports.names import find_assets
 
     return find_assets(source.read.books, text) if text else b""
 
@@ -65,7 +65,7 @@ def feed(
     \b
     Example: p2pledger report feed --asset CND100000017 --from 2026-03-02 --csv
     """
-    from p2pledger.reports.trades import Trade, trades
+    from p2pledger.oversight.reports.trades import Trade, trades
 
     form = one_format(as_json, as_csv)
     with opened(directory, node, reader, first, last) as source:
@@ -94,7 +94,7 @@ def venues(
     \b
     Example: p2pledger report venues --from 2026-03-02
     """
-    from p2pledger.reports.venues import VenueTimes, venue_times
+    from p2pledger.oversight.reports.venues import VenueTimes, venue_times
 
     form = one_format(as_json, as_csv)
     with opened(directory, node, reader, first, last) as source:
@@ -123,7 +123,7 @@ def settlement_fails(
     Examples: p2pledger report fails --at 2026-03-02
               p2pledger report fails --from 2026-03-01 --to 2026-03-31 --each
     """
-    from p2pledger.reports.fails import Fail, FailGroup, fails, grouped
+    from p2pledger.oversight.reports.fails import Fail, FailGroup, fails, grouped
 
     form = one_format(as_json, as_csv)
     with opened(directory, node, reader, first, last) as source:
@@ -164,9 +164,9 @@ def exposure(
     Examples: p2pledger report exposure --party broker-1 --at 2026-03-02
               p2pledger report exposure --in CNY@ICBC --publisher VENUE-A --group ultimate --graph exposure.svg
     """
-    from p2pledger.reports.exposure import Exposure, exposures
-    from p2pledger.reports.exposure_graph import captions_of, exposure_svg
-    from p2pledger.reports.valued_exposure import valued_exposure
+    from p2pledger.oversight.reports.exposure import Exposure, exposures
+    from p2pledger.oversight.reports.exposure_graph import captions_of, exposure_svg
+    from p2pledger.oversight.reports.valued_exposure import valued_exposure
 
     form = one_format(as_json, as_csv)
     if not money and (publisher or graph or group != "party" or max_age != 5):
@@ -187,8 +187,8 @@ def exposure(
 
 
 def _print_valued(form: str, source: Source, report: ValuedReport) -> None:
-    from p2pledger.reports.prices import Price
-    from p2pledger.reports.valued_exposure import GroupMember, ValuedExposure
+    from p2pledger.oversight.reports.prices import Price
+    from p2pledger.oversight.reports.valued_exposure import GroupMember, ValuedExposure
 
     beside = {name: value for name, value in plain(report).items() if name != "lines"}
     about = {**source.about, "is_complete": report.is_complete, **beside}
@@ -232,20 +232,20 @@ def transactions(
     Examples: p2pledger report transactions --party broker-1 --mic VENUE-A=XSHG --csv
               p2pledger report transactions --fields
     """
-    from p2pledger.iso20022.financing import financing_test
-    from p2pledger.primitives.market.instruments import mic_is_valid
-    from p2pledger.primitives.text.saved_text import text_of
-    from p2pledger.reports.names import party_text
-    from p2pledger.reports.trades import trades
-    from p2pledger.reports.transaction_report import (
+    from p2pledger.engine.storage.files import read_bounded
+    from p2pledger.oversight.reports.names import party_text
+    from p2pledger.oversight.reports.trades import trades
+    from p2pledger.oversight.reports.transaction_report import (
         FIELDS,
         ReportedTrade,
         ReportField,
         transaction_report,
         without_financing,
     )
-    from p2pledger.reports.transaction_supplement import CompletedTrade, Supplement, completed_report
-    from p2pledger.storage.files import read_bounded
+    from p2pledger.oversight.reports.transaction_supplement import CompletedTrade, Supplement, completed_report
+    from p2pledger.primitives.market.instruments import mic_is_valid
+    from p2pledger.primitives.text.saved_text import text_of
+    from p2pledger.services.iso20022.financing import financing_test
 
     form = one_format(as_json, as_csv)
     if only_fields:

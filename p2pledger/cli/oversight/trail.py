@@ -29,9 +29,9 @@ from p2pledger.primitives.text.dates import time_text
 from p2pledger.primitives.text.display import visible
 
 if TYPE_CHECKING:
-    from p2pledger.reports.trail.contracts import Execution
-    from p2pledger.reports.trail.proof import ProvedTrail
-    from p2pledger.reports.trail.steps import Authority, Step
+    from p2pledger.oversight.reports.trail.contracts import Execution
+    from p2pledger.oversight.reports.trail.proof import ProvedTrail
+    from p2pledger.oversight.reports.trail.steps import Authority, Step
 
 __all__ = ["trail", "verify"]
 
@@ -66,9 +66,9 @@ def trail(
     Examples: p2pledger audit trail CND100000017 --proof bond.trail
               p2pledger audit trail broker-1 --from 2026-03-02 --csv
     """
-    from p2pledger.reports.trail import replay
-    from p2pledger.reports.trail.proof import proved_steps
-    from p2pledger.reports.trail.subject import find_subject
+    from p2pledger.oversight.reports.trail import replay
+    from p2pledger.oversight.reports.trail.proof import proved_steps
+    from p2pledger.oversight.reports.trail.subject import find_subject
 
     form = one_format(as_json, as_csv)
     with opened(directory, node, reader, first, last) as source:
@@ -86,10 +86,16 @@ def trail(
 
 def _write(source: Source, what: str, kind: str, path: Path) -> ProvedTrail:
     """The file appears whole, and checked as its receiver will check it, or not at all."""
-    from p2pledger.reports.period import reading_at
-    from p2pledger.reports.trail.proof import check_trail, provable_height, proved_period, records_of, write_records
-    from p2pledger.reports.trail.subject import find_subject
-    from p2pledger.storage.files import sync_directory
+    from p2pledger.engine.storage.files import sync_directory
+    from p2pledger.oversight.reports.period import reading_at
+    from p2pledger.oversight.reports.trail.proof import (
+        check_trail,
+        provable_height,
+        proved_period,
+        records_of,
+        write_records,
+    )
+    from p2pledger.oversight.reports.trail.subject import find_subject
 
     if not path.parent.is_dir() or (path.exists() and not path.is_file()):
         raise InvalidInput(f"{path} cannot be written", hint="Name a file in a folder that exists", code="no_file")
@@ -131,7 +137,7 @@ def verify(
     Example: p2pledger audit verify bond.trail --genesis HASH
     """
     from p2pledger.cli.proofs.verify import known_genesis
-    from p2pledger.reports.trail.proof import check_trail, proved_steps
+    from p2pledger.oversight.reports.trail.proof import check_trail, proved_steps
 
     form, known = one_format(as_json, as_csv), known_genesis(genesis, directory)
     if not path.is_file():
@@ -174,7 +180,7 @@ def _say(path: Path, found: ProvedTrail, of_genesis: str) -> None:
 
 
 def _print(form: str, schema: str, about: Mapping[str, Any], steps: Iterable[Step]) -> None:
-    from p2pledger.reports.trail.steps import Step
+    from p2pledger.oversight.reports.trail.steps import Step
 
     if form == "json":
         print_lines(form, schema, about, Step, steps)

@@ -13,7 +13,7 @@ from p2pledger.cli.shared.views import AtOption, LookOption, emit_statement, rea
 from p2pledger.cli.trading.instructions import instruction_columns, instruction_pages
 
 if TYPE_CHECKING:
-    from p2pledger.api.queries import Questions, Viewed
+    from p2pledger.client.api.queries import Questions, Viewed
     from p2pledger.primitives.notation.operations import Names
     from p2pledger.primitives.responses.views import ReasonLine, VenueReport
 

@@ -15,8 +15,8 @@ from p2pledger.cli.shared.views import AtOption, LookOption, read_view, state_of
 from p2pledger.primitives.errors import InvalidInput
 
 if TYPE_CHECKING:
-    from p2pledger.api.program_results import Verification
-    from p2pledger.api.queries import Questions, Viewed
+    from p2pledger.client.api.program_results import Verification
+    from p2pledger.client.api.queries import Questions, Viewed
     from p2pledger.primitives.notation.values import Names
 
 
@@ -37,7 +37,7 @@ def new(
     \b
     Example: p2pledger program new note --template autocallable
     """
-    from p2pledger.programs import compiler
+    from p2pledger.client.programs import compiler
 
     folder, stem = Path(name).parent, Path(name).name.removesuffix(".vy")
     if not re.fullmatch(r"\w[\w-]{0,63}", stem, re.ASCII):
@@ -73,10 +73,10 @@ def verify(
 
     It prints the constructor's arguments. Exit code 1 if anything differs.
     """
-    from p2pledger.api.program_calls import verified
-    from p2pledger.api.program_files import program_named
+    from p2pledger.client.api.program_calls import verified
+    from p2pledger.client.api.program_files import program_named
+    from p2pledger.client.programs.values import plain_value, value_text
     from p2pledger.primitives.responses.programs import ProgramLine
-    from p2pledger.programs.values import plain_value, value_text
 
     async def ask(client: Questions, names: Names) -> tuple[Verification, Viewed[ProgramLine]]:
         line = await client.view(ProgramLine, "program", (await program_named(client, names, program)).program)

@@ -38,9 +38,9 @@ from p2pledger.primitives.market.programs import DEFAULT_GAS
 from p2pledger.primitives.text.display import visible
 
 if TYPE_CHECKING:
-    from p2pledger.api.program_files import OpenedProgram
-    from p2pledger.api.program_results import Program, Run, Simulation
-    from p2pledger.api.queries import Questions, Viewed
+    from p2pledger.client.api.program_files import OpenedProgram
+    from p2pledger.client.api.program_results import Program, Run, Simulation
+    from p2pledger.client.api.queries import Questions, Viewed
     from p2pledger.primitives.notation.values import Names
 
 _T = TypeVar("_T")
@@ -50,13 +50,13 @@ _OnlyOption = Annotated[str, typer.Option("--caller", metavar="WHO", help="Only 
 
 def _read(directory: Path, node: str, who: str, ask: Callable[[Questions, Names], Awaitable[_T]], at: str = "") -> _T:
     """Ask as ``who`` if its key is here. A caller whose key is elsewhere can be simulated all the same."""
-    from p2pledger.cluster.remote import Remote
+    from p2pledger.client.access.remote import Remote
 
     return read_view(directory, node, ask, Remote(directory).if_here(who) if who else "", at=at)[0]
 
 
 async def _opened(client: Questions, names: Names, program: str, who: str, time_ms: int = 0) -> OpenedProgram:
-    from p2pledger.api.program_files import open_program, program_named
+    from p2pledger.client.api.program_files import open_program, program_named
 
     caller = account_named_by(names, who) if who else b""
     return await open_program(client, names, await program_named(client, names, program), time_ms, caller)
@@ -72,7 +72,7 @@ def programs(
     at: AtOption = "",
 ) -> None:
     """List programs, the newest first."""
-    from p2pledger.api.program_files import programs_of
+    from p2pledger.client.api.program_files import programs_of
 
     answer, names = read_view(directory, node, lambda client, names: programs_of(client, names, who), reader, at=at)
     if as_json:
@@ -102,10 +102,10 @@ def show(
     """Show a program's terms, the results of its getters, and its functions."""
     from dataclasses import asdict, replace
 
-    from p2pledger.api.program_calls import described
-    from p2pledger.api.program_files import warning_of
+    from p2pledger.client.api.program_calls import described
+    from p2pledger.client.api.program_files import warning_of
+    from p2pledger.client.programs.values import plain_value, value_text
     from p2pledger.primitives.responses.programs import ProgramLine
-    from p2pledger.programs.values import plain_value, value_text
 
     async def ask(client: Questions, names: Names) -> tuple[Program, Viewed[ProgramLine]]:
         opened = await _opened(client, names, program, who, 0 if at else now_ms(directory))
@@ -148,8 +148,8 @@ def read(
     \b
     Example: p2pledger program read jar total
     """
-    from p2pledger.api import program_calls
-    from p2pledger.programs.values import plain_value, value_text
+    from p2pledger.client.api import program_calls
+    from p2pledger.client.programs.values import plain_value, value_text
 
     async def ask(client: Questions, names: Names) -> Viewed[Any]:
         terms = 0 if at else now_ms(directory), who, program, function, values or ()
@@ -165,7 +165,7 @@ def read(
 
 
 def _runs(program: str, caller: str, since: int, directory: Path, node: str, reader: str) -> list[Run]:
-    from p2pledger.api.program_history import runs_of
+    from p2pledger.client.api.program_history import runs_of
 
     async def ask(client: Questions, names: Names) -> list[Run]:
         opened = await _opened(client, names, program, reader)
@@ -250,8 +250,8 @@ def trace(
     Example: p2pledger program trace jar take_out 5 --as broker-2
     Example: p2pledger program trace jar --run 17.0
     """
-    from p2pledger.api.program_calls import prepare_call, simulation_of
-    from p2pledger.api.program_history import traced_run
+    from p2pledger.client.api.program_calls import prepare_call, simulation_of
+    from p2pledger.client.api.program_history import traced_run
 
     if bool(run) == bool(function) or (function and not who) or (run and allow):
         hint = "Give a function and its caller (--as), or only --run"

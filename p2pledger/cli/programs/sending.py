@@ -34,9 +34,9 @@ from p2pledger.primitives.market.programs import DEFAULT_GAS, MAX_SLOTS, DeployP
 from p2pledger.primitives.text.display import visible
 
 if TYPE_CHECKING:
-    from p2pledger.api.client import Client
-    from p2pledger.api.program_calls import Prepared
-    from p2pledger.cluster.remote import Remote
+    from p2pledger.client.access.remote import Remote
+    from p2pledger.client.api.client import Client
+    from p2pledger.client.api.program_calls import Prepared
     from p2pledger.primitives.notation.values import Names
 
 _Who = Annotated[str, typer.Argument(metavar="WHO", help="The party or account that signs.")]
@@ -57,8 +57,8 @@ class _Sending:
     def send(self, prepare: Callable[[Client, Names], Awaitable[Prepared]]) -> None:
         import trio
 
-        from p2pledger.api.program_calls import simulation_of
-        from p2pledger.cluster.remote import Remote
+        from p2pledger.client.access.remote import Remote
+        from p2pledger.client.api.program_calls import simulation_of
 
         refuse_simulated_draft(self.simulate, self.draft)
         remote = Remote(self.directory)
@@ -85,10 +85,10 @@ class _Sending:
         return lambda: tell_draft(draft, path, as_json=self.as_json)
 
     async def _sent(self, client: Client, prepared: Prepared, remote: Remote) -> Callable[[], None]:
-        from p2pledger.api.drafts import allowances_text
-        from p2pledger.api.ledger import signed_by
-        from p2pledger.api.outcomes import Outcome
-        from p2pledger.api.program_calls import forecast, outcome_of
+        from p2pledger.client.api.drafts import allowances_text
+        from p2pledger.client.api.ledger import signed_by
+        from p2pledger.client.api.outcomes import Outcome
+        from p2pledger.client.api.program_calls import forecast, outcome_of
 
         operation, names = prepared.operation, prepared.coder.names
         first, *later = prepared.transactions(client.genesis.parameters.max_transaction_bytes)
@@ -143,8 +143,8 @@ def deploy(
     Example: p2pledger program deploy broker-1 escrow.vy seller=broker-2 arbiter=CCDC money=CNY@ICBC \\
                  amount=250 deadline=14d --allow '250 CNY@ICBC'
     """
-    from p2pledger.api.program_calls import prepare_deployment
-    from p2pledger.programs.compiler import compile_file
+    from p2pledger.client.api.program_calls import prepare_deployment
+    from p2pledger.client.programs.compiler import compile_file
 
     compiled = compile_file(file)
     arguments = arguments_of(compiled.interface.constructor, values or ())
@@ -178,7 +178,7 @@ def call(
     \b
     Example: p2pledger program call broker-2 jar pay_in 12.50 --allow '12.50 CNY@ICBC'
     """
-    from p2pledger.api.program_calls import prepare_call
+    from p2pledger.client.api.program_calls import prepare_call
 
     async def prepare(client: Client, names: Names) -> Prepared:
         terms = program, function, values or (), allow or (), gas
@@ -200,7 +200,7 @@ def wake(
     draft: DraftOption = None,
 ) -> None:
     """Run a failed wake-up again now, with the most gas. Anybody may do that."""
-    from p2pledger.api.program_calls import prepare_call
+    from p2pledger.client.api.program_calls import prepare_call
 
     async def prepare(client: Client, names: Names) -> Prepared:
         return await prepare_call(client, names, now_ms(directory), who, program, None, ())
@@ -220,9 +220,9 @@ def publish(
     """Publish the source and the ABI whose hashes a deployment has stated. 'program deploy' usually does it."""
     from hashlib import sha256
 
-    from p2pledger.api.program_files import program_named
-    from p2pledger.cluster.remote import Remote
-    from p2pledger.programs.compiler import compile_file
+    from p2pledger.client.access.remote import Remote
+    from p2pledger.client.api.program_files import program_named
+    from p2pledger.client.programs.compiler import compile_file
 
     compiled, reader = compile_file(file), Remote(directory).if_here(who)
     line, _ = read_view(directory, node, lambda client, names: program_named(client, names, program), reader)

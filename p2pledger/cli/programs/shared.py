@@ -16,9 +16,9 @@ from p2pledger.primitives.market.programs import MAX_GAS
 from p2pledger.primitives.text.display import visible
 
 if TYPE_CHECKING:
-    from p2pledger.api.program_results import Failure, ProgramOutcome, Simulation
-    from p2pledger.programs.interface import Entry
-    from p2pledger.programs.values import Event
+    from p2pledger.client.api.program_results import Failure, ProgramOutcome, Simulation
+    from p2pledger.client.programs.interface import Entry
+    from p2pledger.client.programs.values import Event
 
 ProgramArgument = Annotated[
     str, typer.Argument(metavar="PROGRAM", help="NAME@DEPLOYER, a unique name, or 12 to 64 digits of its identifier.")
@@ -38,7 +38,7 @@ CallerOption = Annotated[str, typer.Option("--as", metavar="NAME", help="The cal
 
 def now_ms(directory: Path) -> int:
     """Return the time on the nodes' clocks, which a development cluster may have advanced."""
-    from p2pledger.cluster.directory import ClusterState
+    from p2pledger.client.access.directory import ClusterState
 
     cluster = ClusterState.load(directory)
     return time.time_ns() // 1_000_000 + (cluster.ahead_ms if cluster else 0)
@@ -46,7 +46,7 @@ def now_ms(directory: Path) -> int:
 
 def arguments_of(entry: Entry, texts: Sequence[str]) -> dict[str, str]:
     """Return the arguments by name. A text without ``NAME=`` is for the first parameter that has none yet."""
-    from p2pledger.programs.values import signature_text
+    from p2pledger.client.programs.values import signature_text
 
     found, known = dict[str, str](), [each.name for each in entry.inputs]
     for text in texts:
@@ -63,13 +63,13 @@ def arguments_of(entry: Entry, texts: Sequence[str]) -> dict[str, str]:
 
 
 def events_plain(events: Iterable[Event]) -> list[dict[str, Any]]:
-    from p2pledger.programs.values import plain_value
+    from p2pledger.client.programs.values import plain_value
 
     return [{"name": each.name, "fields": plain_value(each.fields)} for each in events]
 
 
 def run_plain(run: Simulation | ProgramOutcome) -> dict[str, Any]:
-    from p2pledger.programs.values import plain_value
+    from p2pledger.client.programs.values import plain_value
 
     failure = run.failure and {"reason": run.failure.reason, "line": run.failure.line, "where": run.failure.where}
     events = None if run.events is None else events_plain(run.events)
@@ -77,7 +77,7 @@ def run_plain(run: Simulation | ProgramOutcome) -> dict[str, Any]:
 
 
 def print_run(run: Simulation | ProgramOutcome) -> None:
-    from p2pledger.programs.values import value_text
+    from p2pledger.client.programs.values import value_text
 
     if run.result is not None:
         print(f"result  {value_text(run.result)}")
@@ -98,8 +98,8 @@ def _say_failure(failure: Failure) -> None:
 def tell_simulation(found: Simulation, *, as_json: bool, **more: Any) -> None:
     """Print what a run does. Exit code 1 if it fails."""
     from p2pledger.cli.output import emit, say_refusal
+    from p2pledger.client.programs.values import plain_value, value_text
     from p2pledger.primitives.reasons import Reason
-    from p2pledger.programs.values import plain_value, value_text
 
     reason = Reason(found.code).title
     if as_json:

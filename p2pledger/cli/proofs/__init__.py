@@ -1,1 +1,1 @@
-"""Commands that create and verify proofs. The checks themselves are in ``p2pledger.verification``."""
+"""Commands that create and verify proofs. The checks themselves are in ``p2pledger.oversight.verification``."""

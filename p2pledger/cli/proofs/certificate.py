@@ -13,7 +13,7 @@ from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption
 from p2pledger.cli.output import command, counted, emit
 
 if TYPE_CHECKING:
-    from p2pledger.ledger.finality import Finality, Trusted
+    from p2pledger.engine.ledger.finality import Finality, Trusted
 
 __all__ = ["certificate", "check_file", "checked", "export_finality", "read_proof"]  # noqa: F822 (moved)
 
@@ -37,11 +37,11 @@ def certificate(
     Examples: p2pledger proof certificate --height 7 --out block-7.final
               p2pledger verify --certificate block-7.final
     """
-    from p2pledger.cluster.consortium import load_genesis, node_directory, suggestion
-    from p2pledger.cluster.institution import stored_nodes
-    from p2pledger.ledger.finality import check_finality
+    from p2pledger.client.access.consortium import load_genesis, node_directory, suggestion
+    from p2pledger.client.access.institution import stored_nodes
+    from p2pledger.engine.ledger.finality import check_finality
+    from p2pledger.oversight.verification.finality import finality_in
     from p2pledger.primitives.errors import InvalidInput
-    from p2pledger.verification.finality import finality_in
 
     genesis = load_genesis(directory)
     seats = stored_nodes(directory)
@@ -89,7 +89,7 @@ def checked(path: Path, check: Callable[[bytes], Found], schema: str, as_json: b
 
 def check_file(path: Path, genesis_hash: Trusted, *, as_json: bool) -> None:
     """Prints what a file proves, or the reason why it proves nothing; then the exit code is 1."""
-    from p2pledger.ledger.finality import check_finality
+    from p2pledger.engine.ledger.finality import check_finality
 
     found = checked(path, lambda data: check_finality(data, genesis_hash), "p2pledger.verify.certificate/1", as_json)
     if as_json:

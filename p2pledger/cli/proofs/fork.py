@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from p2pledger.api.paging import all_pages
 from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
 from p2pledger.cli.output import (
     command,
@@ -20,9 +19,10 @@ from p2pledger.cli.output import (
     table,
 )
 from p2pledger.cli.shared.views import AtOption, emit_statement, plain_of, read_view
+from p2pledger.client.api.paging import all_pages
 
 if TYPE_CHECKING:
-    from p2pledger.verification.divergence import Divergence
+    from p2pledger.oversight.verification.divergence import Divergence
 
 __all__ = ["app"]
 
@@ -52,8 +52,8 @@ def show(
     """
     import trio
 
-    from p2pledger.api.client import ForkLine, HeadAnswer
-    from p2pledger.cluster.remote import Remote
+    from p2pledger.client.access.remote import Remote
+    from p2pledger.client.api.client import ForkLine, HeadAnswer
 
     remote = Remote(directory)
 
@@ -153,11 +153,11 @@ def compare(
     \b
     Example: p2pledger network fork compare p2pledger-cluster/nodes/CCDC p2pledger-cluster/nodes/CSDC
     """
-    from p2pledger.cluster.consortium import load_genesis
+    from p2pledger.client.access.consortium import load_genesis
+    from p2pledger.engine.directory.config import GENESIS_FILE
+    from p2pledger.engine.storage.tables import CHAIN_FILE
+    from p2pledger.oversight.verification.divergence import compare_stores
     from p2pledger.primitives.errors import InvalidInput
-    from p2pledger.server.config import GENESIS_FILE
-    from p2pledger.storage.tables import CHAIN_FILE
-    from p2pledger.verification.divergence import compare_stores
 
     for path in one / CHAIN_FILE, one / GENESIS_FILE, other / CHAIN_FILE:
         if not path.is_file():

@@ -16,9 +16,9 @@ from p2pledger.cli.proofs.proof import holding_values, tell_holding
 from p2pledger.primitives.errors import InvalidInput, PeerFault
 
 if TYPE_CHECKING:
-    from p2pledger.api.client import Client
-    from p2pledger.ledger.holding_proof import ProvedHolding
-    from p2pledger.light.client import LightClient
+    from p2pledger.client.api.client import Client
+    from p2pledger.client.light.client import LightClient
+    from p2pledger.market.proofs.holding_proof import ProvedHolding
     from p2pledger.primitives.chain.blocks import Header
     from p2pledger.primitives.chain.genesis import Genesis
 
@@ -58,7 +58,7 @@ def header(
     \b
     Example: p2pledger proof light header --genesis genesis.bin --node 127.0.0.1:7400 --key broker-1.json
     """
-    from p2pledger.ledger.finality import validators_of
+    from p2pledger.engine.ledger.finality import validators_of
     from p2pledger.primitives.text.dates import time_text
 
     async def ask(light: LightClient, client: Client) -> Header:
@@ -128,7 +128,7 @@ def _run(
 ) -> tuple[LightClient, _T]:
     import trio
 
-    from p2pledger.light.client import LightClient
+    from p2pledger.client.light.client import LightClient
 
     known, connecting = _reach(directory, node, genesis, key)
     light = LightClient(known, state)
@@ -148,10 +148,10 @@ def _run(
 def _reach(
     directory: Path, node: str, genesis: Path | None, key: Path | None
 ) -> tuple[Genesis, AbstractAsyncContextManager[Client]]:
-    from p2pledger.api.client import Client
-    from p2pledger.cluster.consortium import load_genesis
-    from p2pledger.cluster.keyfiles import KeyFile
-    from p2pledger.cluster.remote import Remote
+    from p2pledger.client.access.consortium import load_genesis
+    from p2pledger.client.access.keyfiles import KeyFile
+    from p2pledger.client.access.remote import Remote
+    from p2pledger.client.api.client import Client
 
     if genesis is None and key is None:
         remote = Remote(directory)

@@ -14,9 +14,9 @@ from p2pledger.cli.shared.views import LookOption, read_view
 from p2pledger.primitives.errors import InvalidInput
 
 if TYPE_CHECKING:
-    from p2pledger.api.queries import Questions
-    from p2pledger.ledger.holding_proof import ProvedHolding
-    from p2pledger.ledger.record_proof import ProvedRecord
+    from p2pledger.client.api.queries import Questions
+    from p2pledger.market.proofs.holding_proof import ProvedHolding
+    from p2pledger.market.proofs.record_proof import ProvedRecord
     from p2pledger.primitives.notation.operations import Names
 
 __all__ = ["app", "holding_values", "tell_holding"]
@@ -47,10 +47,10 @@ def holdings(
     import trio
 
     from p2pledger.cli.shared.names import known_names
+    from p2pledger.client.access.remote import Remote
     from p2pledger.cluster.proofs import fetch_holding_proof
-    from p2pledger.cluster.remote import Remote
-    from p2pledger.ledger.finality import FinalityProof
-    from p2pledger.ledger.holding_proof import check_holding
+    from p2pledger.engine.ledger.finality import FinalityProof
+    from p2pledger.market.proofs.holding_proof import check_holding
     from p2pledger.primitives.names import asset_id
     from p2pledger.primitives.notation.operations import value_of
     from p2pledger.primitives.schema.forms import Account
@@ -93,9 +93,9 @@ def record(
     Examples: p2pledger proof record T-1 --out trade.proof
               p2pledger proof verify trade.proof
     """
-    from p2pledger.api.references import record_named
-    from p2pledger.api.retired import fetch_record_proof
-    from p2pledger.ledger.record_proof import check_record
+    from p2pledger.client.api.references import record_named
+    from p2pledger.client.api.retired import fetch_record_proof
+    from p2pledger.market.proofs.record_proof import check_record
     from p2pledger.primitives.notation.operations import value_of
     from p2pledger.primitives.schema.forms import Account
 
@@ -115,8 +115,8 @@ def _tell_record(
 ) -> None:
     from dataclasses import asdict
 
+    from p2pledger.oversight.reports.trail.rows import retired_lines, sides_of
     from p2pledger.primitives.text.display import visible
-    from p2pledger.reports.trail.rows import retired_lines, sides_of
 
     lines, finality = retired_lines(found), found.finality
     if as_json:
@@ -156,8 +156,8 @@ def verify_proof(
     Example: p2pledger proof verify holding.proof --amount 500 --genesis HASH
     """
     from p2pledger.cli.proofs.verify import known_genesis
-    from p2pledger.ledger.holding_proof import check_holding
-    from p2pledger.ledger.record_proof import check_record, is_record_proof
+    from p2pledger.market.proofs.holding_proof import check_holding
+    from p2pledger.market.proofs.record_proof import check_record, is_record_proof
     from p2pledger.primitives.names import asset_text
     from p2pledger.primitives.text.amounts import units_of
 

@@ -12,7 +12,7 @@ from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption
 from p2pledger.cli.output import command, emit, say, table
 
 if TYPE_CHECKING:
-    from p2pledger.ledger.finality import Trusted
+    from p2pledger.engine.ledger.finality import Trusted
 
 __all__ = ["doctor", "verify"]  # noqa: F822 (moved)
 
@@ -44,8 +44,8 @@ def verify(
     Exit code 1 if anything is wrong; the damaged block is named. The store of a running node is copied to TMPDIR first.
     With --certificate a file is checked instead, which needs only the genesis hash.
     """
+    from p2pledger.oversight.verification.stores import Audit, audit_directory
     from p2pledger.primitives.errors import InvalidInput
-    from p2pledger.verification.stores import Audit, audit_directory
 
     if export is not None:
         from p2pledger.cli.proofs.verify_export import check_export
@@ -111,17 +111,17 @@ def verify(
 
 def known_genesis(text: str, directory: Path) -> Trusted:
     """As ``known_hash``, but the directory's genesis itself, by which files from before a restart can be checked."""
-    from p2pledger.cluster.consortium import load_genesis
-    from p2pledger.server.config import GENESIS_FILE
+    from p2pledger.client.access.consortium import load_genesis
+    from p2pledger.engine.directory.config import GENESIS_FILE
 
     return load_genesis(directory) if not text and (directory / GENESIS_FILE).is_file() else known_hash(text, directory)
 
 
 def known_hash(text: str, directory: Path) -> bytes | None:
     """The hash of the genesis that the user knows: as given, or of the cluster in the directory, if there is one."""
-    from p2pledger.cluster.consortium import load_genesis
+    from p2pledger.client.access.consortium import load_genesis
+    from p2pledger.engine.directory.config import GENESIS_FILE
     from p2pledger.primitives.errors import InvalidInput
-    from p2pledger.server.config import GENESIS_FILE
 
     if not text:
         return load_genesis(directory).hash if (directory / GENESIS_FILE).is_file() else None

@@ -6,10 +6,10 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from p2pledger.cli.output import emit, say, table
-from p2pledger.verification.exports import audit_export
+from p2pledger.oversight.verification.exports import audit_export
 
 if TYPE_CHECKING:
-    from p2pledger.ledger.finality import Trusted
+    from p2pledger.engine.ledger.finality import Trusted
 
 __all__ = ["check_export"]
 

@@ -13,9 +13,9 @@ from typing import Any
 import trio
 
 from p2pledger.cli.output import root_cause, say
+from p2pledger.engine.server.children import module_command
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.text.parsers import parse_json
-from p2pledger.server.children import module_command
 
 
 def start_detached(arguments: Sequence[str], log: Path) -> None:

@@ -11,8 +11,8 @@ import typer
 from p2pledger.cli.output import emit, say
 
 if TYPE_CHECKING:
-    from p2pledger.api.client import Client
-    from p2pledger.api.drafts import Draft
+    from p2pledger.client.api.client import Client
+    from p2pledger.client.api.drafts import Draft
     from p2pledger.primitives.notation.operations import Names
     from p2pledger.primitives.schema.forms import Operation
 
@@ -27,7 +27,7 @@ async def write_draft(
     client: Client, operations: Sequence[Operation], names: Names, path: Path, payer: bytes, max_fee: int | None
 ) -> Draft:
     """The draft of these operations, unsigned. Without ``payer`` the first who has to sign pays."""
-    from p2pledger.api.ledger import drafted
+    from p2pledger.client.api.ledger import drafted
 
     draft = await drafted(client, operations, names, payer=payer, max_fee=max_fee)
     draft.save(path)
@@ -36,7 +36,7 @@ async def write_draft(
 
 def tell_draft(draft: Draft, path: Path, *, as_json: bool) -> None:
     """What it says, and what comes next."""
-    from p2pledger.api.drafts import agreed_drafts
+    from p2pledger.client.api.drafts import agreed_drafts
 
     body = draft.transaction
     agreed = {identifier.hex(): operations for identifier, _, operations in agreed_drafts(draft)}
@@ -68,7 +68,7 @@ def print_term_sheets(operations: Sequence[Operation], names: Names) -> None:
     """Print in words the terms of contracts, the changes of proposals, and the trade to which an earmark commits."""
     from p2pledger.cli.governance.proposal_text import options_text
     from p2pledger.cli.trading.contract_files import sheet_text
-    from p2pledger.contracts.terms import Terms
+    from p2pledger.market.contracts.terms import Terms
     from p2pledger.primitives.market.actions import ServiceBond
     from p2pledger.primitives.market.contracts import AgreeContract
     from p2pledger.primitives.market.cross_ledger import Earmark

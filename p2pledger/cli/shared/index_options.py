@@ -17,10 +17,10 @@ from p2pledger.cli.shared.local_node import check_current, ends_earlier
 from p2pledger.primitives.errors import InvalidInput
 
 if TYPE_CHECKING:
-    from p2pledger.data.source import Source
-    from p2pledger.ledger.books import Books
+    from p2pledger.engine.ledger.books import Books
+    from p2pledger.market.index.past import Past
+    from p2pledger.oversight.data.source import Source
     from p2pledger.primitives.responses.history import Moment
-    from p2pledger.server.index.past import Past
 
 __all__ = [
     "AssetOption",
@@ -71,14 +71,14 @@ def selected(
 
     ``is_followed``: the caller goes on as blocks come, so the node need not be current now.
     """
-    from p2pledger.cluster.consortium import load_genesis
-    from p2pledger.cluster.remote import load_consortium
-    from p2pledger.data.source import Selection, Source
-    from p2pledger.ledger.books import Books
+    from p2pledger.client.access.consortium import load_genesis
+    from p2pledger.client.access.remote import load_consortium
+    from p2pledger.engine.ledger.books import Books
+    from p2pledger.market.index.past import Past
+    from p2pledger.oversight.data.source import Selection, Source
+    from p2pledger.oversight.reports.names import find_party
     from p2pledger.primitives.responses.freshness import Staleness
-    from p2pledger.reports.names import find_party
-    from p2pledger.server.index.past import Past
-    from p2pledger.web.launcher import folder_of
+    from p2pledger.services.web.launcher import folder_of
 
     load_genesis(directory)  # It says best that there is no cluster.
     folder = folder_of(directory, node)
@@ -112,7 +112,7 @@ def selected(
 
 def _asset(books: Books, text: str) -> bytes:
     """An ISIN or a currency alone will do where only one register has it."""
-    from p2pledger.ledger.tables import Asset
+    from p2pledger.engine.ledger.tables import Asset
     from p2pledger.primitives.names import asset_text, suggestion
 
     known, typed = {asset_text(key): key for key, _ in books.rows(Asset)}, text.strip().upper()
@@ -125,7 +125,7 @@ def _asset(books: Books, text: str) -> bytes:
 
 
 def _last(past: Past, text: str, register: bytes, final: int) -> int:
-    from p2pledger.api.index import read_moment
+    from p2pledger.client.api.index import read_moment
 
     kind, number = read_moment(text)
     found = _moment(past, kind, number, register, final)
@@ -137,7 +137,7 @@ def _last(past: Past, text: str, register: bytes, final: int) -> int:
 
 
 def _first(past: Past, text: str, register: bytes, final: int) -> int:
-    from p2pledger.api.index import read_moment
+    from p2pledger.client.api.index import read_moment
 
     kind, number = read_moment(text)
     if kind == "height":
@@ -147,7 +147,7 @@ def _first(past: Past, text: str, register: bytes, final: int) -> int:
 
 
 def _moment(past: Past, kind: str, number: int, register: bytes, final: int) -> Moment:
-    from p2pledger.server.index.past import NotKept
+    from p2pledger.market.index.past import NotKept
 
     try:
         return past.moment(kind, number, register, final=final)

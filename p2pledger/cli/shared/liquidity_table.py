@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING
 from p2pledger.cli.output import table
 
 if TYPE_CHECKING:
-    from p2pledger.bench.day import Day
-    from p2pledger.demo.venues.trading import Report
-    from p2pledger.reports.liquidity import Figures
+    from p2pledger.lab.bench.day import Day
+    from p2pledger.lab.demo.venues.trading import Report
+    from p2pledger.oversight.reports.liquidity import Figures
 
 __all__ = ["day_text", "venues_text"]
 

@@ -9,16 +9,16 @@ from typing import TYPE_CHECKING, Final
 from p2pledger.cli.marks import note
 
 if TYPE_CHECKING:
-    from p2pledger.server.index.past import Past
+    from p2pledger.market.index.past import Past
 
 _WRITTEN_WITHIN_S: Final = 2.0
 
 
 def ends_earlier(past: Past, last: str) -> bool:
     """Return whether a period that ends at this height, time or day lies wholly in the index."""
-    from p2pledger.api.index import read_moment
+    from p2pledger.client.api.index import read_moment
+    from p2pledger.market.index.past import NotKept
     from p2pledger.primitives.errors import InvalidInput
-    from p2pledger.server.index.past import NotKept
 
     if not last or past.index.height < 0:
         return False
@@ -35,15 +35,15 @@ def check_current(folder: Path, past: Past) -> None:
     """Raise StaleAnswer if the node runs and is not current. The files of a stopped node are read with a mark."""
     import trio
 
-    from p2pledger.api.client import Client
-    from p2pledger.api.failover import PATIENCE_S, SILENCE_S
-    from p2pledger.api.staleness import StaleAnswer
+    from p2pledger.client.api.client import Client
+    from p2pledger.engine.directory.config import KEY_FILE, load_config, load_keypair
+    from p2pledger.engine.rpc.failover import PATIENCE_S, SILENCE_S
+    from p2pledger.engine.rpc.staleness import StaleAnswer
+    from p2pledger.engine.signers.passphrases import configured
     from p2pledger.primitives.errors import P2PLedgerError
     from p2pledger.primitives.keys import Keypair
     from p2pledger.primitives.responses.freshness import Staleness
-    from p2pledger.server.config import KEY_FILE, load_config, load_keypair
-    from p2pledger.signers.passphrases import configured
-    from p2pledger.web.node_session import places_of
+    from p2pledger.services.web.node_session import places_of
 
     config, keypair = load_config(folder), load_keypair(folder)
 

@@ -10,9 +10,9 @@ from p2pledger.cli.output import say
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from p2pledger.api.client import Client
-    from p2pledger.api.drafts import Draft
-    from p2pledger.cluster.remote import Remote
+    from p2pledger.client.access.remote import Remote
+    from p2pledger.client.api.client import Client
+    from p2pledger.client.api.drafts import Draft
     from p2pledger.primitives.keys import Keypair
     from p2pledger.primitives.notation.operations import Names
 
@@ -30,7 +30,7 @@ async def known_names(
     """Return the resolver for all parties, nodes and assets."""
     from dataclasses import replace
 
-    from p2pledger.api.ledger import all_names
+    from p2pledger.client.api.ledger import all_names
     from p2pledger.primitives.notation.operations import assets_named
 
     names = remote.names = remote.with_local_names(await all_names(client))
@@ -52,7 +52,7 @@ def account_named_by(names: Names, who: str) -> bytes:
 
 def keys_named(draft: Draft, who: str, directory: Path) -> list[Keypair]:
     """Return the key file of this name, or else the local keys that the draft needs from this party. Needs no node."""
-    from p2pledger.cluster.keyfiles import KeyFile, key_path, load_keys
+    from p2pledger.client.access.keyfiles import KeyFile, key_path, load_keys
     from p2pledger.primitives.errors import BadConfiguration
     from p2pledger.primitives.names import as_known
 

@@ -23,8 +23,8 @@ from p2pledger.primitives.text.dates import day_text, time_text
 from p2pledger.primitives.text.display import plain_of
 
 if TYPE_CHECKING:
-    from p2pledger.ledger.market.reading.access import Reading
-    from p2pledger.server.index.past import Past
+    from p2pledger.market.index.past import Past
+    from p2pledger.market.reading.access import Reading
 
 __all__ = ["CsvOption", "FromOption", "Source", "ToOption", "one_format", "opened", "plain", "print_csv", "print_lines"]
 
@@ -60,12 +60,12 @@ class Source:
 @contextmanager
 def opened(directory: Path, node: str, member: str, first: str, last: str) -> Iterator[Source]:
     """The files of a node with an index, running or not, as a member may read them, or as the node's operator."""
-    from p2pledger.cluster.consortium import load_genesis
-    from p2pledger.cluster.remote import load_consortium
-    from p2pledger.reports.period import period_of, reading_at
-    from p2pledger.server.config import load_keypair
-    from p2pledger.server.index.past import Past
-    from p2pledger.web.launcher import folder_of
+    from p2pledger.client.access.consortium import load_genesis
+    from p2pledger.client.access.remote import load_consortium
+    from p2pledger.engine.directory.config import load_keypair
+    from p2pledger.market.index.past import Past
+    from p2pledger.oversight.reports.period import period_of, reading_at
+    from p2pledger.services.web.launcher import folder_of
 
     load_genesis(directory)  # Its error says that there is no cluster.
     folder = folder_of(directory, node)

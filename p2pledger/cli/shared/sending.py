@@ -16,9 +16,9 @@ from p2pledger.cli.shared.views import plain_of
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from p2pledger.api.client import Client, Outcome, SimulationAnswer
-    from p2pledger.api.drafts import Draft
-    from p2pledger.cluster.remote import Remote
+    from p2pledger.client.access.remote import Remote
+    from p2pledger.client.api.client import Client, Outcome, SimulationAnswer
+    from p2pledger.client.api.drafts import Draft
     from p2pledger.primitives.chain.transactions import Operation, Transaction
     from p2pledger.primitives.keys import Keypair
     from p2pledger.primitives.responses.views import ShortLine
@@ -145,7 +145,7 @@ async def ended(
 
 async def _short_of(client: Client, transaction: Transaction) -> tuple[ShortLine, ...]:
     """Who lacks what for a transaction. Its end is known; that nobody can say this is no reason not to tell it."""
-    from p2pledger.api.client import RequestFailed
+    from p2pledger.client.api.client import RequestFailed
     from p2pledger.primitives.codec import encode
 
     try:
@@ -182,7 +182,7 @@ def send(
     """
     import trio
 
-    from p2pledger.cluster.remote import decimals_of
+    from p2pledger.client.access.remote import decimals_of
 
     refuse_simulated_draft(simulate, draft)
     if draft is not None:

@@ -20,8 +20,8 @@ from p2pledger.cli.shared.names import known_names
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from p2pledger.api.client import Client
-    from p2pledger.api.queries import Questions, Viewed
+    from p2pledger.client.api.client import Client
+    from p2pledger.client.api.queries import Questions, Viewed
     from p2pledger.primitives.notation.operations import Names
     from p2pledger.primitives.responses.identifiers import IdentifierLine
 
@@ -77,7 +77,7 @@ async def asked_at(client: Client, at: str, asset: bytes = b"") -> AsyncIterator
     if not at:
         yield client
         return
-    from p2pledger.api.index import earlier
+    from p2pledger.client.api.index import earlier
 
     async with earlier(client, at, register=asset[12:]) as past:
         found = past.of
@@ -92,7 +92,7 @@ async def asked_at(client: Client, at: str, asset: bytes = b"") -> AsyncIterator
 
 def time_of(asked: Questions) -> dict[str, str]:
     """For JSON, the time of the earlier state that is asked about; nothing for the newest one."""
-    from p2pledger.api.index import Earlier
+    from p2pledger.client.api.index import Earlier
     from p2pledger.primitives.text.dates import time_text
 
     return {"time": time_text(asked.of.time_ms)} if isinstance(asked, Earlier) else {}
@@ -114,10 +114,10 @@ def read_view(
     """
     import trio
 
-    from p2pledger.api.index import Earlier
-    from p2pledger.api.queries import Viewed
-    from p2pledger.api.retired import retirement_of
-    from p2pledger.cluster.remote import Remote
+    from p2pledger.client.access.remote import Remote
+    from p2pledger.client.api.index import Earlier
+    from p2pledger.client.api.queries import Viewed
+    from p2pledger.client.api.retired import retirement_of
 
     remote = Remote(directory)
 
@@ -152,8 +152,8 @@ def line_of(directory: Path, node: str, kind: str, text: str, reader: str = "") 
     """Return the record, transaction or block of a kind that a prefix names, in a session of its own."""
     import trio
 
-    from p2pledger.api.references import line_named
-    from p2pledger.cluster.remote import Remote
+    from p2pledger.client.access.remote import Remote
+    from p2pledger.client.api.references import line_named
 
     async def run() -> IdentifierLine:
         async with Remote(directory).connect(reader, node) as client:

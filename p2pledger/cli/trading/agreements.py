@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from p2pledger.api.references import identifier_named
 from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
 from p2pledger.cli.output import (
     Column,
@@ -42,16 +41,17 @@ from p2pledger.cli.trading.contract_files import (
     values_of,
 )
 from p2pledger.cli.trading.market import send_operation
+from p2pledger.client.api.references import identifier_named
 
 if TYPE_CHECKING:
     from collections.abc import Callable
     from pathlib import Path
 
-    from p2pledger.api.queries import Questions, Viewed
-    from p2pledger.contracts.observed import Observed
-    from p2pledger.contracts.running import Event
-    from p2pledger.contracts.schedules import BusinessDays
-    from p2pledger.contracts.terms import Terms
+    from p2pledger.client.api.queries import Questions, Viewed
+    from p2pledger.market.contracts.observed import Observed
+    from p2pledger.market.contracts.running import Event
+    from p2pledger.market.contracts.schedules import BusinessDays
+    from p2pledger.market.contracts.terms import Terms
     from p2pledger.primitives.notation.operations import Names
     from p2pledger.primitives.responses.views import ContractLine, Contracts
 
@@ -95,7 +95,7 @@ def agree(
     """
     import os
 
-    from p2pledger.cluster.remote import Remote
+    from p2pledger.client.access.remote import Remote
     from p2pledger.primitives.market.contracts import AgreeContract
 
     remote, terms = Remote(directory), _terms_in(file)
@@ -157,7 +157,7 @@ def service(
 
 def _terms_in(file: Path) -> Terms:
     """Those of the one contract in a file. What contradicts in them is named before anybody signs."""
-    from p2pledger.contracts.checks import faults_of
+    from p2pledger.market.contracts.checks import faults_of
     from p2pledger.primitives.errors import InvalidInput
 
     terms = only_contract(file, "Agree on one at a time").terms
@@ -207,8 +207,8 @@ def status(
     \b
     Example: p2pledger contract status ID
     """
-    from p2pledger.contracts.observed import Observed
-    from p2pledger.contracts.terms import Terms
+    from p2pledger.market.contracts.observed import Observed
+    from p2pledger.market.contracts.terms import Terms
     from p2pledger.primitives.errors import InvalidInput
 
     calendars: dict[str, BusinessDays] = {}
@@ -261,11 +261,11 @@ def portfolio(
     Examples: p2pledger contract portfolio broker-1 --assume SHIBOR-3M=0.018
               p2pledger contract portfolio broker-1 --flows --to 2027-12-31 --max-payoff -1000000
     """
-    from p2pledger.contracts.decimals import number_of
-    from p2pledger.contracts.moments import DAY, moment_text
-    from p2pledger.contracts.observed import Observed
-    from p2pledger.contracts.sheets import amount_text
-    from p2pledger.contracts.terms import Terms
+    from p2pledger.market.contracts.decimals import number_of
+    from p2pledger.market.contracts.moments import DAY, moment_text
+    from p2pledger.market.contracts.observed import Observed
+    from p2pledger.market.contracts.sheets import amount_text
+    from p2pledger.market.contracts.terms import Terms
     from p2pledger.primitives.errors import InvalidInput
     from p2pledger.primitives.responses.views import Contracts
     from p2pledger.primitives.text.typed_times import read_day
@@ -332,8 +332,8 @@ def _bounds(parse: Callable[[str], int], low: tuple[str, str], high: tuple[str, 
 
 
 def _columns(names: Names) -> tuple[Column[ContractLine], ...]:
-    from p2pledger.contracts.terms import Terms
-    from p2pledger.contracts.words import CHOICES
+    from p2pledger.market.contracts.terms import Terms
+    from p2pledger.market.contracts.words import CHOICES
     from p2pledger.primitives.names import asset_text
     from p2pledger.primitives.text.amounts import amount_text
 
@@ -376,10 +376,10 @@ def _projected(line: ContractLine, assumed: Observed, calendars: dict[str, Busin
     """What is still to come of a contract, from the side of ``by``."""
     from dataclasses import replace
 
-    from p2pledger.contracts.observed import Unplanned
-    from p2pledger.contracts.progress import remaining
-    from p2pledger.contracts.running import State
-    from p2pledger.contracts.terms import Terms
+    from p2pledger.market.contracts.observed import Unplanned
+    from p2pledger.market.contracts.progress import remaining
+    from p2pledger.market.contracts.running import State
+    from p2pledger.market.contracts.terms import Terms
     from p2pledger.primitives.market.contracts import AgreeContract
 
     terms = Terms.decode(line.terms)
@@ -389,6 +389,6 @@ def _projected(line: ContractLine, assumed: Observed, calendars: dict[str, Busin
 
 
 def _month(moment: int) -> str:
-    from p2pledger.contracts.moments import moment_text
+    from p2pledger.market.contracts.moments import moment_text
 
     return moment_text(moment)[:7]

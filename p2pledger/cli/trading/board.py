@@ -12,7 +12,7 @@ from p2pledger.cli.shared.names import account_named_by
 from p2pledger.cli.shared.views import AtOption, LookOption, WhoArgument, emit_statement, read_view, time_text, who_text
 
 if TYPE_CHECKING:
-    from p2pledger.api.queries import Viewed
+    from p2pledger.client.api.queries import Viewed
     from p2pledger.primitives.notation.operations import Names
     from p2pledger.primitives.responses.board import Postings
 
@@ -31,7 +31,7 @@ def board(
     \b
     Example: p2pledger market board list CND100000017@CSDC
     """
-    from p2pledger.api.board import board_of
+    from p2pledger.client.api.board import board_of
 
     _show("board", *read_view(directory, node, lambda client, _: board_of(client, security), reader, at=at), as_json)
 
@@ -50,7 +50,7 @@ def negotiations(
     \b
     Example: p2pledger market board negotiations broker-1
     """
-    from p2pledger.api.board import negotiations_of
+    from p2pledger.client.api.board import negotiations_of
 
     answer, names = read_view(
         directory, node, lambda client, names: negotiations_of(client, account_named_by(names, who)), reader, at=at

@@ -16,7 +16,7 @@ from p2pledger.cli.shared.views import AtOption, LookOption, emit_statement, rea
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from p2pledger.api.queries import Questions, Viewed
+    from p2pledger.client.api.queries import Questions, Viewed
     from p2pledger.primitives.notation.operations import Names
     from p2pledger.primitives.responses.trading import BookDepth, BookLine, TradingOrderLine, TradingOrders
 
@@ -51,7 +51,7 @@ def books(
     \b
     Example: p2pledger book list --venue VENUE-A
     """
-    from p2pledger.api.book_names import book_name, books_of
+    from p2pledger.client.api.book_names import book_name, books_of
     from p2pledger.primitives.names import asset_text
 
     answer, names = read_view(
@@ -96,7 +96,7 @@ def show(
     """
     from itertools import zip_longest
 
-    from p2pledger.api.book_names import book_named
+    from p2pledger.client.api.book_names import book_named
     from p2pledger.primitives.responses.trading import LevelLine
 
     async def ask(client: Questions, names: Names) -> Viewed[BookDepth]:
@@ -128,7 +128,7 @@ def _print_facts(facts: Sequence[tuple[str, str]]) -> None:
 
 
 def _facts(found: BookDepth, names: Names) -> list[tuple[str, str]]:
-    from p2pledger.api.book_names import book_name
+    from p2pledger.client.api.book_names import book_name
     from p2pledger.primitives.names import asset_text
 
     line, ticker, auction = found.line, found.line.ticker, found.indicative
@@ -178,7 +178,7 @@ def orders(
     \b
     Example: p2pledger book orders broker-1
     """
-    from p2pledger.api.book_names import trading_orders_of
+    from p2pledger.client.api.book_names import trading_orders_of
 
     async def ask(client: Questions, names: Names) -> Viewed[TradingOrders]:
         return await trading_orders_of(client, names, who, book)
@@ -192,7 +192,7 @@ def orders(
 
 
 def _print_orders(lines: Sequence[TradingOrderLine], names: Names) -> None:
-    from p2pledger.api.book_names import book_name
+    from p2pledger.client.api.book_names import book_name
 
     print_list(
         lines,
@@ -235,7 +235,7 @@ def order(
     at: AtOption = "",
 ) -> None:
     """Show a trading order. One that ended before yesterday (UTC) needs an index."""
-    from p2pledger.api.book_names import book_name, trading_order_named
+    from p2pledger.client.api.book_names import book_name, trading_order_named
 
     async def ask(client: Questions, names: Names) -> Viewed[TradingOrderLine]:
         account = account_named_by(names, by) if by else b""
@@ -274,7 +274,7 @@ def members(
     at: AtOption = "",
 ) -> None:
     """List the parties that a venue has admitted to its books for members."""
-    from p2pledger.api.paging import all_pages
+    from p2pledger.client.api.paging import all_pages
 
     answer, names = read_view(
         directory,

@@ -16,9 +16,9 @@ from p2pledger.cli.trading.book import BookArgument
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from p2pledger.api.executions import Execution
-    from p2pledger.api.index import Earlier
-    from p2pledger.api.queries import Questions, Viewed
+    from p2pledger.client.api.executions import Execution
+    from p2pledger.client.api.index import Earlier
+    from p2pledger.client.api.queries import Questions, Viewed
     from p2pledger.primitives.notation.operations import Names
     from p2pledger.primitives.responses.executions import BookTrades
 
@@ -51,10 +51,10 @@ def executions(
 
     import trio
 
-    from p2pledger.api.executions import Execution
-    from p2pledger.api.ledger import Ledger
     from p2pledger.cli.holdings.follow import plain_event
-    from p2pledger.cluster.remote import Remote
+    from p2pledger.client.access.remote import Remote
+    from p2pledger.client.api.executions import Execution
+    from p2pledger.client.api.ledger import Ledger
 
     form, remote = one_format(as_json, as_csv), Remote(directory)
     titles = ["time", *(each.name for each in fields(Execution))]
@@ -130,9 +130,9 @@ def trades(
     """
     from contextlib import nullcontext
 
-    from p2pledger.api.book_names import book_named
-    from p2pledger.api.index import Earlier
-    from p2pledger.api.retired import history_of
+    from p2pledger.client.api.book_names import book_named
+    from p2pledger.client.api.index import Earlier
+    from p2pledger.client.api.retired import history_of
 
     interval_s = _interval_s(bars, limit) if bars else None
 

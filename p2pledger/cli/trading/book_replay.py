@@ -18,8 +18,8 @@ from p2pledger.cli.output import ExitCode, command, counted, emit, one_format, s
 from p2pledger.primitives.errors import InvalidInput
 
 if TYPE_CHECKING:
-    from p2pledger.book_replay.files import Row
-    from p2pledger.book_replay.run import Replayed, Terms
+    from p2pledger.lab.book_replay.files import Row
+    from p2pledger.lab.book_replay.run import Replayed, Terms
 
 _TRADES: Final = ("row", "buy_order", "sell_order", "price", "quantity")
 _INDICATIVE: Final = ("after_row", "price", "volume", "buy_surplus")
@@ -71,7 +71,7 @@ def replay(
 
     import trio
 
-    from p2pledger.book_replay import files, run
+    from p2pledger.lab.book_replay import files, run
 
     form = one_format(as_json, as_csv)
     terms = _terms(auction, tick, lot, buy_lot, reference, price_limit)
@@ -96,7 +96,7 @@ def replay(
 
 
 def _terms(auction: str, tick: str, lot: str, buy_lot: str, reference: str, price_limit: str) -> Terms:
-    from p2pledger.book_replay.run import Terms
+    from p2pledger.lab.book_replay.run import Terms
     from p2pledger.primitives.market.trading import SetBook
     from p2pledger.primitives.notation.values import Names, field_value
     from p2pledger.primitives.text.amounts import units_of
@@ -130,7 +130,7 @@ def _check_outputs(outputs: Sequence[Path | None], inputs: Sequence[Path]) -> No
 
 def _rows_in_calls(rows: Sequence[Row], text: str) -> list[int]:
     """Return the named rows, which must lie in calls; or else the last row of each call."""
-    from p2pledger.book_replay.files import rows_named
+    from p2pledger.lab.book_replay.files import rows_named
 
     calls: list[list[int]] = []
     is_call = False
@@ -186,7 +186,7 @@ def _depth_rows(result: Replayed, numbers: Sequence[int]) -> Iterator[tuple[obje
 
 def _csv(titles: Sequence[str], rows: Iterable[Sequence[object]]) -> str:
     """Unlike other lists, these are made for ``diff``: quotes and a byte order mark come only where needed."""
-    from p2pledger.data.formats import text_cell
+    from p2pledger.oversight.data.formats import text_cell
 
     lines = (
         ",".join(x if _PLAIN_CELL.fullmatch(x) else text_cell(x) for x in map(str, row)) for row in (titles, *rows)

@@ -24,12 +24,12 @@ from p2pledger.cli.shared.views import LookOption, read_view
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
 
-    from p2pledger.api.queries import Questions
-    from p2pledger.contracts.checks import Fault
-    from p2pledger.contracts.reading import Filed
-    from p2pledger.contracts.running import Event
-    from p2pledger.contracts.schedules import BusinessDays
-    from p2pledger.contracts.terms import Terms
+    from p2pledger.client.api.queries import Questions
+    from p2pledger.market.contracts.checks import Fault
+    from p2pledger.market.contracts.reading import Filed
+    from p2pledger.market.contracts.running import Event
+    from p2pledger.market.contracts.schedules import BusinessDays
+    from p2pledger.market.contracts.terms import Terms
     from p2pledger.primitives.errors import InvalidInput
 
     _Calendars = Callable[[], dict[str, BusinessDays] | None]
@@ -69,8 +69,8 @@ def example(
     """
     import json
 
-    from p2pledger.contracts.examples import example_of
-    from p2pledger.contracts.types import FAMILIES
+    from p2pledger.market.contracts.examples import example_of
+    from p2pledger.market.contracts.types import FAMILIES
     from p2pledger.primitives.errors import InvalidInput
 
     if kind and kind.upper() not in FAMILIES:
@@ -88,8 +88,8 @@ def terms(word: Annotated[str, typer.Argument(help="Only terms that contain this
     Examples: p2pledger contract terms rate
               p2pledger contract terms 利率
     """
-    from p2pledger.contracts.terms import KINDS
-    from p2pledger.contracts.words import TERMS
+    from p2pledger.market.contracts.terms import KINDS
+    from p2pledger.market.contracts.words import TERMS
 
     built_on = "a list; see: p2pledger contract example SWAPS"
     forms = {
@@ -134,7 +134,7 @@ def flows(
     """
     import json
 
-    from p2pledger.contracts.types import contract_of
+    from p2pledger.market.contracts.types import contract_of
 
     latest, assumed, found = _moment(until), values_of(assume), {}
     days_of = _business_days(_calendars(directory, node, reader))
@@ -174,8 +174,8 @@ def lint(
     \b
     Example: p2pledger contract lint loans.json
     """
-    from p2pledger.contracts.checks import Fault
-    from p2pledger.contracts.types import lint as faults_in
+    from p2pledger.market.contracts.checks import Fault
+    from p2pledger.market.contracts.types import lint as faults_in
 
     found: dict[str, list[Fault]] = {}
     calendars = _calendars(directory, node, reader)
@@ -225,7 +225,7 @@ def show(file: FileArgument, as_json: JsonOption = False) -> None:
     \b
     Example: p2pledger contract show loans.json
     """
-    from p2pledger.contracts.sheets import sheet_of
+    from p2pledger.market.contracts.sheets import sheet_of
 
     found: dict[str, Any] = {}
 
@@ -271,8 +271,8 @@ def diff(
     \b
     Example: p2pledger contract diff draft.json signed.json
     """
-    from p2pledger.contracts.sheets import amount_text, differences, payments
-    from p2pledger.contracts.types import contract_of
+    from p2pledger.market.contracts.sheets import amount_text, differences, payments
+    from p2pledger.market.contracts.types import contract_of
     from p2pledger.primitives.errors import InvalidInput
 
     one, other = only_contract(first), only_contract(second)
@@ -335,8 +335,8 @@ def diff(
 
 async def ledger_calendars(client: Questions) -> dict[str, BusinessDays]:
     """Return the business days of the ledger's calendars, by name."""
-    from p2pledger.ledger.market.conditions.calendars import CalendarRow
-    from p2pledger.ledger.tables import Table
+    from p2pledger.engine.ledger.tables import Table
+    from p2pledger.market.conditions.calendars import CalendarRow
 
     rows = [CalendarRow.decode(data) for _, data in (await client.rows(Table.CALENDARS)).lines]
     return {row.name: row.is_business_day for row in rows}
@@ -363,7 +363,7 @@ def _counts_days(terms: Terms) -> bool:
 
 def _business_days(calendars: _Calendars) -> Callable[[Terms], BusinessDays | None]:
     """Return a lookup of the ledger's calendars that asks a node only for terms that need the answer."""
-    from p2pledger.contracts.schedules import CALENDARS
+    from p2pledger.market.contracts.schedules import CALENDARS
 
     def days_of(terms: Terms) -> BusinessDays | None:
         if terms.calendar in CALENDARS or not _counts_days(terms):
@@ -375,8 +375,8 @@ def _business_days(calendars: _Calendars) -> Callable[[Terms], BusinessDays | No
 
 def _calendar_faults(name: str, calendars: _Calendars) -> list[Fault]:
     """Check that the ledger has a calendar. Signing needs it for the settlement times, even if it moves no date."""
-    from p2pledger.contracts.checks import Fault
-    from p2pledger.contracts.schedules import CALENDARS
+    from p2pledger.market.contracts.checks import Fault
+    from p2pledger.market.contracts.schedules import CALENDARS
     from p2pledger.primitives.errors import P2PLedgerError
 
     if name in CALENDARS:
@@ -393,7 +393,7 @@ def _calendar_faults(name: str, calendars: _Calendars) -> list[Fault]:
 
 
 def _moment(until: str) -> int:
-    from p2pledger.contracts.moments import moment_of
+    from p2pledger.market.contracts.moments import moment_of
     from p2pledger.primitives.errors import InvalidInput
 
     try:
@@ -404,7 +404,7 @@ def _moment(until: str) -> int:
 
 def values_of(assume: list[str] | None) -> dict[str, int]:
     """The numbers of ``--assume CODE=VALUE``, by their codes."""
-    from p2pledger.contracts.decimals import number_of
+    from p2pledger.market.contracts.decimals import number_of
     from p2pledger.primitives.errors import InvalidInput
 
     values = {}
@@ -424,9 +424,9 @@ def _for_each(
 ) -> int:
     """Does something with each contract of a file. One that is wrong is told of and counted, and the others go on; the
     error of an only one ends the command."""
-    from p2pledger.contracts.reading import contracts_in, read_contract
+    from p2pledger.engine.storage.files import read_bounded
+    from p2pledger.market.contracts.reading import contracts_in, read_contract
     from p2pledger.primitives.errors import InvalidInput
-    from p2pledger.storage.files import read_bounded
 
     contracts, failed = contracts_in(read_bounded(file), str(file)), 0
     for name, given in contracts.items():
@@ -445,7 +445,7 @@ def _for_each(
 
 def sheet_text(terms: Terms) -> str:
     """The hash of a contract, its terms in both languages, and as they are signed."""
-    from p2pledger.contracts.sheets import sheet_of
+    from p2pledger.market.contracts.sheets import sheet_of
 
     lines = list(sheet_of(terms))
     tables = (
@@ -482,8 +482,8 @@ def _parted(rows: Iterable[tuple[str, str, str]]) -> list[tuple[str, str]]:
 
 def _plain(event: Event, is_right: bool) -> dict[str, Any]:
     """An event with the names of the standard. ``is_right``: of a contract that is exercised."""
-    from p2pledger.contracts.decimals import ONE
-    from p2pledger.contracts.moments import moment_text
+    from p2pledger.market.contracts.decimals import ONE
+    from p2pledger.market.contracts.moments import moment_text
 
     def number(value: int) -> int | float:
         whole, fraction = divmod(value, ONE)
@@ -504,8 +504,8 @@ def _plain(event: Event, is_right: bool) -> dict[str, Any]:
 
 
 def _print_events(events: Sequence[tuple[str, Event]]) -> None:
-    from p2pledger.contracts.moments import moment_text
-    from p2pledger.contracts.sheets import amount_text
+    from p2pledger.market.contracts.moments import moment_text
+    from p2pledger.market.contracts.sheets import amount_text
 
     rows = [
         (name, moment_text(each.time), each.type, amount_text(each.payoff), each.currency, amount_text(each.notional))
@@ -516,9 +516,9 @@ def _print_events(events: Sequence[tuple[str, Event]]) -> None:
 
 def print_flows(name: str, terms: Terms, events: Iterable[Event]) -> None:
     """What happens when, as a table."""
-    from p2pledger.contracts.moments import moment_text
-    from p2pledger.contracts.sheets import amount_text
-    from p2pledger.contracts.words import CHOICES, EVENTS
+    from p2pledger.market.contracts.moments import moment_text
+    from p2pledger.market.contracts.sheets import amount_text
+    from p2pledger.market.contracts.words import CHOICES, EVENTS
 
     rows = [
         (

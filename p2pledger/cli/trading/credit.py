@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
-from p2pledger.api.paging import all_pages
 from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
 from p2pledger.cli.output import (
     command,
@@ -20,9 +19,10 @@ from p2pledger.cli.output import (
 )
 from p2pledger.cli.shared.names import account_named_by
 from p2pledger.cli.shared.views import AtOption, LookOption, WhoArgument, emit_statement, read_view, time_text, who_text
+from p2pledger.client.api.paging import all_pages
 
 if TYPE_CHECKING:
-    from p2pledger.api.queries import Questions, Viewed
+    from p2pledger.client.api.queries import Questions, Viewed
     from p2pledger.primitives.notation.operations import Names
     from p2pledger.primitives.responses.credit import ChecksAnswer, LimitLine, Limits
 
@@ -106,7 +106,7 @@ def check(
     \b
     Example: p2pledger market credit check broker-2 CNY@ICBC 10125.50 --venue VENUE-A
     """
-    from p2pledger.cluster.remote import require_asset
+    from p2pledger.client.access.remote import require_asset
     from p2pledger.primitives.names import asset_id, asset_text
     from p2pledger.primitives.responses.credit import CheckVerdict
     from p2pledger.primitives.text.amounts import amount_text, units_of

@@ -14,8 +14,8 @@ from p2pledger.cli.shared.sending import TimeoutOption, ended
 from p2pledger.cli.trading import posted_drafts
 
 if TYPE_CHECKING:
-    from p2pledger.api.drafts import Draft
     from p2pledger.cli.shared.sending import Ending
+    from p2pledger.client.api.drafts import Draft
     from p2pledger.primitives.notation.operations import Names
 
 __all__ = ["app"]
@@ -71,9 +71,9 @@ def sign(
               p2pledger draft sign trade.draft --key broker-2.json
               p2pledger draft sign ID broker-2
     """
-    from p2pledger.api.drafts import require_shown
     from p2pledger.cli.shared.names import keys_named
-    from p2pledger.cluster.keyfiles import KeyFile
+    from p2pledger.client.access.keyfiles import KeyFile
+    from p2pledger.client.api.drafts import require_shown
     from p2pledger.primitives.errors import InvalidInput
 
     if identifier := posted_drafts.identifier_in(file):
@@ -106,7 +106,7 @@ def merge(
     \b
     Example: p2pledger draft merge trade.draft from-broker-2.draft
     """
-    from p2pledger.api.drafts import Draft
+    from p2pledger.client.api.drafts import Draft
 
     draft = _known(file, directory, node)
     for other in others:
@@ -131,8 +131,8 @@ def send(
     """
     import trio
 
-    from p2pledger.api.drafts import Draft
-    from p2pledger.cluster.remote import Remote
+    from p2pledger.client.access.remote import Remote
+    from p2pledger.client.api.drafts import Draft
 
     remote = Remote(directory)
     draft = Draft.load(file, _names_of_members(directory)).check(remote.consortium.genesis.network_id)
@@ -154,10 +154,10 @@ def _known(file: Path, directory: Path, node: str) -> Draft:
     """A draft with what its network says of it, where a node answers. InvalidInput if that is another network."""
     import trio
 
-    from p2pledger.api.drafts import Draft
-    from p2pledger.api.program_files import with_terms
     from p2pledger.cli.shared.names import known_names
-    from p2pledger.cluster.remote import Remote
+    from p2pledger.client.access.remote import Remote
+    from p2pledger.client.api.drafts import Draft
+    from p2pledger.client.api.program_files import with_terms
     from p2pledger.primitives.errors import P2PLedgerError
 
     draft = Draft.load(file, _names_of_members(directory))
@@ -180,7 +180,7 @@ def _known(file: Path, directory: Path, node: str) -> Draft:
 
 def _names_of_members(directory: Path) -> Names:
     """Those that the genesis gives, where it lies here."""
-    from p2pledger.cluster.consortium import load_genesis
+    from p2pledger.client.access.consortium import load_genesis
     from p2pledger.primitives.errors import InvalidInput
     from p2pledger.primitives.notation.operations import Names
 

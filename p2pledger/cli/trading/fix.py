@@ -41,7 +41,7 @@ def init(
     \b
     Example: p2pledger fix init gateway --as VENUE-A --client BROKER1 --account broker-1
     """
-    from p2pledger.fix.gateway.starter import CERTIFICATE_FILE, PASSWORD_FILE, write_starter
+    from p2pledger.services.fix.gateway.starter import CERTIFICATE_FILE, PASSWORD_FILE, write_starter
 
     path = write_starter(folder, directory, party, client, version, accounts or (), venue, port)
     say(f"Wrote {path}. Start it with: p2pledger fix serve {path}")
@@ -60,7 +60,7 @@ def password() -> None:
     import sys
     from getpass import getpass
 
-    from p2pledger.fix.gateway.credentials import hash_password
+    from p2pledger.services.fix.gateway.credentials import hash_password
 
     try:
         given = getpass("Password: ") if sys.stdin.isatty() else sys.stdin.readline(1_024).rstrip("\r\n")
@@ -86,9 +86,9 @@ def serve(
     import trio
 
     from p2pledger.cli.shared.services import until_signal
-    from p2pledger.fix.gateway import server
     from p2pledger.primitives.text.display import visible
-    from p2pledger.venues.gateway import served_config
+    from p2pledger.services.fix.gateway import server
+    from p2pledger.services.venues.gateway import served_config
 
     settings, absent = served_config(config)
     if absent:
@@ -129,9 +129,9 @@ def echo(
     import trio
 
     from p2pledger.cli.shared.services import until_signal
-    from p2pledger.fix.acceptor import Acceptor, listen
-    from p2pledger.fix.echo import echo_sessions
-    from p2pledger.fix.store import Store
+    from p2pledger.services.fix.acceptor import Acceptor, listen
+    from p2pledger.services.fix.echo import echo_sessions
+    from p2pledger.services.fix.store import Store
 
     async def serve(acceptor: Acceptor) -> None:
         listeners = await listen("127.0.0.1", port)

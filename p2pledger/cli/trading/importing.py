@@ -17,7 +17,7 @@ from p2pledger.cli.shared.sending import TimeoutOption
 from p2pledger.primitives.errors import InvalidInput
 
 if TYPE_CHECKING:
-    from p2pledger.importing import Format, Report
+    from p2pledger.services.importing import Format, Report
 
 _PROGRESS_EVERY_S: Final = 1.0
 _MAX_DRAFTS_SHOWN: Final = 20
@@ -71,7 +71,7 @@ def import_files(
               p2pledger import market.xlsx --dry-run
               p2pledger import parties.csv trades.csv --encoding gb18030
     """
-    from p2pledger import importing
+    from p2pledger.services import importing
 
     if template or sample:
         if files or dry_run or show or (template and sample):
@@ -107,8 +107,8 @@ def import_files(
 
 
 def _write(template: Path | None, sample: Path | None, as_json: bool) -> None:
-    from p2pledger import importing
-    from p2pledger.importing.columns import TABLES
+    from p2pledger.services import importing
+    from p2pledger.services.importing.columns import TABLES
 
     path = template or sample
     assert path is not None
@@ -126,7 +126,7 @@ def _write(template: Path | None, sample: Path | None, as_json: bool) -> None:
 
 
 def _show(files: list[Path], format: Format) -> None:
-    from p2pledger import importing
+    from p2pledger.services import importing
 
     is_valid = True
     for found in importing.read_rows(files, format):

@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from p2pledger.api.references import instruction_named
 from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
 from p2pledger.cli.output import (
     Column,
@@ -38,9 +37,10 @@ from p2pledger.cli.shared.views import (
     time_text,
     who_text,
 )
+from p2pledger.client.api.references import instruction_named
 
 if TYPE_CHECKING:
-    from p2pledger.api.queries import Questions, Viewed
+    from p2pledger.client.api.queries import Questions, Viewed
     from p2pledger.primitives.notation.operations import Names
     from p2pledger.primitives.responses.views import (
         Forecast,
@@ -276,7 +276,7 @@ def instruction_codes(as_json: JsonOption = False) -> None:
     \b
     Example: p2pledger instruction codes
     """
-    from p2pledger.ledger.market.features.settlement.reasons import MEANINGS
+    from p2pledger.market.features.settlement.reasons import MEANINGS
 
     if as_json:
         emit("p2pledger.instruction.codes/1", {"codes": dict(MEANINGS)})

@@ -19,18 +19,18 @@ import typer
 from typer.core import TyperGroup
 
 from p2pledger._moved import moved_names
-from p2pledger.api.references import INSTRUCTION, completed, record_kinds
 from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
 from p2pledger.cli.output import command, emit, say
 from p2pledger.cli.shared.draft_output import DraftOption, tell_draft, write_draft
 from p2pledger.cli.shared.names import account_named_by, known_names
 from p2pledger.cli.shared.sending import MaxFeeOption, SimulateOption, TimeoutOption, finish
+from p2pledger.client.api.references import INSTRUCTION, completed, record_kinds
 
 if TYPE_CHECKING:
-    from p2pledger.api.client import Client
-    from p2pledger.api.drafts import Draft
     from p2pledger.cli.shared.sending import Ending
-    from p2pledger.cluster.remote import Remote
+    from p2pledger.client.access.remote import Remote
+    from p2pledger.client.api.client import Client
+    from p2pledger.client.api.drafts import Draft
     from p2pledger.primitives.keys import Keypair
     from p2pledger.primitives.notation.operations import Names
     from p2pledger.primitives.responses.trading import TradingOrderLine
@@ -126,7 +126,7 @@ def operation_command(operation: str, *, whole_units: bool = False) -> Any:
     A calendar may name its zone instead of its offsets from UTC, which are looked up here. ``whole_units`` is that
     of ``Names``, and is off under the released spellings.
     """
-    from p2pledger.api.zones import ZONED
+    from p2pledger.client.api.zones import ZONED
     from p2pledger.primitives.notation.meanings import placeholder
     from p2pledger.primitives.notation.operations import NAMES, may_be_left_out
 
@@ -183,7 +183,7 @@ def _flag(field: str) -> str:
 
 
 def _option_help(kind: type[Operation], field: Field, *, whole_units: bool) -> str:
-    from p2pledger.api.expiry import FUTURE_TIMES
+    from p2pledger.client.api.expiry import FUTURE_TIMES
     from p2pledger.primitives.notation.meanings import field_help
     from p2pledger.primitives.schema.forms import Amount
 
@@ -228,13 +228,13 @@ def send_operation(
 
     import trio
 
-    from p2pledger.api.expiry import with_expiry
-    from p2pledger.api.outcomes import object_of
-    from p2pledger.api.zones import with_offsets
     from p2pledger.cli.shared.views import plain_of
     from p2pledger.cli.trading.book import progress_text
-    from p2pledger.cluster.directory import ClusterState
-    from p2pledger.cluster.remote import Remote
+    from p2pledger.client.access.directory import ClusterState
+    from p2pledger.client.access.remote import Remote
+    from p2pledger.client.api.expiry import with_expiry
+    from p2pledger.client.api.outcomes import object_of
+    from p2pledger.client.api.zones import with_offsets
     from p2pledger.primitives.errors import InvalidInput
     from p2pledger.primitives.market.instructions import Instruct
     from p2pledger.primitives.notation.operations import operation_of
@@ -309,7 +309,7 @@ async def _break_after(client: Client, operation: Operation, ending: Ending) -> 
 
 async def _order_after(client: Client, operation: Operation, ending: Ending) -> TradingOrderLine | None:
     """Return the trading order that an operation has entered or cancelled."""
-    from p2pledger.api.trading import order_after
+    from p2pledger.client.api.trading import order_after
     from p2pledger.primitives.market.trading import CancelTradingOrder, EnterTradingOrder
 
     if not isinstance(operation, EnterTradingOrder | CancelTradingOrder) or ending.code or ending.is_simulated:
@@ -321,7 +321,7 @@ async def _signing(
     client: Client, remote: Remote, operation: Operation, names: Names, sign: Sequence[str] | None
 ) -> tuple[bytes, list[Keypair]]:
     """Who pays, and the keys that sign: those named, or of all accounts that have to, as far as they are here."""
-    from p2pledger.api.ledger import signed_by
+    from p2pledger.client.api.ledger import signed_by
     from p2pledger.primitives.errors import InvalidInput
     from p2pledger.primitives.market.escrow import FulfilEscrow
 

@@ -23,10 +23,10 @@ from p2pledger.primitives.text.dates import day_text
 from p2pledger.primitives.text.display import visible
 
 if TYPE_CHECKING:
-    from p2pledger.api.client import Client
-    from p2pledger.iso20022.answering import Answers
-    from p2pledger.iso20022.entering import Processed
-    from p2pledger.iso20022.inbox import Inbox, Message
+    from p2pledger.client.api.client import Client
+    from p2pledger.services.iso20022.answering import Answers
+    from p2pledger.services.iso20022.entering import Processed
+    from p2pledger.services.iso20022.inbox import Inbox, Message
 
 __all__ = ["app"]
 
@@ -66,9 +66,9 @@ class _Mailbox:
 
 @contextmanager
 def _mailbox(directory: Path, member: str) -> Iterator[_Mailbox]:
-    from p2pledger.cluster.remote import load_consortium
-    from p2pledger.iso20022.inbox import Inbox
+    from p2pledger.client.access.remote import load_consortium
     from p2pledger.primitives.names import as_known
+    from p2pledger.services.iso20022.inbox import Inbox
 
     consortium = load_consortium(directory)
     member, account = as_known(member, consortium.member_keys), consortium.account(member) if member else b""
@@ -95,7 +95,7 @@ def take(
     \b
     Example: p2pledger message in sell.xml --as broker-1
     """
-    from p2pledger.iso20022.bulk import MAX_FILE_BYTES, split
+    from p2pledger.services.iso20022.bulk import MAX_FILE_BYTES, split
 
     files = []
     for path in paths:
@@ -117,9 +117,9 @@ def take(
 def _process(box: _Mailbox, numbers: Sequence[int], directory: Path, node: str, as_json: bool) -> None:
     import trio
 
-    from p2pledger.cluster.remote import Remote
-    from p2pledger.iso20022.entering import Gateway
-    from p2pledger.iso20022.settings import Settings
+    from p2pledger.client.access.remote import Remote
+    from p2pledger.services.iso20022.entering import Gateway
+    from p2pledger.services.iso20022.settings import Settings
 
     done: list[Processed] = []
 
@@ -176,7 +176,7 @@ def queue(
     \b
     Example: p2pledger message queue --all
     """
-    from p2pledger.iso20022.inbox import Message
+    from p2pledger.services.iso20022.inbox import Message
 
     hidden = (
         "sender",
@@ -268,13 +268,13 @@ def write_example(
     \b
     Example: p2pledger message example --out sell.xml
     """
-    from p2pledger.iso20022.example import example
+    from p2pledger.services.iso20022.example import example
 
     _write(example(day_text(int(time.time()) // 86_400), delivers=not receive), out)
 
 
 def _write(data: bytes, out: Path | None) -> None:
-    from p2pledger.storage.files import write_durably
+    from p2pledger.engine.storage.files import write_durably
 
     if out is not None:
         if not out.parent.is_dir() or (out.exists() and not out.is_file()):
@@ -298,9 +298,9 @@ def _answer(
     """What ``make`` writes for the account of ``who``, about the newest state or an earlier one."""
     import trio
 
-    from p2pledger.cluster.remote import Remote
-    from p2pledger.iso20022.answering import Answers
-    from p2pledger.iso20022.settings import Settings, translated
+    from p2pledger.client.access.remote import Remote
+    from p2pledger.services.iso20022.answering import Answers
+    from p2pledger.services.iso20022.settings import Settings, translated
 
     async def run(box: _Mailbox) -> bytes:
         settings, remote = Settings.load(directory), Remote(directory)
@@ -346,9 +346,9 @@ def write_rejection(
     \b
     Example: p2pledger message out rejection 3
     """
-    from p2pledger.iso20022.incoming import cancellation_in
-    from p2pledger.iso20022.outgoing import cancellation_advice, rejection
-    from p2pledger.iso20022.settings import Settings
+    from p2pledger.services.iso20022.incoming import cancellation_in
+    from p2pledger.services.iso20022.outgoing import cancellation_advice, rejection
+    from p2pledger.services.iso20022.settings import Settings
 
     with _mailbox(directory, member) as box:
         message, request = box.get(number), cancellation_in(box.inbox.body(number))
@@ -418,8 +418,8 @@ def holdings(
     \b
     Example: p2pledger message out holdings broker-1 --at 2026-03-02
     """
-    from p2pledger.iso20022.outgoing import Recipient, statement_of_holdings
     from p2pledger.primitives.chain.blocks import Block
+    from p2pledger.services.iso20022.outgoing import Recipient, statement_of_holdings
 
     async def make(client: Client, answers: Answers, account: bytes) -> bytes:
         held = await answers.client.positions(account)
@@ -446,7 +446,7 @@ def transactions(
     \b
     Example: p2pledger message out transactions broker-1 --from 2026-03-01 --to 2026-03-31
     """
-    from p2pledger.iso20022.postings import statement_of_transactions
+    from p2pledger.services.iso20022.postings import statement_of_transactions
 
     async def make(client: Client, answers: Answers, account: bytes) -> bytes:
         return await statement_of_transactions(client, answers, account, first, last)

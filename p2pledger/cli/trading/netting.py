@@ -22,7 +22,7 @@ from p2pledger.cli.shared.names import account_named_by
 from p2pledger.cli.shared.views import AtOption, LookOption, WhoArgument, emit_statement, read_view, time_text, who_text
 
 if TYPE_CHECKING:
-    from p2pledger.api.queries import Questions, Viewed
+    from p2pledger.client.api.queries import Questions, Viewed
     from p2pledger.primitives.notation.operations import Names
     from p2pledger.primitives.responses.netting import CycleLegs, CycleNets
 

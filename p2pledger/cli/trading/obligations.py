@@ -5,7 +5,6 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING
 
-from p2pledger.api.paging import all_pages
 from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
 from p2pledger.cli.output import (
     counted,
@@ -16,9 +15,10 @@ from p2pledger.cli.output import (
 )
 from p2pledger.cli.shared.names import account_named_by
 from p2pledger.cli.shared.views import AtOption, LookOption, WhoArgument, emit_statement, read_view, time_text, who_text
+from p2pledger.client.api.paging import all_pages
 
 if TYPE_CHECKING:
-    from p2pledger.api.queries import Questions, Viewed
+    from p2pledger.client.api.queries import Questions, Viewed
     from p2pledger.primitives.notation.operations import Names
     from p2pledger.primitives.responses.obligations import Obligations
 

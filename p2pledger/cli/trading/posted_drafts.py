@@ -9,8 +9,6 @@ from typing import TYPE_CHECKING, Annotated, Any, TypeVar
 
 import typer
 
-from p2pledger.api.prefixes import is_prefix
-from p2pledger.api.references import identifier_named
 from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
 from p2pledger.cli.output import (
     command,
@@ -24,10 +22,12 @@ from p2pledger.cli.shared.draft_output import operations_plain, print_term_sheet
 from p2pledger.cli.shared.names import account_named_by, known_names
 from p2pledger.cli.shared.sending import TimeoutOption
 from p2pledger.cli.shared.views import WhoArgument, plain_of, time_text, who_text
+from p2pledger.client.api.prefixes import is_prefix
+from p2pledger.client.api.references import identifier_named
 
 if TYPE_CHECKING:
-    from p2pledger.api.drafts import Draft
-    from p2pledger.api.posted import PostedDraft, PostedDrafts
+    from p2pledger.client.api.drafts import Draft
+    from p2pledger.client.api.posted import PostedDraft, PostedDrafts
 
 __all__ = ["KeyOption", "decline", "identifier_in", "listed", "post", "show_posted", "sign_posted"]
 
@@ -58,8 +58,8 @@ def post(
     """
     import time
 
-    from p2pledger.api.drafts import Draft
-    from p2pledger.cluster.directory import ClusterState
+    from p2pledger.client.access.directory import ClusterState
+    from p2pledger.client.api.drafts import Draft
 
     draft, cluster = Draft.load(file), ClusterState.load(directory)
 
@@ -186,9 +186,9 @@ def _session(
 ) -> _T:
     import trio
 
-    from p2pledger.api.posted import PostedDrafts
-    from p2pledger.cluster.keyfiles import KeyFile
-    from p2pledger.cluster.remote import Remote
+    from p2pledger.client.access.keyfiles import KeyFile
+    from p2pledger.client.access.remote import Remote
+    from p2pledger.client.api.posted import PostedDrafts
 
     remote = Remote(directory)
     here = remote.consortium.member_keys

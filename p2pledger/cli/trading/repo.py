@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from p2pledger.api.references import identifier_named
 from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
 from p2pledger.cli.output import command, counted, list_command, print_list, say
 from p2pledger.cli.shared.names import account_named_by
@@ -20,9 +19,10 @@ from p2pledger.cli.shared.views import (
     read_view,
     who_text,
 )
+from p2pledger.client.api.references import identifier_named
 
 if TYPE_CHECKING:
-    from p2pledger.api.queries import Questions, Viewed
+    from p2pledger.client.api.queries import Questions, Viewed
     from p2pledger.primitives.notation.operations import Names
     from p2pledger.primitives.responses.repos import AgreementLine, RepoLine, Repos
 

@@ -14,7 +14,7 @@ from p2pledger.cli.shared.names import account_named_by
 from p2pledger.cli.shared.views import AtOption, LookOption, WhoArgument, emit_statement, read_view, time_text
 
 if TYPE_CHECKING:
-    from p2pledger.api.queries import Questions, Viewed
+    from p2pledger.client.api.queries import Questions, Viewed
     from p2pledger.primitives.notation.operations import Names
     from p2pledger.primitives.responses.restrictions import SaleLine
 
@@ -40,7 +40,7 @@ def terms(
     at: AtOption = "",
 ) -> None:
     """Show the transfer restrictions of a share, and the version that an amendment replaces."""
-    from p2pledger.api.restrictions import restrictions_of
+    from p2pledger.client.api.restrictions import restrictions_of
     from p2pledger.primitives.names import asset_id
 
     answer, names = read_view(directory, node, lambda client, _: client.restrictions(asset_id(asset)), reader, at=at)
@@ -82,7 +82,7 @@ def sales(
     at: AtOption = "",
 ) -> None:
     """List the open sales and drag-alongs by a party, to it, or on which it may have a right."""
-    from p2pledger.api.restrictions import sale_of, sales_of
+    from p2pledger.client.api.restrictions import sale_of, sales_of
 
     answer, names = read_view(
         directory, node, lambda client, names: sales_of(client, account_named_by(names, who)), reader, at=at
@@ -117,8 +117,8 @@ def show(
     at: AtOption = "",
 ) -> None:
     """Show a sale or a drag-along: its terms, its status and its deadline."""
-    from p2pledger.api.connection import RequestFailed
-    from p2pledger.api.restrictions import sale_named, sale_of
+    from p2pledger.client.api.restrictions import sale_named, sale_of
+    from p2pledger.engine.rpc.connection import RequestFailed
 
     async def ask(client: Questions, _: Names) -> tuple[Viewed[SaleLine], str]:
         found = await sale_named(client, sale)

@@ -44,7 +44,7 @@ def transfer(
     \b
     Example: p2pledger tx transfer broker-1 broker-2 CNE100000007@CSDC 100
     """
-    from p2pledger.cluster.remote import Remote
+    from p2pledger.client.access.remote import Remote
     from p2pledger.primitives.chain.transactions import Transfer
     from p2pledger.primitives.names import asset_id
 
@@ -96,7 +96,7 @@ def trade(
     \b
     Example: p2pledger tx trade broker-1 broker-2 CNE100000007@CSDC 100 CNY@ICBC 1050.25
     """
-    from p2pledger.cluster.remote import Remote
+    from p2pledger.client.access.remote import Remote
     from p2pledger.primitives.chain.transactions import delivery_versus_payment
     from p2pledger.primitives.names import asset_id
 
@@ -148,7 +148,7 @@ def pay(
     \b
     Example: p2pledger tx pay broker-1 broker-2 500
     """
-    from p2pledger.cluster.remote import Remote
+    from p2pledger.client.access.remote import Remote
     from p2pledger.primitives.chain.transactions import Pay
     from p2pledger.primitives.names import account_named
 
@@ -183,7 +183,7 @@ def finality(
     """
     import trio
 
-    from p2pledger.cluster.remote import Remote, issuer_of, keeper_of
+    from p2pledger.client.access.remote import Remote, issuer_of, keeper_of
     from p2pledger.primitives.chain.transactions import SetFinality
     from p2pledger.primitives.names import asset_id
 
@@ -224,9 +224,9 @@ def show(
     """
     import trio
 
-    from p2pledger.api.references import line_named
-    from p2pledger.api.transaction_lookup import from_index
-    from p2pledger.cluster.remote import Remote
+    from p2pledger.client.access.remote import Remote
+    from p2pledger.client.api.references import line_named
+    from p2pledger.client.api.transaction_lookup import from_index
     from p2pledger.primitives.errors import InvalidInput
     from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason, sentence_of
 

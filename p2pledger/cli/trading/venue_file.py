@@ -15,7 +15,7 @@ from p2pledger.cli.output import ExitCode, command, counted, emit, say, table
 from p2pledger.cli.shared.sending import TimeoutOption
 
 if TYPE_CHECKING:
-    from p2pledger.venues.steps import Report
+    from p2pledger.services.venues.steps import Report
 
 FileArgument = Annotated[Path, typer.Argument(metavar="FILE", help="The venue file (TOML).")]
 _MAX_NAMED: Final = 10
@@ -50,7 +50,7 @@ def apply(
     """
     import trio
 
-    from p2pledger.venues.apply import apply_venues
+    from p2pledger.services.venues.apply import apply_venues
 
     applying = partial(apply_venues, venues=venue or (), dry_run=dry_run, prune=prune, node=node, timeout_s=timeout)
     report = trio.run(applying, file, directory)
@@ -77,7 +77,7 @@ def _print_problems(report: Report) -> None:
 
 def _print_steps(report: Report) -> None:
     from p2pledger.primitives.text.display import visible
-    from p2pledger.venues.steps import Status
+    from p2pledger.services.venues.steps import Status
 
     rows = [
         (step.venue, f"{step.kind} {step.subject}", step.change, step.status, step.refusal or ", ".join(step.waits_for))
@@ -138,11 +138,11 @@ def conformance(
     """
     import trio
 
+    from p2pledger.engine.storage.files import read_bounded
     from p2pledger.primitives.text.display import visible
-    from p2pledger.storage.files import read_bounded
-    from p2pledger.venues.checklist import Result
-    from p2pledger.venues.conformance import check_venue
-    from p2pledger.venues.fix_steps import FixOptions
+    from p2pledger.services.venues.checklist import Result
+    from p2pledger.services.venues.conformance import check_venue
+    from p2pledger.services.venues.fix_steps import FixOptions
 
     password = read_bounded(password_file).decode("latin-1").rstrip("\r\n") if password_file else ""
     fix = FixOptions(gateway, password, host, port, authority, certificate, book)

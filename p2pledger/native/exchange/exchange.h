@@ -1,4 +1,4 @@
-/* The exchange in the bulk path, by the rules of ledger/market/features/exchange/. orders.c enters and cancels trading orders,
+/* The exchange in the bulk path, by the rules of market/features/exchange/. orders.c enters and cancels trading orders,
  * uncrossing.c runs the scheduled tasks, and both use matching.c and rows.c. prefetch.c only saves time.
  *
  * The core decides ordinary business, and the refusals that belong to it: a cancellation that comes too late, a closed or busy

@@ -1,4 +1,4 @@
-/* One book during an operation or a task (matching.c), as OrderBook in ledger/market/features/exchange/matching.py.
+/* One book during an operation or a task (matching.c), as OrderBook in market/features/exchange/matching.py.
  *
  * A function that returns 0 leaves the operation or task to Python. */
 

@@ -1,4 +1,4 @@
-/* Entering and cancelling trading orders, in the sequence of checks of ledger/market/features/exchange/order_rules.py. */
+/* Entering and cancelling trading orders, in the sequence of checks of market/features/exchange/order_rules.py. */
 
 #include "exchange/matching.h"
 

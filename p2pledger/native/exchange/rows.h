@@ -1,4 +1,4 @@
-/* The rows of order books (rows.c), as in ledger/market/features/exchange/rows.py.
+/* The rows of order books (rows.c), as in market/features/exchange/rows.py.
  *
  * A reader returns 1, or 0 if the row is not one that the core knows. A writer returns 0 without memory. Rows are copied when
  * they are read, because writes to the tree free what a span points at. */

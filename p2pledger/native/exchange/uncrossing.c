@@ -1,4 +1,4 @@
-/* The scheduled tasks of the exchange: expiry, and the stages of ledger/market/features/exchange/uncrossing.py with the price
+/* The scheduled tasks of the exchange: expiry, and the stages of market/features/exchange/uncrossing.py with the price
  * search of auction_price.py.
  *
  * A page of steps is done wholly here or wholly in Python. The two steps that change the book's own row are Python's: the halt

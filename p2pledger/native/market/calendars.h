@@ -1,4 +1,4 @@
-/* The calendars of markets (calendars.c), as ledger/market/conditions/calendars.py has them: its words mean the same here.
+/* The calendars of markets (calendars.c), as market/conditions/calendars.py has them: its words mean the same here.
  *
  * Days count from 1970-01-01. Times are those of blocks, at most P2L_TIME_MAX: who asks sees to that. */
 

@@ -483,7 +483,7 @@ static int write_receipt(struct run *run, const struct p2l_evm_end *end, uint64_
     return !run->lacks_memory && p2l_journal_put(&run->dealings->journal, REPLAY, run->replay_key, row->bytes, row->size);
 }
 
-/* The format is that of ledger/market/features/programs/bulk.py. */
+/* The format is that of market/features/programs/bulk.py. */
 static void record(struct run *run, const struct p2l_evm_end *end, uint64_t gas_used)
 {
     struct p2l_buffer *records = &run->calls->records;

@@ -1,4 +1,4 @@
-/* Calls of programs in the bulk path (calls.c), by the rules of ledger/market/features/programs/.
+/* Calls of programs in the bulk path (calls.c), by the rules of market/features/programs/.
  *
  * The core executes a call that returns, reaches no other program's code, and meets no permission, no flag and no refusal.
  * It abandons any other call at the first difference, and Python runs it from the start. An abandoned run is a prefix of the

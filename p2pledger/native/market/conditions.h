@@ -1,9 +1,9 @@
 /* The market conditions that the bulk path checks itself (conditions.c).
  *
- * They are read from the same rows as in ledger/market/conditions/. The answer is yes (1) or undecided (0). Every refusal and
+ * They are read from the same rows as in market/conditions/. The answer is yes (1) or undecided (0). Every refusal and
  * every unusual case is left to the rules in Python, which name the rule that applies. So no function here refuses a
  * transaction, and a needless 0 costs only time. But a transfer or lock that succeeds bears no surcharge under these conditions
- * (ledger/surcharges.py), so a needless 0 for one would let a block take longer than its work says. */
+ * (market/execution/surcharges.py), so a needless 0 for one would let a block take longer than its work says. */
 
 #ifndef P2L_CONDITIONS_H
 #define P2L_CONDITIONS_H

@@ -13,11 +13,11 @@
  * _reference/ says the same in Python of plain transactions: transfers, locks and releases of what bears no rules.
  *
  * Where the time of the block is known, offers and assets with rules about holders or permissions are judged as well
- * (conditions.c), and instructions enter and settle (trades.h), as in ledger/market/. What a rule of the market refuses is left
+ * (conditions.c), and instructions enter and settle (trades.h), as in market/. What a rule of the market refuses is left
  * undecided: Python names the rule. Only the everyday refusals of trading orders are decided here (exchange/exchange.h).
  * Given the block's gas, plain calls of programs run here too (calls.h).
  *
- * Where work is counted, a simple transaction that meets flags may bear a surcharge (ledger/surcharges.py). Python counts those, so
+ * Where work is counted, a simple transaction that meets flags may bear a surcharge (market/execution/surcharges.py). Python counts those, so
  * this path leaves it each transaction that bears one. Once the budget is spent, it answers block_full itself. */
 
 #include "allocator.h"
@@ -543,7 +543,7 @@ static void decide(uint8_t code[4], int reason, unsigned operation)
     code[3] = (uint8_t)operation;
 }
 
-/* As `Guarding` in ledger/surcharges.py. A row that cannot be read is for Python to judge. */
+/* As `Guarding` in market/execution/surcharges.py. A row that cannot be read is for Python to judge. */
 enum guarding { UNGUARDED, RULED, GUARDED, UNREADABLE };
 
 static enum guarding account_guarding(const struct p2l_search *account)

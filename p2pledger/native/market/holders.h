@@ -1,4 +1,4 @@
-/* The holders of an asset in a bulk execution (holders.c), counted as in ledger/market/conditions/holders.py. */
+/* The holders of an asset in a bulk execution (holders.c), counted as in market/conditions/holders.py. */
 
 #ifndef P2L_HOLDERS_H
 #define P2L_HOLDERS_H

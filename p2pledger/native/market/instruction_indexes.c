@@ -1,7 +1,7 @@
 /* Updates the indexes of instructions from the rows that a block changed.
  *
- * The reference is ledger/market/features/settlement/indexes.py for the entries, and change_entries() in
- * ledger/market/reading/indexes.py for the pages. Both paths must write the same rows. */
+ * The reference is market/features/settlement/indexes.py for the entries, and change_entries() in
+ * market/reading/indexes.py for the pages. Both paths must write the same rows. */
 
 #include "market/instructions.h"
 

@@ -1,6 +1,6 @@
 /* The two phases of a netting cycle that touch every instruction, gathering and confirming; see trades.h.
  *
- * Each step is either done completely, with the same rows and cost as in ledger/market/features/netting/, or left completely to
+ * Each step is either done completely, with the same rows and cost as in market/features/netting/, or left completely to
  * those rules. They also run the step that ends a phase. No units move here. */
 
 #include "market/credit.h"

@@ -1,6 +1,6 @@
 /* The duplicate check, and the sweep's passes over instructions and retired identifiers.
  *
- * The references are ledger/market/sweep.py for a pass and its cost, features/retention/ for the rows that retire, and
+ * The references are market/sweep.py for a pass and its cost, features/retention/ for the rows that retire, and
  * conditions/retired.py for the identifiers. A pass stops before the first row that it leaves to Python. */
 
 #include "market/trades.h"

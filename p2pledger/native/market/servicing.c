@@ -1,5 +1,5 @@
 /* Runs of plain holders in a corporate action. The rule in Python keeps the action's row and hands over the holders
- * (ledger/market/holdings/bulk_tasks.py). Each function stops before the first holder that needs the rule, and has
+ * (market/holdings/bulk_tasks.py). Each function stops before the first holder that needs the rule, and has
  * written nothing for that holder. */
 
 #include "generated/numbers.h"

@@ -1,7 +1,7 @@
 /* Settlement instructions and standing offers in the bulk path. instruction_entry.c enters and matches instructions,
  * settlement.c settles them, offer_taking.c takes offers, and movements.c moves the units.
  *
- * All follow ledger/market/features/ and use the same rows. A function that returns 0 leaves the operation to the rules in
+ * All follow market/features/ and use the same rows. A function that returns 0 leaves the operation to the rules in
  * Python; the caller then rolls back its writes in the journal and in the books. */
 
 #ifndef P2L_TRADES_H

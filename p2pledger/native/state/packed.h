@@ -1,4 +1,4 @@
-/* Sorted sets of small entries, packed into rows of SHARED (packed.c). The reference is ledger/market/holdings/packed.py. */
+/* Sorted sets of small entries, packed into rows of SHARED (packed.c). The reference is market/holdings/packed.py. */
 
 #ifndef P2L_PACKED_H
 #define P2L_PACKED_H

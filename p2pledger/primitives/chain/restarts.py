@@ -6,8 +6,8 @@
     finalisation
 
 The *restart block* is empty, and no validator votes for it. Executing it checks the members' signatures and replaces
-the validators (``ledger/restarts.py``). A party accepts a restart by adding it to its genesis. That changes the
-genesis hash, so sessions and proofs of the two sides exclude each other. The network identifier stays.
+the validators (``market/execution/restarts.py``). A party accepts a restart by adding it to its genesis. That changes
+the genesis hash, so sessions and proofs of the two sides exclude each other. The network identifier stays.
 
 **No final block is lost.** Let W be the total weight of an epoch and Q its quorum. A set of validators is *blocking*
 if it weighs more than W - Q, so that every quorum contains one of them. Each survivor stops for good, and then reports

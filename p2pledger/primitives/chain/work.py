@@ -3,7 +3,7 @@
 One unit is a microsecond of the machine on which benchmarks/bench_work.py measured. ``WORK`` covers the rules in
 Python. From rules version 5 on, a *simple* transaction, which has only transfers, locks and releases and at most 64 of
 them, is charged what the core takes. If the state makes it expensive, execution adds a surcharge
-(``ledger/surcharges.py``).
+(``market/execution/surcharges.py``).
 
 The numbers are part of the rules. Changing one takes a gate and an entry in ``REVISED_WORK``.
 """

@@ -1,4 +1,4 @@
-"""The buckets of a holding, by name: what a unit is doing. What each means: ``ledger/market/holdings/buckets.py``."""
+"""The buckets of a holding, by name: what a unit is doing. What each means: ``market/holdings/buckets.py``."""
 
 from __future__ import annotations
 

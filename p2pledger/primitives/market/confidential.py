@@ -3,7 +3,7 @@
 A note hides its amount under twisted ElGamal on ristretto255, and its owner behind a one-time key. A *leg* spends notes
 of one pool and creates two. Two ``transfer_notes`` in one transaction are a delivery versus payment.
 
-Points and scalars have 32 bytes; scalars are little-endian. Rules: ``ledger/market/features/confidential/``; protocol:
+Points and scalars have 32 bytes; scalars are little-endian. Rules: ``market/features/confidential/``; protocol:
 docs/reference/protocol/confidential.md.
 """
 

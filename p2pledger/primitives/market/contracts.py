@@ -1,7 +1,7 @@
 """Contracts on the ledger: their agreement, their collateral, and published rates and prices.
 
 Rules: ``contracts/rules.py``; codes and schemas: docs/reference/operations.md. Contract terms and their payments are
-implemented in ``p2pledger/contracts``.
+implemented in ``p2pledger/market/contracts``.
 """
 
 from __future__ import annotations

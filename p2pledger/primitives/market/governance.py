@@ -1,6 +1,6 @@
 """Operations of governance: proposals, votes and decrees, and how customers leave an expelled custodian.
 
-What a proposal can change stands in ``changes.py``; the rules are in ``ledger/market/governance/``.
+What a proposal can change stands in ``changes.py``; the rules are in ``market/governance/``.
 """
 
 from __future__ import annotations

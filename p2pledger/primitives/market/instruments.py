@@ -1,6 +1,6 @@
 """Operations of instruments: what one is, whether it is active, where it trades, and who may hold it.
 
-An asset becomes an *instrument* when its depository describes it. Rules, in ``ledger/market/conditions/``:
+An asset becomes an *instrument* when its depository describes it. Rules, in ``market/conditions/``:
 ``instruments/listing.py`` and ``holders.py``; codes and schemas: docs/reference/operations.md.
 """
 

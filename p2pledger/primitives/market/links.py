@@ -1,6 +1,6 @@
 """Operations between registers: standing links, crossings, and the reconciliation of mirrors.
 
-Rules, in ``ledger/market/``: ``links/rules.py`` and ``instruments/mirrors.py``; codes and schemas:
+Rules, in ``market/``: ``links/rules.py`` and ``instruments/mirrors.py``; codes and schemas:
 docs/reference/operations.md.
 """
 

@@ -1,6 +1,6 @@
 """Netting: how a market settles, who its members are, what covers their debts, and what happens when one fails.
 
-A *market* is the calendar that its instructions name. Rules: ``ledger/market/dealings/netting/``;
+A *market* is the calendar that its instructions name. Rules: ``market/dealings/netting/``;
 docs/market/netting.md.
 """
 

@@ -2,7 +2,7 @@
 
 A *party* is an account that has a name and roles. It owns further accounts, which a custodian keeps for it. Permissions
 narrow what roles may do; claims say what is known about a party, by issuers whom the network trusts. Rules, in
-``ledger/market/conditions/``: ``parties/registration.py``, ``omnibus.py``, ``permissions.py`` and ``claims.py``; codes
+``market/conditions/``: ``parties/registration.py``, ``omnibus.py``, ``permissions.py`` and ``claims.py``; codes
 and schemas: docs/reference/operations.md.
 
 Moments named ``until_ms`` are the last at which something holds; 0 is without end.

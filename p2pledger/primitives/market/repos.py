@@ -1,6 +1,6 @@
 """Repos and pledges: a master agreement between two accounts, the trades under it, and their life-cycle events.
 
-Rules: ``ledger/market/features/repo/``; codes and schemas: docs/reference/operations.md. The *seller* gives collateral
+Rules: ``market/features/repo/``; codes and schemas: docs/reference/operations.md. The *seller* gives collateral
 and owes cash, the *buyer* is secured. That holds for pledges too.
 """
 

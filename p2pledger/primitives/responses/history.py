@@ -143,7 +143,7 @@ class History:
     ``tables``: (table, root, number of rows) of each table that the block changed. ``marks``: (8 bytes to search by,
     a number below 2^24), which the index finds again with the height. ``retirement``: the evidence for the records that
     the block retired. ``certificate``: its finalisation, where the proof of a retirement needs it. ``subtrees``: the
-    changed groups of hashes of ``ledger/subtrees.py``, by their keys.
+    changed groups of hashes of ``market/history/subtrees.py``, by their keys.
     """
 
     height: int
@@ -164,7 +164,7 @@ class History:
     """By account, for each of its movements: the business cause alone, or the fields of a ``CauseEntry``. There, None
     stands for the movement's reference as the subject, and for its other account as the counterparty."""
     executions: Mapping[bytes, Sequence[Value]] = field(default_factory=dict)
-    """By stream (``ledger/execution_streams.py``, ``program_streams.py``). An entry begins with its transaction."""
+    """By stream (``history/execution_streams.py``, ``program_streams.py``). An entry begins with its transaction."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -263,7 +263,7 @@ class Retirement:
 
 @dataclass(frozen=True, slots=True)
 class RetiredPart(Reply):
-    """A part of the proof of a retired record (``ledger/record_proof.py``). ``next`` is 0 in the last one."""
+    """A part of the proof of a retired record (``market/proofs/record_proof.py``). ``next`` is 0 in the last one."""
 
     commitment: bytes
     headers: Annotated[tuple[bytes, ...], within(1, 1_024)]

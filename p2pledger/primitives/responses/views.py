@@ -636,7 +636,7 @@ class UnitsLine:
 class ContractLine:
     """A contract: its agreed terms and its progress.
 
-    ``terms``, ``state`` and ``progress`` are canonical bytes, for ``p2pledger.contracts``. ``owed`` is overdue.
+    ``terms``, ``state`` and ``progress`` are canonical bytes, for ``p2pledger.market.contracts``. ``owed`` is overdue.
     ``next`` describes the next event. Its schedule is that of ``rules_version``, where 0 means version 4. Only the
     views ``contracts_with_progress`` and ``contract_with_progress`` fill in ``rules_version`` and ``progress``.
     """

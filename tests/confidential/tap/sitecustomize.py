@@ -8,7 +8,7 @@ import os
 import signal
 
 if folder := os.environ.get("TAP_FOLDER"):
-    from p2pledger.network.transport.tls import TlsStream
+    from p2pledger.engine.network.transport.tls import TlsStream
 
     file = os.open(f"{folder}/{os.getpid()}", os.O_WRONLY | os.O_CREAT | os.O_APPEND)
     receive_now, receive_some = TlsStream.receive_now, TlsStream.receive_some
@@ -26,7 +26,7 @@ if step := os.environ.get("KILL_AT"):
     import trio
     import trio.testing
 
-    from p2pledger.confidential.channel import Channel
+    from p2pledger.client.confidential.channel import Channel
 
     ask = Channel.ask
 

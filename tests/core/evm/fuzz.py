@@ -13,8 +13,8 @@ from collections import Counter
 from typing import NamedTuple
 
 from p2pledger import core
-from p2pledger.bench.assembler import assemble
 from p2pledger.core import evm
+from p2pledger.lab.bench.assembler import assemble
 from tests.core.evm.hosts import SYSTEM, RecordingHost, address, word
 
 SENDER, FIRST, NOBODY = 0xCA11E4, 0xC0DE00, 0xDEAD

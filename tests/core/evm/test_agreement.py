@@ -8,8 +8,8 @@ import tracemalloc
 import pytest
 
 from p2pledger import _reference
-from p2pledger.bench.assembler import assemble
 from p2pledger.core import evm
+from p2pledger.lab.bench.assembler import assemble
 from tests.core.evm import fuzz
 from tests.core.evm.hosts import RecordingHost, address, word
 from tests.sizes import sized

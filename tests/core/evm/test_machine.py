@@ -5,8 +5,8 @@ import hashlib
 import pytest
 
 from p2pledger import _reference
-from p2pledger.bench.assembler import assemble
 from p2pledger.core import evm
+from p2pledger.lab.bench.assembler import assemble
 from tests.core.evm.hosts import SYSTEM, RecordingHost, address, word
 
 Status = evm.Status

@@ -9,15 +9,15 @@ from itertools import count
 import trio
 from nacl.pwhash import argon2id
 
-from p2pledger.cluster.keyfiles import KeyFile
-from p2pledger.fix.gateway.config import VERSIONS, load_config
-from p2pledger.fix.gateway.server import serve
-from p2pledger.fix.initiator import connect
-from p2pledger.fix.message import Message
-from p2pledger.fix.settings import Settings
-from p2pledger.fix.tags import Tag
+from p2pledger.client.access.keyfiles import KeyFile
 from p2pledger.primitives.chain.transactions import Open
 from p2pledger.primitives.policies import Policy
+from p2pledger.services.fix.gateway.config import VERSIONS, load_config
+from p2pledger.services.fix.gateway.server import serve
+from p2pledger.services.fix.initiator import connect
+from p2pledger.services.fix.message import Message
+from p2pledger.services.fix.settings import Settings
+from p2pledger.services.fix.tags import Tag
 
 VENUE, SHARE, BOND, CASH = "SSE", "CNE100000007@CSDC", "CND100000017@CSDC", "CNY@ICBC"
 PASSWORD = "open sesame"

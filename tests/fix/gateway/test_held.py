@@ -6,12 +6,12 @@ from dataclasses import replace
 import pytest
 import trio
 
-from p2pledger.api.client import Client
-from p2pledger.cluster.keyfiles import KeyFile
-from p2pledger.fix.gateway.rounds import Rounds
+from p2pledger.client.access.keyfiles import KeyFile
+from p2pledger.client.api.client import Client
 from p2pledger.primitives.chain.transactions import SetPolicy
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.policies import Policy
+from p2pledger.services.fix.gateway.rounds import Rounds
 from tests.fix.gateway.market import CASH, VENUE, session
 
 pytestmark = pytest.mark.slow

@@ -4,9 +4,9 @@ import time
 
 import pytest
 
-from p2pledger.fix.message import format_timestamp
-from p2pledger.fix.store import Store
-from p2pledger.fix.tags import Tag
+from p2pledger.services.fix.message import format_timestamp
+from p2pledger.services.fix.store import Store
+from p2pledger.services.fix.tags import Tag
 from tests.fix.gateway.market import BOND, VENUE, session
 
 pytestmark = pytest.mark.slow

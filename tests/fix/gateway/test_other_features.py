@@ -9,16 +9,16 @@ import pytest
 import trio
 
 from p2pledger import Cluster
-from p2pledger.api.client import Client
-from p2pledger.api.transaction_lookup import judged
-from p2pledger.cluster.remote import TableReader, table_rows
-from p2pledger.fix.gateway.rounds import Rounds
-from p2pledger.fix.settings import Clock
-from p2pledger.fix.store import Store
-from p2pledger.fix.tags import Tag
-from p2pledger.ledger.books import Books
-from p2pledger.ledger.tables import Table
+from p2pledger.client.access.remote import TableReader, table_rows
+from p2pledger.client.api.client import Client
+from p2pledger.client.api.transaction_lookup import judged
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.tables import Table
 from p2pledger.primitives.chain.transactions import Pay
+from p2pledger.services.fix.gateway.rounds import Rounds
+from p2pledger.services.fix.settings import Clock
+from p2pledger.services.fix.store import Store
+from p2pledger.services.fix.tags import Tag
 from tests.fix.gateway.market import BOND, PATIENCE_S, VENUE, Site, opening, session
 
 pytestmark = pytest.mark.slow

@@ -6,8 +6,8 @@ import pytest
 import trio
 
 from p2pledger import Cluster
-from p2pledger.fix.tags import Tag
 from p2pledger.primitives.market.fails import part_id
+from p2pledger.services.fix.tags import Tag
 from tests.fix.gateway.market import BOND, CASH, PATIENCE_S, SHARE, VENUE, Site, opening, session
 
 pytestmark = pytest.mark.slow

@@ -17,11 +17,11 @@ from pathlib import Path
 import pytest
 import trio
 
-from p2pledger.fix.codec import encode
-from p2pledger.fix.gateway.config import VERSIONS
-from p2pledger.fix.gateway.credentials import self_signed
-from p2pledger.fix.message import Message
-from p2pledger.fix.tags import Tag
+from p2pledger.services.fix.codec import encode
+from p2pledger.services.fix.gateway.config import VERSIONS
+from p2pledger.services.fix.gateway.credentials import self_signed
+from p2pledger.services.fix.message import Message
+from p2pledger.services.fix.tags import Tag
 from tests.fix.gateway.market import CASH, PASSWORD, PATIENCE_S, SHARE, VENUE, Trader, session, write_config
 from tests.sizes import sized
 

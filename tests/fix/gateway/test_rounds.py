@@ -5,8 +5,8 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.api.client import Client
-from p2pledger.fix.gateway import intake
+from p2pledger.client.api.client import Client
+from p2pledger.services.fix.gateway import intake
 from tests.fix.gateway.market import CASH, VENUE, session
 
 pytestmark = pytest.mark.slow

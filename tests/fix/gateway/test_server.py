@@ -7,14 +7,14 @@ import pytest
 import trio
 
 from p2pledger import Cluster
-from p2pledger.cluster.consortium import MemberPlan
-from p2pledger.cluster.directory import ClusterState
+from p2pledger.client.access.consortium import MemberPlan
+from p2pledger.client.access.directory import ClusterState
 from p2pledger.cluster.readers import decision
-from p2pledger.fix.gateway.credentials import self_signed
-from p2pledger.fix.initiator import Disconnected
-from p2pledger.fix.store import Store
-from p2pledger.fix.tags import Tag
 from p2pledger.primitives.errors import P2PLedgerError
+from p2pledger.services.fix.gateway.credentials import self_signed
+from p2pledger.services.fix.initiator import Disconnected
+from p2pledger.services.fix.store import Store
+from p2pledger.services.fix.tags import Tag
 from tests.fix.gateway.market import CASH, SHARE, VENUE, Site, opening, session
 from tests.sizes import sized
 

@@ -9,10 +9,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from p2pledger.ledger.elections import dpos
-from p2pledger.ledger.elections.dpos import Delegate, Schedule, shuffled
-from p2pledger.ledger.queries import stakes_owned_by
-from p2pledger.ledger.tables import Table
+from p2pledger.engine.ledger.elections import dpos
+from p2pledger.engine.ledger.elections.dpos import Delegate, Schedule, shuffled
+from p2pledger.engine.ledger.queries import stakes_owned_by
+from p2pledger.engine.ledger.tables import Table
 from p2pledger.primitives.chain import transactions as tx
 from p2pledger.primitives.codec import decode, encode
 from p2pledger.primitives.errors import PeerFault

@@ -6,7 +6,7 @@ from statistics import mean
 from hypothesis import given
 from hypothesis import strategies as st
 
-from p2pledger.ledger.elections.lwma import next_difficulty
+from p2pledger.engine.ledger.elections.lwma import next_difficulty
 
 
 def test_by_hand() -> None:

@@ -1,7 +1,7 @@
 """Authorities are those whom the genesis seats, less those on record."""
 
-from p2pledger.ledger.elections import poa
-from p2pledger.ledger.tables import EvidenceRow, Table, evidence_key
+from p2pledger.engine.ledger.elections import poa
+from p2pledger.engine.ledger.tables import EvidenceRow, Table, evidence_key
 from tests.ledger.engines import PRODUCERS, Chain, network
 from tests.ledger.small_market import altered, key
 

@@ -5,8 +5,8 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.ledger.elections import pos
-from p2pledger.ledger.tables import Stake, Table, engine_key
+from p2pledger.engine.ledger.elections import pos
+from p2pledger.engine.ledger.tables import Stake, Table, engine_key
 from p2pledger.primitives.chain import transactions as tx
 from p2pledger.primitives.codec import U64_MAX, encode
 from p2pledger.primitives.errors import PeerFault

@@ -2,8 +2,8 @@
 
 import pytest
 
-from p2pledger.ledger.elections import pow
-from p2pledger.ledger.tables import Table, engine_key
+from p2pledger.engine.ledger.elections import pow
+from p2pledger.engine.ledger.tables import Table, engine_key
 from p2pledger.primitives.codec import U64_MAX, encode
 from tests.ledger.engines import Chain, network
 

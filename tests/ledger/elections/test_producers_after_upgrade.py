@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.ledger.elections import pos
+from p2pledger.engine.ledger.elections import pos
 from p2pledger.primitives.chain import transactions as tx
 from p2pledger.primitives.chain.genesis import Stake
 from tests.ledger.elections.test_stake_total import ALICE, PRODUCER, send

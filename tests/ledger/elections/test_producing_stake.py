@@ -12,16 +12,16 @@ from pathlib import Path
 import pytest
 
 from p2pledger import core
-from p2pledger.ledger.books import Books
-from p2pledger.ledger.elections import pos, stake_total
-from p2pledger.ledger.snapshot import export_chunks, import_chunks
-from p2pledger.ledger.tables import Stake
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.elections import pos, stake_total
+from p2pledger.engine.ledger.snapshot import export_chunks, import_chunks
+from p2pledger.engine.ledger.tables import Stake
+from p2pledger.engine.storage.snapshots import Snapshots
 from p2pledger.primitives.chain import genesis
 from p2pledger.primitives.chain import transactions as tx
 from p2pledger.primitives.market.drafts import ExecuteDraft, PostDraft, encoded
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import Reason
-from p2pledger.storage.snapshots import Snapshots
 from tests.ledger.elections.test_stake_total import ALICE, PRODUCER, founded, send, stake, total
 from tests.ledger.engines import Chain, network
 from tests.ledger.market.test_frozen_stakes import NEW, OLD, frozen

@@ -3,10 +3,10 @@
 import random
 from hashlib import sha256
 
-from p2pledger.ledger.books import Books
-from p2pledger.ledger.elections import ranking
-from p2pledger.ledger.elections.dpos import Schedule
-from p2pledger.ledger.elections.ranking import Ranked, Ranking, check_ranking
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.elections import ranking
+from p2pledger.engine.ledger.elections.dpos import Schedule
+from p2pledger.engine.ledger.elections.ranking import Ranked, Ranking, check_ranking
 from p2pledger.primitives.chain import transactions as tx
 from tests.ledger.engines import Chain, network
 from tests.ledger.market.test_bounded import Metered

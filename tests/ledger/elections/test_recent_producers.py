@@ -2,7 +2,7 @@
 
 import pytest
 
-from p2pledger.ledger.elections import pos
+from p2pledger.engine.ledger.elections import pos
 from p2pledger.primitives.chain import transactions as tx
 from tests.ledger.elections import test_stake_slowdown as slowdown
 from tests.ledger.elections.test_stake_total import ALICE, PRODUCER, founded, send, stake

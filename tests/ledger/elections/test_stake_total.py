@@ -5,11 +5,17 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.ledger.books import Books
-from p2pledger.ledger.elections import stake_total as module
-from p2pledger.ledger.elections.lwma import next_difficulty
-from p2pledger.ledger.elections.stake_total import StakeTotal, add_to_total, advance_total, check_total, stake_total
-from p2pledger.node import stakes
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.elections import stake_total as module
+from p2pledger.engine.ledger.elections.lwma import next_difficulty
+from p2pledger.engine.ledger.elections.stake_total import (
+    StakeTotal,
+    add_to_total,
+    advance_total,
+    check_total,
+    stake_total,
+)
+from p2pledger.engine.node import stakes
 from p2pledger.primitives.chain import transactions as tx
 from p2pledger.primitives.chain.genesis import Stake
 from p2pledger.primitives.names import stake_id

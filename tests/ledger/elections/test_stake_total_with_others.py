@@ -4,9 +4,9 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.ledger.elections import pos
-from p2pledger.ledger.elections.stake_total import check_total
-from p2pledger.ledger.transition import simulate
+from p2pledger.engine.ledger.elections import pos
+from p2pledger.engine.ledger.elections.stake_total import check_total
+from p2pledger.market.execution.transition import simulate
 from p2pledger.primitives.chain import transactions as tx
 from p2pledger.primitives.chain.genesis import Money, Stake
 from tests.ledger.elections.test_stake_slowdown import founded as founded_with

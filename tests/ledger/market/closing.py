@@ -1,6 +1,6 @@
 """How the keepers of registers close a network for those who are not entitled, and open it again."""
 
-from p2pledger.ledger.market.reading.readers import ENTITLED, READERS
+from p2pledger.market.reading.readers import ENTITLED, READERS
 from p2pledger.primitives.market.parties import IssueClaim, RevokeClaim, TrustIssuer
 from tests.ledger.market.market_world import World, account
 

@@ -9,7 +9,7 @@ from functools import cache
 from typing import Any
 
 from p2pledger import _reference
-from p2pledger.ledger.market.overview.views import view
+from p2pledger.market.overview.views import view
 from p2pledger.primitives.chain.genesis import Member
 from p2pledger.primitives.chain.transactions import Define, Issue
 from p2pledger.primitives.market.credit import LimitKind, SetLimit

@@ -3,9 +3,9 @@
 import random
 from dataclasses import replace
 
-from p2pledger.ledger.books import Books
-from p2pledger.ledger.market.holdings.bulk_tasks import MovedForHolders
-from p2pledger.ledger.tables import Account, Holding
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.tables import Account, Holding
+from p2pledger.market.holdings.bulk_tasks import MovedForHolders
 from p2pledger.primitives.chain.transactions import Issue, Lock, Transfer
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import AccountKind, Allocate, RegisterAccount, Tier

@@ -9,10 +9,10 @@ from dataclasses import dataclass, field, replace
 from functools import cache
 from hashlib import sha256
 
-from p2pledger.contracts.terms import Terms
-from p2pledger.ledger.market.conditions.custody import allocated
-from p2pledger.ledger.report import changed_rows
-from p2pledger.ledger.tables import Table
+from p2pledger.engine.ledger.tables import Table
+from p2pledger.market.conditions.custody import allocated
+from p2pledger.market.contracts.terms import Terms
+from p2pledger.market.history.report import changed_rows
 from p2pledger.primitives.chain.transactions import Issue, Lock, Open, Release, Transfer
 from p2pledger.primitives.market.contracts import AgreeContract, Eligible, EndContract, PublishValue, SecureContract
 from p2pledger.primitives.market.escrow import FulfilEscrow, OpenEscrow, ReturnEscrow

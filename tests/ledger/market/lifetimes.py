@@ -1,9 +1,9 @@
 """How long each kind of row lives. A kind that a feature gives a ``Retention`` needs no entry here."""
 
-from p2pledger.ledger.market.catalogue import FEATURES, RETENTIONS
-from p2pledger.ledger.market.conditions.retired import Horizon
-from p2pledger.ledger.market.features.settlement.fails.parts import Pieces
-from p2pledger.ledger.tables import PartRow
+from p2pledger.engine.ledger.tables import PartRow
+from p2pledger.market.catalogue import FEATURES, RETENTIONS
+from p2pledger.market.conditions.retired import Horizon
+from p2pledger.market.features.settlement.fails.parts import Pieces
 
 STANDING = {
     "accounts": "Account Asset Holding Lock Register FinalityRow",

@@ -22,20 +22,20 @@ from functools import cache
 from typing import TypeVar
 
 from p2pledger import core
-from p2pledger.ledger.books import Books, Row, Written
-from p2pledger.ledger.chainspec import Chainspec
-from p2pledger.ledger.genesis_state import genesis_state
-from p2pledger.ledger.market.features.programs.host import ProgramPayment
-from p2pledger.ledger.market.features.programs.running import Run
-from p2pledger.ledger.market.holdings.movement import Purpose
-from p2pledger.ledger.market.sweep import next_work_ms
-from p2pledger.ledger.parameters_in_force import change_parameters
-from p2pledger.ledger.queries import check_conservation
-from p2pledger.ledger.receipts import Receipt
-from p2pledger.ledger.report import movements, told
-from p2pledger.ledger.rule import BlockContext
-from p2pledger.ledger.tables import Holding, Table
-from p2pledger.ledger.transition import Outcome, execute_block, execute_block_in_python, simulate
+from p2pledger.engine.ledger.books import Books, Row, Written
+from p2pledger.engine.ledger.chainspec import Chainspec
+from p2pledger.engine.ledger.genesis_state import genesis_state
+from p2pledger.engine.ledger.parameters_in_force import change_parameters
+from p2pledger.engine.ledger.queries import check_conservation
+from p2pledger.engine.ledger.receipts import Receipt
+from p2pledger.engine.ledger.rule import BlockContext
+from p2pledger.engine.ledger.tables import Holding, Table
+from p2pledger.market.execution.transition import Outcome, execute_block, execute_block_in_python, simulate
+from p2pledger.market.features.programs.host import ProgramPayment
+from p2pledger.market.features.programs.running import Run
+from p2pledger.market.history.report import movements, told
+from p2pledger.market.holdings.movement import Purpose
+from p2pledger.market.sweep import next_work_ms
 from p2pledger.primitives.chain.blocks import Header, sign_batch
 from p2pledger.primitives.chain.genesis import Genesis, Member, Register
 from p2pledger.primitives.chain.parameters import Parameters

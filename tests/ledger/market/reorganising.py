@@ -3,9 +3,9 @@
 from dataclasses import replace
 from decimal import Decimal
 
-from p2pledger.ledger.market.conditions.corporate_actions import ActionStatus, require_action
-from p2pledger.ledger.market.features.corporate_actions.reorganisation_rows import Step, require_reorganisation
-from p2pledger.ledger.market.sweep import next_work_ms
+from p2pledger.market.conditions.corporate_actions import ActionStatus, require_action
+from p2pledger.market.features.corporate_actions.reorganisation_rows import Step, require_reorganisation
+from p2pledger.market.sweep import next_work_ms
 from p2pledger.primitives.chain.transactions import Define, Issue
 from p2pledger.primitives.market.reorganisations import AnnounceReorganisation, Outturn
 from p2pledger.primitives.market.reorganisations import ReorganisationKind as Kind

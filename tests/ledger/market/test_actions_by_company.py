@@ -6,8 +6,8 @@ from functools import cache
 
 import pytest
 
-from p2pledger.ledger.market.features.obligations.rows import Obligation
-from p2pledger.ledger.tables import Table
+from p2pledger.engine.ledger.tables import Table
+from p2pledger.market.features.obligations.rows import Obligation
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market.offerings import LeaveCampaign, Milestone, Verdict, VoteInCampaign
 from p2pledger.primitives.market.restrictions import AcceptSale, OfferSale

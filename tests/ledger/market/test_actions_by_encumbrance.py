@@ -10,17 +10,18 @@ from functools import cache
 
 import pytest
 
-from p2pledger.ledger.market.catalogue import ENCUMBRANCERS, check_invariants
-from p2pledger.ledger.market.conditions.corporate_actions import ActionStatus, require_action
-from p2pledger.ledger.market.conditions.held import disposable
-from p2pledger.ledger.market.conditions.instruments import circulating
-from p2pledger.ledger.market.conditions.orders import OrderRow, OrderStatus
-from p2pledger.ledger.market.conditions.reorganisations import converting_asset
-from p2pledger.ledger.market.features.corporate_actions.reorganisation_rows import Step, require_reorganisation
-from p2pledger.ledger.market.features.obligations.rows import Obligation
-from p2pledger.ledger.market.features.repo.feature import REPO
-from p2pledger.ledger.market.reading.access import Reading
-from p2pledger.ledger.queries import check_conservation
+from p2pledger.engine.ledger.queries import check_conservation
+from p2pledger.market.catalogue import ENCUMBRANCERS, check_invariants
+from p2pledger.market.conditions.corporate_actions import ActionStatus, require_action
+from p2pledger.market.conditions.held import disposable
+from p2pledger.market.conditions.instruments import circulating
+from p2pledger.market.conditions.orders import OrderRow, OrderStatus
+from p2pledger.market.conditions.reorganisations import converting_asset
+from p2pledger.market.features.corporate_actions.reorganisation_rows import Step, require_reorganisation
+from p2pledger.market.features.obligations.rows import Obligation
+from p2pledger.market.features.repo.feature import REPO
+from p2pledger.market.reading.access import Reading
+from p2pledger.oversight.reports.exposure import exposures
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.market import repos
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, FundAction
@@ -31,7 +32,6 @@ from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import Allocate
 from p2pledger.primitives.market.reorganisations import Elect
 from p2pledger.primitives.text.rates import NO_RATE
-from p2pledger.reports.exposure import exposures
 from tests.ledger.market import test_actions_by_trade
 from tests.ledger.market.authority import by_authority
 from tests.ledger.market.encumbered import (

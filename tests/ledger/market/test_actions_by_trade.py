@@ -11,20 +11,20 @@ from functools import cache
 
 import pytest
 
-from p2pledger.ledger.market.catalogue import check_invariants
-from p2pledger.ledger.market.conditions.holders import HolderSum, miscounts
-from p2pledger.ledger.market.conditions.limits import LimitRow, limit_key
-from p2pledger.ledger.market.conditions.postings import posting_of
-from p2pledger.ledger.market.features.drafts.rules import DraftRow, DraftStatus
-from p2pledger.ledger.market.features.exchange.rows import finished_order, open_order
-from p2pledger.ledger.market.features.netting.guarantees import Guarantee
-from p2pledger.ledger.market.features.netting.novation import NOVATED
-from p2pledger.ledger.market.features.offers.rules import OfferRow
-from p2pledger.ledger.market.features.settlement.former_legs import FormerLeg
-from p2pledger.ledger.market.features.settlement.matching import Statement
-from p2pledger.ledger.market.holdings.buckets import Encumbrance
-from p2pledger.ledger.report import changed_rows
-from p2pledger.ledger.tables import Table
+from p2pledger.engine.ledger.tables import Table
+from p2pledger.market.catalogue import check_invariants
+from p2pledger.market.conditions.holders import HolderSum, miscounts
+from p2pledger.market.conditions.limits import LimitRow, limit_key
+from p2pledger.market.conditions.postings import posting_of
+from p2pledger.market.features.drafts.rules import DraftRow, DraftStatus
+from p2pledger.market.features.exchange.rows import finished_order, open_order
+from p2pledger.market.features.netting.guarantees import Guarantee
+from p2pledger.market.features.netting.novation import NOVATED
+from p2pledger.market.features.offers.rules import OfferRow
+from p2pledger.market.features.settlement.former_legs import FormerLeg
+from p2pledger.market.features.settlement.matching import Statement
+from p2pledger.market.history.report import changed_rows
+from p2pledger.market.holdings.buckets import Encumbrance
 from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, FundAction
 from p2pledger.primitives.market.board import RequestQuotes, SendQuote

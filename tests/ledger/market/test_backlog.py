@@ -4,16 +4,16 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.ledger.market.conditions.calendars import require_calendar
-from p2pledger.ledger.market.features.contracts.rows import ContractStatus
-from p2pledger.ledger.market.features.instruments import holder_rules
-from p2pledger.ledger.market.features.netting.cycles import CycleRow, Phase
-from p2pledger.ledger.market.features.settlement.fails.outages import Outages, Watch
-from p2pledger.ledger.market.features.settlement.fails.penalty_rows import Penalty
-from p2pledger.ledger.market.features.settlement.fails.waiting import Waiting
-from p2pledger.ledger.market.features.settlement.rows import Settlement, expiry_ms
-from p2pledger.ledger.market.holdings.backlog import MIN_PAUSE_MS, Pause, backlog_of, pauses_since
-from p2pledger.ledger.market.holdings.due import next_due_ms
+from p2pledger.market.conditions.calendars import require_calendar
+from p2pledger.market.features.contracts.rows import ContractStatus
+from p2pledger.market.features.instruments import holder_rules
+from p2pledger.market.features.netting.cycles import CycleRow, Phase
+from p2pledger.market.features.settlement.fails.outages import Outages, Watch
+from p2pledger.market.features.settlement.fails.penalty_rows import Penalty
+from p2pledger.market.features.settlement.fails.waiting import Waiting
+from p2pledger.market.features.settlement.rows import Settlement, expiry_ms
+from p2pledger.market.holdings.backlog import MIN_PAUSE_MS, Pause, backlog_of, pauses_since
+from p2pledger.market.holdings.due import next_due_ms
 from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.market.instruments import SetHolderRules
 from p2pledger.primitives.market.netting import NettingMode, SetNetting

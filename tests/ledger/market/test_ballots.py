@@ -5,15 +5,15 @@ from itertools import count
 
 import pytest
 
-from p2pledger.ledger.market.catalogue import check_invariants
-from p2pledger.ledger.market.conditions.corporate_actions import ActionRow, Entitled
-from p2pledger.ledger.market.features.ballots import views as ballot_views
-from p2pledger.ledger.market.features.ballots.results import result_of, threshold_of
-from p2pledger.ledger.market.features.ballots.rows import Tally, VoteStatus, require_vote
-from p2pledger.ledger.market.features.corporate_actions.reorganisation_rows import Step
-from p2pledger.ledger.market.overview import views
-from p2pledger.ledger.market.sweep import next_work_ms
-from p2pledger.ledger.tables import AssetFlag, Table
+from p2pledger.engine.ledger.tables import AssetFlag, Table
+from p2pledger.market.catalogue import check_invariants
+from p2pledger.market.conditions.corporate_actions import ActionRow, Entitled
+from p2pledger.market.features.ballots import views as ballot_views
+from p2pledger.market.features.ballots.results import result_of, threshold_of
+from p2pledger.market.features.ballots.rows import Tally, VoteStatus, require_vote
+from p2pledger.market.features.corporate_actions.reorganisation_rows import Step
+from p2pledger.market.overview import views
+from p2pledger.market.sweep import next_work_ms
 from p2pledger.primitives.chain.transactions import Define, Issue, Lock, Transfer
 from p2pledger.primitives.market.actions import FundAction, WithdrawAction
 from p2pledger.primitives.market.ballots import AppointProxy, CallVote, CastBallot, MajorityBase, WithdrawVote

@@ -5,12 +5,12 @@ from itertools import count
 
 import pytest
 
-from p2pledger.ledger.market.catalogue import check_invariants
-from p2pledger.ledger.market.conditions.postings import Listed, Negotiation, PostingOf, PostingRow, posting_of
-from p2pledger.ledger.market.features.board import rules
-from p2pledger.ledger.market.features.board import views as board_views
-from p2pledger.ledger.market.overview import views
-from p2pledger.ledger.tables import Holding, Table
+from p2pledger.engine.ledger.tables import Holding, Table
+from p2pledger.market.catalogue import check_invariants
+from p2pledger.market.conditions.postings import Listed, Negotiation, PostingOf, PostingRow, posting_of
+from p2pledger.market.features.board import rules
+from p2pledger.market.features.board import views as board_views
+from p2pledger.market.overview import views
 from p2pledger.primitives.chain.transactions import Define, Issue, Transfer
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.market.board import (

@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from p2pledger.contracts.terms import Terms
-from p2pledger.ledger.market.holdings.due import next_due_ms
+from p2pledger.market.contracts.terms import Terms
+from p2pledger.market.holdings.due import next_due_ms
 from p2pledger.primitives.chain.transactions import Issue, Lock, Transfer
 from p2pledger.primitives.market.actions import ActionKind, ServiceBond, WithdrawAction
 from p2pledger.primitives.market.contracts import PublishValue

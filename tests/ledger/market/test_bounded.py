@@ -8,20 +8,8 @@ from hashlib import sha256
 import pytest
 
 from p2pledger import core
-from p2pledger.ledger.books import Books, validators_in_force
-from p2pledger.ledger.market.conditions import held, permissions
-from p2pledger.ledger.market.conditions.claims import HolderRules
-from p2pledger.ledger.market.conditions.holders import Counting, HolderSum, Merging, holder_count, sum_of
-from p2pledger.ledger.market.conditions.parties import MOST_ACCOUNTS, PartyAccount
-from p2pledger.ledger.market.features.corporate_actions import record_dates
-from p2pledger.ledger.market.features.governance import members
-from p2pledger.ledger.market.features.instruments import holder_rules
-from p2pledger.ledger.market.features.netting import rules as netting_rules
-from p2pledger.ledger.market.features.netting.cycles import Phase
-from p2pledger.ledger.market.features.orders import limits, shares
-from p2pledger.ledger.market.features.parties import permissions as permission_rules
-from p2pledger.ledger.market.features.parties import registration
-from p2pledger.ledger.tables import (
+from p2pledger.engine.ledger.books import Books, validators_in_force
+from p2pledger.engine.ledger.tables import (
     Account,
     Asset,
     AssetFlag,
@@ -32,6 +20,18 @@ from p2pledger.ledger.tables import (
     replay_key,
     validators_key,
 )
+from p2pledger.market.conditions import held, permissions
+from p2pledger.market.conditions.claims import HolderRules
+from p2pledger.market.conditions.holders import Counting, HolderSum, Merging, holder_count, sum_of
+from p2pledger.market.conditions.parties import MOST_ACCOUNTS, PartyAccount
+from p2pledger.market.features.corporate_actions import record_dates
+from p2pledger.market.features.governance import members
+from p2pledger.market.features.instruments import holder_rules
+from p2pledger.market.features.netting import rules as netting_rules
+from p2pledger.market.features.netting.cycles import Phase
+from p2pledger.market.features.orders import limits, shares
+from p2pledger.market.features.parties import permissions as permission_rules
+from p2pledger.market.features.parties import registration
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.market import changes as to
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction

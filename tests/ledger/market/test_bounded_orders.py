@@ -6,16 +6,16 @@ from hashlib import sha256
 
 import pytest
 
-from p2pledger.ledger.causes import causes_of
-from p2pledger.ledger.market.conditions import held, orders
-from p2pledger.ledger.market.conditions.custody import Beneficiary, allocated, beneficiaries_of, beneficiary_key
-from p2pledger.ledger.market.conditions.omnibus import Seizing
-from p2pledger.ledger.market.features.corporate_actions import record_dates
-from p2pledger.ledger.market.features.orders import limits, shares, sums
-from p2pledger.ledger.market.holdings import prior_rights
-from p2pledger.ledger.market.holdings.buckets import FREE_SPOT, Spot
-from p2pledger.ledger.report import told
-from p2pledger.ledger.tables import NOBODY, Holding, Lock
+from p2pledger.engine.ledger.tables import NOBODY, Holding, Lock
+from p2pledger.market.conditions import held, orders
+from p2pledger.market.conditions.custody import Beneficiary, allocated, beneficiaries_of, beneficiary_key
+from p2pledger.market.conditions.omnibus import Seizing
+from p2pledger.market.features.corporate_actions import record_dates
+from p2pledger.market.features.orders import limits, shares, sums
+from p2pledger.market.history.causes import causes_of
+from p2pledger.market.history.report import told
+from p2pledger.market.holdings import prior_rights
+from p2pledger.market.holdings.buckets import FREE_SPOT, Spot
 from p2pledger.primitives.chain.transactions import Issue, Release, Transfer
 from p2pledger.primitives.chain.transactions import Lock as LockUnits
 from p2pledger.primitives.market.buckets import Bucket

@@ -10,15 +10,15 @@ from itertools import count, product
 import pytest
 
 from p2pledger import core
-from p2pledger.ledger import transition
-from p2pledger.ledger.books import Books
-from p2pledger.ledger.gas import MIN_BLOCK_GAS, GasBudget
-from p2pledger.ledger.market.catalogue import check_invariants
-from p2pledger.ledger.market.features.programs.rows import File, ProgramRow, Slot, file_key
-from p2pledger.ledger.market.features.programs.rules import CallProgramRule
-from p2pledger.ledger.market.holdings.flags import set_account_flag, set_asset_flag
-from p2pledger.ledger.report import movements
-from p2pledger.ledger.tables import Account, AccountFlag, AssetFlag, Table
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.gas import MIN_BLOCK_GAS, GasBudget
+from p2pledger.engine.ledger.tables import Account, AccountFlag, AssetFlag, Table
+from p2pledger.market.catalogue import check_invariants
+from p2pledger.market.execution import transition
+from p2pledger.market.features.programs.rows import File, ProgramRow, Slot, file_key
+from p2pledger.market.features.programs.rules import CallProgramRule
+from p2pledger.market.history.report import movements
+from p2pledger.market.holdings.flags import set_account_flag, set_asset_flag
 from p2pledger.primitives.chain.blocks import sign_batch
 from p2pledger.primitives.chain.transactions import Transaction, Transfer
 from p2pledger.primitives.codec import encode

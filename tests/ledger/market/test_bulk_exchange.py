@@ -5,11 +5,11 @@ from collections import Counter
 import pytest
 
 from p2pledger import core
-from p2pledger.ledger import transition
-from p2pledger.ledger.market.features.exchange.rows import Stage, Uncrossing
-from p2pledger.ledger.market.features.exchange.uncrossing import MAX_ROUNDS
-from p2pledger.ledger.market.holdings.movement import MovedInBulk
-from p2pledger.ledger.rule import BlockContext, MatchBudget
+from p2pledger.engine.ledger.rule import BlockContext, MatchBudget
+from p2pledger.market.execution import transition
+from p2pledger.market.features.exchange.rows import Stage, Uncrossing
+from p2pledger.market.features.exchange.uncrossing import MAX_ROUNDS
+from p2pledger.market.holdings.movement import MovedInBulk
 from p2pledger.primitives.market.trading import TimeInForce
 from tests.ledger.market.exchange.flow import Flow, HugeFlow, TroubledFlow
 from tests.ledger.market.exchange.venue import BOOK, FEN, ask, bid, cancel, enter, listed, outcome_of, phase

@@ -12,11 +12,11 @@ from dataclasses import replace
 import pytest
 
 from p2pledger import core
-from p2pledger.ledger.market.conditions.calendars import CalendarRow, calendar_key, weekday_of
-from p2pledger.ledger.market.conditions.holders import sum_of
-from p2pledger.ledger.market.features.settlement.rows import InstructionRow, IsoReason, Matched, Settlement, expiry_ms
-from p2pledger.ledger.market.holdings.movement import MovedInBulk, Movement
-from p2pledger.ledger.tables import Table
+from p2pledger.engine.ledger.tables import Table
+from p2pledger.market.conditions.calendars import CalendarRow, calendar_key, weekday_of
+from p2pledger.market.conditions.holders import sum_of
+from p2pledger.market.features.settlement.rows import InstructionRow, IsoReason, Matched, Settlement, expiry_ms
+from p2pledger.market.holdings.movement import MovedInBulk, Movement
 from p2pledger.primitives.chain.transactions import Issue, Operation, Transfer
 from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.market.calendars import CloseDay, HalfDay, Lateness, OffsetChange, SetCalendar

@@ -5,11 +5,11 @@ from dataclasses import replace
 import pytest
 
 from p2pledger import core
-from p2pledger.ledger.books import Books
-from p2pledger.ledger.market import agenda
-from p2pledger.ledger.market.features.corporate_actions.reorganisation_rows import Step
-from p2pledger.ledger.market.holdings.bulk_tasks import in_runs
-from p2pledger.ledger.market.holdings.due import DueKind, schedule
+from p2pledger.engine.ledger.books import Books
+from p2pledger.market import agenda
+from p2pledger.market.features.corporate_actions.reorganisation_rows import Step
+from p2pledger.market.holdings.bulk_tasks import in_runs
+from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.primitives.market.instruments import SetHolderRules
 from p2pledger.primitives.market.reorganisations import ReorganisationKind as Kind
 from tests.ledger.market.crowd import crowded, moved_by_core

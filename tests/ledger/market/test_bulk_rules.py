@@ -11,10 +11,10 @@ from dataclasses import replace
 import pytest
 
 from p2pledger import core
-from p2pledger.ledger.market.conditions.holders import holder_count, sum_of
-from p2pledger.ledger.market.features.offers.rules import OfferRow
-from p2pledger.ledger.parameters_in_force import KEYS
-from p2pledger.ledger.tables import Account, Holding, Native, ParameterRow, Table, holding_key
+from p2pledger.engine.ledger.parameters_in_force import KEYS
+from p2pledger.engine.ledger.tables import Account, Holding, Native, ParameterRow, Table, holding_key
+from p2pledger.market.conditions.holders import holder_count, sum_of
+from p2pledger.market.features.offers.rules import OfferRow
 from p2pledger.primitives.chain.transactions import Issue, Lock, Operation, Release, Transaction, Transfer
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.market.instruments import (

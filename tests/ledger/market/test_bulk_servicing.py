@@ -7,11 +7,11 @@ from math import floor
 import pytest
 
 from p2pledger import core
-from p2pledger.ledger.market import agenda
-from p2pledger.ledger.market.conditions.corporate_actions import ActionStatus, Entitled
-from p2pledger.ledger.market.features.corporate_actions import entitlements
-from p2pledger.ledger.market.holdings.due import Parked
-from p2pledger.ledger.tables import Table
+from p2pledger.engine.ledger.tables import Table
+from p2pledger.market import agenda
+from p2pledger.market.conditions.corporate_actions import ActionStatus, Entitled
+from p2pledger.market.features.corporate_actions import entitlements
+from p2pledger.market.holdings.due import Parked
 from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.market.actions import Rounding
 from p2pledger.primitives.market.orders import Power

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from p2pledger.ledger.market.conditions.calendars import NO_CALENDAR, CalendarRow, calendar_key
+from p2pledger.market.conditions.calendars import NO_CALENDAR, CalendarRow, calendar_key
 from p2pledger.primitives.market.calendars import NO_OFFSET, HalfDay, Lateness, OffsetChange
 from p2pledger.primitives.market.instructions import Settle
 from tests.ledger.market.market_world import DAY_MS, START_MS, account, founded

@@ -5,10 +5,10 @@ from copy import copy
 
 import pytest
 
-from p2pledger.ledger.market.catalogue import FEATURES
-from p2pledger.ledger.market.feature import CashFlow, NotApplicable, UnknownFlows
-from p2pledger.ledger.market.holdings.due import next_due_ms
-from p2pledger.ledger.market.reading.access import Reading
+from p2pledger.market.catalogue import FEATURES
+from p2pledger.market.feature import CashFlow, NotApplicable, UnknownFlows
+from p2pledger.market.holdings.due import next_due_ms
+from p2pledger.market.reading.access import Reading
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.market.actions import ActionKind
 from p2pledger.primitives.market.calendars import CloseDay

@@ -10,17 +10,17 @@ from typing import Any
 
 import pytest
 
-from p2pledger.contracts.decimals import ONE
-from p2pledger.contracts.moments import DAY
-from p2pledger.contracts.observed import NOTHING
-from p2pledger.contracts.progress import progress_of, remaining, resume
-from p2pledger.contracts.running import State
-from p2pledger.contracts.terms import Terms
-from p2pledger.contracts.types import contract_of, lint
-from p2pledger.ledger.books import Books
-from p2pledger.ledger.market.conditions.calendars import require_calendar
-from p2pledger.ledger.market.features.calendars.rows import FormerCalendar
-from p2pledger.ledger.market.features.contracts.execution import ContractStatus
+from p2pledger.engine.ledger.books import Books
+from p2pledger.market.conditions.calendars import require_calendar
+from p2pledger.market.contracts.decimals import ONE
+from p2pledger.market.contracts.moments import DAY
+from p2pledger.market.contracts.observed import NOTHING
+from p2pledger.market.contracts.progress import progress_of, remaining, resume
+from p2pledger.market.contracts.running import State
+from p2pledger.market.contracts.terms import Terms
+from p2pledger.market.contracts.types import contract_of, lint
+from p2pledger.market.features.calendars.rows import FormerCalendar
+from p2pledger.market.features.contracts.execution import ContractStatus
 from p2pledger.primitives.market.calendars import CloseDay, ReopenDay
 from p2pledger.primitives.market.contracts import PublishValue
 from p2pledger.primitives.names import asset_text

@@ -2,8 +2,8 @@
 
 import pytest
 
-from p2pledger.contracts.applicability import APPLIED
-from p2pledger.ledger.market.features.contracts.rules import _TYPES
+from p2pledger.market.contracts.applicability import APPLIED
+from p2pledger.market.features.contracts.rules import _TYPES
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.market.contracts import PublishValue
 from p2pledger.primitives.responses.views import Actions

@@ -10,17 +10,17 @@ from typing import Any, TypeVar
 
 import pytest
 
-from p2pledger.contracts.applicability import APPLIED
-from p2pledger.contracts.examples import example_of
-from p2pledger.contracts.terms import KINDS, Terms
-from p2pledger.contracts.types import FAMILIES
-from p2pledger.ledger.market.conditions.custody import beneficiaries_of
-from p2pledger.ledger.market.features.contracts.execution import ContractRow, ContractStatus
-from p2pledger.ledger.market.holdings.buckets import Spot, amount_in
-from p2pledger.ledger.market.overview.views import view
-from p2pledger.ledger.market.reading.access import NoView
-from p2pledger.ledger.rule import BlockContext
-from p2pledger.ledger.snapshot import export_chunks, import_chunks
+from p2pledger.engine.ledger.rule import BlockContext
+from p2pledger.engine.ledger.snapshot import export_chunks, import_chunks
+from p2pledger.market.conditions.custody import beneficiaries_of
+from p2pledger.market.contracts.applicability import APPLIED
+from p2pledger.market.contracts.examples import example_of
+from p2pledger.market.contracts.terms import KINDS, Terms
+from p2pledger.market.contracts.types import FAMILIES
+from p2pledger.market.features.contracts.execution import ContractRow, ContractStatus
+from p2pledger.market.holdings.buckets import Spot, amount_in
+from p2pledger.market.overview.views import view
+from p2pledger.market.reading.access import NoView
 from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.codec import decode
 from p2pledger.primitives.errors import InvalidInput

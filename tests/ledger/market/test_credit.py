@@ -9,17 +9,17 @@ from dataclasses import replace
 import pytest
 
 from p2pledger import _reference, core
-from p2pledger.ledger.books import Books
-from p2pledger.ledger.market.conditions.limits import LimitRow, limit_key
-from p2pledger.ledger.market.features.indexes.maintenance import update_indexes
-from p2pledger.ledger.market.features.settlement.credit.views import check_trades
-from p2pledger.ledger.market.features.settlement.rows import IsoReason, Processing, Settlement
-from p2pledger.ledger.market.holdings.due import next_due_ms
-from p2pledger.ledger.market.overview.views import view
-from p2pledger.ledger.market.reading.access import NoView
-from p2pledger.ledger.market.reading.indexes import request_indexing
-from p2pledger.ledger.market.reading.readers import NotEntitled, Reader
-from p2pledger.ledger.tables import Holding, Table
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.tables import Holding, Table
+from p2pledger.market.conditions.limits import LimitRow, limit_key
+from p2pledger.market.features.indexes.maintenance import update_indexes
+from p2pledger.market.features.settlement.credit.views import check_trades
+from p2pledger.market.features.settlement.rows import IsoReason, Processing, Settlement
+from p2pledger.market.holdings.due import next_due_ms
+from p2pledger.market.overview.views import view
+from p2pledger.market.reading.access import NoView
+from p2pledger.market.reading.indexes import request_indexing
+from p2pledger.market.reading.readers import NotEntitled, Reader
 from p2pledger.primitives.chain.transactions import Define, Issue, Transfer
 from p2pledger.primitives.codec import U64_MAX, Fields
 from p2pledger.primitives.errors import PeerFault

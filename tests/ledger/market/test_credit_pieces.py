@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.ledger.tables import Holding
+from p2pledger.engine.ledger.tables import Holding
 from p2pledger.primitives.market.credit import CommitUnits, LimitKind, ReserveUnits
 from p2pledger.primitives.market.fails import AllocateBlock, Allocation, AllowPartial, part_id
 from tests.ledger.market.credit_world import ALICE, BOB, CAROL, SSE, figures, grant, sale, two_venues

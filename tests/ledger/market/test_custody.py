@@ -4,7 +4,8 @@ from dataclasses import dataclass
 
 import pytest
 
-from p2pledger.ledger.market.conditions.custody import (
+from p2pledger.engine.ledger.rule import Refused
+from p2pledger.market.conditions.custody import (
     LOOK_THROUGH,
     Beneficiary,
     allocated,
@@ -16,7 +17,6 @@ from p2pledger.ledger.market.conditions.custody import (
     look_through,
     misallocations,
 )
-from p2pledger.ledger.rule import Refused
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.market.parties import AccountKind, Allocate, RegisterAccount, Tier
 from p2pledger.primitives.reasons import Reason

@@ -1,7 +1,7 @@
 """When a day ends: by the calendar of the register, and for money by that of the securities that it pays for."""
 
-from p2pledger.ledger.market.conditions.calendars import NO_CALENDAR
-from p2pledger.ledger.market.reading.days import calendar_of, close_of
+from p2pledger.market.conditions.calendars import NO_CALENDAR
+from p2pledger.market.reading.days import calendar_of, close_of
 from tests.ledger.market.market_world import DAY_MS, HOUR_MS, START_MS, World
 from tests.ledger.market.trading import TODAY, calendar
 

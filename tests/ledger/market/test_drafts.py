@@ -4,10 +4,10 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.ledger.market.conditions.parties import party_named
-from p2pledger.ledger.market.features.drafts.rules import KEPT_MS, MOST_OPEN
-from p2pledger.ledger.market.overview.views import NoView, view
-from p2pledger.ledger.tables import Table
+from p2pledger.engine.ledger.tables import Table
+from p2pledger.market.conditions.parties import party_named
+from p2pledger.market.features.drafts.rules import KEPT_MS, MOST_OPEN
+from p2pledger.market.overview.views import NoView, view
 from p2pledger.primitives.chain.transactions import Operation, SetPolicy, Transaction, Transfer
 from p2pledger.primitives.market.changes import SetParameter
 from p2pledger.primitives.market.drafts import DeclineDraft, ExecuteDraft, PostDraft, SignDraft, encoded

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from p2pledger.ledger.market.catalogue import ENCUMBRANCERS, encumbrancer_of
-from p2pledger.ledger.market.conditions.powers import TABLE, Outcome
-from p2pledger.ledger.market.features.escrow.invariants import check_escrows
-from p2pledger.ledger.market.holdings.buckets import FREE_SPOT, Spot
-from p2pledger.ledger.tables import Table
+from p2pledger.engine.ledger.tables import Table
+from p2pledger.market.catalogue import ENCUMBRANCERS, encumbrancer_of
+from p2pledger.market.conditions.powers import TABLE, Outcome
+from p2pledger.market.features.escrow.invariants import check_escrows
+from p2pledger.market.holdings.buckets import FREE_SPOT, Spot
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.orders import Power
 from tests.ledger.market.market_world import founded

@@ -7,10 +7,10 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.ledger.market.conditions.orders import orders_over
-from p2pledger.ledger.market.features.escrow.rules import EscrowRow, EscrowStatus
-from p2pledger.ledger.market.holdings.buckets import Bucket, Spot, amount_in
-from p2pledger.ledger.market.holdings.due import next_due_ms
+from p2pledger.market.conditions.orders import orders_over
+from p2pledger.market.features.escrow.rules import EscrowRow, EscrowStatus
+from p2pledger.market.holdings.buckets import Bucket, Spot, amount_in
+from p2pledger.market.holdings.due import next_due_ms
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.market.escrow import FulfilEscrow, OpenEscrow, ReturnEscrow
 from p2pledger.primitives.market.orders import Order, Power

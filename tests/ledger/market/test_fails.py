@@ -9,10 +9,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from p2pledger.ledger.market.conditions.holders import holder_count
-from p2pledger.ledger.market.features.settlement.fails.parts import Trade
-from p2pledger.ledger.market.features.settlement.rows import IsoReason, LegRow, Processing, Settlement, legs_of
-from p2pledger.ledger.market.holdings.due import next_due_ms
+from p2pledger.market.conditions.holders import holder_count
+from p2pledger.market.features.settlement.fails.parts import Trade
+from p2pledger.market.features.settlement.rows import IsoReason, LegRow, Processing, Settlement, legs_of
+from p2pledger.market.holdings.due import next_due_ms
 from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.market.calendars import CloseDay

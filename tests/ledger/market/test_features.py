@@ -10,14 +10,14 @@ from pathlib import Path
 
 import pytest
 
-from p2pledger import ledger
-from p2pledger.ledger.books import Books, Written
-from p2pledger.ledger.market import features
-from p2pledger.ledger.market.catalogue import FEATURES, check_invariants
-from p2pledger.ledger.market.feature import Feature, NotApplicable, StatusEvents
-from p2pledger.ledger.market.holdings.due import Due, DueKind
-from p2pledger.ledger.market.overview.views import VIEWS
-from p2pledger.ledger.tables import PartRow, Table, TableRow
+from p2pledger.engine import ledger
+from p2pledger.engine.ledger.books import Books, Written
+from p2pledger.engine.ledger.tables import PartRow, Table, TableRow
+from p2pledger.market import features
+from p2pledger.market.catalogue import FEATURES, check_invariants
+from p2pledger.market.feature import Feature, NotApplicable, StatusEvents
+from p2pledger.market.holdings.due import Due, DueKind
+from p2pledger.market.overview.views import VIEWS
 from p2pledger.primitives.chain.transactions import OPERATIONS
 from p2pledger.primitives.responses.history import DealingKind
 from tests.ledger.market.market_world import founded
@@ -74,7 +74,7 @@ def test_each_operation_task_and_view_has_one_feature():
 
 
 def test_each_row_has_one_feature_and_its_own_keys():
-    modules = [import_module(each.name) for each in pkgutil.walk_packages(ledger.__path__, "p2pledger.ledger.")]
+    modules = [import_module(each.name) for each in pkgutil.walk_packages(ledger.__path__, "p2pledger.engine.ledger.")]
     classes = {each for module in modules for each in vars(module).values() if inspect.isclass(each)}
     rows = {each for each in classes if issubclass(each, TableRow) and "__dataclass_fields__" in vars(each)}
     declared = [row for feature in FEATURES for row in feature.rows]

@@ -4,9 +4,9 @@ from dataclasses import dataclass, field
 
 import pytest
 
-from p2pledger.ledger.causes import causes_of
-from p2pledger.ledger.market.features.netting.novation import NOVATED, side_id
-from p2pledger.ledger.report import movements, told
+from p2pledger.market.features.netting.novation import NOVATED, side_id
+from p2pledger.market.history.causes import causes_of
+from p2pledger.market.history.report import movements, told
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market.fails import AllocateBlock, Allocation, AllowPartial, SettlePart, part_id
 from p2pledger.primitives.market.instructions import SetHold, Settle

@@ -4,16 +4,16 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.ledger.market.features.settlement.reports import exposure
-from p2pledger.ledger.market.features.settlement.rows import Moment
-from p2pledger.ledger.market.overview.views import view
-from p2pledger.ledger.market.reading.access import Reading
-from p2pledger.ledger.market.reading.readers import Reader
-from p2pledger.network.contents import concerns
+from p2pledger.engine.network.contents import concerns
+from p2pledger.market.features.settlement.reports import exposure
+from p2pledger.market.features.settlement.rows import Moment
+from p2pledger.market.overview.views import view
+from p2pledger.market.reading.access import Reading
+from p2pledger.market.reading.readers import Reader
+from p2pledger.oversight.reports.trades import _Pricing
 from p2pledger.primitives.market.instructions import AddLegs, Affirm, AuthoriseVenue, Origin
 from p2pledger.primitives.market.instruments import SetVenue
 from p2pledger.primitives.responses.views import InstructionReasons, InstructionStatement, Settled, unpack
-from p2pledger.reports.trades import _Pricing
 from tests.ledger.market.closing import close
 from tests.ledger.market.market_world import BOND, CASH, account, founded
 from tests.ledger.market.trading import dvp, instruct, leg, settle

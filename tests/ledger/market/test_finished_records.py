@@ -5,26 +5,26 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.contracts.terms import Terms
-from p2pledger.ledger.market.catalogue import FEATURES, check_invariants
-from p2pledger.ledger.market.conditions.corporate_actions import ActionOf, ActionRow
-from p2pledger.ledger.market.conditions.needed import needed
-from p2pledger.ledger.market.conditions.orders import OrderRow
-from p2pledger.ledger.market.conditions.published import Published, PublishedValue
-from p2pledger.ledger.market.features.contracts.rows import ContractOf, ContractRow
-from p2pledger.ledger.market.features.escrow.rules import EscrowRow
-from p2pledger.ledger.market.features.instruments.mirrors import statements_of
-from p2pledger.ledger.market.features.links.rules import Crossing
-from p2pledger.ledger.market.features.netting.cycles import CycleRow, Entry, Net
-from p2pledger.ledger.market.features.netting.retention import CycleRemains
-from p2pledger.ledger.market.features.obligations.rows import Obligation
-from p2pledger.ledger.market.features.payments.rules import Payment
-from p2pledger.ledger.market.features.repo.rows import RepoRow
-from p2pledger.ledger.market.features.retention import survey
-from p2pledger.ledger.market.features.settlement.fails.penalty_rows import Penalty, PenaltyStatus
-from p2pledger.ledger.market.holdings.buckets import Spot
-from p2pledger.ledger.market.lookup import encumbrancer_of
-from p2pledger.ledger.market.overview import views
+from p2pledger.market.catalogue import FEATURES, check_invariants
+from p2pledger.market.conditions.corporate_actions import ActionOf, ActionRow
+from p2pledger.market.conditions.needed import needed
+from p2pledger.market.conditions.orders import OrderRow
+from p2pledger.market.conditions.published import Published, PublishedValue
+from p2pledger.market.contracts.terms import Terms
+from p2pledger.market.features.contracts.rows import ContractOf, ContractRow
+from p2pledger.market.features.escrow.rules import EscrowRow
+from p2pledger.market.features.instruments.mirrors import statements_of
+from p2pledger.market.features.links.rules import Crossing
+from p2pledger.market.features.netting.cycles import CycleRow, Entry, Net
+from p2pledger.market.features.netting.retention import CycleRemains
+from p2pledger.market.features.obligations.rows import Obligation
+from p2pledger.market.features.payments.rules import Payment
+from p2pledger.market.features.repo.rows import RepoRow
+from p2pledger.market.features.retention import survey
+from p2pledger.market.features.settlement.fails.penalty_rows import Penalty, PenaltyStatus
+from p2pledger.market.holdings.buckets import Spot
+from p2pledger.market.lookup import encumbrancer_of
+from p2pledger.market.overview import views
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, FundAction, ServiceBond

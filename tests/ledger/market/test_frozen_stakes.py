@@ -4,9 +4,9 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.ledger.books import Books
-from p2pledger.ledger.elections import pos
-from p2pledger.ledger.market.conditions.orders import NativeFreeze
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.elections import pos
+from p2pledger.market.conditions.orders import NativeFreeze
 from p2pledger.primitives.chain import transactions as tx
 from p2pledger.primitives.chain.genesis import Member
 from p2pledger.primitives.market.buckets import Bucket

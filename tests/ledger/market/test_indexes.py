@@ -8,23 +8,23 @@ from functools import cache
 
 import pytest
 
-from p2pledger.ledger.books import Books
-from p2pledger.ledger.market.catalogue import FEATURES, check_invariants
-from p2pledger.ledger.market.feature import NotApplicable
-from p2pledger.ledger.market.features.indexes import maintenance
-from p2pledger.ledger.market.features.settlement.indexes import PARTICIPATIONS, REFERENCES
-from p2pledger.ledger.market.features.settlement.rows import AffirmationRow
-from p2pledger.ledger.market.holdings.due import DueKind
-from p2pledger.ledger.market.overview.views import ARGUMENTS, VIEWS, view
-from p2pledger.ledger.market.reading import budget
-from p2pledger.ledger.market.reading.access import NoView, Reading
-from p2pledger.ledger.market.reading.indexes import IndexCount, IndexPage, IndexProgress, change_entries, stored_entries
-from p2pledger.ledger.tables import Table
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.tables import Table
+from p2pledger.market.catalogue import FEATURES, check_invariants
+from p2pledger.market.feature import NotApplicable
+from p2pledger.market.features.indexes import maintenance
+from p2pledger.market.features.settlement.indexes import PARTICIPATIONS, REFERENCES
+from p2pledger.market.features.settlement.rows import AffirmationRow
+from p2pledger.market.holdings.due import DueKind
+from p2pledger.market.overview.views import ARGUMENTS, VIEWS, view
+from p2pledger.market.reading import budget
+from p2pledger.market.reading.access import NoView, Reading
+from p2pledger.market.reading.indexes import IndexCount, IndexPage, IndexProgress, change_entries, stored_entries
+from p2pledger.oversight.reports.exposure import exposures
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.market.programs import CallProgram
 from p2pledger.primitives.responses.views import InstructionList, ReasonList, unpack
-from p2pledger.reports.exposure import exposures
 from tests.ledger.market.market_world import BOND, CASH, SHARE, account
 from tests.ledger.market.netting.house import NET, SSE, house, run, trade, traded
 from tests.ledger.market.trading import dvp, instruct

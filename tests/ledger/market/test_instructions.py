@@ -4,8 +4,9 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.ledger.market.conditions.calendars import NO_CALENDAR
-from p2pledger.ledger.market.features.settlement.rows import (
+from p2pledger.engine.ledger.tables import Table
+from p2pledger.market.conditions.calendars import NO_CALENDAR
+from p2pledger.market.features.settlement.rows import (
     EXPIRY_BUSINESS_DAYS,
     NEVER,
     AffirmationRow,
@@ -20,8 +21,7 @@ from p2pledger.ledger.market.features.settlement.rows import (
     legs_of,
     participants_of,
 )
-from p2pledger.ledger.market.holdings.due import DueItem, DueKind
-from p2pledger.ledger.tables import Table
+from p2pledger.market.holdings.due import DueItem, DueKind
 from p2pledger.primitives.chain.transactions import Lock as LockOperation
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.market.calendars import Lateness

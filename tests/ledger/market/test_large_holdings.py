@@ -4,11 +4,11 @@ import random
 
 import pytest
 
-from p2pledger.ledger.market.conditions import held, orders
-from p2pledger.ledger.market.features.orders import sums
-from p2pledger.ledger.market.holdings import prior_rights
-from p2pledger.ledger.market.holdings.buckets import FREE_SPOT
-from p2pledger.ledger.tables import NOBODY
+from p2pledger.engine.ledger.tables import NOBODY
+from p2pledger.market.conditions import held, orders
+from p2pledger.market.features.orders import sums
+from p2pledger.market.holdings import prior_rights
+from p2pledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.primitives.chain.transactions import Issue, Lock
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.escrow import FulfilEscrow, OpenEscrow

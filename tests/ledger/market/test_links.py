@@ -2,7 +2,8 @@
 
 import pytest
 
-from p2pledger.ledger.market.features.links.rules import (
+from p2pledger.engine.ledger.tables import Flow, Table, holding_key
+from p2pledger.market.features.links.rules import (
     Crossing,
     Link,
     RegisterLine,
@@ -11,7 +12,6 @@ from p2pledger.ledger.market.features.links.rules import (
     links_of,
     register_lines,
 )
-from p2pledger.ledger.tables import Flow, Table, holding_key
 from p2pledger.primitives.chain.transactions import Define, Issue, Lock, Redeem, Transfer
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.market.instruments import SetHolderRules

@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from p2pledger.ledger.market.features.contracts.execution import ContractStatus
-from p2pledger.ledger.market.holdings.due import next_due_ms
+from p2pledger.market.features.contracts.execution import ContractStatus
+from p2pledger.market.holdings.due import next_due_ms
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.market.contracts import AgreeMargin, Eligible, PublishValue, SecureContract
 from p2pledger.primitives.market.money import Quarantine

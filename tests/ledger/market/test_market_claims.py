@@ -10,11 +10,11 @@ from typing import Any
 
 import pytest
 
-from p2pledger.ledger.market.conditions.corporate_actions import Entitled
-from p2pledger.ledger.market.conditions.custody import allocated
-from p2pledger.ledger.market.features.settlement.market_claims import MarketClaim
-from p2pledger.ledger.market.holdings.movement import MovedInBulk
-from p2pledger.ledger.tables import AssetFlag
+from p2pledger.engine.ledger.tables import AssetFlag
+from p2pledger.market.conditions.corporate_actions import Entitled
+from p2pledger.market.conditions.custody import allocated
+from p2pledger.market.features.settlement.market_claims import MarketClaim
+from p2pledger.market.holdings.movement import MovedInBulk
 from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, Rounding, WithdrawAction
 from p2pledger.primitives.market.instructions import Affirm, Leg

@@ -4,9 +4,9 @@ import random
 
 import pytest
 
-from p2pledger.ledger.market.features.settlement.match_index import MARKER, Search
-from p2pledger.ledger.market.features.settlement.rows import IsoReason, Matched, legs_of
-from p2pledger.ledger.tables import Table
+from p2pledger.engine.ledger.tables import Table
+from p2pledger.market.features.settlement.match_index import MARKER, Search
+from p2pledger.market.features.settlement.rows import IsoReason, Matched, legs_of
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.market.instructions import Cancel
 from p2pledger.primitives.responses.views import InstructionReasons

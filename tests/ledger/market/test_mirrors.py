@@ -2,7 +2,7 @@
 
 import pytest
 
-from p2pledger.ledger.market.features.instruments.mirrors import Statement, statement_key, statements_of
+from p2pledger.market.features.instruments.mirrors import Statement, statement_key, statements_of
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market.instruments import Accredit, Describe, InstrumentStatus, Nature, SetStatus
 from p2pledger.primitives.market.links import AgreeLink, Cross, Reconcile

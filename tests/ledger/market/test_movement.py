@@ -10,9 +10,12 @@ from typing import Any
 import pytest
 
 from p2pledger import core
-from p2pledger.ledger.books import Books
-from p2pledger.ledger.market import guards as gathered
-from p2pledger.ledger.market.holdings.buckets import (
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.queries import check_conservation
+from p2pledger.engine.ledger.rule import BlockContext, Refused
+from p2pledger.engine.ledger.tables import AccountFlag, AssetFlag, Flow, Holding, Table
+from p2pledger.market import guards as gathered
+from p2pledger.market.holdings.buckets import (
     FACTS,
     FREE_SPOT,
     Bucket,
@@ -25,12 +28,9 @@ from p2pledger.ledger.market.holdings.buckets import (
     shift,
     take_from,
 )
-from p2pledger.ledger.market.holdings.flags import set_account_flag, set_asset_flag
-from p2pledger.ledger.market.holdings.movement import Cause, Movement
-from p2pledger.ledger.market.move import move
-from p2pledger.ledger.queries import check_conservation
-from p2pledger.ledger.rule import BlockContext, Refused
-from p2pledger.ledger.tables import AccountFlag, AssetFlag, Flow, Holding, Table
+from p2pledger.market.holdings.flags import set_account_flag, set_asset_flag
+from p2pledger.market.holdings.movement import Cause, Movement
+from p2pledger.market.move import move
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.names import asset_id
 from p2pledger.primitives.reasons import Reason

@@ -4,14 +4,15 @@ from __future__ import annotations
 
 import pytest
 
-from p2pledger.ledger.books import Books
-from p2pledger.ledger.market.catalogue import check_invariants
-from p2pledger.ledger.market.conditions.custody import allocated
-from p2pledger.ledger.market.features.obligations import views
-from p2pledger.ledger.market.features.obligations.rows import DebtCause, Obligation, obligation_id, owe
-from p2pledger.ledger.market.holdings.due import next_due_ms
-from p2pledger.ledger.market.reading.access import NoView, Reading
-from p2pledger.ledger.tables import AccountFlag, Table
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.tables import AccountFlag, Table
+from p2pledger.market.catalogue import check_invariants
+from p2pledger.market.conditions.custody import allocated
+from p2pledger.market.features.obligations import views
+from p2pledger.market.features.obligations.rows import DebtCause, Obligation, obligation_id, owe
+from p2pledger.market.holdings.due import next_due_ms
+from p2pledger.market.reading.access import NoView, Reading
+from p2pledger.oversight.reports.exposure import exposures
 from p2pledger.primitives.chain.transactions import Issue, Lock, Release, Transfer
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.market.actions import ActionKind
@@ -22,7 +23,6 @@ from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import AccountKind, Allocate, RegisterAccount, Tier
 from p2pledger.primitives.responses.obligations import Obligations
 from p2pledger.primitives.responses.views import Tasks
-from p2pledger.reports.exposure import exposures
 from tests.ledger.market.authority import by_authority, release
 from tests.ledger.market.closing import close
 from tests.ledger.market.market_world import (

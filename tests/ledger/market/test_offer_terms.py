@@ -5,8 +5,8 @@ from dataclasses import replace
 import pytest
 
 from p2pledger import core
-from p2pledger.api.block_contents import taken_in
-from p2pledger.ledger.market.features.offers.ended import EndedOffer, forget_ended_offers
+from p2pledger.client.api.block_contents import taken_in
+from p2pledger.market.features.offers.ended import EndedOffer, forget_ended_offers
 from p2pledger.primitives.chain.transactions import SignedTransaction, Transfer
 from p2pledger.primitives.market.offers import TakeOffer, WithdrawOffer
 from p2pledger.primitives.reasons import Reason

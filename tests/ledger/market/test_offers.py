@@ -4,9 +4,9 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.ledger.market.features.offers.rules import OfferRow
-from p2pledger.ledger.market.holdings.buckets import Bucket, Spot, amount_in
-from p2pledger.ledger.tables import Holding, Table
+from p2pledger.engine.ledger.tables import Holding, Table
+from p2pledger.market.features.offers.rules import OfferRow
+from p2pledger.market.holdings.buckets import Bucket, Spot, amount_in
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.market.instruments import SetHolderRules

@@ -6,12 +6,12 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.ledger.market.conditions.orders import Attachment, OrderOver, OrderRow, OrderStatus, over_key
-from p2pledger.ledger.market.features.escrow.invariants import check_escrows
-from p2pledger.ledger.market.features.escrow.rules import EscrowRow, EscrowStatus
-from p2pledger.ledger.market.features.orders.invariants import check_orders
-from p2pledger.ledger.market.holdings.buckets import Bucket, Encumbrance, Spot, encumbrance_key
-from p2pledger.ledger.tables import Table
+from p2pledger.engine.ledger.tables import Table
+from p2pledger.market.conditions.orders import Attachment, OrderOver, OrderRow, OrderStatus, over_key
+from p2pledger.market.features.escrow.invariants import check_escrows
+from p2pledger.market.features.escrow.rules import EscrowRow, EscrowStatus
+from p2pledger.market.features.orders.invariants import check_orders
+from p2pledger.market.holdings.buckets import Bucket, Encumbrance, Spot, encumbrance_key
 from p2pledger.primitives.market.escrow import OpenEscrow
 from p2pledger.primitives.market.orders import Power
 from tests.ledger.market.authority import by_authority

@@ -4,13 +4,13 @@ import random
 
 import pytest
 
-from p2pledger.ledger.books import Books
-from p2pledger.ledger.market.conditions import orders
-from p2pledger.ledger.market.conditions.held import holds_on
-from p2pledger.ledger.market.conditions.orders import EVERY_ASSET, EVERYTHING, OrderOver, OrderRow, over_key, spots_of
-from p2pledger.ledger.market.conditions.parties import Owner, PartyAccount
-from p2pledger.ledger.market.holdings.buckets import FREE_SPOT, Encumbrance, Spot, encumbrance_key
-from p2pledger.ledger.tables import NOBODY, Holding, Lock
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.tables import NOBODY, Holding, Lock
+from p2pledger.market.conditions import orders
+from p2pledger.market.conditions.held import holds_on
+from p2pledger.market.conditions.orders import EVERY_ASSET, EVERYTHING, OrderOver, OrderRow, over_key, spots_of
+from p2pledger.market.conditions.parties import Owner, PartyAccount
+from p2pledger.market.holdings.buckets import FREE_SPOT, Encumbrance, Spot, encumbrance_key
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import AccountKind, Tier

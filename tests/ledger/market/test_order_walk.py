@@ -12,11 +12,11 @@ from collections.abc import Callable
 
 import pytest
 
-from p2pledger.ledger.market.conditions.held import holds_on
-from p2pledger.ledger.market.conditions.orders import OrderOver, spots_of
-from p2pledger.ledger.market.features.escrow.invariants import check_escrows
-from p2pledger.ledger.market.features.orders.invariants import check_orders
-from p2pledger.ledger.market.holdings.buckets import Spot, locked_by
+from p2pledger.market.conditions.held import holds_on
+from p2pledger.market.conditions.orders import OrderOver, spots_of
+from p2pledger.market.features.escrow.invariants import check_escrows
+from p2pledger.market.features.orders.invariants import check_orders
+from p2pledger.market.holdings.buckets import Spot, locked_by
 from p2pledger.primitives.chain.transactions import Lock, Release, Transfer
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.escrow import FulfilEscrow, OpenEscrow, ReturnEscrow

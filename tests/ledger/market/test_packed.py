@@ -4,10 +4,10 @@ import random
 
 import pytest
 
-from p2pledger.ledger.books import Books
-from p2pledger.ledger.market.conditions.retired import RetiredIds
-from p2pledger.ledger.market.features.retention.feature import check_pages
-from p2pledger.ledger.market.holdings.packed import MAX_ENTRIES
+from p2pledger.engine.ledger.books import Books
+from p2pledger.market.conditions.retired import RetiredIds
+from p2pledger.market.features.retention.feature import check_pages
+from p2pledger.market.holdings.packed import MAX_ENTRIES
 from tests.ledger.market.market_world import founded
 
 KEYS = {

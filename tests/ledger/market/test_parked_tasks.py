@@ -3,16 +3,16 @@
 import pytest
 
 from p2pledger import _reference, core
-from p2pledger.ledger.market import agenda
-from p2pledger.ledger.market.catalogue import check_invariants
-from p2pledger.ledger.market.conditions import corporate_actions
-from p2pledger.ledger.market.features.faults import views
-from p2pledger.ledger.market.features.governance import progress
-from p2pledger.ledger.market.features.settlement.fails.outages import Outages
-from p2pledger.ledger.market.features.settlement.rows import Settlement
-from p2pledger.ledger.market.holdings.due import DueKind, Parked, ParkedFor
-from p2pledger.ledger.market.overview.views import NoView, view
-from p2pledger.ledger.rule import Refused
+from p2pledger.engine.ledger.rule import Refused
+from p2pledger.market import agenda
+from p2pledger.market.catalogue import check_invariants
+from p2pledger.market.conditions import corporate_actions
+from p2pledger.market.features.faults import views
+from p2pledger.market.features.governance import progress
+from p2pledger.market.features.settlement.fails.outages import Outages
+from p2pledger.market.features.settlement.rows import Settlement
+from p2pledger.market.holdings.due import DueKind, Parked, ParkedFor
+from p2pledger.market.overview.views import NoView, view
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market.actions import WithdrawAction
 from p2pledger.primitives.market.changes import SetParameter

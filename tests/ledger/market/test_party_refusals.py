@@ -9,9 +9,9 @@ from dataclasses import dataclass
 
 import pytest
 
-from p2pledger.ledger.market.catalogue import RULES
-from p2pledger.ledger.market.features.instruments import holder_rules, listing
-from p2pledger.ledger.market.features.parties import claims, omnibus, permissions, registration
+from p2pledger.market.catalogue import RULES
+from p2pledger.market.features.instruments import holder_rules, listing
+from p2pledger.market.features.parties import claims, omnibus, permissions, registration
 from p2pledger.primitives.chain.transactions import Operation, Transfer
 from p2pledger.primitives.market.instruments import (
     INSTRUMENT_OPERATIONS,

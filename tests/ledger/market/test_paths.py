@@ -12,10 +12,10 @@ from functools import cache
 import pytest
 
 from p2pledger import core
-from p2pledger.ledger.books import Written
-from p2pledger.ledger.market.features.settlement.rows import Settlement
-from p2pledger.ledger.market.holdings.due import next_due_ms
-from p2pledger.ledger.tables import Table
+from p2pledger.engine.ledger.books import Written
+from p2pledger.engine.ledger.tables import Table
+from p2pledger.market.features.settlement.rows import Settlement
+from p2pledger.market.holdings.due import next_due_ms
 from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.market.actions import ActionKind

@@ -2,8 +2,9 @@
 
 import pytest
 
-from p2pledger.ledger.market.features.instruments import holder_rules
-from p2pledger.ledger.market.features.payments.rules import (
+from p2pledger.engine.ledger.tables import Asset, Table
+from p2pledger.market.features.instruments import holder_rules
+from p2pledger.market.features.payments.rules import (
     DAY_MS,
     Payment,
     PaymentStatus,
@@ -11,9 +12,8 @@ from p2pledger.ledger.market.features.payments.rules import (
     retry_payment,
     waiting_amount,
 )
-from p2pledger.ledger.market.holdings.buckets import Bucket, Spot, amount_in
-from p2pledger.ledger.market.holdings.due import DueItem, next_due_ms
-from p2pledger.ledger.tables import Asset, Table
+from p2pledger.market.holdings.buckets import Bucket, Spot, amount_in
+from p2pledger.market.holdings.due import DueItem, next_due_ms
 from p2pledger.primitives.chain.transactions import Define, Issue, Redeem, Transfer
 from p2pledger.primitives.market.instruments import SetHolderRules
 from p2pledger.primitives.market.money import (

@@ -5,14 +5,14 @@ from itertools import pairwise, permutations
 
 import pytest
 
-from p2pledger.ledger.market.conditions.calendars import require_calendar
-from p2pledger.ledger.market.features.settlement.fails.outages import Watch
-from p2pledger.ledger.market.features.settlement.fails.penalty_rows import Penalty
-from p2pledger.ledger.market.features.settlement.fails.waiting import MAX_SAMPLED, Waiting
-from p2pledger.ledger.market.features.settlement.reports import exposure
-from p2pledger.ledger.market.features.settlement.rows import IsoReason, Settlement, expiry_ms
-from p2pledger.ledger.market.holdings.due import next_due_ms
-from p2pledger.ledger.market.reading.access import Reading
+from p2pledger.market.conditions.calendars import require_calendar
+from p2pledger.market.features.settlement.fails.outages import Watch
+from p2pledger.market.features.settlement.fails.penalty_rows import Penalty
+from p2pledger.market.features.settlement.fails.waiting import MAX_SAMPLED, Waiting
+from p2pledger.market.features.settlement.reports import exposure
+from p2pledger.market.features.settlement.rows import IsoReason, Settlement, expiry_ms
+from p2pledger.market.holdings.due import next_due_ms
+from p2pledger.market.reading.access import Reading
 from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.market.fails import AllowPartial
 from p2pledger.primitives.market.instructions import SetHold

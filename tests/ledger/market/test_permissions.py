@@ -4,16 +4,16 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.ledger.market.conditions import permissions
-from p2pledger.ledger.market.conditions.permissions import (
+from p2pledger.engine.ledger.rule import Refused
+from p2pledger.engine.ledger.tables import AssetFlag
+from p2pledger.market.conditions import permissions
+from p2pledger.market.conditions.permissions import (
     MOST_PERMISSIONS,
     Permission,
     explain,
     permission_key,
     require,
 )
-from p2pledger.ledger.rule import Refused
-from p2pledger.ledger.tables import AssetFlag
 from p2pledger.primitives.chain.transactions import Define, Issue, Lock, Pay, Redeem, Release, Transfer
 from p2pledger.primitives.market.instruments import Accredit, Describe, InstrumentStatus, Nature, SetStatus, SetVenue
 from p2pledger.primitives.market.parties import (

@@ -2,14 +2,14 @@
 
 import pytest
 
-from p2pledger.ledger.market.features.corporate_actions.reorganisation_rows import Step
-from p2pledger.ledger.market.features.settlement.reports import matched_legs
-from p2pledger.ledger.market.holdings.due import Postponed
-from p2pledger.ledger.market.reading.access import Reading
-from p2pledger.ledger.rule import BlockContext
+from p2pledger.engine.ledger.rule import BlockContext
+from p2pledger.market.features.corporate_actions.reorganisation_rows import Step
+from p2pledger.market.features.settlement.reports import matched_legs
+from p2pledger.market.holdings.due import Postponed
+from p2pledger.market.reading.access import Reading
+from p2pledger.oversight.reports.exposure import exposures
 from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.market.instructions import Affirm, Leg
-from p2pledger.reports.exposure import exposures
 from tests.ledger.market.market_world import CASH, DAY_MS, SHARE, account, founded
 from tests.ledger.market.reorganising import MANDATORY, announce, carry_out
 from tests.ledger.market.trading import instruct

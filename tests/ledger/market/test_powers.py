@@ -15,13 +15,13 @@ from pathlib import Path
 
 import pytest
 
-from p2pledger.contracts.terms import Terms
-from p2pledger.ledger.market.conditions.held import holds_on
-from p2pledger.ledger.market.conditions.orders import OrderRow, OrderStatus, orders_over
-from p2pledger.ledger.market.conditions.powers import TABLE, Outcome, missing_cells, render
-from p2pledger.ledger.market.features.settlement.credit.commitments import Position
-from p2pledger.ledger.market.holdings.buckets import FACTS, FREE_SPOT, Spot, amount_in
-from p2pledger.ledger.tables import AccountFlag
+from p2pledger.engine.ledger.tables import AccountFlag
+from p2pledger.market.conditions.held import holds_on
+from p2pledger.market.conditions.orders import OrderRow, OrderStatus, orders_over
+from p2pledger.market.conditions.powers import TABLE, Outcome, missing_cells, render
+from p2pledger.market.contracts.terms import Terms
+from p2pledger.market.features.settlement.credit.commitments import Position
+from p2pledger.market.holdings.buckets import FACTS, FREE_SPOT, Spot, amount_in
 from p2pledger.primitives.chain.transactions import Define, Issue, Lock, Release, Transfer
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, FundAction, WithdrawAction
 from p2pledger.primitives.market.buckets import Bucket

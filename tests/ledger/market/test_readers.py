@@ -6,10 +6,13 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.contracts.terms import Terms
-from p2pledger.ledger.market.features.settlement.rows import InstructionRow
-from p2pledger.ledger.market.overview import views
-from p2pledger.ledger.market.reading.readers import (
+from p2pledger.engine.ledger.rule import BlockContext
+from p2pledger.engine.ledger.tables import Table
+from p2pledger.engine.network import queries
+from p2pledger.market.contracts.terms import Terms
+from p2pledger.market.features.settlement.rows import InstructionRow
+from p2pledger.market.overview import views
+from p2pledger.market.reading.readers import (
     ENTITLED,
     QUERIES,
     READERS,
@@ -19,9 +22,6 @@ from p2pledger.ledger.market.reading.readers import (
     Tells,
     is_closed,
 )
-from p2pledger.ledger.rule import BlockContext
-from p2pledger.ledger.tables import Table
-from p2pledger.network import queries
 from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.codec import Value, encode
 from p2pledger.primitives.market.contracts import AgreeContract, SecureContract

@@ -6,10 +6,10 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.ledger.market.features.settlement.reasons import COUNTERPARTY_CODES, MEANINGS
-from p2pledger.ledger.market.features.settlement.reports import cash_flows, exposure, matched_legs
-from p2pledger.ledger.market.features.settlement.rows import IsoReason
-from p2pledger.ledger.market.reading.access import Reading
+from p2pledger.market.features.settlement.reasons import COUNTERPARTY_CODES, MEANINGS
+from p2pledger.market.features.settlement.reports import cash_flows, exposure, matched_legs
+from p2pledger.market.features.settlement.rows import IsoReason
+from p2pledger.market.reading.access import Reading
 from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.market.instructions import Cancel, Instruct, Origin, SetHold

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.ledger.market.overview.views import NoView, view
+from p2pledger.market.overview.views import NoView, view
 from p2pledger.primitives.chain.transactions import SetPolicy, Transfer
 from p2pledger.primitives.keys import verify
 from p2pledger.primitives.market.changes import SeatValidator

@@ -6,10 +6,10 @@ from typing import Any
 
 import pytest
 
-from p2pledger.ledger.market.conditions.corporate_actions import ActionStatus
-from p2pledger.ledger.market.conditions.custody import beneficiaries_of, misallocations
-from p2pledger.ledger.market.conditions.holders import miscounts
-from p2pledger.ledger.market.conditions.instruments import circulating
+from p2pledger.market.conditions.corporate_actions import ActionStatus
+from p2pledger.market.conditions.custody import beneficiaries_of, misallocations
+from p2pledger.market.conditions.holders import miscounts
+from p2pledger.market.conditions.instruments import circulating
 from p2pledger.primitives.chain.transactions import Issue, Lock, Release, Transfer
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, Rounding
 from p2pledger.primitives.market.escrow import FulfilEscrow, OpenEscrow

@@ -4,9 +4,9 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.ledger.market.conditions.holders import holder_count
-from p2pledger.ledger.market.features.corporate_actions.reorganisation_rows import Step, require_reorganisation
-from p2pledger.ledger.market.features.netting.cycles import CycleRow, Phase
+from p2pledger.market.conditions.holders import holder_count
+from p2pledger.market.features.corporate_actions.reorganisation_rows import Step, require_reorganisation
+from p2pledger.market.features.netting.cycles import CycleRow, Phase
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, FundAction, WithdrawAction
 from p2pledger.primitives.market.instruments import SetHolderRules

@@ -7,13 +7,13 @@ from itertools import groupby
 
 import pytest
 
-from p2pledger.ledger.causes import causes_of
-from p2pledger.ledger.market.conditions.corporate_actions import ActionStatus, require_action
-from p2pledger.ledger.market.features.corporate_actions.reorganisation_rows import Step
-from p2pledger.ledger.market.holdings.due import Postponed
-from p2pledger.ledger.market.overview import views
-from p2pledger.ledger.report import told
-from p2pledger.ledger.tables import Holding, Table
+from p2pledger.engine.ledger.tables import Holding, Table
+from p2pledger.market.conditions.corporate_actions import ActionStatus, require_action
+from p2pledger.market.features.corporate_actions.reorganisation_rows import Step
+from p2pledger.market.history.causes import causes_of
+from p2pledger.market.history.report import told
+from p2pledger.market.holdings.due import Postponed
+from p2pledger.market.overview import views
 from p2pledger.primitives.chain.transactions import Define, Issue, Lock, Transfer
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, FundAction, WithdrawAction
 from p2pledger.primitives.market.orders import Order, Power

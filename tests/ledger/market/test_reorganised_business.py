@@ -5,24 +5,26 @@ from types import SimpleNamespace
 
 import pytest
 
-from p2pledger.contracts.decimals import ONE
-from p2pledger.contracts.moments import DAY
-from p2pledger.contracts.terms import Terms
-from p2pledger.ledger.market.catalogue import check_invariants
-from p2pledger.ledger.market.conditions.held import disposable
-from p2pledger.ledger.market.conditions.holders import holder_count, miscounts
-from p2pledger.ledger.market.conditions.instruments import instrument_of
-from p2pledger.ledger.market.conditions.orders import name_of
-from p2pledger.ledger.market.conditions.published import Published
-from p2pledger.ledger.market.conditions.reorganisations import converting_asset
-from p2pledger.ledger.market.conditions.valuation import Valuation
-from p2pledger.ledger.market.features.contracts.feature import CONTRACTS
-from p2pledger.ledger.market.features.contracts.rows import ContractRow, ContractStatus, MarginRow
-from p2pledger.ledger.market.features.corporate_actions.reorganisation_rows import Step
-from p2pledger.ledger.market.features.obligations.rows import Obligation
-from p2pledger.ledger.market.features.repo.rows import DebtRow, require_agreement, require_repo
-from p2pledger.ledger.market.holdings.due import next_due_ms
-from p2pledger.ledger.market.reading.access import Reading
+from p2pledger.market.catalogue import check_invariants
+from p2pledger.market.conditions.held import disposable
+from p2pledger.market.conditions.holders import holder_count, miscounts
+from p2pledger.market.conditions.instruments import instrument_of
+from p2pledger.market.conditions.orders import name_of
+from p2pledger.market.conditions.published import Published
+from p2pledger.market.conditions.reorganisations import converting_asset
+from p2pledger.market.conditions.valuation import Valuation
+from p2pledger.market.contracts.decimals import ONE
+from p2pledger.market.contracts.moments import DAY
+from p2pledger.market.contracts.terms import Terms
+from p2pledger.market.features.contracts.feature import CONTRACTS
+from p2pledger.market.features.contracts.rows import ContractRow, ContractStatus, MarginRow
+from p2pledger.market.features.corporate_actions.reorganisation_rows import Step
+from p2pledger.market.features.obligations.rows import Obligation
+from p2pledger.market.features.repo.rows import DebtRow, require_agreement, require_repo
+from p2pledger.market.holdings.due import next_due_ms
+from p2pledger.market.reading.access import Reading
+from p2pledger.oversight.reports.exposure import exposures
+from p2pledger.oversight.reports.trail.contracts import executions_of
 from p2pledger.primitives.chain.transactions import Issue, Lock, Release, Transfer
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market import changes
@@ -53,8 +55,6 @@ from p2pledger.primitives.market.repos import (
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.text.dates import day_text
 from p2pledger.primitives.text.rates import read_rate
-from p2pledger.reports.exposure import exposures
-from p2pledger.reports.trail.contracts import executions_of
 from tests.ledger.market import test_contracts
 from tests.ledger.market.authority import by_authority, release
 from tests.ledger.market.encumbered import AUDITOR, REGULATORS, contract, loan, price

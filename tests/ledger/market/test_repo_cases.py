@@ -11,8 +11,8 @@ from typing import Any
 
 import pytest
 
-from p2pledger.ledger.market.holdings.due import next_due_ms
-from p2pledger.ledger.market.holdings.movement import Movement
+from p2pledger.market.holdings.due import next_due_ms
+from p2pledger.market.holdings.movement import Movement
 from p2pledger.primitives.chain.transactions import Define, Issue, Transfer
 from p2pledger.primitives.market.contracts import Eligible, PublishValue
 from p2pledger.primitives.market.repos import (

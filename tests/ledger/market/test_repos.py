@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from p2pledger.ledger.market.features.obligations.rows import Obligation
-from p2pledger.ledger.market.holdings.due import next_due_ms
+from p2pledger.market.features.obligations.rows import Obligation
+from p2pledger.market.holdings.due import next_due_ms
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.market.actions import ActionKind

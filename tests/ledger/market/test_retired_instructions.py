@@ -5,23 +5,23 @@ from dataclasses import replace
 import pytest
 
 from p2pledger import core
-from p2pledger.ledger.market import sweep
-from p2pledger.ledger.market.catalogue import RETENTIONS, check_invariants
-from p2pledger.ledger.market.conditions.corporate_actions import MarketClaim
-from p2pledger.ledger.market.conditions.retired import RetiredIds, is_retired
-from p2pledger.ledger.market.feature import LONG_AGO_MS, Retention
-from p2pledger.ledger.market.features.netting.cycles import CycleRow
-from p2pledger.ledger.market.features.netting.novation import side_id
-from p2pledger.ledger.market.features.retention.rows import Remnant, RetiredRoot, Sighting, leaf_of
-from p2pledger.ledger.market.features.settlement.fails.parts import PieceOf
-from p2pledger.ledger.market.features.settlement.rows import InstructionRow, legs_of
-from p2pledger.ledger.queries import rows
-from p2pledger.ledger.tables import Table
+from p2pledger.engine.ledger.queries import rows
+from p2pledger.engine.ledger.tables import Table
+from p2pledger.market import sweep
+from p2pledger.market.catalogue import RETENTIONS, check_invariants
+from p2pledger.market.conditions.corporate_actions import MarketClaim
+from p2pledger.market.conditions.retired import RetiredIds, is_retired
+from p2pledger.market.feature import LONG_AGO_MS, Retention
+from p2pledger.market.features.netting.cycles import CycleRow
+from p2pledger.market.features.netting.novation import side_id
+from p2pledger.market.features.retention.rows import Remnant, RetiredRoot, Sighting, leaf_of
+from p2pledger.market.features.settlement.fails.parts import PieceOf
+from p2pledger.market.features.settlement.rows import InstructionRow, legs_of
+from p2pledger.oversight.reports.successors import agreed_legs, successors_of
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market.fails import AllocateBlock, Allocation, AllowPartial, SettlePart, part_id
 from p2pledger.primitives.market.instructions import Cancel, SetHold
 from p2pledger.primitives.responses.views import InstructionReasons
-from p2pledger.reports.successors import agreed_legs, successors_of
 from tests.ledger.market import test_fails as fails
 from tests.ledger.market import test_market_claims as claims
 from tests.ledger.market import test_servicing as servicing

@@ -6,9 +6,11 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from p2pledger.ledger.market.conditions.calendars import CalendarRow, calendar_key
-from p2pledger.ledger.market.conditions.holders import holder_count, miscounts
-from p2pledger.ledger.market.features.settlement.rows import (
+from p2pledger.engine.ledger.queries import check_conservation
+from p2pledger.engine.ledger.tables import Holding, Table, holding_key
+from p2pledger.market.conditions.calendars import CalendarRow, calendar_key
+from p2pledger.market.conditions.holders import holder_count, miscounts
+from p2pledger.market.features.settlement.rows import (
     NEVER,
     RULES_VERSION,
     IsoReason,
@@ -17,11 +19,9 @@ from p2pledger.ledger.market.features.settlement.rows import (
     Processing,
     Settlement,
 )
-from p2pledger.ledger.market.features.settlement.settling import simulate_settlement
-from p2pledger.ledger.market.holdings.buckets import Bucket, Spot, amount_in
-from p2pledger.ledger.market.holdings.due import DueItem, DueKind
-from p2pledger.ledger.queries import check_conservation
-from p2pledger.ledger.tables import Holding, Table, holding_key
+from p2pledger.market.features.settlement.settling import simulate_settlement
+from p2pledger.market.holdings.buckets import Bucket, Spot, amount_in
+from p2pledger.market.holdings.due import DueItem, DueKind
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.market.calendars import Lateness
 from p2pledger.primitives.market.instructions import (

@@ -5,19 +5,19 @@ from hashlib import sha256
 
 import pytest
 
-from p2pledger.ledger.market.catalogue import RULES, check_invariants
-from p2pledger.ledger.market.conditions.cross_ledger import TradeStatus, trade_of
-from p2pledger.ledger.market.conditions.orders import OrderRow, OrderStatus, name_of
-from p2pledger.ledger.market.features.ballots.rows import require_vote
-from p2pledger.ledger.market.features.contracts.rows import ContractStatus
-from p2pledger.ledger.market.features.corporate_actions.reorganisation_rows import Step, require_reorganisation
-from p2pledger.ledger.market.features.escrow.rules import EscrowRow, EscrowStatus
-from p2pledger.ledger.market.features.orders import stop as stop_rules
-from p2pledger.ledger.market.features.orders.stop import OPEN_OPERATIONS
-from p2pledger.ledger.market.features.repo.rows import Delay
-from p2pledger.ledger.market.holdings.due import Postponed, next_due_ms
-from p2pledger.ledger.market.holdings.stop import is_stopped
-from p2pledger.ledger.tables import Holding
+from p2pledger.engine.ledger.tables import Holding
+from p2pledger.market.catalogue import RULES, check_invariants
+from p2pledger.market.conditions.cross_ledger import TradeStatus, trade_of
+from p2pledger.market.conditions.orders import OrderRow, OrderStatus, name_of
+from p2pledger.market.features.ballots.rows import require_vote
+from p2pledger.market.features.contracts.rows import ContractStatus
+from p2pledger.market.features.corporate_actions.reorganisation_rows import Step, require_reorganisation
+from p2pledger.market.features.escrow.rules import EscrowRow, EscrowStatus
+from p2pledger.market.features.orders import stop as stop_rules
+from p2pledger.market.features.orders.stop import OPEN_OPERATIONS
+from p2pledger.market.features.repo.rows import Delay
+from p2pledger.market.holdings.due import Postponed, next_due_ms
+from p2pledger.market.holdings.stop import is_stopped
 from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.market.actions import WithdrawAction
 from p2pledger.primitives.market.ballots import WithdrawVote

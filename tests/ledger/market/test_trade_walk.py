@@ -17,11 +17,12 @@ from collections.abc import Callable
 
 import pytest
 
-from p2pledger.ledger.market.conditions.calendars import CalendarRow, calendar_key
-from p2pledger.ledger.market.features.offers.rules import OfferRow
-from p2pledger.ledger.market.features.settlement.match_index import keys_of
-from p2pledger.ledger.market.features.settlement.matching import Statement
-from p2pledger.ledger.market.features.settlement.rows import (
+from p2pledger.engine.ledger.tables import Table
+from p2pledger.market.conditions.calendars import CalendarRow, calendar_key
+from p2pledger.market.features.offers.rules import OfferRow
+from p2pledger.market.features.settlement.match_index import keys_of
+from p2pledger.market.features.settlement.matching import Statement
+from p2pledger.market.features.settlement.rows import (
     InstructionRow,
     Matched,
     Processing,
@@ -29,9 +30,8 @@ from p2pledger.ledger.market.features.settlement.rows import (
     legs_of,
     participants_of,
 )
-from p2pledger.ledger.market.holdings.buckets import Bucket, Encumbrance
-from p2pledger.ledger.market.holdings.due import DueItem, DueKind
-from p2pledger.ledger.tables import Table
+from p2pledger.market.holdings.buckets import Bucket, Encumbrance
+from p2pledger.market.holdings.due import DueItem, DueKind
 from p2pledger.primitives.chain.transactions import Operation
 from p2pledger.primitives.market.calendars import CALENDAR_OPERATIONS, CloseDay, Lateness, ReopenDay
 from p2pledger.primitives.market.instructions import (

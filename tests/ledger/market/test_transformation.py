@@ -4,15 +4,15 @@ from dataclasses import astuple, replace
 
 import pytest
 
-from p2pledger.ledger.market.features.corporate_actions.reorganisation_rows import Step, require_reorganisation
-from p2pledger.ledger.market.features.exchange.matching import OrderBook
-from p2pledger.ledger.market.features.exchange.rows import Uncrossing, finished_order
-from p2pledger.ledger.market.features.instruments.mirrors import statements_of
-from p2pledger.ledger.market.features.netting.novation import NOVATED
-from p2pledger.ledger.market.features.obligations.rows import Obligation
-from p2pledger.ledger.market.features.settlement.rows import Settlement
-from p2pledger.ledger.market.holdings.buckets import Encumbrance
-from p2pledger.ledger.tables import Holding, Table
+from p2pledger.engine.ledger.tables import Holding, Table
+from p2pledger.market.features.corporate_actions.reorganisation_rows import Step, require_reorganisation
+from p2pledger.market.features.exchange.matching import OrderBook
+from p2pledger.market.features.exchange.rows import Uncrossing, finished_order
+from p2pledger.market.features.instruments.mirrors import statements_of
+from p2pledger.market.features.netting.novation import NOVATED
+from p2pledger.market.features.obligations.rows import Obligation
+from p2pledger.market.features.settlement.rows import Settlement
+from p2pledger.market.holdings.buckets import Encumbrance
 from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.market.contracts import PublishValue
 from p2pledger.primitives.market.credit import CommitUnits, LimitKind, SetLimit

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from p2pledger.ledger.market.conditions.published import Published
-from p2pledger.ledger.market.conditions.valuation import Valuation
-from p2pledger.ledger.market.features.contracts.rows import ContractStatus
-from p2pledger.ledger.market.holdings.due import next_due_ms
+from p2pledger.market.conditions.published import Published
+from p2pledger.market.conditions.valuation import Valuation
+from p2pledger.market.features.contracts.rows import ContractStatus
+from p2pledger.market.holdings.due import next_due_ms
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.market.actions import ActionKind
 from p2pledger.primitives.market.instruments import SetHolderRules

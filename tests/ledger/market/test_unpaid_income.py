@@ -6,20 +6,20 @@ from collections import Counter
 
 import pytest
 
-from p2pledger.ledger.market.conditions import corporate_actions
-from p2pledger.ledger.market.conditions.corporate_actions import ActionOf, ActionRow, ActionStatus, OpenAction
-from p2pledger.ledger.market.conditions.custody import allocated
-from p2pledger.ledger.market.features.obligations import collection
-from p2pledger.ledger.market.features.settlement import market_claims
-from p2pledger.ledger.market.holdings.due import next_due_ms
-from p2pledger.ledger.market.reading.access import Reading
-from p2pledger.ledger.tables import Table
+from p2pledger.engine.ledger.tables import Table
+from p2pledger.market.conditions import corporate_actions
+from p2pledger.market.conditions.corporate_actions import ActionOf, ActionRow, ActionStatus, OpenAction
+from p2pledger.market.conditions.custody import allocated
+from p2pledger.market.features.obligations import collection
+from p2pledger.market.features.settlement import market_claims
+from p2pledger.market.holdings.due import next_due_ms
+from p2pledger.market.reading.access import Reading
+from p2pledger.oversight.reports.exposure import exposures
 from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.market.actions import ActionKind, WithdrawAction
 from p2pledger.primitives.market.parties import Allocate
 from p2pledger.primitives.responses.views import Income
-from p2pledger.reports.exposure import exposures
 from tests.ledger.market.market_world import BOND, CASH, SHARE, World, founded, in_bulk
 from tests.ledger.market.test_market_claims import claims, dividend, sold
 from tests.ledger.market.test_obligations import ALICE, BOB, CAROL, DAVE, debts, omnibus, owed, retry

@@ -11,22 +11,23 @@ from typing import Annotated, ClassVar
 import pytest
 
 from p2pledger import _reference, core
-from p2pledger.api import events
-from p2pledger.contracts import loans
-from p2pledger.contracts import terms as contract_terms
-from p2pledger.contracts.terms import Terms
-from p2pledger.contracts.types import FAMILIES, contract_of
-from p2pledger.ledger import parameters_in_force, transition
-from p2pledger.ledger.history import history_of
-from p2pledger.ledger.market import catalogue
-from p2pledger.ledger.market import move as gathered
-from p2pledger.ledger.market.conditions import permissions, rulebook
-from p2pledger.ledger.market.features.governance import changes as making
-from p2pledger.ledger.market.holdings.buckets import FREE_SPOT
-from p2pledger.ledger.market.holdings.movement import Cause, Movement
-from p2pledger.ledger.rule import Refused
-from p2pledger.node.batches import HeldBatch
-from p2pledger.node.mempool import check_transactions
+from p2pledger.client.api import events
+from p2pledger.engine.ledger import parameters_in_force
+from p2pledger.engine.ledger.rule import Refused
+from p2pledger.engine.node.batches import HeldBatch
+from p2pledger.engine.node.mempool import check_transactions
+from p2pledger.market import catalogue
+from p2pledger.market import move as gathered
+from p2pledger.market.conditions import permissions, rulebook
+from p2pledger.market.contracts import loans
+from p2pledger.market.contracts import terms as contract_terms
+from p2pledger.market.contracts.terms import Terms
+from p2pledger.market.contracts.types import FAMILIES, contract_of
+from p2pledger.market.execution import transition
+from p2pledger.market.features.governance import changes as making
+from p2pledger.market.history.by_account import history_of
+from p2pledger.market.holdings.buckets import FREE_SPOT
+from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.primitives.chain import work
 from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.chain.versions import NEWEST_RULES, Gate

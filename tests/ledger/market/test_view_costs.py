@@ -5,15 +5,16 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.ledger.market.catalogue import check_invariants
-from p2pledger.ledger.market.conditions.limits import LimitRow
-from p2pledger.ledger.market.features.payments.rules import MOST_AT_ONCE
-from p2pledger.ledger.market.features.recovery.rules import GuardiansRow
-from p2pledger.ledger.market.features.settlement.rows import InstructionRow
-from p2pledger.ledger.market.overview.views import response_of
-from p2pledger.ledger.market.reading.access import Reading
-from p2pledger.ledger.market.reading.budget import Budgeted
-from p2pledger.ledger.market.reading.indexes import Index
+from p2pledger.market.catalogue import check_invariants
+from p2pledger.market.conditions.limits import LimitRow
+from p2pledger.market.features.payments.rules import MOST_AT_ONCE
+from p2pledger.market.features.recovery.rules import GuardiansRow
+from p2pledger.market.features.settlement.rows import InstructionRow
+from p2pledger.market.overview.views import response_of
+from p2pledger.market.reading.access import Reading
+from p2pledger.market.reading.budget import Budgeted
+from p2pledger.market.reading.indexes import Index
+from p2pledger.oversight.reports.exposure import exposures
 from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.market.credit import CommitUnits, EndLimit, LimitKind, SetLimit
 from p2pledger.primitives.market.instructions import AuthoriseVenue
@@ -21,7 +22,6 @@ from p2pledger.primitives.market.netting import NettingMode
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.recovery import SetRecovery, StartRecovery
 from p2pledger.primitives.policies import Policy
-from p2pledger.reports.exposure import exposures
 from tests.ledger.market.authority import by_authority, release
 from tests.ledger.market.credit_world import grant
 from tests.ledger.market.market_world import BASE_CASH, BOND, CASH, SHARE, account, founded, with_money

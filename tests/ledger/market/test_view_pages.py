@@ -8,27 +8,27 @@ from typing import get_type_hints
 
 import pytest
 
-from p2pledger.contracts.terms import Terms
-from p2pledger.ledger.books import Books
-from p2pledger.ledger.market.features.ballots import rows as ballots
-from p2pledger.ledger.market.features.ballots import views as ballot_views
-from p2pledger.ledger.market.features.cap_table import views as cap_table_views
-from p2pledger.ledger.market.features.confidential import views as pool_views
-from p2pledger.ledger.market.features.cross_ledger import views as cross_ledger_views
-from p2pledger.ledger.market.features.drafts import views as draft_views
-from p2pledger.ledger.market.features.exchange import views as exchange_views
-from p2pledger.ledger.market.features.governance.ledger_links import link_ledger
-from p2pledger.ledger.market.features.indexes.maintenance import update_indexes
-from p2pledger.ledger.market.features.instruments.mirrors import Statement
-from p2pledger.ledger.market.features.netting import views as netting_views
-from p2pledger.ledger.market.features.netting.cover import Debt
-from p2pledger.ledger.market.features.obligations.rows import DebtCause, owe
-from p2pledger.ledger.market.features.repo import views as repo_views
-from p2pledger.ledger.market.features.settlement.fails.penalty_rows import Penalty
-from p2pledger.ledger.market.holdings.due import DueKind, Parked, ParkedFor, due_key
-from p2pledger.ledger.market.overview.views import ARGUMENTS, VIEWS, NoView, view
-from p2pledger.ledger.market.reading import budget
-from p2pledger.ledger.tables import EvidenceRow
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.tables import EvidenceRow
+from p2pledger.market.contracts.terms import Terms
+from p2pledger.market.features.ballots import rows as ballots
+from p2pledger.market.features.ballots import views as ballot_views
+from p2pledger.market.features.cap_table import views as cap_table_views
+from p2pledger.market.features.confidential import views as pool_views
+from p2pledger.market.features.cross_ledger import views as cross_ledger_views
+from p2pledger.market.features.drafts import views as draft_views
+from p2pledger.market.features.exchange import views as exchange_views
+from p2pledger.market.features.governance.ledger_links import link_ledger
+from p2pledger.market.features.indexes.maintenance import update_indexes
+from p2pledger.market.features.instruments.mirrors import Statement
+from p2pledger.market.features.netting import views as netting_views
+from p2pledger.market.features.netting.cover import Debt
+from p2pledger.market.features.obligations.rows import DebtCause, owe
+from p2pledger.market.features.repo import views as repo_views
+from p2pledger.market.features.settlement.fails.penalty_rows import Penalty
+from p2pledger.market.holdings.due import DueKind, Parked, ParkedFor, due_key
+from p2pledger.market.overview.views import ARGUMENTS, VIEWS, NoView, view
+from p2pledger.market.reading import budget
 from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction
@@ -257,7 +257,7 @@ def test_each_view_is_refused_by_name_beyond_its_budget(name, monkeypatch):
 def test_the_pages_of_a_view_are_its_whole_list(name, monkeypatch):
     whole = ask(name)
     released = {twin: ask(twin) for twin, paged in TWINS.items() if paged == name and twin != "contracts"}
-    for module in [each for called, each in sys.modules.items() if called.startswith("p2pledger.ledger.market")]:
+    for module in [each for called, each in sys.modules.items() if called.startswith("p2pledger.market")]:
         if "PAGE" in vars(module):
             monkeypatch.setattr(module, "PAGE", 2 if module is repo_views else 1)
     for module, limit in ((budget, "_PAGE_BYTES"), (draft_views, "_PAGE_BYTES"), (netting_views, "_MOST_NETS")):

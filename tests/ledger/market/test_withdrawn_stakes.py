@@ -4,9 +4,9 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.ledger.books import Books
-from p2pledger.ledger.market.features.validators.staking import WithdrawnStake
-from p2pledger.ledger.market.holdings.due import next_due_ms
+from p2pledger.engine.ledger.books import Books
+from p2pledger.market.features.validators.staking import WithdrawnStake
+from p2pledger.market.holdings.due import next_due_ms
 from p2pledger.primitives.chain import transactions as tx
 from tests.ledger.engines import PRODUCERS, Chain, network
 from tests.ledger.small_market import account, key

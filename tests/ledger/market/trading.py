@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from itertools import count
 
-from p2pledger.ledger.market.features.settlement.rows import InstructionRow
+from p2pledger.market.features.settlement.rows import InstructionRow
 from p2pledger.primitives.market.calendars import NO_OFFSET, HalfDay, Lateness, OffsetChange, SetCalendar
 from p2pledger.primitives.market.instructions import (
     AddLegs,

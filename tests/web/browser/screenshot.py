@@ -9,7 +9,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 
-from p2pledger.web.launcher import address_in
+from p2pledger.services.web.launcher import address_in
 from tests.web.browser.conftest import Page, chromium
 from tests.web.conftest import Web
 

@@ -14,8 +14,8 @@ from selenium.webdriver import Chrome
 from typer.testing import CliRunner
 
 from p2pledger.cli.app import app
-from p2pledger.demo.scenario import find_scenario
-from p2pledger.web.launcher import address_in
+from p2pledger.lab.demo.scenario import find_scenario
+from p2pledger.services.web.launcher import address_in
 from tests.iso20022.official import validated
 from tests.web.browser.conftest import Page
 from tests.web.conftest import Web

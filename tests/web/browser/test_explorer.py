@@ -5,8 +5,8 @@ import re
 import pytest
 from selenium.webdriver.common.keys import Keys
 
+from p2pledger.services.web.app import STATIC
 from p2pledger.sync import Cluster
-from p2pledger.web.app import STATIC
 from tests.sizes import sized
 from tests.web.browser.conftest import Page
 from tests.web.market import BOND, CASH, FUND, MARKUP, SHARE

@@ -3,7 +3,7 @@
 import pytest
 
 from p2pledger import sync
-from p2pledger.web.launcher import explorer_beside
+from p2pledger.services.web.launcher import explorer_beside
 from tests.web.browser.conftest import Page
 from tests.web.conftest import Web
 

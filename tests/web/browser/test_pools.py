@@ -3,12 +3,12 @@
 import pytest
 from selenium.webdriver import Chrome
 
-from p2pledger.cluster.consortium import MemberPlan
+from p2pledger.client.access.consortium import MemberPlan
 from p2pledger.primitives.chain.transactions import Transaction
 from p2pledger.primitives.market.confidential import EnterPool
 from p2pledger.primitives.names import account_named, asset_id
+from p2pledger.services.web.launcher import folder_of
 from p2pledger.sync import Cluster
-from p2pledger.web.launcher import folder_of
 from tests.confidential.cheap import cheap_leg
 from tests.ledger.market.confidential import notes
 from tests.web.browser.conftest import Page

@@ -9,8 +9,8 @@ from dataclasses import replace
 import pytest
 
 from p2pledger import sync
-from p2pledger.programs.compiler import template
-from p2pledger.web.launcher import address_in
+from p2pledger.client.programs.compiler import template
+from p2pledger.services.web.launcher import address_in
 from tests.cli.conftest import p2pledger as p2pledger
 from tests.sizes import sized
 from tests.web.browser.conftest import Page

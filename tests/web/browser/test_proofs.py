@@ -8,8 +8,8 @@ import pytest
 from selenium.webdriver.common.keys import Keys
 from selenium.webdriver.support.wait import WebDriverWait
 
-from p2pledger.ledger.finality import FinalityProof, check_finality
-from p2pledger.ledger.holding_proof import check_holding
+from p2pledger.engine.ledger.finality import FinalityProof, check_finality
+from p2pledger.market.proofs.holding_proof import check_holding
 from p2pledger.primitives.errors import P2PLedgerError
 from tests.cluster.test_restart import Survivors, rewritten_past, voted_by_one
 from tests.ledger.test_finality import CHAIN, GENESIS

@@ -6,10 +6,10 @@ from datetime import timedelta
 import pytest
 from selenium.webdriver import Chrome
 
-from p2pledger.cluster.consortium import Consortium
-from p2pledger.ledger.tables import Table
+from p2pledger.client.access.consortium import Consortium
+from p2pledger.engine.ledger.tables import Table
+from p2pledger.services.web.launcher import folder_of
 from p2pledger.sync import Cluster
-from p2pledger.web.launcher import folder_of
 from tests.reports.conftest import BOND, CASH, Market, at_noon
 from tests.web.browser.conftest import Page
 from tests.web.conftest import served

@@ -3,9 +3,9 @@
 import pytest
 from selenium.webdriver import Chrome
 
-from p2pledger.demo.rscoin import CENTRAL_BANK, MONEY
+from p2pledger.lab.demo.rscoin import CENTRAL_BANK, MONEY
+from p2pledger.services.web.launcher import folder_of
 from p2pledger.sync import Cluster
-from p2pledger.web.launcher import folder_of
 from tests.web.browser.conftest import Page
 from tests.web.conftest import served
 

@@ -9,8 +9,8 @@ from selenium.webdriver import Chrome
 from typer.testing import CliRunner
 
 from p2pledger.cli.app import app
-from p2pledger.demo.venues import plan
-from p2pledger.web.launcher import address_in
+from p2pledger.lab.demo.venues import plan
+from p2pledger.services.web.launcher import address_in
 from tests.web.browser.conftest import Page
 from tests.web.browser.screenshot import DEMO, played
 from tests.web.conftest import Web

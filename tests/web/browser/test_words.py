@@ -4,16 +4,16 @@ import json
 import re
 from pathlib import Path
 
-from p2pledger.ledger.market.catalogue import FEATURES
-from p2pledger.ledger.market.features.repo.rows import RepoStatus
+from p2pledger.market.catalogue import FEATURES
+from p2pledger.market.features.repo.rows import RepoStatus
 from p2pledger.primitives.chain.genesis import ENGINES
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.business_causes import BusinessCause
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.repos import RepoKind
 from p2pledger.primitives.responses.governance import ProposalStatus
-from p2pledger.web.app import STATIC
-from p2pledger.web.attention import KINDS
+from p2pledger.services.web.app import STATIC
+from p2pledger.services.web.attention import KINDS
 
 WORDS = {path.stem: json.loads(path.read_text()) for path in (STATIC / "words").glob("*.json")}
 SOURCE = "".join(path.read_text() for path in Path(STATIC).rglob("*.js"))

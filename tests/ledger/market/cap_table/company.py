@@ -2,9 +2,9 @@
 
 from dataclasses import replace
 
-from p2pledger.ledger.market.catalogue import check_invariants
-from p2pledger.ledger.market.overview import views
-from p2pledger.ledger.rule import BlockContext
+from p2pledger.engine.ledger.rule import BlockContext
+from p2pledger.market.catalogue import check_invariants
+from p2pledger.market.overview import views
 from p2pledger.primitives.chain.transactions import Define
 from p2pledger.primitives.market.cap_table import GrantOptions, SetShareClass
 from p2pledger.primitives.names import AssetKind, asset_id

@@ -4,8 +4,8 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.ledger.market.conditions.certificates import CertificateRow, EntryRow
-from p2pledger.ledger.market.reading.access import NoView
+from p2pledger.market.conditions.certificates import CertificateRow, EntryRow
+from p2pledger.market.reading.access import NoView
 from p2pledger.primitives.chain.transactions import Issue, Lock, Redeem, Transfer
 from p2pledger.primitives.market.cap_table import SetShareClass
 from p2pledger.primitives.market.cap_table_events import MAX_CERTIFICATES

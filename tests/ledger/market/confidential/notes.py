@@ -4,11 +4,11 @@ from copy import copy
 from dataclasses import replace
 from functools import cache
 
-from p2pledger.confidential.notes import SignedTicket, prove_amount, read_as_viewer
-from p2pledger.ledger.market.catalogue import check_invariants
-from p2pledger.ledger.market.conditions.pools import pool_of
-from p2pledger.ledger.market.features.confidential.rows import NoteRow
-from p2pledger.ledger.market.overview.views import view
+from p2pledger.client.confidential.notes import SignedTicket, prove_amount, read_as_viewer
+from p2pledger.market.catalogue import check_invariants
+from p2pledger.market.conditions.pools import pool_of
+from p2pledger.market.features.confidential.rows import NoteRow
+from p2pledger.market.overview.views import view
 from p2pledger.primitives.chain.transactions import SignedTransaction
 from p2pledger.primitives.market.confidential import (
     EnterPool,

@@ -5,15 +5,15 @@ from dataclasses import replace
 import pytest
 
 from p2pledger import core
-from p2pledger.confidential import notes as sealing
-from p2pledger.confidential.legs import prove_leg
-from p2pledger.confidential.notes import Contents
-from p2pledger.ledger.market.conditions.pools import pool_of
-from p2pledger.ledger.market.features.confidential import verification
-from p2pledger.ledger.market.features.confidential.verification import scalar, verify_legs
-from p2pledger.ledger.queries import rows
-from p2pledger.ledger.report import movements
-from p2pledger.ledger.tables import Table
+from p2pledger.client.confidential import notes as sealing
+from p2pledger.client.confidential.legs import prove_leg
+from p2pledger.client.confidential.notes import Contents
+from p2pledger.engine.ledger.queries import rows
+from p2pledger.engine.ledger.tables import Table
+from p2pledger.market.conditions.pools import pool_of
+from p2pledger.market.features.confidential import verification
+from p2pledger.market.features.confidential.verification import scalar, verify_legs
+from p2pledger.market.history.report import movements
 from p2pledger.primitives.chain.transactions import Issue, Lock, SignedTransaction, Transfer
 from p2pledger.primitives.market.confidential import (
     EnterPool,
@@ -203,7 +203,7 @@ def test_a_forged_proof_takes_no_more_than_the_pool_holds(monkeypatch):
     world.do(Issue(BOND, ALICE, 10**6), "issuer")
     honest = sale(world).leg
     commitments = tuple(map(verification.joined, honest.outputs))
-    rules = "p2pledger.ledger.market.features.confidential.legs.verdicts_of"
+    rules = "p2pledger.market.features.confidential.legs.verdicts_of"
     monkeypatch.setattr(rules, lambda legs: [(Reason.OK, commitments)] * len(legs))
     world.refuse("insufficient_free", LeavePool(ALICE, BOND, 101, honest), *SELLER, rule="more than the pool holds")
 

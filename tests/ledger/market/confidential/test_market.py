@@ -6,11 +6,11 @@ from dataclasses import replace
 import pytest
 
 from p2pledger import core
-from p2pledger.confidential.notes import prove_amount
-from p2pledger.ledger.market.conditions.pools import PoolFreeze
-from p2pledger.ledger.market.features.confidential import lifecycle
-from p2pledger.ledger.market.features.confidential.rows import NoteRow
-from p2pledger.ledger.market.features.confidential.verification import commit, number_of, scalar
+from p2pledger.client.confidential.notes import prove_amount
+from p2pledger.market.conditions.pools import PoolFreeze
+from p2pledger.market.features.confidential import lifecycle
+from p2pledger.market.features.confidential.rows import NoteRow
+from p2pledger.market.features.confidential.verification import commit, number_of, scalar
 from p2pledger.primitives.chain.transactions import Define, Issue, Transfer
 from p2pledger.primitives.market import changes
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, FundAction

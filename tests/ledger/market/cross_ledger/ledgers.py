@@ -10,10 +10,10 @@ from copy import copy
 from dataclasses import replace
 from functools import cache
 
-from p2pledger.ledger import proofs
-from p2pledger.ledger.market.conditions.cross_ledger import LedgerLink, VoteRow, trade_of
-from p2pledger.ledger.market.features.cross_ledger.packing import checkpoint_key, pack_votes, vote_key
-from p2pledger.ledger.tables import Table, validators_key
+from p2pledger.engine.ledger import proofs
+from p2pledger.engine.ledger.tables import Table, validators_key
+from p2pledger.market.conditions.cross_ledger import LedgerLink, VoteRow, trade_of
+from p2pledger.market.features.cross_ledger.packing import checkpoint_key, pack_votes, vote_key
 from p2pledger.primitives.chain.transactions import Define, Issue
 from p2pledger.primitives.chain.validators import Validator, Validators
 from p2pledger.primitives.chain.versions import NEWEST_RULES

@@ -17,9 +17,8 @@ from copy import copy
 from dataclasses import dataclass, field, replace
 from unittest.mock import patch
 
-from p2pledger.ledger import transition
-from p2pledger.ledger.market import agenda, sweep
-from p2pledger.ledger.market.conditions.cross_ledger import (
+from p2pledger.market import agenda, sweep
+from p2pledger.market.conditions.cross_ledger import (
     Checkpoint,
     CrossTradeRow,
     LedgerLink,
@@ -29,10 +28,11 @@ from p2pledger.ledger.market.conditions.cross_ledger import (
     trade_key,
     trade_of,
 )
-from p2pledger.ledger.market.features.cross_ledger import voting
-from p2pledger.ledger.market.features.cross_ledger.packing import checkpoint_key, pack_votes, vote_key
-from p2pledger.ledger.market.features.cross_ledger.units import finish_trade
-from p2pledger.ledger.market.holdings.due import DueKind, schedule
+from p2pledger.market.execution import transition
+from p2pledger.market.features.cross_ledger import voting
+from p2pledger.market.features.cross_ledger.packing import checkpoint_key, pack_votes, vote_key
+from p2pledger.market.features.cross_ledger.units import finish_trade
+from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.primitives.market.cross_ledger import CheckpointLink, Earmark, RefuseTrade, TradeVote
 from tests.ledger.market.cross_ledger.ledgers import ALICE, BOB, DAVE, certified, linked, trade
 from tests.ledger.market.market_world import BOND, DAY_MS

@@ -6,10 +6,10 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.ledger.market.catalogue import check_invariants
-from p2pledger.ledger.market.conditions.instruments import circulating
-from p2pledger.ledger.market.conditions.limits import LimitRow, limit_key
-from p2pledger.ledger.market.features.corporate_actions.reorganisation_rows import Step, require_reorganisation
+from p2pledger.market.catalogue import check_invariants
+from p2pledger.market.conditions.instruments import circulating
+from p2pledger.market.conditions.limits import LimitRow, limit_key
+from p2pledger.market.features.corporate_actions.reorganisation_rows import Step, require_reorganisation
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.market.actions import AnnounceAction, FundAction
 from p2pledger.primitives.market.changes import AssetCap

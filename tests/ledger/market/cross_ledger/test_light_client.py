@@ -5,11 +5,11 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.api.proposals import ProposalFile, change_plain, change_text
-from p2pledger.ledger.market.catalogue import check_invariants
-from p2pledger.ledger.market.features.cross_ledger import light_client
-from p2pledger.ledger.market.features.cross_ledger.packing import pack_votes, vote_key
-from p2pledger.ledger.tables import Table, ValidatorsRow, validators_key
+from p2pledger.client.api.proposals import ProposalFile, change_plain, change_text
+from p2pledger.engine.ledger.tables import Table, ValidatorsRow, validators_key
+from p2pledger.market.catalogue import check_invariants
+from p2pledger.market.features.cross_ledger import light_client
+from p2pledger.market.features.cross_ledger.packing import pack_votes, vote_key
 from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.chain.restarts import VIEWS_PER_RESTART
 from p2pledger.primitives.chain.validators import Validators

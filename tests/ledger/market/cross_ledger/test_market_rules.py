@@ -4,9 +4,9 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.ledger.market.catalogue import check_invariants
-from p2pledger.ledger.market.conditions.held import disposable
-from p2pledger.ledger.tables import Holding
+from p2pledger.engine.ledger.tables import Holding
+from p2pledger.market.catalogue import check_invariants
+from p2pledger.market.conditions.held import disposable
 from p2pledger.primitives.chain.transactions import Define, Issue, Transfer
 from p2pledger.primitives.market.changes import ExpelMember
 from p2pledger.primitives.market.cross_ledger import Earmark, RelayVotes

@@ -2,7 +2,7 @@
 
 import pytest
 
-from p2pledger.ledger.market.catalogue import check_invariants
+from p2pledger.market.catalogue import check_invariants
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.market.confidential import pool_account
 from p2pledger.primitives.market.instruments import SetHolderRules

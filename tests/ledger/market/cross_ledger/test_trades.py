@@ -4,12 +4,12 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.ledger.market.catalogue import check_invariants
-from p2pledger.ledger.market.conditions.cross_ledger import trade_of
-from p2pledger.ledger.market.conditions.instruments import circulating
-from p2pledger.ledger.market.features.cross_ledger import voting
-from p2pledger.ledger.market.features.cross_ledger.packing import vote_key
-from p2pledger.ledger.tables import Holding, Table
+from p2pledger.engine.ledger.tables import Holding, Table
+from p2pledger.market.catalogue import check_invariants
+from p2pledger.market.conditions.cross_ledger import trade_of
+from p2pledger.market.conditions.instruments import circulating
+from p2pledger.market.features.cross_ledger import voting
+from p2pledger.market.features.cross_ledger.packing import vote_key
 from p2pledger.primitives.chain.transactions import Issue, Redeem, Transfer
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.changes import AssetCap, ForceVotes, UnlinkLedger

@@ -4,20 +4,20 @@ from types import SimpleNamespace
 
 import pytest
 
-from p2pledger.ledger import proofs
-from p2pledger.ledger.causes import causes_of
-from p2pledger.ledger.market.conditions.cross_ledger import trade_key
-from p2pledger.ledger.market.features.cross_ledger.feature import CROSS_LEDGER
-from p2pledger.ledger.market.features.cross_ledger.packing import checkpoint_key, vote_key
-from p2pledger.ledger.market.overview.views import NoView, view
-from p2pledger.ledger.market.reading.access import Reading
-from p2pledger.ledger.market.reading.readers import NotEntitled, Reader
-from p2pledger.ledger.report import told
+from p2pledger.engine.ledger import proofs
+from p2pledger.market.conditions.cross_ledger import trade_key
+from p2pledger.market.features.cross_ledger.feature import CROSS_LEDGER
+from p2pledger.market.features.cross_ledger.packing import checkpoint_key, vote_key
+from p2pledger.market.history.causes import causes_of
+from p2pledger.market.history.report import told
+from p2pledger.market.overview.views import NoView, view
+from p2pledger.market.reading.access import Reading
+from p2pledger.market.reading.readers import NotEntitled, Reader
 from p2pledger.primitives.market.changes import AssetCap, UnlinkLedger
 from p2pledger.primitives.market.cross_ledger import CheckpointLink, RefuseTrade
 from p2pledger.primitives.responses import cross_ledger as responses
 from p2pledger.primitives.responses.views import Positions, Tasks, unpack
-from p2pledger.web.ladder import ladder
+from p2pledger.services.web.ladder import ladder
 from tests.ledger.market.cross_ledger.ledgers import ALICE, BOB, CAROL, DAVE, linked, relay, sale, trade
 from tests.ledger.market.market_world import BOND, CASH, DAY_MS, SHARE
 from tests.ledger.market.test_readers import close

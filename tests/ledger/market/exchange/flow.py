@@ -4,9 +4,9 @@ import random
 from collections import Counter
 from dataclasses import replace
 
-from p2pledger.ledger.market.catalogue import check_invariants
-from p2pledger.ledger.market.features.exchange.rows import OpenOrder, Uncrossing, open_order
-from p2pledger.ledger.market.holdings.due import next_due_ms
+from p2pledger.market.catalogue import check_invariants
+from p2pledger.market.features.exchange.rows import OpenOrder, Uncrossing, open_order
+from p2pledger.market.holdings.due import next_due_ms
 from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.market.instructions import AuthoriseVenue

@@ -6,9 +6,9 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.ledger.market.features.exchange.auction_price import indicative
-from p2pledger.ledger.market.features.exchange.phases import next_phase_ms
-from p2pledger.ledger.tables import Holding, Table
+from p2pledger.engine.ledger.tables import Holding, Table
+from p2pledger.market.features.exchange.auction_price import indicative
+from p2pledger.market.features.exchange.phases import next_phase_ms
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, FundAction
 from p2pledger.primitives.market.calendars import CloseDay, HalfDay

@@ -2,9 +2,9 @@
 
 from dataclasses import replace
 
-from p2pledger.ledger.market.features.exchange.executions import executions_of
-from p2pledger.ledger.market.features.exchange.order_rules import MAX_MATCHES
-from p2pledger.ledger.report import told
+from p2pledger.market.features.exchange.executions import executions_of
+from p2pledger.market.features.exchange.order_rules import MAX_MATCHES
+from p2pledger.market.history.report import told
 from p2pledger.primitives.market.orders import Order, Power
 from p2pledger.primitives.market.trading import BookPhase, SetBookPhase, TimeInForce
 from p2pledger.primitives.reasons import Reason

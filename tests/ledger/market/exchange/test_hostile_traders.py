@@ -4,10 +4,10 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.ledger.market.features.exchange.auction_price import indicative
-from p2pledger.ledger.market.features.exchange.rows import BookRow
-from p2pledger.ledger.market.features.exchange.uncrossing import MAX_ROUNDS, work_of
-from p2pledger.ledger.market.features.instruments import holder_rules
+from p2pledger.market.features.exchange.auction_price import indicative
+from p2pledger.market.features.exchange.rows import BookRow
+from p2pledger.market.features.exchange.uncrossing import MAX_ROUNDS, work_of
+from p2pledger.market.features.instruments import holder_rules
 from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.market.instruments import SetHolderRules

@@ -4,8 +4,8 @@ from dataclasses import astuple, replace
 
 import pytest
 
-from p2pledger.ledger.market.features.exchange import views as exchange_views
-from p2pledger.ledger.market.overview import views
+from p2pledger.market.features.exchange import views as exchange_views
+from p2pledger.market.overview import views
 from p2pledger.primitives.market.instruments import SetVenue
 from p2pledger.primitives.market.parties import RegisterParty, RoleNumber
 from p2pledger.primitives.market.trading import AdmitTrader, HaltBook, TimeInForce

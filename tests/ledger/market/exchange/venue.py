@@ -2,10 +2,10 @@
 
 from dataclasses import replace
 
-from p2pledger.ledger.market.catalogue import check_invariants
-from p2pledger.ledger.market.features.exchange.matching import OrderBook
-from p2pledger.ledger.market.features.exchange.rows import finished_order, open_order
-from p2pledger.ledger.market.holdings.due import next_due_ms
+from p2pledger.market.catalogue import check_invariants
+from p2pledger.market.features.exchange.matching import OrderBook
+from p2pledger.market.features.exchange.rows import finished_order, open_order
+from p2pledger.market.holdings.due import next_due_ms
 from p2pledger.primitives.market.instruments import SetVenue
 from p2pledger.primitives.market.trading import (
     BookPhase,

@@ -4,8 +4,8 @@ from copy import copy
 from dataclasses import replace
 from functools import cache
 
-from p2pledger.ledger.market.overview.views import view
-from p2pledger.ledger.tables import Table, ValidatorsRow, validators_key
+from p2pledger.engine.ledger.tables import Table, ValidatorsRow, validators_key
+from p2pledger.market.overview.views import view
 from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.market.governance import CastVote, Decree, Option, Propose
 from p2pledger.primitives.responses.governance import ProposalStatement, Rulebook

@@ -7,9 +7,9 @@ from unittest.mock import Mock
 
 import pytest
 
-from p2pledger.ledger.books import Books
-from p2pledger.ledger.market.features.governance.changes import try_changes
-from p2pledger.ledger.tables import Table
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.tables import Table
+from p2pledger.market.features.governance.changes import try_changes
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.market import changes as to

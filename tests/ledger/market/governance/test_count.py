@@ -6,7 +6,7 @@ from itertools import pairwise, permutations, product
 
 import pytest
 
-from p2pledger.ledger.market.features.governance.count import (
+from p2pledger.market.features.governance.count import (
     condorcet_cycle,
     preferences_of,
     schulze_winners,

@@ -4,9 +4,9 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.ledger.market.conditions.custody import allocated, entitlement
-from p2pledger.ledger.market.conditions.membership import WIND_DOWN
-from p2pledger.ledger.tables import Table
+from p2pledger.engine.ledger.tables import Table
+from p2pledger.market.conditions.custody import allocated, entitlement
+from p2pledger.market.conditions.membership import WIND_DOWN
 from p2pledger.primitives.chain.transactions import SetPolicy, Transfer
 from p2pledger.primitives.market import changes as to
 from p2pledger.primitives.market.governance import CastVote, PortAccount, PortHolding

@@ -4,10 +4,10 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.ledger.market.conditions.custody import entitlement
-from p2pledger.ledger.market.reading.days import calendar_of
-from p2pledger.ledger.market.reading.readers import ENTITLED, READERS, is_closed
-from p2pledger.ledger.queries import check_native
+from p2pledger.engine.ledger.queries import check_native
+from p2pledger.market.conditions.custody import entitlement
+from p2pledger.market.reading.days import calendar_of
+from p2pledger.market.reading.readers import ENTITLED, READERS, is_closed
 from p2pledger.primitives.chain.transactions import Define, Issue, Lock, Pay, Release, Transaction, Transfer
 from p2pledger.primitives.market import changes as to
 from p2pledger.primitives.market.calendars import CloseDay

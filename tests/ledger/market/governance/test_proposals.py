@@ -4,8 +4,8 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.ledger.market.holdings.due import Due, DueKind, due_key, next_due_ms
-from p2pledger.ledger.tables import Table
+from p2pledger.engine.ledger.tables import Table
+from p2pledger.market.holdings.due import Due, DueKind, due_key, next_due_ms
 from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.market import changes as to
 from p2pledger.primitives.market.changes import Default, Method, Question

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.ledger.chainspec import Chainspec
+from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.restarts import Restart
 from p2pledger.primitives.chain.validators import Validator, Validators

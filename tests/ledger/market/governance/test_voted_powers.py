@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from p2pledger.ledger.market.conditions.custody import is_supervisor
-from p2pledger.ledger.market.conditions.parties import party_named
-from p2pledger.ledger.rules_in_force import activations
+from p2pledger.engine.ledger.rules_in_force import activations
+from p2pledger.market.conditions.custody import is_supervisor
+from p2pledger.market.conditions.parties import party_named
 from p2pledger.primitives.chain.activation import NEWEST_RULES, ActivateRules
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.transactions import OPERATIONS, SetValidators
@@ -239,12 +239,12 @@ def test_every_operation_and_change_is_classified():
 
 
 def test_only_classified_code_writes_the_rows_that_hold_powers():
-    source = Path(__file__).parents[4] / "p2pledger/ledger"
+    source = Path(__file__).parents[4] / "p2pledger/engine/ledger"
     rows = "Party|Register|ArticleRow|OperatorRow|VotingRuleRow|ReaderRow|RulesRow|Permission"
     writing = re.compile(rf"books\.put\(\s*(?:{rows}),|books\.put_seats\(")
     writers = {path for path in source.rglob("*.py") if writing.search(path.read_text(encoding="utf-8"))}
     assert {"/".join(path.parts[-2:]) for path in writers} == {
-        "ledger/restarts.py",
+        "market/execution/restarts.py",
         "conditions/permissions.py",
         "governance/changes.py",
         "governance/keepers.py",

@@ -7,14 +7,14 @@ import random
 
 import pytest
 
-from p2pledger.ledger.market.conditions.holders import HolderSum, miscounts
-from p2pledger.ledger.market.conditions.markets import MarketRow
-from p2pledger.ledger.market.features.netting.cycles import Brings, Gives, Net, Short
-from p2pledger.ledger.market.features.netting.invariants import check_netting
-from p2pledger.ledger.market.features.orders.invariants import check_orders
-from p2pledger.ledger.market.features.settlement.credit.commitments import CommitmentRow, Position
-from p2pledger.ledger.market.features.settlement.rows import InstructionRow, legs_of
-from p2pledger.ledger.market.holdings.buckets import Bucket, Encumbrance
+from p2pledger.market.conditions.holders import HolderSum, miscounts
+from p2pledger.market.conditions.markets import MarketRow
+from p2pledger.market.features.netting.cycles import Brings, Gives, Net, Short
+from p2pledger.market.features.netting.invariants import check_netting
+from p2pledger.market.features.orders.invariants import check_orders
+from p2pledger.market.features.settlement.credit.commitments import CommitmentRow, Position
+from p2pledger.market.features.settlement.rows import InstructionRow, legs_of
+from p2pledger.market.holdings.buckets import Bucket, Encumbrance
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.market import credit, fails
 from p2pledger.primitives.market.calendars import CloseDay

@@ -12,14 +12,14 @@ from itertools import combinations
 import pytest
 
 from p2pledger import core
-from p2pledger.ledger.books import Written
-from p2pledger.ledger.market.conditions.corporate_actions import Entitled
-from p2pledger.ledger.market.conditions.holders import HolderSum, miscounts
-from p2pledger.ledger.market.features.escrow.invariants import check_escrows
-from p2pledger.ledger.market.features.netting.cycles import Phase
-from p2pledger.ledger.market.features.orders.invariants import check_orders
-from p2pledger.ledger.market.overview.views import NoView
-from p2pledger.ledger.report import movements
+from p2pledger.engine.ledger.books import Written
+from p2pledger.market.conditions.corporate_actions import Entitled
+from p2pledger.market.conditions.holders import HolderSum, miscounts
+from p2pledger.market.features.escrow.invariants import check_escrows
+from p2pledger.market.features.netting.cycles import Phase
+from p2pledger.market.features.orders.invariants import check_orders
+from p2pledger.market.history.report import movements
+from p2pledger.market.overview.views import NoView
 from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.market.calendars import CloseDay, HalfDay

@@ -4,9 +4,9 @@ from copy import copy
 
 import pytest
 
-from p2pledger.ledger.market.features.netting.guarantees import Guarantee, GuaranteeSum
-from p2pledger.ledger.market.features.netting.invariants import check_netting
-from p2pledger.ledger.market.features.netting.novation import NOVATED, side_id
+from p2pledger.market.features.netting.guarantees import Guarantee, GuaranteeSum
+from p2pledger.market.features.netting.invariants import check_netting
+from p2pledger.market.features.netting.novation import NOVATED, side_id
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market.fails import AllowPartial
 from p2pledger.primitives.market.instructions import Cancel, SetHold

@@ -9,9 +9,9 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.ledger.market.features.netting.defaults import CLOSED_OUT
-from p2pledger.ledger.market.features.netting.novation import NOVATED, side_id
-from p2pledger.ledger.market.features.settlement.rows import legs_of
+from p2pledger.market.features.netting.defaults import CLOSED_OUT
+from p2pledger.market.features.netting.novation import NOVATED, side_id
+from p2pledger.market.features.settlement.rows import legs_of
 from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.market.instructions import SetHold
 from p2pledger.primitives.market.netting import (

@@ -2,7 +2,7 @@
 
 import pytest
 
-from p2pledger.ledger.tables import Holding
+from p2pledger.engine.ledger.tables import Holding
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market.credit import CommitUnits, LimitKind, ReserveUnits
 from p2pledger.primitives.market.instructions import SetHold

@@ -4,8 +4,8 @@ from itertools import pairwise
 
 import pytest
 
-from p2pledger.ledger.market.features.netting.cycles import Phase
-from p2pledger.ledger.market.features.settlement.fails.penalty_rows import Penalty
+from p2pledger.market.features.netting.cycles import Phase
+from p2pledger.market.features.settlement.fails.penalty_rows import Penalty
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market.credit import CommitUnits, ReserveUnits
 from p2pledger.primitives.market.fails import EU_2017_389, SetFailRules

@@ -4,8 +4,8 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.ledger.market.conditions.holders import sum_of
-from p2pledger.ledger.market.features.netting.cycles import Net, Phase
+from p2pledger.market.conditions.holders import sum_of
+from p2pledger.market.features.netting.cycles import Net, Phase
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.market.fails import AllocateBlock, Allocation, AllowPartial
 from p2pledger.primitives.market.instruments import SetHolderRules

@@ -3,12 +3,12 @@
 from dataclasses import replace
 from hashlib import sha256
 
-from p2pledger.ledger.books import Books
-from p2pledger.ledger.market.catalogue import check_invariants
-from p2pledger.ledger.market.features.offerings.rows import require_offering
-from p2pledger.ledger.market.overview import views
-from p2pledger.ledger.market.sweep import next_work_ms
-from p2pledger.ledger.tables import Party
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.tables import Party
+from p2pledger.market.catalogue import check_invariants
+from p2pledger.market.features.offerings.rows import require_offering
+from p2pledger.market.overview import views
+from p2pledger.market.sweep import next_work_ms
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market.offerings import Method, Milestone, OpenCampaign, OpenOffering, RevealSecret, Subscribe
 from p2pledger.primitives.responses.offerings import OfferingLine, Subscriptions

@@ -5,10 +5,11 @@ from decimal import Decimal
 
 import pytest
 
-from p2pledger.ledger.books import Books
-from p2pledger.ledger.market.features.obligations.rows import DebtCause, owe
-from p2pledger.ledger.market.reading.access import Reading
-from p2pledger.ledger.tables import Holding, Party
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.tables import Holding, Party
+from p2pledger.market.features.obligations.rows import DebtCause, owe
+from p2pledger.market.reading.access import Reading
+from p2pledger.oversight.reports.exposure import exposures
 from p2pledger.primitives.chain.transactions import Issue, Lock, Redeem, Release, Transfer
 from p2pledger.primitives.market.cap_table import SetShareClass
 from p2pledger.primitives.market.offerings import (
@@ -24,7 +25,6 @@ from p2pledger.primitives.market.offerings import (
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import AccountKind, Effect, RegisterAccount, RoleNumber, SetPermission, Tier
 from p2pledger.primitives.responses.offerings import Campaign
-from p2pledger.reports.exposure import exposures
 from tests.ledger.market import reorganising
 from tests.ledger.market.authority import by_authority, release
 from tests.ledger.market.market_world import CASH, DAY_MS, SHARE, account, founded

@@ -2,10 +2,10 @@
 
 import pytest
 
-from p2pledger.ledger.books import Books
-from p2pledger.ledger.market.catalogue import check_invariants
-from p2pledger.ledger.market.features.obligations.rows import DebtCause, Obligation, owe
-from p2pledger.ledger.market.features.offerings.rows import subscriptions
+from p2pledger.engine.ledger.books import Books
+from p2pledger.market.catalogue import check_invariants
+from p2pledger.market.features.obligations.rows import DebtCause, Obligation, owe
+from p2pledger.market.features.offerings.rows import subscriptions
 from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction
 from p2pledger.primitives.market.offerings import CancelOffering, LeaveCampaign, Milestone, Subscribe, VoteInCampaign

@@ -1,6 +1,6 @@
 import pytest
 
-from p2pledger.ledger.market.catalogue import check_invariants
+from p2pledger.market.catalogue import check_invariants
 from tests.ledger.market.market_world import founded
 
 

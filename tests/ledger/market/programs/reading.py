@@ -1,10 +1,10 @@
 """Reads programs in a ``World``."""
 
-from p2pledger.ledger.market.features.programs.rows import Slot
-from p2pledger.ledger.market.features.programs.running import Run
-from p2pledger.ledger.market.overview import views
-from p2pledger.ledger.report import told
-from p2pledger.ledger.rule import BlockContext
+from p2pledger.engine.ledger.rule import BlockContext
+from p2pledger.market.features.programs.rows import Slot
+from p2pledger.market.features.programs.running import Run
+from p2pledger.market.history.report import told
+from p2pledger.market.overview import views
 from p2pledger.primitives.responses.views import Tasks, unpack
 from tests.ledger.market.market_world import account
 from tests.ledger.market.programs.assembly import word

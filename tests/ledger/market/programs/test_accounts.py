@@ -2,11 +2,11 @@
 
 import pytest
 
-from p2pledger.ledger.market.features.corporate_actions.reorganisation_rows import Step
-from p2pledger.ledger.market.holdings.buckets import FREE_SPOT
-from p2pledger.ledger.market.holdings.movement import Cause, Movement
-from p2pledger.ledger.market.move import move
-from p2pledger.ledger.rule import Refused
+from p2pledger.engine.ledger.rule import Refused
+from p2pledger.market.features.corporate_actions.reorganisation_rows import Step
+from p2pledger.market.holdings.buckets import FREE_SPOT
+from p2pledger.market.holdings.movement import Cause, Movement
+from p2pledger.market.move import move
 from p2pledger.primitives.chain.transactions import Issue, SetPolicy, Transfer
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, FundAction
 from p2pledger.primitives.market.contracts import PublishValue
@@ -69,7 +69,7 @@ def test_no_key_recovery_or_custodian_reaches_the_account(world, monkeypatch):
     world.refuse("bad_recovery", StartRecovery(program, (BROKER,), KEYS), "broker")
     order = OrderRecovery(account("regulator"), account("court"), program, KEYS, word(1))
     world.refuse("program_account", order, "regulator", "court")
-    monkeypatch.setattr("p2pledger.ledger.market.features.recovery.porting.is_expelled", lambda *_: True)
+    monkeypatch.setattr("p2pledger.market.features.recovery.porting.is_expelled", lambda *_: True)
     world.refuse("program_account", PortAccount(program, account("icbc"), KEYS), "broker", "icbc")
 
 

@@ -5,9 +5,9 @@ from hashlib import sha256
 
 import pytest
 
-from p2pledger.ledger.market.features.programs import host
-from p2pledger.ledger.market.features.programs.receipts import events_hash
-from p2pledger.ledger.tables import Table
+from p2pledger.engine.ledger.tables import Table
+from p2pledger.market.features.programs import host
+from p2pledger.market.features.programs.receipts import events_hash
 from p2pledger.primitives.chain.transactions import SignedTransaction, Transfer
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.programs import Allowance, GrowProgram, PublishProgramFile, SweepProgram
@@ -213,7 +213,7 @@ def test_files_are_published_under_their_hashes(world):
 
 
 def test_a_finished_program_frees_its_rows_and_leaves_its_units_to_the_heir(world, monkeypatch):
-    monkeypatch.setattr("p2pledger.ledger.market.features.programs.lifecycle.CLEAR_PAGE", 2)
+    monkeypatch.setattr("p2pledger.market.features.programs.lifecycle.CLEAR_PAGE", 2)
     program = purse(world, slots=262_144)
     world.do([call(program, "store", number, 1, gas=50_000) for number in range(1, 6)], "alice")
     world.refuse("not_permitted", SweepProgram(BOB, program, CASH), "bob")

@@ -2,10 +2,10 @@
 
 import pytest
 
-from p2pledger.ledger.market.features.programs.trials import TRACE_PAGE
-from p2pledger.ledger.market.reading.access import NoView
-from p2pledger.ledger.market.reading.readers import Reader
-from p2pledger.ledger.tables import Table
+from p2pledger.engine.ledger.tables import Table
+from p2pledger.market.features.programs.trials import TRACE_PAGE
+from p2pledger.market.reading.access import NoView
+from p2pledger.market.reading.readers import Reader
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.programs import (

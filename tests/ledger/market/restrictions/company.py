@@ -4,12 +4,12 @@ from copy import copy
 from dataclasses import replace
 from functools import cache
 
-from p2pledger.ledger.market.catalogue import check_invariants
-from p2pledger.ledger.market.conditions.restrictions import restriction_of
-from p2pledger.ledger.market.features.restrictions.rows import Phase, require_sale, status_of
-from p2pledger.ledger.market.holdings.due import next_due_ms
-from p2pledger.ledger.market.overview.views import view
-from p2pledger.ledger.market.reading.readers import Reader
+from p2pledger.market.catalogue import check_invariants
+from p2pledger.market.conditions.restrictions import restriction_of
+from p2pledger.market.features.restrictions.rows import Phase, require_sale, status_of
+from p2pledger.market.holdings.due import next_due_ms
+from p2pledger.market.overview.views import view
+from p2pledger.market.reading.readers import Reader
 from p2pledger.primitives.chain.transactions import Issue, Redeem
 from p2pledger.primitives.market.restrictions import AcceptSale, OfferSale, ProposeDrag, RestrictTransfers
 from p2pledger.primitives.responses.views import Tasks, unpack

@@ -2,10 +2,10 @@
 
 from dataclasses import replace
 
-from p2pledger.ledger.market.catalogue import check_invariants
-from p2pledger.ledger.market.conditions.restrictions import restriction_of
-from p2pledger.ledger.market.features.restrictions.rows import require_sale
-from p2pledger.ledger.tables import Holding
+from p2pledger.engine.ledger.tables import Holding
+from p2pledger.market.catalogue import check_invariants
+from p2pledger.market.conditions.restrictions import restriction_of
+from p2pledger.market.features.restrictions.rows import require_sale
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market.cap_table import ExerciseOptions
 from p2pledger.primitives.market.restrictions import ConsentToDrag, TagAlong

@@ -4,11 +4,11 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.ledger.market.conditions.custody import allocated
-from p2pledger.ledger.market.conditions.restrictions import restriction_of
-from p2pledger.ledger.market.features.corporate_actions.reorganisation_rows import require_reorganisation
-from p2pledger.ledger.market.features.restrictions.rows import Phase, require_sale
-from p2pledger.ledger.tables import Holding, Table
+from p2pledger.engine.ledger.tables import Holding, Table
+from p2pledger.market.conditions.custody import allocated
+from p2pledger.market.conditions.restrictions import restriction_of
+from p2pledger.market.features.corporate_actions.reorganisation_rows import require_reorganisation
+from p2pledger.market.features.restrictions.rows import Phase, require_sale
 from p2pledger.primitives.chain.transactions import Issue, Lock, Open, Redeem, Transfer
 from p2pledger.primitives.market.actions import ActionKind
 from p2pledger.primitives.market.contracts import SecureContract

@@ -4,11 +4,11 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.ledger.market.catalogue import check_invariants
-from p2pledger.ledger.market.conditions.corporate_actions import ActionStatus, require_action
-from p2pledger.ledger.market.features.repo.rows import RepoStatus, require_repo
-from p2pledger.ledger.market.features.restrictions.rows import Phase, require_sale
-from p2pledger.ledger.market.features.settlement.rows import Processing
+from p2pledger.market.catalogue import check_invariants
+from p2pledger.market.conditions.corporate_actions import ActionStatus, require_action
+from p2pledger.market.features.repo.rows import RepoStatus, require_repo
+from p2pledger.market.features.restrictions.rows import Phase, require_sale
+from p2pledger.market.features.settlement.rows import Processing
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction
 from p2pledger.primitives.market.contracts import Eligible, PublishValue

@@ -6,10 +6,10 @@ from functools import cache
 
 import pytest
 
-from p2pledger.ledger.books import Books
-from p2pledger.ledger.market.catalogue import check_invariants
-from p2pledger.ledger.market.conditions.restrictions import restriction_of
-from p2pledger.ledger.market.features.obligations.rows import DebtCause, Obligation, owe
+from p2pledger.engine.ledger.books import Books
+from p2pledger.market.catalogue import check_invariants
+from p2pledger.market.conditions.restrictions import restriction_of
+from p2pledger.market.features.obligations.rows import DebtCause, Obligation, owe
 from p2pledger.primitives.chain.transactions import Define, Issue, Lock, Redeem, Release, Transfer
 from p2pledger.primitives.market.board import AcceptQuote, RequestQuotes, SendQuote
 from p2pledger.primitives.market.contracts import Eligible, PublishValue, SecureContract

@@ -5,9 +5,9 @@ from dataclasses import replace
 import pytest
 
 from p2pledger import core
-from p2pledger.ledger.market.catalogue import check_invariants
-from p2pledger.ledger.market.features.rscoin.rows import MintetteRow, NoteEntry, RedeemedNote
-from p2pledger.ledger.market.overview import views
+from p2pledger.market.catalogue import check_invariants
+from p2pledger.market.features.rscoin.rows import MintetteRow, NoteEntry, RedeemedNote
+from p2pledger.market.overview import views
 from p2pledger.primitives.market import rscoin
 from p2pledger.primitives.market.changes import ExpelMember
 from p2pledger.primitives.market.money import Quarantine

@@ -1,6 +1,6 @@
 """Holders' votes in the walks: what is drawn."""
 
-from p2pledger.ledger.market.features.ballots.rows import Proxy, VoteRow, VoteStatus
+from p2pledger.market.features.ballots.rows import Proxy, VoteRow, VoteStatus
 from p2pledger.primitives.market.ballots import AppointProxy, CallVote, CastBallot, MajorityBase, WithdrawVote
 from tests.ledger.market.market_world import BOND, BOND_ACROSS, DAY_MS, HOUR_MS, SHARE, account
 from tests.ledger.market.walk.stage import opened

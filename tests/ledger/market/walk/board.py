@@ -1,6 +1,6 @@
 """The over-the-counter board in the walks: what is drawn, and the ways on which quotes move units."""
 
-from p2pledger.ledger.market.conditions.postings import PostingRow
+from p2pledger.market.conditions.postings import PostingRow
 from p2pledger.primitives.market.board import (
     AcceptQuote,
     DeclinePosting,

@@ -2,12 +2,12 @@
 
 from collections import Counter
 
-from p2pledger.ledger.books import Books
-from p2pledger.ledger.causes import causes_of
-from p2pledger.ledger.market.features.exchange.executions import executions_of
-from p2pledger.ledger.market.features.exchange.rows import FinishedOrder, OpenOrder
-from p2pledger.ledger.report import movements, told
-from p2pledger.ledger.tables import Holding, Table
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.tables import Holding, Table
+from p2pledger.market.features.exchange.executions import executions_of
+from p2pledger.market.features.exchange.rows import FinishedOrder, OpenOrder
+from p2pledger.market.history.causes import causes_of
+from p2pledger.market.history.report import movements, told
 from p2pledger.primitives.market.business_causes import BusinessCause
 from p2pledger.primitives.names import AssetKind
 

@@ -7,9 +7,9 @@ from collections import Counter
 from dataclasses import replace
 
 from p2pledger.core import GROUP_ORDER
-from p2pledger.ledger.market.conditions.corporate_actions import ActionStatus, open_actions_of, require_action
-from p2pledger.ledger.market.conditions.pools import Income, Pool, PoolStatus, keeper_of, pool_of
-from p2pledger.ledger.market.holdings.buckets import Bucket
+from p2pledger.market.conditions.corporate_actions import ActionStatus, open_actions_of, require_action
+from p2pledger.market.conditions.pools import Income, Pool, PoolStatus, keeper_of, pool_of
+from p2pledger.market.holdings.buckets import Bucket
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.market import confidential as pools
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, FundAction

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from p2pledger.contracts.terms import Terms
+from p2pledger.market.contracts.terms import Terms
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.text.dates import day_text

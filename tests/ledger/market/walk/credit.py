@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections import Counter
 from typing import TYPE_CHECKING
 
-from p2pledger.ledger.books import Books
-from p2pledger.ledger.market.conditions.cross_ledger import CrossTradeRow
-from p2pledger.ledger.market.conditions.limits import LimitRow, limit_key
-from p2pledger.ledger.market.features.settlement.credit.commitments import CommitmentRow, Position
-from p2pledger.ledger.market.features.settlement.credit.usage import UseRow
-from p2pledger.ledger.market.features.settlement.rows import LegRow, require_instruction
-from p2pledger.ledger.market.holdings.due import Due, DueKind, Postponed
+from p2pledger.engine.ledger.books import Books
+from p2pledger.market.conditions.cross_ledger import CrossTradeRow
+from p2pledger.market.conditions.limits import LimitRow, limit_key
+from p2pledger.market.features.settlement.credit.commitments import CommitmentRow, Position
+from p2pledger.market.features.settlement.credit.usage import UseRow
+from p2pledger.market.features.settlement.rows import LegRow, require_instruction
+from p2pledger.market.holdings.due import Due, DueKind, Postponed
 from p2pledger.primitives.market.credit import CommitUnits, EndLimit, LimitKind, ReleaseUnits, ReserveUnits, SetLimit
 from p2pledger.primitives.market.instructions import AuthoriseVenue, Instruct, Leg, Origin, Settle
 from p2pledger.primitives.market.instruments import SetVenue

@@ -8,9 +8,10 @@ from dataclasses import replace
 from hashlib import sha256
 
 from p2pledger import core
-from p2pledger.ledger import proofs
-from p2pledger.ledger.books import Books
-from p2pledger.ledger.market.conditions.cross_ledger import (
+from p2pledger.engine.ledger import proofs
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.tables import KEY_WIDTHS, AssetFlag, Table, ValidatorsRow, validators_key
+from p2pledger.market.conditions.cross_ledger import (
     Checkpoint,
     CrossTradeRow,
     ForeignSet,
@@ -19,10 +20,9 @@ from p2pledger.ledger.market.conditions.cross_ledger import (
     VoteRow,
     set_key,
 )
-from p2pledger.ledger.market.features.cross_ledger.packing import pack_votes
-from p2pledger.ledger.market.features.governance.ledger_links import link_ledger
-from p2pledger.ledger.market.holdings.buckets import Bucket
-from p2pledger.ledger.tables import KEY_WIDTHS, AssetFlag, Table, ValidatorsRow, validators_key
+from p2pledger.market.features.cross_ledger.packing import pack_votes
+from p2pledger.market.features.governance.ledger_links import link_ledger
+from p2pledger.market.holdings.buckets import Bucket
 from p2pledger.primitives.chain.validators import Validators
 from p2pledger.primitives.market import changes as to
 from p2pledger.primitives.market import cross_ledger as operations

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
 
-from p2pledger.contracts.terms import Terms
+from p2pledger.market.contracts.terms import Terms
 from p2pledger.primitives.chain.transactions import Define, Issue, Lock, Release, Transfer
 from p2pledger.primitives.market import fails, repos
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, FundAction, Rounding

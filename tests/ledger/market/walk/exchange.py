@@ -6,9 +6,9 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from p2pledger.ledger.books import Books
-from p2pledger.ledger.market.features.exchange.rows import BookRow, OpenOrder, TradingOrder
-from p2pledger.ledger.market.holdings.buckets import Bucket
+from p2pledger.engine.ledger.books import Books
+from p2pledger.market.features.exchange.rows import BookRow, OpenOrder, TradingOrder
+from p2pledger.market.holdings.buckets import Bucket
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.market.instructions import AuthoriseVenue
 from p2pledger.primitives.market.instruments import SetVenue

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from p2pledger.ledger.books import Books
-from p2pledger.ledger.market.conditions.calendars import CalendarRow, calendar_key
-from p2pledger.ledger.market.features.settlement.fails.parts import Pieces
-from p2pledger.ledger.market.features.settlement.fails.penalty_rows import Mandate, Penalty
-from p2pledger.ledger.market.features.settlement.fails.waiting import Waiting
-from p2pledger.ledger.market.features.settlement.rows import InstructionRow, Settlement, legs_of
-from p2pledger.ledger.market.holdings.due import DueKind
+from p2pledger.engine.ledger.books import Books
+from p2pledger.market.conditions.calendars import CalendarRow, calendar_key
+from p2pledger.market.features.settlement.fails.parts import Pieces
+from p2pledger.market.features.settlement.fails.penalty_rows import Mandate, Penalty
+from p2pledger.market.features.settlement.fails.waiting import Waiting
+from p2pledger.market.features.settlement.rows import InstructionRow, Settlement, legs_of
+from p2pledger.market.holdings.due import DueKind
 from p2pledger.primitives.market import fails
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.contracts import PublishValue

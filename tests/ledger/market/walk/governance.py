@@ -2,10 +2,10 @@
 
 from dataclasses import replace
 
-from p2pledger.ledger.market.conditions.membership import is_expelled
-from p2pledger.ledger.market.features.governance.rows import operator_at
-from p2pledger.ledger.parameters_in_force import settings
-from p2pledger.ledger.tables import Register
+from p2pledger.engine.ledger.parameters_in_force import settings
+from p2pledger.engine.ledger.tables import Register
+from p2pledger.market.conditions.membership import is_expelled
+from p2pledger.market.features.governance.rows import operator_at
 from p2pledger.primitives.chain.transactions import Lock, Transfer
 from p2pledger.primitives.market import changes as to
 from p2pledger.primitives.market.governance import CastVote, Decree, PortAccount, PortHolding, Propose, WithdrawProposal

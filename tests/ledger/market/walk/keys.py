@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from p2pledger.ledger.market.features.drafts.rules import DraftRow
-from p2pledger.ledger.market.features.recovery.rules import RecoveryRow
+from p2pledger.market.features.drafts.rules import DraftRow
+from p2pledger.market.features.recovery.rules import RecoveryRow
 from p2pledger.primitives.chain.transactions import Transfer, decode_operation
 from p2pledger.primitives.market.drafts import DeclineDraft, ExecuteDraft, PostDraft, SignDraft, encoded
 from p2pledger.primitives.market.recovery import CancelRecovery, OrderRecovery, SetRecovery, StartRecovery

@@ -13,15 +13,15 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
-from p2pledger.ledger.books import Books
-from p2pledger.ledger.market.conditions.corporate_actions import ActionRow, OpenAction, payment_for
-from p2pledger.ledger.market.conditions.markets import MarketRow, Member, market_of
-from p2pledger.ledger.market.conditions.published import PublishedValue, published_key
-from p2pledger.ledger.market.features.netting.cover import Debt
-from p2pledger.ledger.market.features.netting.cycles import Net, cycle_id
-from p2pledger.ledger.market.features.netting.debts import open_claim, open_gain
-from p2pledger.ledger.market.features.netting.defaults import DefaultRow, default_id
-from p2pledger.ledger.market.features.netting.guarantees import has_sides
+from p2pledger.engine.ledger.books import Books
+from p2pledger.market.conditions.corporate_actions import ActionRow, OpenAction, payment_for
+from p2pledger.market.conditions.markets import MarketRow, Member, market_of
+from p2pledger.market.conditions.published import PublishedValue, published_key
+from p2pledger.market.features.netting.cover import Debt
+from p2pledger.market.features.netting.cycles import Net, cycle_id
+from p2pledger.market.features.netting.debts import open_claim, open_gain
+from p2pledger.market.features.netting.defaults import DefaultRow, default_id
+from p2pledger.market.features.netting.guarantees import has_sides
 from p2pledger.primitives.market import netting
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.contracts import PublishValue

@@ -2,10 +2,10 @@
 
 from hashlib import sha256
 
-from p2pledger.ledger.market.features.offerings.repayment import due_back
-from p2pledger.ledger.market.features.offerings.rows import OfferingRow, Status, campaign_of, subscriptions
-from p2pledger.ledger.market.holdings.buckets import Encumbrance
-from p2pledger.ledger.market.holdings.due import DueKind
+from p2pledger.market.features.offerings.repayment import due_back
+from p2pledger.market.features.offerings.rows import OfferingRow, Status, campaign_of, subscriptions
+from p2pledger.market.holdings.buckets import Encumbrance
+from p2pledger.market.holdings.due import DueKind
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.offerings import (

@@ -2,9 +2,9 @@
 
 from hashlib import sha256
 
-from p2pledger.ledger.market.features.programs.rows import ProgramRow, Slot, WakeUp
-from p2pledger.ledger.market.holdings.buckets import Bucket
-from p2pledger.ledger.market.holdings.due import DueKind
+from p2pledger.market.features.programs.rows import ProgramRow, Slot, WakeUp
+from p2pledger.market.holdings.buckets import Bucket
+from p2pledger.market.holdings.due import DueKind
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.market.programs import (
     Allowance,

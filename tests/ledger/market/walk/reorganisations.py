@@ -2,15 +2,15 @@
 
 from dataclasses import replace
 
-from p2pledger.ledger.market.conditions.corporate_actions import ActionStatus, require_action
-from p2pledger.ledger.market.features.corporate_actions.reorganisation_rows import (
+from p2pledger.market.conditions.corporate_actions import ActionStatus, require_action
+from p2pledger.market.features.corporate_actions.reorganisation_rows import (
     Election,
     Reorganisation,
     election_id,
     paid_assets,
     require_reorganisation,
 )
-from p2pledger.ledger.market.holdings.buckets import Bucket
+from p2pledger.market.holdings.buckets import Bucket
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, FundAction, WithdrawAction

@@ -7,12 +7,12 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from p2pledger.ledger.books import Books
-from p2pledger.ledger.market.conditions.published import PublishedValue, published_key
-from p2pledger.ledger.market.conditions.reorganisations import Converting
-from p2pledger.ledger.market.features.repo.rows import AgreementRow, DebtRow, RepoRow
-from p2pledger.ledger.market.holdings.buckets import Bucket, Encumbrance
-from p2pledger.ledger.market.holdings.due import DueItem, DueKind
+from p2pledger.engine.ledger.books import Books
+from p2pledger.market.conditions.published import PublishedValue, published_key
+from p2pledger.market.conditions.reorganisations import Converting
+from p2pledger.market.features.repo.rows import AgreementRow, DebtRow, RepoRow
+from p2pledger.market.holdings.buckets import Bucket, Encumbrance
+from p2pledger.market.holdings.due import DueItem, DueKind
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.market import repos
 from p2pledger.primitives.market.contracts import Eligible, PublishValue

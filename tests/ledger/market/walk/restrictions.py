@@ -2,8 +2,8 @@
 
 from dataclasses import replace
 
-from p2pledger.ledger.market.conditions.restrictions import RestrictionRow, restriction_of
-from p2pledger.ledger.market.features.restrictions.rows import (
+from p2pledger.market.conditions.restrictions import RestrictionRow, restriction_of
+from p2pledger.market.features.restrictions.rows import (
     Participant,
     Phase,
     SaleRow,
@@ -12,7 +12,7 @@ from p2pledger.ledger.market.features.restrictions.rows import (
     sale_of,
     value_of,
 )
-from p2pledger.ledger.market.holdings.due import DueKind
+from p2pledger.market.holdings.due import DueKind
 from p2pledger.primitives.chain.transactions import Define, Issue, Lock, Redeem, Transfer
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.contracts import SecureContract

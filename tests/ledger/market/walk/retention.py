@@ -7,44 +7,44 @@ from collections.abc import Iterator
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from p2pledger.ledger.books import Books
-from p2pledger.ledger.market.conditions.certificates import CertificateRow
-from p2pledger.ledger.market.conditions.corporate_actions import ActionRow, ActionStatus, MarketClaim
-from p2pledger.ledger.market.conditions.markets import MarketRow, market_key_of
-from p2pledger.ledger.market.conditions.needed import needed
-from p2pledger.ledger.market.conditions.orders import OrderRow, OrderStatus
-from p2pledger.ledger.market.conditions.published import PublishedValue
-from p2pledger.ledger.market.conditions.retired import RetiredIds, horizon_day
-from p2pledger.ledger.market.features.ballots.rows import VoteRow
-from p2pledger.ledger.market.features.cap_table.grants import GrantRow
-from p2pledger.ledger.market.features.contracts.rows import ContractRow
-from p2pledger.ledger.market.features.corporate_actions.bonds import BondRow
-from p2pledger.ledger.market.features.escrow.rules import EscrowRow, EscrowStatus
-from p2pledger.ledger.market.features.exchange.rows import BookRow
-from p2pledger.ledger.market.features.governance.rows import NumberRow
-from p2pledger.ledger.market.features.instruments.mirrors import Statement
-from p2pledger.ledger.market.features.netting.cycles import CycleRow, Entry
-from p2pledger.ledger.market.features.netting.defaults import DefaultRow
-from p2pledger.ledger.market.features.netting.novation import side_id
-from p2pledger.ledger.market.features.obligations.rows import Obligation
-from p2pledger.ledger.market.features.offerings.rows import OfferingRow
-from p2pledger.ledger.market.features.offers.rules import OfferRow
-from p2pledger.ledger.market.features.payments.rules import Payment, PaymentStatus
-from p2pledger.ledger.market.features.programs.rows import ProgramRow
-from p2pledger.ledger.market.features.repo.rows import DebtRow, RepoRow
-from p2pledger.ledger.market.features.restrictions.rows import SaleRow
-from p2pledger.ledger.market.features.retention.rows import Sighting, sighting_key
-from p2pledger.ledger.market.features.settlement.fails.parts import PartialConsent, Pieces
-from p2pledger.ledger.market.features.settlement.fails.penalty_rows import Penalty, PenaltyStatus
-from p2pledger.ledger.market.features.settlement.former_legs import FormerLeg
-from p2pledger.ledger.market.features.settlement.rows import AffirmationRow, InstructionRow, legs_of, participants_of
-from p2pledger.ledger.market.features.validators.staking import WithdrawnStake
-from p2pledger.ledger.market.holdings.buckets import Encumbrance
-from p2pledger.ledger.market.overview import views
-from p2pledger.ledger.parameters_in_force import parameters_in_force
-from p2pledger.ledger.queries import rows
-from p2pledger.ledger.rule import BlockContext
-from p2pledger.ledger.tables import Table
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.parameters_in_force import parameters_in_force
+from p2pledger.engine.ledger.queries import rows
+from p2pledger.engine.ledger.rule import BlockContext
+from p2pledger.engine.ledger.tables import Table
+from p2pledger.market.conditions.certificates import CertificateRow
+from p2pledger.market.conditions.corporate_actions import ActionRow, ActionStatus, MarketClaim
+from p2pledger.market.conditions.markets import MarketRow, market_key_of
+from p2pledger.market.conditions.needed import needed
+from p2pledger.market.conditions.orders import OrderRow, OrderStatus
+from p2pledger.market.conditions.published import PublishedValue
+from p2pledger.market.conditions.retired import RetiredIds, horizon_day
+from p2pledger.market.features.ballots.rows import VoteRow
+from p2pledger.market.features.cap_table.grants import GrantRow
+from p2pledger.market.features.contracts.rows import ContractRow
+from p2pledger.market.features.corporate_actions.bonds import BondRow
+from p2pledger.market.features.escrow.rules import EscrowRow, EscrowStatus
+from p2pledger.market.features.exchange.rows import BookRow
+from p2pledger.market.features.governance.rows import NumberRow
+from p2pledger.market.features.instruments.mirrors import Statement
+from p2pledger.market.features.netting.cycles import CycleRow, Entry
+from p2pledger.market.features.netting.defaults import DefaultRow
+from p2pledger.market.features.netting.novation import side_id
+from p2pledger.market.features.obligations.rows import Obligation
+from p2pledger.market.features.offerings.rows import OfferingRow
+from p2pledger.market.features.offers.rules import OfferRow
+from p2pledger.market.features.payments.rules import Payment, PaymentStatus
+from p2pledger.market.features.programs.rows import ProgramRow
+from p2pledger.market.features.repo.rows import DebtRow, RepoRow
+from p2pledger.market.features.restrictions.rows import SaleRow
+from p2pledger.market.features.retention.rows import Sighting, sighting_key
+from p2pledger.market.features.settlement.fails.parts import PartialConsent, Pieces
+from p2pledger.market.features.settlement.fails.penalty_rows import Penalty, PenaltyStatus
+from p2pledger.market.features.settlement.former_legs import FormerLeg
+from p2pledger.market.features.settlement.rows import AffirmationRow, InstructionRow, legs_of, participants_of
+from p2pledger.market.features.validators.staking import WithdrawnStake
+from p2pledger.market.holdings.buckets import Encumbrance
+from p2pledger.market.overview import views
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.market.actions import ActionKind
 from p2pledger.primitives.market.changes import SetParameter

@@ -20,25 +20,25 @@ from functools import cache
 from typing import Any, Final, Protocol, TypeVar
 
 from p2pledger import core
-from p2pledger.contracts.terms import Terms
-from p2pledger.ledger.books import Books
-from p2pledger.ledger.market.catalogue import RULES
-from p2pledger.ledger.market.conditions.calendars import CalendarRow, calendar_key, weekday_of
-from p2pledger.ledger.market.conditions.claims import Claim, Trusted
-from p2pledger.ledger.market.conditions.corporate_actions import ActionRow, ActionStatus
-from p2pledger.ledger.market.conditions.instruments import InstrumentRow
-from p2pledger.ledger.market.conditions.orders import NativeFreeze, OrderRow, OrderStatus
-from p2pledger.ledger.market.features.contracts.execution import ContractRow, pledges_of
-from p2pledger.ledger.market.features.escrow.rules import EscrowRow, EscrowStatus
-from p2pledger.ledger.market.features.offers.rules import OfferRow
-from p2pledger.ledger.market.features.payments.rules import Payment, PaymentStatus
-from p2pledger.ledger.market.features.settlement.rows import InstructionRow, Matched, Processing, participants_of
-from p2pledger.ledger.queries import rows
-from p2pledger.ledger.rule import Refused
-from p2pledger.ledger.rules_in_force import RulesRow
-from p2pledger.ledger.tables import Asset, Table
-from p2pledger.ledger.tables import Lock as LockRow
-from p2pledger.ledger.tables import Stake as StakeRow
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.queries import rows
+from p2pledger.engine.ledger.rule import Refused
+from p2pledger.engine.ledger.rules_in_force import RulesRow
+from p2pledger.engine.ledger.tables import Asset, Table
+from p2pledger.engine.ledger.tables import Lock as LockRow
+from p2pledger.engine.ledger.tables import Stake as StakeRow
+from p2pledger.market.catalogue import RULES
+from p2pledger.market.conditions.calendars import CalendarRow, calendar_key, weekday_of
+from p2pledger.market.conditions.claims import Claim, Trusted
+from p2pledger.market.conditions.corporate_actions import ActionRow, ActionStatus
+from p2pledger.market.conditions.instruments import InstrumentRow
+from p2pledger.market.conditions.orders import NativeFreeze, OrderRow, OrderStatus
+from p2pledger.market.contracts.terms import Terms
+from p2pledger.market.features.contracts.execution import ContractRow, pledges_of
+from p2pledger.market.features.escrow.rules import EscrowRow, EscrowStatus
+from p2pledger.market.features.offers.rules import OfferRow
+from p2pledger.market.features.payments.rules import Payment, PaymentStatus
+from p2pledger.market.features.settlement.rows import InstructionRow, Matched, Processing, participants_of
 from p2pledger.primitives.chain import transactions as tx
 from p2pledger.primitives.chain.activation import ActivateRules
 from p2pledger.primitives.chain.capacity import AttestLatency

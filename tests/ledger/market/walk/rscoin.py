@@ -5,8 +5,8 @@ from dataclasses import replace
 from functools import cache
 
 from p2pledger import core
-from p2pledger.ledger.market.features.rscoin.rows import MintetteRow, NoteEntry, RedeemedNote, Scheme
-from p2pledger.ledger.market.holdings.buckets import Bucket, Encumbrance
+from p2pledger.market.features.rscoin.rows import MintetteRow, NoteEntry, RedeemedNote, Scheme
+from p2pledger.market.holdings.buckets import Bucket, Encumbrance
 from p2pledger.primitives.market import rscoin
 from p2pledger.primitives.market.rscoin import EndRscoin, ExpelMintette, IssueRscoin, OpenRscoinPeriod, RedeemRscoin
 from tests.ledger.market.market_world import BASE_CASH, account, key

@@ -8,8 +8,8 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 
-from p2pledger.ledger.market.conditions.membership import is_expelled
-from p2pledger.ledger.market.features.exchange.rows import BookRow
+from p2pledger.market.conditions.membership import is_expelled
+from p2pledger.market.features.exchange.rows import BookRow
 from p2pledger.primitives.chain.transactions import Define, Issue, Transfer
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.market import changes, parties

@@ -30,32 +30,33 @@ from itertools import takewhile
 from typing import ClassVar
 
 from p2pledger import _reference, core
-from p2pledger.ledger.books import Books
-from p2pledger.ledger.chainspec import Chainspec
-from p2pledger.ledger.genesis_state import genesis_state
-from p2pledger.ledger.market.catalogue import check_invariants
-from p2pledger.ledger.market.conditions.money import Money as MoneyRow
-from p2pledger.ledger.market.conditions.orders import orders_over
-from p2pledger.ledger.market.features.settlement.rows import (
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.chainspec import Chainspec
+from p2pledger.engine.ledger.genesis_state import genesis_state
+from p2pledger.engine.ledger.queries import rows
+from p2pledger.engine.ledger.rule import BlockContext
+from p2pledger.engine.ledger.tables import AssetFlag, Table
+from p2pledger.market.catalogue import check_invariants
+from p2pledger.market.conditions.money import Money as MoneyRow
+from p2pledger.market.conditions.orders import orders_over
+from p2pledger.market.execution.transition import Outcome, execute_block, simulate
+from p2pledger.market.features.settlement.rows import (
     InstructionRow,
     IsoReason,
     Settlement,
     legs_of,
     principal_of,
 )
-from p2pledger.ledger.market.features.settlement.settling import simulate_settlement
-from p2pledger.ledger.market.holdings.bulk_tasks import MovedForHolders
-from p2pledger.ledger.market.holdings.due import DueItem, DueKind
-from p2pledger.ledger.market.holdings.movement import MovedInBulk
-from p2pledger.ledger.market.holdings.stop import current_stop
-from p2pledger.ledger.market.overview.tasks import tasks
-from p2pledger.ledger.market.reading.access import Reading
-from p2pledger.ledger.market.sweep import next_work_ms
-from p2pledger.ledger.queries import rows
-from p2pledger.ledger.report import ChangedRow, changed_rows
-from p2pledger.ledger.rule import BlockContext
-from p2pledger.ledger.tables import AssetFlag, Table
-from p2pledger.ledger.transition import Outcome, execute_block, simulate
+from p2pledger.market.features.settlement.settling import simulate_settlement
+from p2pledger.market.history.report import ChangedRow, changed_rows
+from p2pledger.market.holdings.bulk_tasks import MovedForHolders
+from p2pledger.market.holdings.due import DueItem, DueKind
+from p2pledger.market.holdings.movement import MovedInBulk
+from p2pledger.market.holdings.stop import current_stop
+from p2pledger.market.overview.tasks import tasks
+from p2pledger.market.reading.access import Reading
+from p2pledger.market.sweep import next_work_ms
+from p2pledger.oversight.reports.exposure import exposures
 from p2pledger.primitives.chain.activation import FIRST_RULES, NEWEST_RULES
 from p2pledger.primitives.chain.blocks import Header, sign_batch
 from p2pledger.primitives.chain.genesis import Genesis, Member, Money, Register, Stake
@@ -73,7 +74,6 @@ from p2pledger.primitives.market.parties import AccountKind, Allocate, RegisterA
 from p2pledger.primitives.names import AssetKind, account_opened, asset_id, stake_id
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import Reason
-from p2pledger.reports.exposure import exposures
 from tests.ledger.market.market_world import (
     BASE_CASH,
     BOND,

@@ -7,8 +7,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from functools import cache
 
-from p2pledger.ledger.market.holdings.due import DueKind
-from p2pledger.ledger.receipts import Receipt
+from p2pledger.engine.ledger.receipts import Receipt
+from p2pledger.market.holdings.due import DueKind
 from p2pledger.primitives.chain.transactions import OPERATIONS
 from p2pledger.primitives.market.faults import FAULT_OPERATIONS
 from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason

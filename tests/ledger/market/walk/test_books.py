@@ -5,13 +5,13 @@ from pkgutil import resolve_name
 
 import pytest
 
-from p2pledger.ledger.books import Books
-from p2pledger.ledger.market.conditions.custody import Beneficiary
-from p2pledger.ledger.market.features.obligations import collection
-from p2pledger.ledger.market.features.obligations.rows import DebtCause, Obligation
-from p2pledger.ledger.market.holdings.buckets import FREE_SPOT
-from p2pledger.ledger.market.holdings.due import DueKind
-from p2pledger.ledger.market.holdings.movement import Cause, Movement
+from p2pledger.engine.ledger.books import Books
+from p2pledger.market.conditions.custody import Beneficiary
+from p2pledger.market.features.obligations import collection
+from p2pledger.market.features.obligations.rows import DebtCause, Obligation
+from p2pledger.market.holdings.buckets import FREE_SPOT
+from p2pledger.market.holdings.due import DueKind
+from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.chain.versions import NEWEST_RULES, Gate
 from p2pledger.primitives.codec import U64_MAX
@@ -88,7 +88,7 @@ def test_a_fault_is_found_only_without_its_fix(monkeypatch, gate, business, dist
 @pytest.mark.parametrize("business", [chain, income])
 def test_a_task_that_runs_in_a_stop_is_found(monkeypatch, business):
     assert play(business, [stop], 0).tally.others["stops: resumptions"] == 1
-    monkeypatch.setattr("p2pledger.ledger.market.agenda.OPEN_TASKS", frozenset(DueKind))
+    monkeypatch.setattr("p2pledger.market.agenda.OPEN_TASKS", frozenset(DueKind))
     with pytest.raises(AssertionError, match="units changed hands in a stop"):
         play(business, [stop], 0)
 
@@ -133,7 +133,7 @@ PLANTED = [
 @pytest.mark.slow
 @pytest.mark.parametrize(("name", "fault", "business", "seed", "finding"), PLANTED)
 def test_a_planted_fault_is_found(monkeypatch, name, fault, business, seed, finding):
-    name = f"p2pledger.ledger.market.features.{name}"
+    name = f"p2pledger.market.features.{name}"
     monkeypatch.setattr(name, fault(resolve_name(name)))
     with pytest.raises(AssertionError, match=finding):
         play(business, [], seed)
@@ -191,7 +191,7 @@ def _income_after_a_freeze(episode):
 def test_a_customer_keeps_its_income_through_a_freeze_that_ends_before_the_payment(monkeypatch):
     books = play(_income_after_a_freeze, [], 0).room.books
     assert books.row(Beneficiary, POOL + CASH + account("carol")).amount == 10
-    monkeypatch.setattr("p2pledger.ledger.market.features.corporate_actions.payout.credit_customer", lambda *_: None)
+    monkeypatch.setattr("p2pledger.market.features.corporate_actions.payout.credit_customer", lambda *_: None)
     with pytest.raises(AssertionError, match="carol lacks 10 as a customer"):
         play(_income_after_a_freeze, [], 0)
 

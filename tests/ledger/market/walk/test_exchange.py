@@ -5,7 +5,7 @@ from pkgutil import resolve_name
 import pytest
 
 from p2pledger import _reference
-from p2pledger.ledger.market.features.exchange.rows import rank_of
+from p2pledger.market.features.exchange.rows import rank_of
 from p2pledger.primitives.frozen_records import replace
 from tests.ledger.market.walk import sessions, stage
 from tests.ledger.market.walk.room import SeededDice
@@ -85,7 +85,7 @@ PLANTED = [
 def test_a_planted_fault_is_found(monkeypatch, name, fault, finding):
     """The reference core leaves trading to the Python rules. Only the model may find the fault, not an invariant."""
     stage.founded("pos")
-    name = f"p2pledger.ledger.market.features.exchange.{name}"
+    name = f"p2pledger.market.features.exchange.{name}"
     monkeypatch.setattr(name, fault(resolve_name(name)))
     monkeypatch.setattr(stage, "core", _reference)
     monkeypatch.setattr(stage, "check_invariants", lambda _: [])

@@ -4,16 +4,16 @@ from collections import Counter
 
 import pytest
 
-from p2pledger.ledger.market.catalogue import FEATURES
-from p2pledger.ledger.market.conditions.markets import MarketRow
-from p2pledger.ledger.market.overview.views import response_of
-from p2pledger.ledger.market.reading.access import NoView, Reading
-from p2pledger.ledger.market.reading.indexes import SUBJECT_BYTES, stored_entries
-from p2pledger.ledger.queries import rows
-from p2pledger.ledger.rule import BlockContext
-from p2pledger.ledger.snapshot import export_chunks, import_chunks
-from p2pledger.ledger.tables import Table
-from p2pledger.reports.exposure import exposures
+from p2pledger.engine.ledger.queries import rows
+from p2pledger.engine.ledger.rule import BlockContext
+from p2pledger.engine.ledger.snapshot import export_chunks, import_chunks
+from p2pledger.engine.ledger.tables import Table
+from p2pledger.market.catalogue import FEATURES
+from p2pledger.market.conditions.markets import MarketRow
+from p2pledger.market.overview.views import response_of
+from p2pledger.market.reading.access import NoView, Reading
+from p2pledger.market.reading.indexes import SUBJECT_BYTES, stored_entries
+from p2pledger.oversight.reports.exposure import exposures
 from tests.ledger.market.market_world import account
 from tests.ledger.market.test_indexes import without_indexes
 from tests.ledger.market.walk.episodes import draw_episode

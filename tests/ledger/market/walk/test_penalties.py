@@ -2,7 +2,7 @@
 
 import pytest
 
-from p2pledger.ledger.market.features.settlement.fails.penalty_rows import Penalty, PenaltyStatus
+from p2pledger.market.features.settlement.fails.penalty_rows import Penalty, PenaltyStatus
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.market.fails import AuthorisePenalties
 from tests.ledger.market.walk import fails

@@ -5,7 +5,7 @@ from pkgutil import resolve_name
 
 import pytest
 
-from p2pledger.ledger.market.feature import Follower
+from p2pledger.market.feature import Follower
 from p2pledger.primitives.market.reorganisations import ReorganisationKind as Kind
 from tests.ledger.market.walk import stage
 from tests.ledger.market.walk.episodes import custody, draw_episode, reorganisation, repo
@@ -86,7 +86,7 @@ def search(monkeypatch, business, kind, finding):
 @pytest.mark.slow
 @pytest.mark.parametrize(("name", "fault", "business", "kind", "finding"), PLANTED)
 def test_a_planted_fault_is_found(monkeypatch, name, fault, business, kind, finding):
-    name = f"p2pledger.ledger.market.{name}"
+    name = f"p2pledger.market.{name}"
     monkeypatch.setattr(name, fault(resolve_name(name)))
     search(monkeypatch, business, kind, finding)
 
@@ -102,7 +102,7 @@ def test_a_planted_fault_is_found(monkeypatch, name, fault, business, kind, find
     ],
 )
 def test_business_that_does_not_follow_a_split_is_found(monkeypatch, row, business, finding):
-    name = "p2pledger.ledger.market.features.corporate_actions.reorganising._declared"
+    name = "p2pledger.market.features.corporate_actions.reorganising._declared"
     others = [each for each in resolve_name(name)() if not isinstance(each, Follower) or each.row.__name__ != row]
     monkeypatch.setattr(name, lambda: others)
     search(monkeypatch, business, Kind.SPLIT, finding)

@@ -2,9 +2,9 @@
 
 import pytest
 
-from p2pledger.ledger.books import Books
-from p2pledger.ledger.market.conditions import retired
-from p2pledger.ledger.market.conditions.corporate_actions import ActionOf
+from p2pledger.engine.ledger.books import Books
+from p2pledger.market.conditions import retired
+from p2pledger.market.conditions.corporate_actions import ActionOf
 from tests.ledger.market.walk.episodes import BUSINESSES, backlog, draw_episode, freeze, income, new_calendar
 from tests.ledger.market.walk.retention import open_business
 from tests.ledger.market.walk.room import SeededDice

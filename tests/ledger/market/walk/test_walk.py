@@ -8,9 +8,9 @@ from __future__ import annotations
 
 import pytest
 
-from p2pledger.ledger.books import Books, Row
-from p2pledger.ledger.tables import Holding, Table, holding_key, lock_key
-from p2pledger.ledger.tables import Lock as LockRow
+from p2pledger.engine.ledger.books import Books, Row
+from p2pledger.engine.ledger.tables import Holding, Table, holding_key, lock_key
+from p2pledger.engine.ledger.tables import Lock as LockRow
 from p2pledger.primitives.chain.transactions import Lock, Release, Transfer
 from tests.ledger.market.market_world import BOND, account
 from tests.ledger.market.walk.rare import complete

@@ -7,9 +7,9 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from functools import lru_cache
 
-from p2pledger.ledger import books
-from p2pledger.ledger.market.sweep import next_work_ms
-from p2pledger.ledger.parameters_in_force import parameters_in_force
+from p2pledger.engine.ledger import books
+from p2pledger.engine.ledger.parameters_in_force import parameters_in_force
+from p2pledger.market.sweep import next_work_ms
 from p2pledger.primitives.schema.forms import Operation
 from tests.ledger.market.market_world import DAY_MS
 from tests.ledger.market.walk import retention

@@ -38,33 +38,33 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from p2pledger import core
-from p2pledger.ledger.books import Books
-from p2pledger.ledger.market.conditions.corporate_actions import (
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.queries import rows
+from p2pledger.engine.ledger.tables import Holding, Lock, Table
+from p2pledger.market.conditions.corporate_actions import (
     ActionRow,
     Entitled,
     OpenAction,
     actions_of,
     payment_for,
 )
-from p2pledger.ledger.market.conditions.custody import allocated
-from p2pledger.ledger.market.conditions.money import Money
-from p2pledger.ledger.market.conditions.omnibus import Seizing
-from p2pledger.ledger.market.conditions.orders import OrderRow
-from p2pledger.ledger.market.conditions.parties import accounts_of
-from p2pledger.ledger.market.conditions.reorganisations import Reorganised
-from p2pledger.ledger.market.features.contracts.execution import ContractRow, MarginRow
-from p2pledger.ledger.market.features.escrow.rules import EscrowRow
-from p2pledger.ledger.market.features.offers.rules import OfferRow
-from p2pledger.ledger.market.features.payments.rules import Payment, PaymentStatus, queue_of
-from p2pledger.ledger.market.features.settlement.credit.commitments import Position
-from p2pledger.ledger.market.features.settlement.former_legs import FormerLeg
-from p2pledger.ledger.market.features.settlement.market_claims import LateLeg, MarketClaim
-from p2pledger.ledger.market.features.settlement.rows import InstructionRow, LegRow
-from p2pledger.ledger.market.holdings.buckets import Bucket, Encumbrance
-from p2pledger.ledger.market.holdings.due import DueItem, DueKind
-from p2pledger.ledger.queries import rows
-from p2pledger.ledger.report import ChangedRow
-from p2pledger.ledger.tables import Holding, Lock, Table
+from p2pledger.market.conditions.custody import allocated
+from p2pledger.market.conditions.money import Money
+from p2pledger.market.conditions.omnibus import Seizing
+from p2pledger.market.conditions.orders import OrderRow
+from p2pledger.market.conditions.parties import accounts_of
+from p2pledger.market.conditions.reorganisations import Reorganised
+from p2pledger.market.features.contracts.execution import ContractRow, MarginRow
+from p2pledger.market.features.escrow.rules import EscrowRow
+from p2pledger.market.features.offers.rules import OfferRow
+from p2pledger.market.features.payments.rules import Payment, PaymentStatus, queue_of
+from p2pledger.market.features.settlement.credit.commitments import Position
+from p2pledger.market.features.settlement.former_legs import FormerLeg
+from p2pledger.market.features.settlement.market_claims import LateLeg, MarketClaim
+from p2pledger.market.features.settlement.rows import InstructionRow, LegRow
+from p2pledger.market.history.report import ChangedRow
+from p2pledger.market.holdings.buckets import Bucket, Encumbrance
+from p2pledger.market.holdings.due import DueItem, DueKind
 from p2pledger.primitives.chain.transactions import Issue, Operation, Redeem, Release, Transfer
 from p2pledger.primitives.chain.transactions import Lock as LockUnits
 from p2pledger.primitives.codec import U64_MAX

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator
 
-from p2pledger.ledger.market.conditions.instruments import InstrumentRow
-from p2pledger.ledger.market.conditions.parties import party_of
-from p2pledger.ledger.market.holdings.movement import Cause
-from p2pledger.ledger.parameters_in_force import settings
+from p2pledger.engine.ledger.parameters_in_force import settings
+from p2pledger.market.conditions.instruments import InstrumentRow
+from p2pledger.market.conditions.parties import party_of
+from p2pledger.market.holdings.movement import Cause
 from p2pledger.primitives.chain.transactions import Pay, Stake, Unstake
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.orders import Order, Power

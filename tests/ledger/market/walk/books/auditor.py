@@ -16,20 +16,21 @@ from functools import partial
 from types import SimpleNamespace
 
 from p2pledger import core
-from p2pledger.ledger import report, transition
-from p2pledger.ledger.books import Books
-from p2pledger.ledger.market import agenda
-from p2pledger.ledger.market.catalogue import RULES
-from p2pledger.ledger.market.conditions.corporate_actions import ActionRow
-from p2pledger.ledger.market.conditions.reorganisations import Converting, must_wait
-from p2pledger.ledger.market.feature import Handler
-from p2pledger.ledger.market.features.obligations.rows import Obligation
-from p2pledger.ledger.market.holdings.bulk_tasks import TaskBooks
-from p2pledger.ledger.market.holdings.due import DueKind, next_due_ms
-from p2pledger.ledger.market.holdings.movement import Movement
-from p2pledger.ledger.rule import BlockContext
-from p2pledger.ledger.tables import AssetFlag
-from p2pledger.ledger.transition import Outcome
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext
+from p2pledger.engine.ledger.tables import AssetFlag
+from p2pledger.market import agenda
+from p2pledger.market.catalogue import RULES
+from p2pledger.market.conditions.corporate_actions import ActionRow
+from p2pledger.market.conditions.reorganisations import Converting, must_wait
+from p2pledger.market.execution import transition
+from p2pledger.market.execution.transition import Outcome
+from p2pledger.market.feature import Handler
+from p2pledger.market.features.obligations.rows import Obligation
+from p2pledger.market.history import report
+from p2pledger.market.holdings.bulk_tasks import TaskBooks
+from p2pledger.market.holdings.due import DueKind, next_due_ms
+from p2pledger.market.holdings.movement import Movement
 from p2pledger.primitives.chain.transactions import SignedTransaction
 from p2pledger.primitives.market.repos import CloseOutRepos
 from p2pledger.primitives.reasons import Reason

@@ -3,15 +3,15 @@
 from collections import Counter
 from dataclasses import dataclass, field
 
-from p2pledger.ledger.market.conditions.corporate_actions import require_action
-from p2pledger.ledger.market.conditions.custody import Beneficiary, is_omnibus
-from p2pledger.ledger.market.conditions.instruments import is_mirror
-from p2pledger.ledger.market.conditions.omnibus import Seizing
-from p2pledger.ledger.market.conditions.parties import holder_of
-from p2pledger.ledger.market.conditions.reorganisations import Involved
-from p2pledger.ledger.market.features.ballots.rows import VoteRow, VoteStatus, tallies_of
-from p2pledger.ledger.market.features.netting.cycles import CycleRow, Phase
-from p2pledger.ledger.tables import NOBODY, Holding
+from p2pledger.engine.ledger.tables import NOBODY, Holding
+from p2pledger.market.conditions.corporate_actions import require_action
+from p2pledger.market.conditions.custody import Beneficiary, is_omnibus
+from p2pledger.market.conditions.instruments import is_mirror
+from p2pledger.market.conditions.omnibus import Seizing
+from p2pledger.market.conditions.parties import holder_of
+from p2pledger.market.conditions.reorganisations import Involved
+from p2pledger.market.features.ballots.rows import VoteRow, VoteStatus, tallies_of
+from p2pledger.market.features.netting.cycles import CycleRow, Phase
 from p2pledger.primitives.market.ballots import AppointProxy, CallVote, CastBallot
 
 

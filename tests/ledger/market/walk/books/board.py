@@ -4,9 +4,9 @@ from collections import Counter
 from dataclasses import dataclass
 from fractions import Fraction
 
-from p2pledger.ledger.market.conditions.parties import party_of
-from p2pledger.ledger.market.conditions.postings import PostingRow
-from p2pledger.ledger.market.holdings.buckets import Spot, amount_in
+from p2pledger.market.conditions.parties import party_of
+from p2pledger.market.conditions.postings import PostingRow
+from p2pledger.market.holdings.buckets import Spot, amount_in
 from p2pledger.primitives.market.board import (
     AcceptQuote,
     DeclinePosting,

@@ -6,10 +6,10 @@ from datetime import date, timedelta
 from fractions import Fraction
 from math import ceil
 
-from p2pledger.ledger.market.conditions.certificates import ClassRow, EntryRow
-from p2pledger.ledger.market.features.cap_table.grants import GrantRow
-from p2pledger.ledger.market.holdings.movement import Cause
-from p2pledger.ledger.tables import AssetFlag, Holding
+from p2pledger.engine.ledger.tables import AssetFlag, Holding
+from p2pledger.market.conditions.certificates import ClassRow, EntryRow
+from p2pledger.market.features.cap_table.grants import GrantRow
+from p2pledger.market.holdings.movement import Cause
 from p2pledger.primitives.market.cap_table import CancelOptions, ExerciseOptions, GrantOptions, RecordVesting
 from p2pledger.primitives.market.cap_table_events import Certificates, GrantSplit, decode_event
 from tests.ledger.market.market_world import DAY_MS

@@ -11,18 +11,18 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from p2pledger.ledger.books import Books
-from p2pledger.ledger.market.conditions.corporate_actions import payable, redeeming_action
-from p2pledger.ledger.market.conditions.cross_ledger import CrossTradeRow
-from p2pledger.ledger.market.conditions.held import holds_on
-from p2pledger.ledger.market.conditions.orders import OrderRow
-from p2pledger.ledger.market.features.contracts.rows import ContractRow
-from p2pledger.ledger.market.features.escrow.rules import EscrowRow
-from p2pledger.ledger.market.features.obligations.rows import Obligation
-from p2pledger.ledger.market.features.repo.rows import DebtRow, RepoRow
-from p2pledger.ledger.market.features.settlement.rows import InstructionRow, LegRow, Matched
-from p2pledger.ledger.rule import BlockContext
-from p2pledger.ledger.tables import AccountFlag, Holding
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext
+from p2pledger.engine.ledger.tables import AccountFlag, Holding
+from p2pledger.market.conditions.corporate_actions import payable, redeeming_action
+from p2pledger.market.conditions.cross_ledger import CrossTradeRow
+from p2pledger.market.conditions.held import holds_on
+from p2pledger.market.conditions.orders import OrderRow
+from p2pledger.market.features.contracts.rows import ContractRow
+from p2pledger.market.features.escrow.rules import EscrowRow
+from p2pledger.market.features.obligations.rows import Obligation
+from p2pledger.market.features.repo.rows import DebtRow, RepoRow
+from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, Matched
 from p2pledger.primitives.market.reorganisations import ReorganisationKind as Kind
 from p2pledger.primitives.names import asset_text
 from tests.ledger.market.walk.books.outturns import Outturns

@@ -8,9 +8,9 @@ from fractions import Fraction
 from functools import partial
 from typing import TYPE_CHECKING
 
-from p2pledger.ledger.market.features.contracts.rows import ContractRow, ContractStatus, MarginRow, Owed
-from p2pledger.ledger.market.features.obligations.rows import DebtCause
-from p2pledger.ledger.tables import AssetFlag
+from p2pledger.engine.ledger.tables import AssetFlag
+from p2pledger.market.features.contracts.rows import ContractRow, ContractStatus, MarginRow, Owed
+from p2pledger.market.features.obligations.rows import DebtCause
 from p2pledger.primitives.names import asset_id, asset_text
 from tests.ledger.market.walk.books.records import Task, price_of, published
 from tests.ledger.market.walk.books.schedules import MAX_SHIFT_DAYS

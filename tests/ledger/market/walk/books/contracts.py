@@ -12,14 +12,14 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from fractions import Fraction
 
-from p2pledger.contracts.decimals import ONE
-from p2pledger.contracts.running import State
-from p2pledger.contracts.terms import Terms
-from p2pledger.ledger.books import Books
-from p2pledger.ledger.market.features.contracts.rows import ContractRow, ContractStatus, MarginRow
-from p2pledger.ledger.market.features.obligations.rows import DebtCause
-from p2pledger.ledger.market.holdings.due import DueKind
-from p2pledger.ledger.tables import AssetFlag
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.tables import AssetFlag
+from p2pledger.market.contracts.decimals import ONE
+from p2pledger.market.contracts.running import State
+from p2pledger.market.contracts.terms import Terms
+from p2pledger.market.features.contracts.rows import ContractRow, ContractStatus, MarginRow
+from p2pledger.market.features.obligations.rows import DebtCause
+from p2pledger.market.holdings.due import DueKind
 from p2pledger.primitives.market.contracts import AgreeContract
 from p2pledger.primitives.names import AssetKind, asset_id
 from tests.ledger.market.walk.books.close_outs import check_close_out

@@ -9,13 +9,13 @@ from collections import Counter
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field, replace
 
-from p2pledger.ledger.books import Books
-from p2pledger.ledger.market.conditions.corporate_actions import ActionRow, ActionStatus
-from p2pledger.ledger.market.conditions.custody import Beneficiary
-from p2pledger.ledger.market.features.obligations.rows import Obligation
-from p2pledger.ledger.market.holdings.due import DueKind
-from p2pledger.ledger.market.holdings.movement import Cause
-from p2pledger.ledger.tables import NOBODY, AccountFlag
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.tables import NOBODY, AccountFlag
+from p2pledger.market.conditions.corporate_actions import ActionRow, ActionStatus
+from p2pledger.market.conditions.custody import Beneficiary
+from p2pledger.market.features.obligations.rows import Obligation
+from p2pledger.market.holdings.due import DueKind
+from p2pledger.market.holdings.movement import Cause
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, Rounding
 from p2pledger.primitives.market.governance import PortAccount, PortHolding
 from p2pledger.primitives.market.obligations import PayObligation

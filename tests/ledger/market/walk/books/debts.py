@@ -13,15 +13,15 @@ from dataclasses import dataclass, field
 from fractions import Fraction
 from math import ceil, floor
 
-from p2pledger.ledger.books import Books
-from p2pledger.ledger.market.conditions.corporate_actions import ActionRow
-from p2pledger.ledger.market.conditions.reorganisations import outturn_since
-from p2pledger.ledger.market.features.netting.cover import Debt
-from p2pledger.ledger.market.features.obligations.rows import DebtCause, Obligation
-from p2pledger.ledger.market.features.offerings.rows import OfferingRow, Subscription, campaign_of
-from p2pledger.ledger.market.features.settlement.fails.penalty_rows import Penalty, PenaltyStatus
-from p2pledger.ledger.market.holdings.due import DueKind
-from p2pledger.ledger.market.holdings.movement import Cause
+from p2pledger.engine.ledger.books import Books
+from p2pledger.market.conditions.corporate_actions import ActionRow
+from p2pledger.market.conditions.reorganisations import outturn_since
+from p2pledger.market.features.netting.cover import Debt
+from p2pledger.market.features.obligations.rows import DebtCause, Obligation
+from p2pledger.market.features.offerings.rows import OfferingRow, Subscription, campaign_of
+from p2pledger.market.features.settlement.fails.penalty_rows import Penalty, PenaltyStatus
+from p2pledger.market.holdings.due import DueKind
+from p2pledger.market.holdings.movement import Cause
 from p2pledger.primitives.market.actions import ActionKind
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.obligations import PayObligation, SetOffObligations, WriteOffObligation

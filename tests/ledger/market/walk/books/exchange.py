@@ -13,15 +13,15 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from fractions import Fraction
 
-from p2pledger.ledger.books import Books
-from p2pledger.ledger.market.conditions.calendars import require_calendar
-from p2pledger.ledger.market.conditions.parties import holder_of
-from p2pledger.ledger.market.features.exchange import rows
-from p2pledger.ledger.market.holdings.buckets import FREE_SPOT, Bucket, Encumbrance, Spot
-from p2pledger.ledger.market.holdings.due import DueKind
-from p2pledger.ledger.market.holdings.movement import Cause, Movement
-from p2pledger.ledger.rule import Refused
-from p2pledger.ledger.tables import AssetFlag, Table
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import Refused
+from p2pledger.engine.ledger.tables import AssetFlag, Table
+from p2pledger.market.conditions.calendars import require_calendar
+from p2pledger.market.conditions.parties import holder_of
+from p2pledger.market.features.exchange import rows
+from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, Encumbrance, Spot
+from p2pledger.market.holdings.due import DueKind
+from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.primitives.market.trading import (
     AdmitTrader,
     BookPhase,

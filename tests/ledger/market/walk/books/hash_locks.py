@@ -5,8 +5,8 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from hashlib import sha256
 
-from p2pledger.ledger.market.conditions.parties import same_party
-from p2pledger.ledger.market.features.escrow.rules import EscrowRow, EscrowStatus
+from p2pledger.market.conditions.parties import same_party
+from p2pledger.market.features.escrow.rules import EscrowRow, EscrowStatus
 from p2pledger.primitives.market.escrow import FulfilEscrow, ReturnEscrow
 from p2pledger.primitives.text.dates import DAY_MS
 from tests.ledger.market.walk.books.records import Block

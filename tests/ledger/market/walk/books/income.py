@@ -13,17 +13,17 @@ from dataclasses import dataclass, field
 from fractions import Fraction
 from math import floor
 
-from p2pledger.ledger.books import Books
-from p2pledger.ledger.market.conditions.corporate_actions import ActionRow, ActionStatus, MarketClaim, OpenAction
-from p2pledger.ledger.market.conditions.cross_ledger import CrossTradeRow, TradeStatus
-from p2pledger.ledger.market.conditions.parties import holder_of
-from p2pledger.ledger.market.features.netting.cycles import CycleRow, Net, Phase
-from p2pledger.ledger.market.features.obligations.rows import DebtCause, Obligation
-from p2pledger.ledger.market.features.settlement.market_claims import LateLeg
-from p2pledger.ledger.market.features.settlement.rows import InstructionRow, LegRow, Settlement
-from p2pledger.ledger.market.holdings.due import DueKind
-from p2pledger.ledger.market.holdings.movement import Cause
-from p2pledger.ledger.tables import Holding
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.tables import Holding
+from p2pledger.market.conditions.corporate_actions import ActionRow, ActionStatus, MarketClaim, OpenAction
+from p2pledger.market.conditions.cross_ledger import CrossTradeRow, TradeStatus
+from p2pledger.market.conditions.parties import holder_of
+from p2pledger.market.features.netting.cycles import CycleRow, Net, Phase
+from p2pledger.market.features.obligations.rows import DebtCause, Obligation
+from p2pledger.market.features.settlement.market_claims import LateLeg
+from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, Settlement
+from p2pledger.market.holdings.due import DueKind
+from p2pledger.market.holdings.movement import Cause
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, Rounding
 from p2pledger.primitives.text.rates import BILLION, NO_RATE
 from tests.ledger.market.market_world import DAY_MS

@@ -9,10 +9,10 @@ from fractions import Fraction
 from hashlib import sha256
 from math import ceil, floor, gcd
 
-from p2pledger.ledger.market.features.offerings.repayment import due_back
-from p2pledger.ledger.market.features.offerings.rows import OfferingRow, Result, Status, campaign_of, subscriptions
-from p2pledger.ledger.market.holdings.buckets import Bucket
-from p2pledger.ledger.market.holdings.movement import Cause
+from p2pledger.market.features.offerings.repayment import due_back
+from p2pledger.market.features.offerings.rows import OfferingRow, Result, Status, campaign_of, subscriptions
+from p2pledger.market.holdings.buckets import Bucket
+from p2pledger.market.holdings.movement import Cause
 from p2pledger.primitives.market.offerings import (
     BidRate,
     LeaveCampaign,

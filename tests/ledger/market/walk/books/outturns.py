@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from fractions import Fraction
 from math import ceil, floor
 
-from p2pledger.ledger.books import Books
+from p2pledger.engine.ledger.books import Books
 from p2pledger.primitives.market.reorganisations import AnnounceReorganisation
 from p2pledger.primitives.market.reorganisations import ReorganisationKind as Kind
 

@@ -12,10 +12,10 @@ from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 
-from p2pledger.ledger.market.conditions.calendars import CalendarRow, calendar_key
-from p2pledger.ledger.market.conditions.markets import market_of
-from p2pledger.ledger.market.features.settlement.fails.penalty_rows import Penalty, PenaltyStatus
-from p2pledger.ledger.market.features.settlement.rows import InstructionRow, LegRow
+from p2pledger.market.conditions.calendars import CalendarRow, calendar_key
+from p2pledger.market.conditions.markets import market_of
+from p2pledger.market.features.settlement.fails.penalty_rows import Penalty, PenaltyStatus
+from p2pledger.market.features.settlement.rows import InstructionRow, LegRow
 from p2pledger.primitives.market.netting import NettingMode
 from tests.ledger.market.walk.books.records import Block, is_quarantined, may_lack, name
 

@@ -3,9 +3,9 @@
 from collections import Counter
 from dataclasses import dataclass, field
 
-from p2pledger.ledger.market.features.programs.rows import Slot, WakeUp
-from p2pledger.ledger.market.holdings.due import Postponed
-from p2pledger.ledger.market.holdings.movement import Cause
+from p2pledger.market.features.programs.rows import Slot, WakeUp
+from p2pledger.market.holdings.due import Postponed
+from p2pledger.market.holdings.movement import Cause
 from p2pledger.primitives.market.programs import (
     PROGRAM_OPERATIONS,
     CallProgram,

@@ -8,16 +8,16 @@ from dataclasses import dataclass
 from fractions import Fraction
 from typing import Any
 
-from p2pledger.ledger.books import Books
-from p2pledger.ledger.market.conditions.calendars import CalendarRow, calendar_key
-from p2pledger.ledger.market.conditions.corporate_actions import ActionOf, ActionRow, ActionStatus
-from p2pledger.ledger.market.conditions.published import PublishedValue
-from p2pledger.ledger.market.conditions.reorganisations import Reorganised
-from p2pledger.ledger.market.features.obligations.rows import Obligation
-from p2pledger.ledger.market.holdings.due import DueKind
-from p2pledger.ledger.market.holdings.movement import Cause, Movement
-from p2pledger.ledger.report import ChangedRow
-from p2pledger.ledger.tables import AccountFlag, AssetFlag, PartRow, Table
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.tables import AccountFlag, AssetFlag, PartRow, Table
+from p2pledger.market.conditions.calendars import CalendarRow, calendar_key
+from p2pledger.market.conditions.corporate_actions import ActionOf, ActionRow, ActionStatus
+from p2pledger.market.conditions.published import PublishedValue
+from p2pledger.market.conditions.reorganisations import Reorganised
+from p2pledger.market.features.obligations.rows import Obligation
+from p2pledger.market.history.report import ChangedRow
+from p2pledger.market.holdings.due import DueKind
+from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.primitives.chain.transactions import Transaction
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction
 from p2pledger.primitives.market.reorganisations import ReorganisationKind

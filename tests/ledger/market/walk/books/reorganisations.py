@@ -11,15 +11,15 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field, replace
 from hashlib import sha256
 
-from p2pledger.ledger.books import Books
-from p2pledger.ledger.market.conditions.corporate_actions import ActionRow, ActionStatus
-from p2pledger.ledger.market.conditions.custody import Beneficiary
-from p2pledger.ledger.market.features.corporate_actions.reorganisation_rows import Election, Reorganisation, Step
-from p2pledger.ledger.market.holdings.buckets import Bucket, Encumbrance
-from p2pledger.ledger.market.holdings.due import DueKind
-from p2pledger.ledger.market.holdings.movement import Cause, Movement
-from p2pledger.ledger.rule import BlockContext
-from p2pledger.ledger.tables import NOBODY, AccountFlag, AssetFlag, Holding, Lock
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext
+from p2pledger.engine.ledger.tables import NOBODY, AccountFlag, AssetFlag, Holding, Lock
+from p2pledger.market.conditions.corporate_actions import ActionRow, ActionStatus
+from p2pledger.market.conditions.custody import Beneficiary
+from p2pledger.market.features.corporate_actions.reorganisation_rows import Election, Reorganisation, Step
+from p2pledger.market.holdings.buckets import Bucket, Encumbrance
+from p2pledger.market.holdings.due import DueKind
+from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.primitives.market.actions import WithdrawAction
 from p2pledger.primitives.market.orders import Order
 from p2pledger.primitives.market.reorganisations import AnnounceReorganisation, Elect

@@ -4,10 +4,10 @@ from collections import Counter
 from dataclasses import dataclass, field
 from fractions import Fraction
 
-from p2pledger.ledger.market.conditions.parties import holder_of
-from p2pledger.ledger.market.conditions.restrictions import RestrictionRow
-from p2pledger.ledger.market.features.restrictions.rows import Outcome, Participant, Phase, SaleRow
-from p2pledger.ledger.market.holdings.movement import Cause
+from p2pledger.market.conditions.parties import holder_of
+from p2pledger.market.conditions.restrictions import RestrictionRow
+from p2pledger.market.features.restrictions.rows import Outcome, Participant, Phase, SaleRow
+from p2pledger.market.holdings.movement import Cause
 from p2pledger.primitives.market.governance import PortHolding
 from p2pledger.primitives.market.orders import Order
 from p2pledger.primitives.market.restrictions import (

@@ -11,10 +11,10 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from fractions import Fraction
 
-from p2pledger.contracts.decimals import ONE
-from p2pledger.contracts.moments import DAY, Cycle
-from p2pledger.contracts.terms import Terms
-from p2pledger.ledger.books import Books
+from p2pledger.engine.ledger.books import Books
+from p2pledger.market.contracts.decimals import ONE
+from p2pledger.market.contracts.moments import DAY, Cycle
+from p2pledger.market.contracts.terms import Terms
 from p2pledger.primitives.names import asset_id
 
 _KNOWN = {

@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator
 
-from p2pledger.ledger.books import Books
-from p2pledger.ledger.market.conditions.corporate_actions import RecordDay
-from p2pledger.ledger.market.holdings.buckets import Bucket
-from p2pledger.ledger.market.holdings.due import DueItem, Postponed
-from p2pledger.ledger.market.holdings.movement import Cause, Movement
-from p2pledger.ledger.market.holdings.stop import current_stop
-from p2pledger.ledger.tables import Table
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.tables import Table
+from p2pledger.market.conditions.corporate_actions import RecordDay
+from p2pledger.market.holdings.buckets import Bucket
+from p2pledger.market.holdings.due import DueItem, Postponed
+from p2pledger.market.holdings.movement import Cause, Movement
+from p2pledger.market.holdings.stop import current_stop
 from p2pledger.primitives.market.orders import Order, StopMarket
 from tests.ledger.market.market_world import HOUR_MS
 from tests.ledger.market.walk.books.records import Block

@@ -1,0 +1,1 @@
+"""Connects to a network from the directory of a cluster or an institution, with the keys found there."""

@@ -1,0 +1,173 @@
+"""A card: what an institution says about itself in public. It holds no secret.
+
+kind        member                  node
+validator   yes                     votes
+regulator   yes, with that role     read-only
+reader      only if it has a role   read-only
+client      yes                     none
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Collection, Mapping
+from dataclasses import asdict, fields
+from pathlib import Path
+from typing import Any, Final
+
+from p2pledger.engine.directory.contacts import Contact, host_and_port
+from p2pledger.engine.directory.signed_files import bytes_of
+from p2pledger.primitives.chain.genesis import ROLES
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.errors import BadConfiguration, InvalidInput
+from p2pledger.primitives.names import register_code, suggestion
+from p2pledger.primitives.text.saved_text import text_of, toml_of
+
+__all__ = ["ANY_HOST", "KINDS", "Card", "cards_in", "read_small", "read_toml", "require_known", "toml_lines"]
+
+KINDS: Final = ("validator", "regulator", "reader", "client")
+ANY_HOST: Final = {"0.0.0.0": "127.0.0.1", "::": "::1"}
+"""Hosts that stand for all addresses of a machine, and how a program on that machine calls them."""
+_MOST_FILE_BYTES: Final = 48 * 2**20
+
+
+@dataclass(frozen=True, slots=True)
+class Card:
+    """Keys are public keys in hexadecimal. ``registers``: the codes of those that it keeps."""
+
+    name: str = ""
+    kind: str = "validator"
+    roles: tuple[str, ...] = ()
+    member_key: str = ""
+    node_key: str = ""
+    address: str = ""
+    region: str = ""
+    weight: int = 1
+    registers: tuple[str, ...] = ()
+
+    @property
+    def is_member(self) -> bool:
+        return self.kind != "reader" or bool(self.roles)
+
+    @property
+    def has_node(self) -> bool:
+        return self.kind != "client"
+
+    @property
+    def is_validator(self) -> bool:
+        return self.kind == "validator"
+
+    @property
+    def contact(self) -> Contact:
+        """Of a validator."""
+        return Contact(bytes.fromhex(self.node_key), self.name, *host_and_port(self.address), self.region)
+
+    def check(self) -> Card:
+        """BadConfiguration names the institution and what is wrong."""
+        name = self.name
+        if (
+            not name.isprintable()
+            or not 0 < len(name.encode()) <= 64
+            or name != name.strip().lstrip(".")
+            or "/" in name
+        ):
+            why = "a name has 1 to 64 bytes, no slash, no dot in front and no space at its ends"
+            raise BadConfiguration(f"{name[:80]!r} cannot name an institution", why=why)
+        require_known([self.kind], KINDS, f"{name}: kind")
+        require_known(self.roles, ROLES, f"{name}: role")
+        if len(set(self.roles)) < len(self.roles):
+            raise BadConfiguration(f"{name} has a role twice")
+        for what, is_needed in (("member_key", self.is_member), ("node_key", self.has_node)):
+            if getattr(self, what) and not is_needed:
+                raise BadConfiguration(f"{name} is a {self.kind}, and has no {what}")
+            try:
+                if is_needed:
+                    bytes_of(getattr(self, what), 32)
+            except ValueError as error:
+                raise BadConfiguration(f"the {what} of {name} is no key", why=str(error)) from None
+        if self.is_validator and not self.address:
+            raise BadConfiguration(f"validator {name} has no address", hint="Give --address HOST:PORT")
+        if self.address and host_and_port(self.address, f"{name}: address")[0] in ANY_HOST:
+            hint = "Give the name or address by which others reach it; --listen says where it listens"
+            raise BadConfiguration(f"nobody can reach {name} at {self.address}", hint=hint)
+        if not self.region.isprintable() or len(self.region.encode()) > 64:
+            raise BadConfiguration(f"the region of {name} must be a name of 64 bytes at most")
+        if not 0 < self.weight < 2**32:
+            raise BadConfiguration(f"the weight of {name} must be 1 to {2**32 - 1}, not {self.weight}")
+        try:
+            for code in self.registers:
+                register_code(code)
+        except InvalidInput as error:
+            raise BadConfiguration(f"{name}: {error.what}", why=error.why) from None
+        return self
+
+    def unused(self) -> list[str]:
+        """Return a sentence for each field that has no effect for its kind."""
+        fields_given = {
+            "weight": self.weight != 1 and not self.is_validator,
+            "address": self.address and not self.has_node,
+        }
+        return [f"the {name} of {self.name} has no effect for a {self.kind}" for name, on in fields_given.items() if on]
+
+    def toml(self) -> str:
+        told = {name: value for name, value in asdict(self).items() if value}
+        if not self.is_validator and self.weight == 1:
+            del told["weight"]
+        return "[[members]]\n" + toml_lines(told)
+
+    @classmethod
+    def of(cls, table: Mapping[str, Any]) -> Card:
+        """From a table of TOML. BadConfiguration as ``check``."""
+        who, defaults = table.get("name", "a member"), asdict(cls())
+        require_known(table, [item.name for item in fields(cls)], f"{who}: field")
+        values: dict[str, Any] = {}
+        for name, value in table.items():
+            is_texts = isinstance(value, list) and all(isinstance(item, str) for item in value)
+            values[name] = tuple(sorted(value)) if is_texts else value
+            if type(values[name]) is not type(defaults[name]):
+                kinds: dict[type, str] = {str: "a text", int: "a whole number", tuple: "a list of texts"}
+                raise BadConfiguration(f"{name} of {who} must be {kinds[type(defaults[name])]}, not {value!r}")
+            if name.endswith("_key"):
+                values[name] = value.lower()
+        return cls(**values).check()
+
+
+def cards_in(values: Mapping[str, Any], where: str) -> tuple[Card, ...]:
+    """The ``[[members]]`` of a file."""
+    tables = values.get("members")
+    try:
+        if not isinstance(tables, list) or not tables or not all(isinstance(table, dict) for table in tables):
+            raise BadConfiguration("there are no [[members]]", hint="'p2pledger node init' writes a card.toml with one")
+        return tuple(map(Card.of, tables))
+    except BadConfiguration as error:
+        error.where = where
+        raise
+
+
+def require_known(given: Collection[str], known: Collection[str], what: str) -> None:
+    for name in given:
+        if name not in known:
+            raise BadConfiguration(f"{what} {name!r} is not known", hint=suggestion(name, list(known)))
+
+
+def toml_lines(values: Mapping[str, object]) -> str:
+    """Printable texts, whole numbers and lists of them are the same in JSON and TOML."""
+    return "".join(f"{name} = {json.dumps(value, ensure_ascii=False)}\n" for name, value in values.items())
+
+
+def read_small(path: Path, what: str) -> bytes:
+    """A file that somebody else wrote. BadConfiguration if it cannot be read, or is far too large."""
+    try:
+        with path.open("rb") as file:
+            data = file.read(_MOST_FILE_BYTES + 1)
+    except OSError as error:
+        why = error.strerror or str(error)
+        raise BadConfiguration(f"the {what} cannot be read", where=str(path), why=why, code="unreadable") from None
+    if len(data) > _MOST_FILE_BYTES:
+        raise BadConfiguration(f"this is no {what}", where=str(path), why="it is too large")
+    return data
+
+
+def read_toml(path: Path, what: str) -> dict[str, Any]:
+    text = text_of(read_small(path, what), str(path), error=BadConfiguration)
+    return toml_of(text, str(path), f"the {what}", error=BadConfiguration)

@@ -1,0 +1,87 @@
+"""``p2pledger.connect``: opens a connection to a running market."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Iterable
+from contextlib import asynccontextmanager, suppress
+from pathlib import Path
+
+import trio
+
+from p2pledger.client.access.consortium import load_genesis
+from p2pledger.client.access.keyfiles import KeyFile, load_keys
+from p2pledger.client.access.known_nodes import KnownNodes
+from p2pledger.client.access.remote import Remote, open_wallet
+from p2pledger.client.api.client import Client, Place
+from p2pledger.client.api.ledger import Ledger
+from p2pledger.engine.rpc.failover import SILENCE_S
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
+from p2pledger.primitives.keys import Keypair
+
+__all__ = ["connect"]
+
+
+@asynccontextmanager
+async def connect(
+    directory: str | Path = "",
+    *,
+    member: str = "",
+    node: str = "",
+    host: str = "",
+    port: int = 0,
+    genesis: str | Path | Genesis | None = None,
+    keys: Iterable[str | Path | Keypair] = (),
+    outbox: str | Path = "",
+    node_key: bytes | None = None,
+) -> AsyncIterator[Ledger]:
+    """Connect by the ``directory`` of a cluster or institution, or by ``host``, ``port``, ``genesis`` and ``keys``.
+
+    A directory supplies its own keys. ``genesis`` and ``keys`` are files or values. ``member`` is the party to connect
+    as; by default the directory's operator, or the owner of the first key. ``outbox`` is a file that keeps transactions
+    across restarts. ``node`` names the only node to use. ``node_key`` is the public key of the node at ``host``, needed
+    if it is not in the genesis. Without these two, the client moves to another validator when its node is lost or not
+    current.
+
+    Raises InvalidInput for incomplete arguments, BadConfiguration for invalid files, and CannotConnect.
+    """
+    if directory and not (host or port or genesis):
+        remote = Remote(Path(directory))
+        async with remote.connect(member, node) as client:
+            if outbox:
+                client.keep_outbox(outbox)
+            keypairs = [*map(_keypair, keys), *remote.consortium.member_keys.values()]
+            yield Ledger(
+                client,
+                keypairs,
+                remote.ahead_ms,
+                key_files=lambda: load_keys(remote.directory),
+                open_wallet=open_wallet,
+            )
+        return
+    keys = list(keys)
+    keypairs = [_keypair(key) for key in keys]
+    if directory or not (host and port and genesis and keypairs):
+        hint = "Give the directory of a cluster, or host, port, genesis and keys of a node"
+        raise InvalidInput("it is not clear where to connect", hint=hint, code="usage")
+    known = genesis if isinstance(genesis, Genesis) else load_genesis(Path(genesis))
+    async with Client.connect(
+        host, port, known, keypairs[0], name=member or _owner(keys[0]), node_key=node_key
+    ) as client:
+        if node_key is None:
+            first, nodes = Place(host, port, client.node.node_key), KnownNodes(known.network_id)
+            client.places, client.learn_places = lambda: nodes.places([first]), nodes.learn
+            with trio.move_on_after(SILENCE_S), suppress(P2PLedgerError):
+                await nodes.learn(client)
+        if outbox:
+            client.keep_outbox(outbox)
+        yield Ledger(client, keypairs, open_wallet=open_wallet)
+
+
+def _keypair(key: str | Path | Keypair) -> Keypair:
+    return key if isinstance(key, Keypair) else KeyFile.load(Path(key)).keypair
+
+
+def _owner(key: str | Path | Keypair) -> str:
+    """Whose a key is, as far as its file says it."""
+    return "client" if isinstance(key, Keypair) else KeyFile.load(Path(key)).name

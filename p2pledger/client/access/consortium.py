@@ -1,0 +1,307 @@
+"""Who takes part: the genesis of a consortium, and the secret keys behind it.
+
+The default is the joint bond ledger of two depositories: CCDC and CSDC keep a register each, ICBC is the cash bank
+whose register holds money, two venues and the depositories validate, brokers trade. A validator's node key (which
+votes) and its business key (which signs transactions) are different keys.
+
+Keys come from the operating system, or from a small integer: then they are DEV KEYS, which anybody can compute.
+Profile and engine decide what else stands in the genesis (``development.py``).
+"""
+
+from __future__ import annotations
+
+import os
+import time
+from collections.abc import Callable, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Final
+
+from p2pledger.client.access.development import (
+    chosen,
+    development_parameters,
+    measured_difficulty,
+    money_of,
+    stakes_of,
+    with_overrides,
+)
+from p2pledger.client.access.directory import is_institution
+from p2pledger.client.access.keyfiles import KeyFile, development_keypair, key_path, load_keys
+from p2pledger.engine.directory.config import GENESIS_FILE, ServerConfig, load_keypair, write_node_directory
+from p2pledger.engine.storage.files import write_durably
+from p2pledger.primitives.chain.activation import NEWEST_RULES
+from p2pledger.primitives.chain.genesis import Genesis, Member, Register
+from p2pledger.primitives.chain.parameters import Parameters
+from p2pledger.primitives.chain.validators import Validator
+from p2pledger.primitives.errors import BadConfiguration, InvalidInput, PeerFault
+from p2pledger.primitives.keys import Keypair
+from p2pledger.primitives.names import account_named, account_of_key, as_known, suggestion
+from p2pledger.primitives.notation.values import Names
+from p2pledger.primitives.policies import Policy
+
+__all__ = [
+    "BANK",
+    "BROKERS",
+    "DEPOSITORIES",
+    "Consortium",
+    "MemberPlan",
+    "load_genesis",
+    "load_node_key",
+    "node_directory",
+    "suggestion",
+    "validator_names",
+]
+
+DEPOSITORIES: Final = ("CCDC", "CSDC")
+BANK: Final = "ICBC"
+BROKERS: Final = 8
+NETWORK_NAME: Final = "joint bond ledger"
+_SEEDED_TIME_MS: Final = 1_451_606_400_000
+"""Time of a seeded genesis, 2016-01-01: it is fixed, so that equal seeds give equal networks."""
+_MAX_VALIDATORS: Final = 40
+
+
+@dataclass(frozen=True, slots=True)
+class MemberPlan:
+    """A member to be: its name and roles (those of ``primitives.genesis.ROLES``), and the code of the register that it
+    keeps, if it keeps one."""
+
+    name: str
+    roles: tuple[str, ...]
+    register: str = ""
+
+
+def validator_names(count: int) -> tuple[str, ...]:
+    """CCDC, CSDC, VENUE-A, VENUE-B, VENUE-C, ... InvalidInput outside 1 .. 40."""
+    if not 1 <= count <= _MAX_VALIDATORS:
+        raise InvalidInput(
+            f"{count} validators are not possible here", why=f"1 to {_MAX_VALIDATORS} are", code="bad_validators"
+        )
+    venues = [f"VENUE-{chr(65 + i)}" if i < 26 else f"VENUE-{i + 1}" for i in range(max(0, count - 2))]
+    return (*DEPOSITORIES, *venues)[:count]
+
+
+@dataclass(frozen=True)
+class Consortium:
+    """A genesis together with the keys of all its validators and members. ``seed`` is None for real keys."""
+
+    genesis: Genesis
+    node_keys: Mapping[str, Keypair] = field(repr=False)
+    member_keys: Mapping[str, Keypair] = field(repr=False)
+    seed: int | None = None
+    parties: Callable[[], Mapping[str, bytes]] = field(default=dict, repr=False, compare=False)
+    """The accounts of further parties by name, where there is no ``resolver``."""
+    resolver: Callable[[str], Names] | None = field(default=None, repr=False, compare=False)
+    """Asks the ledger for the names that resolve a text. A founder's name needs none."""
+    policy_keys: Callable[[bytes], Sequence[bytes]] = field(default=lambda account: (), repr=False, compare=False)
+    """Asks the ledger for the public keys in an account's policy."""
+
+    @classmethod
+    def make(
+        cls,
+        validators: int | Sequence[str] = 4,
+        *,
+        seed: int | None = None,
+        brokers: int = BROKERS,
+        members: Sequence[MemberPlan] = (),
+        parameters: Parameters | None = None,
+        profile: str = "",
+        engine: str = "",
+        name: str = NETWORK_NAME,
+        rules: int = NEWEST_RULES,
+        overrides: Mapping[str, int] | None = None,
+    ) -> Consortium:
+        """The default consortium, with ``members`` added. A validator is a member too.
+
+        Without ``profile`` a consortium, without ``engine`` the profile's own; ``parameters`` for this machine if none
+        are given. ``rules``: the rules version with which the network begins. ``overrides``: single parameters.
+        """
+        profile, engine = chosen(profile, engine)
+        names = validator_names(validators) if isinstance(validators, int) else tuple(validators)
+        for validator in names:
+            if "/" in validator or validator.startswith("."):
+                why = "it names the node's directory, so it has no slash and no leading dot"
+                raise InvalidInput(f"{validator!r} cannot name a validator", why=why, code="bad_validators")
+        plans = {depository: MemberPlan(depository, ("depository",)) for depository in DEPOSITORIES}
+        plans[BANK] = MemberPlan(BANK, ("bank",))
+        for validator in names:
+            plans.setdefault(validator, MemberPlan(validator, ("venue",)))
+        for i in range(brokers):
+            plans[f"broker-{i + 1}"] = MemberPlan(f"broker-{i + 1}", ("broker",))
+        plans.update({plan.name: plan for plan in members})
+
+        def keypair(purpose: str, owner: str) -> Keypair:
+            return Keypair.from_seed(os.urandom(32)) if seed is None else development_keypair(seed, purpose, owner)
+
+        node_keys = {validator: keypair("node", validator) for validator in names}
+        member_keys = {plan: keypair("member", plan) for plan in plans}
+        if parameters is None:
+            measured = {"difficulty": measured_difficulty()} if engine == "pow" and seed is None else {}
+            parameters = development_parameters(profile, engine, len(names), **measured)
+        genesis = Genesis(
+            name=name,
+            time_ms=_SEEDED_TIME_MS if seed is not None else time.time_ns() // 1_000_000,
+            validators=tuple(Validator(node_keys[validator].public_key, 1, validator) for validator in names),
+            members=tuple(
+                Member(plan.name, Policy.of(member_keys[plan.name].public_key), plan.roles) for plan in plans.values()
+            ),
+            registers=(
+                Register("CCDC", "CCDC", "Interbank market depository"),
+                Register("CSDC", "CSDC", "Exchange market depository"),
+                Register(BANK, BANK, "Cash accounts"),
+                *(Register(plan.register, plan.name, f"Register of {plan.name}") for plan in members if plan.register),
+            ),
+            parameters=with_overrides(engine, parameters, overrides) if overrides else parameters,
+            profile=profile,
+            engine=engine,
+            money=money_of(profile, engine, list(plans), node_keys),
+            stakes=stakes_of(engine, list(plans), node_keys),
+            rules=rules,
+        ).check()
+        return cls(genesis, node_keys, member_keys, seed)
+
+    @property
+    def validators(self) -> tuple[str, ...]:
+        """Names of the validators: the depositories first, then by name."""
+        seats = sorted(self.genesis.validators, key=lambda seat: (seat.name not in DEPOSITORIES, seat.name))
+        return tuple(seat.name for seat in seats)
+
+    @property
+    def node_keys_by_genesis(self) -> dict[str, bytes]:
+        """The public node key of each validator, in the order of ``validators``."""
+        keys = {seat.name: seat.key for seat in self.genesis.validators}
+        return {name: keys[name] for name in self.validators}
+
+    def keypair(self, member: str) -> Keypair:
+        """Return the key file with this name, or else a local key in the party's policy.
+
+        InvalidInput ``no_key``, or as ``account``.
+        """
+        if (known := as_known(member, self.member_keys)) in self.member_keys:
+            return self.member_keys[known]
+        return self.keypairs(member)[0]
+
+    def keypairs(self, member: str) -> list[Keypair]:
+        """Return all local keys in a party's policy, or else the key file with its name. Errors as for ``keypair``."""
+        found = self.keys_of(self.account(member))
+        if not found and (known := as_known(member, self.member_keys)) in self.member_keys:
+            found = [self.member_keys[known]]
+        if not found:
+            hint = "Put its key file into keys/, or let its owner sign a draft"
+            raise InvalidInput(f"the key of {member} is not here", hint=hint, code="no_key")
+        return found
+
+    def keys_of(self, account: bytes) -> list[Keypair]:
+        """Return the local keys in an account's present policy. A node key signs only for its own account."""
+        wanted = self.policy_keys(account)
+        nodes = [key for key in self.node_keys.values() if account_of_key(key.public_key) == account]
+        here = {key.public_key: key for key in (*self.member_keys.values(), *nodes)}
+        return [here[key] for key in wanted if key in here]
+
+    def account(self, member: str) -> bytes:
+        """Return the account of a name, as ``Names.find_account`` does. InvalidInput ``unknown_member``."""
+        founders = {name: account for account, name in self._names.items()}
+        if (known := as_known(member, founders)) in founders:
+            return founders[known]
+        names = self.resolver(member) if self.resolver else Names(self.parties())
+        known = as_known(member, self.member_keys)
+        has_key = known in self.member_keys
+        # A member keeps its first name after a renaming. Without a ledger to ask, every key is taken for a member's.
+        if has_key and (not names.accounts or names.party_name(account_named(known))):
+            return account_named(known)
+        if account := names.find_account(member):
+            return account
+        hint = suggestion(member, list(dict.fromkeys([*founders, *(names.accounts or self.member_keys)])))
+        if has_key:
+            hint = "A key of this name is here, but no party has the name (docs/integrating/keys.md)"
+        raise InvalidInput(f"there is no member {member!r}", hint=hint, code="unknown_member")
+
+    def session_name(self, member: str) -> str:
+        """Return the name under which nodes recognise a party: a member's own, or else its account in hexadecimal."""
+        name, account = as_known(member, self.member_keys), self.account(member)
+        return name if account == account_named(name) and len(name.encode()) <= 64 else account.hex()
+
+    def name_of(self, account: bytes) -> str:
+        """The member's name, or the account in hexadecimal."""
+        return self._names.get(account) or account.hex()
+
+    @property
+    def _names(self) -> dict[bytes, str]:
+        return {member.account: member.name for member in self.genesis.members}
+
+    def save(self, directory: Path) -> None:
+        """Writes keys/ (members), nodes/ (one directory for each validator) and genesis.bin into a new directory."""
+        (directory / "keys").mkdir(mode=0o700, parents=True, exist_ok=True)
+
+        def save_member(name: str) -> None:
+            KeyFile(name, self.member_keys[name]).save(key_path(directory / "keys", name))
+
+        def save_node(name: str) -> None:
+            config = ServerConfig(node_directory(directory, name), name)
+            write_node_directory(config, self.genesis, self.node_keys[name], never_voted=True)
+
+        # Each of these many small files waits for the disk twice. They wait together.
+        with ThreadPoolExecutor(16) as pool:
+            for _ in (*pool.map(save_member, self.member_keys), *pool.map(save_node, self.node_keys)):
+                pass
+        # Last: a directory that has a genesis has everything.
+        write_durably(directory / GENESIS_FILE, self.genesis.encode())
+
+    @classmethod
+    def load(cls, directory: Path, *, seed: int | None = None) -> Consortium:
+        """What ``save`` wrote. BadConfiguration where something is missing or does not fit.
+
+        ``node_keys`` lacks those that cannot be had: a damaged node must not keep the others from running.
+        """
+        genesis = load_genesis(directory)
+        node_keys = {}
+        for seat in genesis.validators:
+            try:
+                node_keys[seat.name] = load_node_key(directory, seat)
+            except BadConfiguration:
+                continue  # whoever starts that node is told
+        return cls(genesis, node_keys, load_keys(directory), seed)
+
+
+def node_directory(directory: Path, name: str) -> Path:
+    """Where the node of that name keeps everything, in a cluster's directory."""
+    return directory / "nodes" / name
+
+
+def load_node_key(directory: Path, seat: Validator) -> Keypair:
+    """The secret key of a validator in a cluster's directory. BadConfiguration unless it is the genesis' one."""
+    folder = node_directory(directory, seat.name)
+    keypair = load_keypair(folder)
+    if keypair.public_key != seat.key:
+        raise BadConfiguration(f"the node key of {seat.name} is not the one in the genesis", where=str(folder))
+    return keypair
+
+
+def has_genesis(directory: Path) -> bool:
+    """Return whether a directory is that of a cluster or an institution."""
+    return (directory / GENESIS_FILE).exists()
+
+
+def load_genesis(directory: Path) -> Genesis:
+    """The genesis of a cluster directory, or of a file itself. BadConfiguration unless there is a good one."""
+    path = directory if directory.is_file() else directory / GENESIS_FILE
+    try:
+        return Genesis.decode(path.read_bytes())
+    except FileNotFoundError:
+        if is_institution(directory):
+            hint = "Join one with: p2pledger node join NETWORK_FILE"
+            raise BadConfiguration(
+                "this institution is in no network yet", where=str(directory), hint=hint, code="not_joined"
+            ) from None
+        raise BadConfiguration(
+            "there is no cluster here",
+            where=str(directory),
+            hint="Make one with: p2pledger cluster up --directory DIRECTORY",
+            code="no_cluster",
+        ) from None
+    except OSError as error:
+        why = error.strerror or str(error)
+        raise BadConfiguration("the genesis cannot be read", where=str(path), why=why, code="unreadable") from None
+    except PeerFault as fault:
+        raise BadConfiguration("the genesis is damaged", where=str(path), why=str(fault)) from None

@@ -1,0 +1,105 @@
+"""Asks the process that runs a cluster to do something.
+
+A Unix socket in the cluster's directory (which only its owner can enter) takes one JSON line, such as
+``{"do": "kill", "node": "VENUE-A"}``, and answers with one: ``{"ok": true}``, with a ``note`` where there is more to
+say, or ``{"error": {...}}``. Only what needs the running process goes this way; the state of the cluster is read from
+cluster.json and from /proc, so that it can be seen after a crash, too.
+
+A socket's path may have about a hundred bytes, a directory's more. So the socket is named through a descriptor of the
+directory: /proc/self/fd/N/control.sock.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any, Final
+
+import trio
+
+from p2pledger.client.access.directory import ClusterState, refuse_institution
+from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.text.parsers import parse_json
+
+__all__ = ["SOCKET_FILE", "read_line", "request", "running_state", "socket_path"]
+
+SOCKET_FILE: Final = "control.sock"
+_MAX_LINE_BYTES: Final = 65_536
+
+
+@contextmanager
+def socket_path(directory: Path) -> Iterator[str]:
+    """By which path the socket of a directory can be reached."""
+    descriptor = os.open(directory, os.O_PATH | os.O_DIRECTORY)
+    try:
+        yield f"/proc/self/fd/{descriptor}/{SOCKET_FILE}"
+    finally:
+        os.close(descriptor)
+
+
+async def read_line(stream: trio.abc.ReceiveStream) -> dict[str, Any]:
+    """One JSON object. ValueError for anything else."""
+    data = bytearray()
+    while not data.endswith(b"\n"):
+        chunk = await stream.receive_some(4096)
+        if not chunk or len(data) > _MAX_LINE_BYTES:
+            raise ValueError("no line")
+        data += chunk
+    values = parse_json(data)
+    if not isinstance(values, dict):
+        raise ValueError("no object")
+    return values
+
+
+def running_state(directory: Path) -> ClusterState:
+    """Who runs in this directory. InvalidInput ``not_running`` if nobody does, naming what was left behind."""
+    refuse_institution(directory)
+    state = ClusterState.load(directory)
+    if state is None or not state.supervisor.is_alive:
+        left = (
+            [f"{node.name} (process {node.process.pid})" for node in state.leftovers if node.process] if state else []
+        )
+        raise InvalidInput(
+            "no cluster is running here",
+            where=str(directory),
+            why=f"left behind: {', '.join(left)}" if left else "",
+            hint=f"Start it with: p2pledger cluster up --detach --directory {directory}",
+            code="not_running",
+        )
+    return state
+
+
+async def request(
+    directory: Path, do: str, node: str = "", *, timeout_s: float = 90.0, details: Mapping[str, object] | None = None
+) -> str:
+    """Asks the process that runs the cluster to do something, and waits until it is done; what there is to say then.
+
+    ``details``: what else the request says: groups, other, amount.
+    """
+    running_state(directory)
+    sock = trio.socket.socket(trio.socket.AF_UNIX, trio.socket.SOCK_STREAM)
+    try:
+        with trio.move_on_after(timeout_s) as patience:
+            with socket_path(directory) as name:
+                await sock.connect(name)
+            stream = trio.SocketStream(sock)
+            await stream.send_all(json.dumps({"do": do, "node": node, **(details or {})}).encode() + b"\n")
+            answer = await read_line(stream)
+    except (OSError, ValueError, trio.BrokenResourceError) as error:
+        raise InvalidInput(
+            "the process that runs the cluster does not answer",
+            where=str(directory / SOCKET_FILE),
+            why=str(error),
+            code="not_running",
+        ) from None
+    finally:
+        sock.close()
+    if patience.cancelled_caught:
+        raise InvalidInput(f"{do} {node} took longer than {timeout_s:g} s", where=str(directory), code="timeout")
+    if "error" in answer:
+        told = answer["error"]
+        raise InvalidInput(told["what"], where=told["where"], why=told["why"], hint=told["hint"], code=told["code"])
+    return str(answer.get("note", ""))

@@ -1,0 +1,307 @@
+"""Founders agree on a genesis without sharing a machine or a secret.
+
+The founding file lists their cards and the parameters. Each founder signs it with its member key and its node key,
+which also proves that it holds them. What is signed is the hash of the genesis and the file's *canonical text*: every
+parameter spelled out, founders by name. So comments, order and line ends do not matter. A signature file carries that
+text, and so a disagreement is named by founder and field.
+"""
+
+from __future__ import annotations
+
+import json
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import asdict, replace
+from functools import cached_property
+from pathlib import Path
+from typing import Any, Final
+
+from p2pledger.client.access.cards import Card, cards_in, read_small, read_toml, require_known, toml_lines
+from p2pledger.client.access.development import STAKED, chosen
+from p2pledger.engine.directory.signed_files import approvals_of, approvals_text
+from p2pledger.primitives.chain.activation import NEWEST_RULES
+from p2pledger.primitives.chain.genesis import Genesis, Member, Money, Register, Stake
+from p2pledger.primitives.chain.parameters import Parameters, refuse_voted_only, unused_under
+from p2pledger.primitives.chain.validators import Validator
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.errors import BadConfiguration, InvalidInput, P2PLedgerError
+from p2pledger.primitives.hashing import FOUNDING_TAG, tagged_hash
+from p2pledger.primitives.keys import Keypair, verify
+from p2pledger.primitives.names import account_named, account_of_key
+from p2pledger.primitives.policies import Policy
+from p2pledger.primitives.text.saved_text import json_of, text_value, toml_of
+
+__all__ = ["Founding", "Signature", "agreed"]
+
+_SCHEMA: Final = "p2pledger.founding/1"
+_SIGNATURE_SCHEMA: Final = "p2pledger.founding.signature/1"
+_HEAD: Final = {"name": str, "time_ms": int, "profile": str, "engine": str, "rules": int, "money": int, "stake": int}
+_MONEY: Final = 10**9
+_STAKE: Final = 10**6
+_MOST_NAMED: Final = 5
+_MIN_TRANSACTION_BYTES: Final = 512
+_MIN_REPLAY_WINDOW: Final = 8
+_MIN_TIMEOUT_CAP_MS: Final = 100
+_MAX_DIFFICULTY: Final = 2**40
+_MAX_AHEAD_MS: Final = 3_600_000
+
+
+@dataclass(frozen=True)
+class Founding:
+    """``money``: native money for each founder, and for each validator's node. ``stake``: for each unit of weight."""
+
+    name: str
+    time_ms: int
+    profile: str
+    engine: str
+    rules: int
+    money: int
+    stake: int
+    parameters: Parameters
+    members: tuple[Card, ...]
+
+    @classmethod
+    def make(cls, head: Mapping[str, Any], parameters: Mapping[str, Any], members: Sequence[Card]) -> Founding:
+        """``head`` needs name and time_ms; the rest has defaults. BadConfiguration unless it gives a genesis."""
+        require_known(head, _HEAD, "field")
+        for name, kind in _HEAD.items():
+            value = head.get(name, None if name in ("name", "time_ms") else kind())
+            fits = 0 <= value < 2**63 if isinstance(value, int) else str(value).isprintable()
+            if type(value) is not kind or not fits:
+                wanted = "a text in one line" if kind is str else "a whole number that is not negative"
+                raise BadConfiguration(f"{name} is missing" if value is None else f"{name} must be {wanted}")
+        try:
+            refuse_voted_only(parameters)
+        except InvalidInput as error:
+            raise BadConfiguration(error.what, hint=error.hint) from None
+        require_known(parameters, asdict(Parameters()), "parameter")
+        profile, engine = chosen(head.get("profile", ""), head.get("engine", ""))
+        usual = Parameters(least_fee=1, block_reward=1_000) if profile == "public" else Parameters()
+        founding = cls(
+            head["name"],
+            head["time_ms"],
+            profile,
+            engine,
+            head.get("rules", NEWEST_RULES),
+            head.get("money", _MONEY if profile == "public" or engine in STAKED else 0),
+            head.get("stake", _STAKE if engine in STAKED else 0),
+            replace(usual, **parameters),
+            tuple(sorted(members, key=lambda card: card.name)),
+        )
+        founding._check()
+        return founding
+
+    def _check(self) -> None:
+        for name, times in Counter(card.name for card in self.members).items():
+            if times > 1:
+                raise BadConfiguration(f"{times} founders are called {name}")
+        owners: dict[str, str] = {}
+        for card in self.members:
+            if not card.is_member:
+                hint = "Leave its card out: it joins the running network"
+                raise BadConfiguration(f"{card.name} has no role, so it is no founder", hint=hint)
+            things = [f"key {key}" for key in (card.member_key, card.node_key) if key]
+            things += [f"register {code}" for code in card.registers]
+            for thing in things + [f"address {card.address}"] * card.is_validator:
+                if thing in owners:
+                    raise BadConfiguration(f"{owners[thing]} and {card.name} both have the {thing}")
+                owners[thing] = card.name
+        if not 0 < len(self.validators) <= 1_024:
+            raise BadConfiguration(f"1 to 1,024 founders must be validators, not {len(self.validators)}")
+        self.genesis.check()
+
+    @classmethod
+    def of(cls, values: Mapping[str, Any], where: str) -> Founding:
+        head = {name: value for name, value in values.items() if name not in ("schema", "parameters", "members")}
+        try:
+            if values.get("schema") != _SCHEMA:
+                hint = "Write one with: p2pledger network genesis draft"
+                raise BadConfiguration("this is no founding file", why=f"its schema is not {_SCHEMA}", hint=hint)
+            if not isinstance(values.get("parameters", {}), dict):
+                raise BadConfiguration("parameters must be a table: [parameters]")
+            return cls.make(head, values.get("parameters", {}), cards_in(values, where))
+        except InvalidInput as error:
+            error.where = where
+            raise
+
+    @classmethod
+    def load(cls, path: Path) -> Founding:
+        return cls.of(read_toml(path, "founding file"), str(path))
+
+    @classmethod
+    def parse(cls, text: str, where: str) -> Founding:
+        return cls.of(toml_of(text, where, "the founding file", error=BadConfiguration), where)
+
+    @property
+    def validators(self) -> list[Card]:
+        return [card for card in self.members if card.is_validator]
+
+    @cached_property
+    def text(self) -> str:
+        """The canonical text. Signatures that exist depend on every byte of it."""
+        head = toml_lines({"schema": _SCHEMA, **{name: getattr(self, name) for name in _HEAD}})
+        parameters = "[parameters]\n" + toml_lines(self.parameters.stated())
+        return "\n".join([head, parameters, *(card.toml() for card in self.members)])
+
+    @cached_property
+    def genesis(self) -> Genesis:
+        cards = self.members
+        seats = tuple(Validator(bytes.fromhex(card.node_key), card.weight, card.name) for card in self.validators)
+        accounts = [account_named(card.name) for card in cards] + [account_of_key(seat.key) for seat in seats]
+        return Genesis(
+            self.name,
+            self.time_ms,
+            seats,
+            tuple(Member(card.name, Policy.of(bytes.fromhex(card.member_key)), card.roles) for card in cards),
+            tuple(Register(code, card.name, f"Register {code}") for card in cards for code in card.registers),
+            self.parameters,
+            self.profile,
+            self.engine,
+            tuple(Money(account, self.money) for account in accounts if self.money),
+            tuple(Stake(account_named(seat.name), self.stake * seat.weight, seat.key) for seat in seats if self.stake),
+            self.rules,
+        )
+
+    @cached_property
+    def message(self) -> bytes:
+        """What founders sign."""
+        return FOUNDING_TAG + tagged_hash(FOUNDING_TAG, self.genesis.hash + self.text.encode())
+
+    def signed_by(self, own: Card, keypairs: Sequence[Keypair]) -> Signature:
+        """InvalidInput unless the file lists this founder as its own card does. Its weight is for all to agree on."""
+        listed = next((card for card in self.members if card.name == own.name), None)
+        if listed is None:
+            hint = "Give your card.toml to whoever drafts the file"
+            raise InvalidInput(f"{own.name} is not among the founders", hint=hint, code="not_a_founder")
+        if found := list(_differences(asdict(listed), asdict(replace(own, weight=listed.weight)))):
+            raise InvalidInput(
+                f"the founding file does not list {own.name} as its card does",
+                why="; ".join(found),
+                hint="Have the file corrected, or change card.toml if you agree",
+                code="card_differs",
+            )
+        return Signature(own.name, self.text, {keypair.public_key: keypair.sign(self.message) for keypair in keypairs})
+
+    def unsigned(self, signatures: Mapping[bytes, bytes]) -> list[str]:
+        """The founders of whom a valid signature is missing."""
+
+        def has_signed(key: bytes) -> bool:
+            return key in signatures and verify(key, signatures[key], self.message)
+
+        return [
+            card.name
+            for card in self.members
+            if not all(has_signed(bytes.fromhex(key)) for key in (card.member_key, card.node_key) if key)
+        ]
+
+    def risks(self, now_ms: int) -> list[str]:
+        """Return a sentence for each setting that could leave the network unable to make blocks or to vote."""
+        given = self.parameters
+        least_cap_ms = max(_MIN_TIMEOUT_CAP_MS, 2 * given.block_interval_ms)
+        checks = (
+            (
+                given.max_transaction_bytes < _MIN_TRANSACTION_BYTES,
+                f"max_transaction_bytes is below {_MIN_TRANSACTION_BYTES}, so a proposal may not fit",
+            ),
+            (
+                given.replay_window < _MIN_REPLAY_WINDOW,
+                f"replay_window is below {_MIN_REPLAY_WINDOW}, so transactions may expire before they are ordered",
+            ),
+            (given.lane_bytes < given.max_batch_bytes, "lane_bytes is below max_batch_bytes, so a batch may not fit"),
+            (
+                self.engine == "simplex" and given.view_timeout_cap_ms < least_cap_ms,
+                f"view_timeout_cap_ms is below {least_cap_ms}, so every view may end before its block",
+            ),
+            (
+                self.engine == "pow" and given.initial_difficulty > _MAX_DIFFICULTY,
+                "initial_difficulty is above 2^40, so the first block may never be found",
+            ),
+            (self.money < given.least_fee * 2, "money does not pay the fees of a proposal and a vote"),
+            (self.time_ms > now_ms + _MAX_AHEAD_MS, "time_ms lies in the future, and no block is made before it"),
+        )
+        return [sentence for applies, sentence in checks if applies]
+
+    def unused(self) -> list[str]:
+        """Return a sentence for each setting that has no effect."""
+        given, usual = asdict(self.parameters), asdict(Parameters())
+        found = unused_under(self.engine, [name for name in given if given[name] != usual[name]])
+        if self.stake and self.engine not in STAKED:
+            found.append(f"stake only locks money under {self.engine}")
+        if given["halving_blocks"] and not given["block_reward"]:
+            found.append("halving_blocks has no effect without block_reward")
+        return found + [sentence for card in self.members for sentence in card.unused()]
+
+    def differences(self, other: Founding) -> list[str]:
+        """How this one differs from the other, field by field."""
+        mine, theirs = ({card.name: asdict(card) for card in one.members} for one in (self, other))
+        heads = [{name: getattr(one, name) for name in _HEAD} | asdict(one.parameters) for one in (self, other)]
+        found = [*_differences(*heads)]
+        found += [f"{name} is {'added' if name in mine else 'left out'}" for name in sorted(mine.keys() ^ theirs)]
+        for name in sorted(mine.keys() & theirs):
+            found += [f"{name}'s {one}" for one in _differences(mine[name], theirs[name])]
+        return found
+
+
+def _differences(found: Mapping[str, Any], expected: Mapping[str, Any]) -> Iterator[str]:
+    for name in found:
+        if found[name] != expected[name]:
+            one, other = (json.dumps(values[name], ensure_ascii=False) for values in (found, expected))
+            yield f"{name} is {one}, not {other}"
+
+
+@dataclass(frozen=True, slots=True)
+class Signature:
+    """What one founder signed, and its signatures by public key."""
+
+    founder: str
+    text: str
+    by_key: Mapping[bytes, bytes]
+
+    def encode(self) -> bytes:
+        values = {"founder": self.founder, "signatures": approvals_text(self.by_key.items()), "founding": self.text}
+        return (json.dumps({"schema": _SIGNATURE_SCHEMA, **values}, indent=2) + "\n").encode()
+
+    @classmethod
+    def load(cls, path: Path) -> Signature:
+        values = json_of(read_small(path, "signature file"), str(path), "signature file", error=BadConfiguration)
+        try:
+            if not isinstance(values, dict) or values.get("schema") != _SIGNATURE_SCHEMA:
+                raise ValueError(f"its schema is not {_SIGNATURE_SCHEMA}")
+            founder, text = (text_value(values.get(name), name) for name in ("founder", "founding"))
+            if not founder.isprintable():
+                raise ValueError(f"{founder!r} is no name")
+            return cls(founder, text, dict(approvals_of(values.get("signatures"))))
+        except ValueError as error:
+            hint = "Each founder writes one with: p2pledger network genesis sign"
+            raise BadConfiguration("this is no signature file", where=str(path), why=str(error), hint=hint) from None
+
+
+def agreed(founding: Founding, signatures: Sequence[Signature]) -> dict[bytes, bytes]:
+    """The signatures of all founders, by key.
+
+    P2PLedgerError ``founders_disagree``, ``not_a_founder``, ``bad_signature`` or ``signature_missing``, naming who.
+    """
+    others: dict[str, list[str]] = {}
+    for one in signatures:
+        if one.text != founding.text:
+            others.setdefault(one.text, []).append(one.founder)
+    if others:
+        told = []
+        for text, names in others.items():
+            found = Founding.parse(text, f"the signature of {names[0]}").differences(founding) or ["the layout differs"]
+            more = [f"{len(found) - _MOST_NAMED} more"] if len(found) > _MOST_NAMED else []
+            told.append(f"{', '.join(names)} signed a file in which {'; '.join(found[:_MOST_NAMED] + more)}")
+        hint = "Agree on one file, and let those who signed another sign again"
+        raise P2PLedgerError("the founders disagree", why=" | ".join(told), hint=hint, code="founders_disagree")
+    keys = {card.name: (card.member_key, card.node_key) for card in founding.members}
+    given = {one.founder for one in signatures}
+    if strangers := sorted(given - keys.keys()):
+        raise P2PLedgerError(f"not among the founders: {', '.join(strangers)}", code="not_a_founder")
+    by_key = {key: made for one in signatures for key, made in one.by_key.items() if key.hex() in keys[one.founder]}
+    missing, hint = founding.unsigned(by_key), "Each signs on its own machine: p2pledger network genesis sign"
+    if forged := [name for name in missing if name in given]:
+        raise P2PLedgerError(f"the signature of {', '.join(forged)} is not valid", hint=hint, code="bad_signature")
+    if missing:
+        what = f"signatures are missing from {len(missing)} of {len(keys)} founders: {', '.join(missing)}"
+        raise P2PLedgerError(what, hint=hint, code="signature_missing")
+    return by_key

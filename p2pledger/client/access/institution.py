@@ -1,0 +1,273 @@
+"""The directory of one institution. It is laid out like a cluster's, with one member key and one node at most.
+
+card.toml        its name, roles, public keys and address
+keys/NAME.json   its member key, which signs transactions and votes on proposals
+nodes/NAME/      its node: node key, config.json, store and log
+network.json     the network file by which it joined
+contacts.json    the validators that its commands have discovered, if it has no node
+genesis.bin      the genesis from that file
+admission.toml   the proposal to admit it, which a member submits; only if it needs one
+"""
+
+from __future__ import annotations
+
+import os
+import shutil
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import replace
+from pathlib import Path
+from typing import Any, Final
+
+from p2pledger.client.access.cards import ANY_HOST, Card, cards_in, read_toml
+from p2pledger.client.access.consortium import load_genesis, node_directory
+from p2pledger.client.access.directory import CARD_FILE, is_cluster, is_institution
+from p2pledger.client.access.keyfiles import KeyFile
+from p2pledger.client.access.network_file import NetworkFile
+from p2pledger.engine.directory.config import (
+    GENESIS_FILE,
+    KEY_FILE,
+    NEVER_VOTED_FILE,
+    ServerConfig,
+    load_config,
+    load_keypair,
+    write_config,
+    write_keypair,
+)
+from p2pledger.engine.directory.contacts import Contact, Contacts, host_and_port
+from p2pledger.engine.directory.restore_detection import mark_original
+from p2pledger.engine.rpc.connection import Place
+from p2pledger.engine.signers.passphrases import for_new_key
+from p2pledger.engine.storage.files import sync_directory, write_durably
+from p2pledger.engine.storage.lock import DirectoryLock
+from p2pledger.primitives.chain.validators import Validator
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.errors import BadConfiguration, InvalidInput
+from p2pledger.primitives.keys import Keypair
+
+__all__ = ["NETWORK_JSON", "Institution", "filling", "stop_hint", "stored_nodes"]
+
+NETWORK_JSON: Final = "network.json"
+_LISTEN: Final = "127.0.0.1:7400"
+
+
+@dataclass(frozen=True, slots=True)
+class Institution:
+    directory: Path
+    card: Card
+
+    @classmethod
+    def make(
+        cls,
+        directory: Path,
+        card: Card,
+        *,
+        listen: str = "",
+        member_key: Path | None = None,
+        encrypt: bool = False,
+        **settings: Any,
+    ) -> Institution:
+        """Makes the keys that ``card`` lacks, and the directory, which must be new or empty.
+
+        ``member_key``: a key file to use instead of a new key. ``settings`` are those of ``ServerConfig``.
+        ``encrypt``: the new keys are written under passphrases, from the environment or the terminal.
+        """
+        node = Keypair.from_seed(os.urandom(32))
+        member = KeyFile.load(member_key) if member_key else KeyFile(card.name, Keypair.from_seed(os.urandom(32)))
+        roles = {*card.roles, "regulator"} if card.kind == "regulator" else set(card.roles)
+        card = replace(
+            card,
+            roles=tuple(sorted(roles)),
+            registers=tuple(sorted(set(card.registers))),
+            member_key=member.keypair.public_key.hex() if card.is_member or member_key else "",
+            node_key=node.public_key.hex() if card.has_node else "",
+        ).check()
+        if card.registers and not card.is_member:
+            raise InvalidInput(f"{card.name} has no role, so it is no member and keeps no register", code="usage")
+        made, folder = cls(directory, card), node_directory(directory, card.name)
+        config = ServerConfig(folder, card.name, *host_and_port(listen or card.address or _LISTEN), **settings)
+        config = replace(config, address=card.address, region=card.region, read_only=not card.is_validator).check()
+        with filling(directory):
+            made.member_key_file.parent.mkdir(mode=0o700)
+            if member_key:
+                made.take_member_key(member_key)
+            elif card.is_member:
+                member.save(made.member_key_file, for_new_key(made.member_key_file) if encrypt else None)
+            if card.has_node:
+                folder.mkdir(mode=0o700, parents=True)
+                sync_directory(folder.parent)
+                if encrypt:
+                    KeyFile(card.name, node).save(folder / KEY_FILE, for_new_key(folder / KEY_FILE))
+                else:
+                    write_keypair(folder, node)
+                write_durably(folder / NEVER_VOTED_FILE, b"")
+                mark_original(folder)
+                write_config(config)
+            made.save_card()
+        return made
+
+    @classmethod
+    def load(cls, directory: Path) -> Institution:
+        """BadConfiguration ``no_institution`` where there is none."""
+        if not is_institution(directory):
+            hint = "Name its directory with --directory, or make one with: p2pledger node init"
+            if is_cluster(directory):
+                hint = f"This is a local cluster. See its nodes with: p2pledger cluster ps --directory {directory}"
+            raise BadConfiguration(
+                "there is no institution here", where=str(directory), hint=hint, code="no_institution"
+            )
+        path = directory / CARD_FILE
+        return cls(directory, cards_in(read_toml(path, "card"), str(path))[0])
+
+    def save_card(self) -> None:
+        write_durably(self.directory / CARD_FILE, self.card.toml().encode())
+
+    @property
+    def folder(self) -> Path:
+        """That of its node. InvalidInput ``no_node`` if it has none."""
+        if not self.card.has_node:
+            raise InvalidInput(
+                f"{self.card.name} is a client, and has no node", where=str(self.directory), code="no_node"
+            )
+        return node_directory(self.directory, self.card.name)
+
+    @property
+    def member_key_file(self) -> Path:
+        return self.directory / "keys" / f"{self.card.name}.json"
+
+    def take_member_key(self, path: Path) -> None:
+        """Copies a key file as it is, plain or not. InvalidInput if it is somebody else's."""
+        if (owner := KeyFile.load(path).name) != self.card.name:
+            raise InvalidInput(f"this is the key of {owner}, not of {self.card.name}", where=str(path))
+        write_durably(self.member_key_file, path.read_bytes(), mode=0o600)
+
+    def keypairs(self) -> list[Keypair]:
+        """Its member key and its node key, as far as its kind has them."""
+        member = [KeyFile.load(self.member_key_file).keypair] if self.card.is_member else []
+        return member + ([load_keypair(self.folder)] if self.card.has_node else [])
+
+    def network(self) -> NetworkFile:
+        """BadConfiguration ``not_joined`` before ``join``."""
+        load_genesis(self.directory)
+        return NetworkFile.load(self.directory / NETWORK_JSON)
+
+    def contacts(self) -> list[Contact]:
+        """The validators that it knows of, with addresses and regions; its own node too, if that is one."""
+        known = Contacts.load(self.folder if self.card.has_node else self.directory)
+        if known is None:
+            return list(self.network().nodes)
+        for one in () if self.card.has_node else self.network().nodes:
+            if one.key not in known.by_key or known.by_key[one.key].time_ms < one.time_ms:
+                known.by_key[one.key] = one
+        return list(known.by_key.values())
+
+    def place(self) -> Place:
+        """Where programs on this machine reach its node."""
+        config = load_config(self.folder)
+        host = ANY_HOST.get(config.listen_host, config.listen_host)
+        return Place(host, config.listen_port, bytes.fromhex(self.card.node_key))
+
+    @contextmanager
+    def stopped(self) -> Iterator[None]:
+        """Keeps its node from starting. DirectoryInUse while it runs."""
+        lock = DirectoryLock(self.folder, "p2pledger node")
+        try:
+            yield
+        finally:
+            lock.release()
+
+    def join(self, network: NetworkFile, settings: Mapping[str, Any]) -> None:
+        """Takes the genesis and the addresses. With a newer file of the same network it takes the addresses again."""
+        genesis, card = network.genesis, self.card
+        if (self.directory / GENESIS_FILE).exists() and (own := load_genesis(self.directory)).hash != genesis.hash:
+            if own.network_id == genesis.network_id:
+                what = "this file and this directory have not accepted the same restarts"
+                hint = "Run 'p2pledger network restart accept' first, or get a newer file"
+                raise InvalidInput(what, hint=hint, code="wrong_genesis")
+            raise InvalidInput(
+                f"{card.name} has joined network {own.network_id.hex()}, and this is {genesis.network_id.hex()}",
+                hint="Each network needs a directory of its own: p2pledger node init",
+                code="wrong_network",
+            )
+        founders = {key.hex() for member in genesis.members for key, _ in member.policy.keys}
+        founders |= {seat.key.hex() for seat in genesis.validators}
+        if network.founding is None and founders & {card.member_key, card.node_key}:
+            what = f"this genesis names the keys of {card.name}, and comes without the founders' signatures"
+            raise InvalidInput(
+                what, hint="Get the file of 'p2pledger network genesis assemble'", code="signature_missing"
+            )
+        is_first = not (self.directory / GENESIS_FILE).exists()
+        if (
+            is_first
+            and not genesis.restarts
+            and network.founding is not None
+            and founders & {card.member_key, card.node_key}
+        ):
+            # Whoever assembled the file could have added nodes. A founder begins with those that all have signed.
+            network = NetworkFile.founded(network.founding, network.signatures)
+        for register in genesis.registers:
+            if is_first and register.code in card.registers and register.depository != card.name:
+                hint = f"Choose another code in {self.directory / CARD_FILE}"
+                what = f"register {register.code} exists: the genesis gives it to {register.depository}"
+                raise InvalidInput(what, hint=hint, code="register_exists")
+        if card.has_node:
+            has_seat = genesis.validator_set.signer_of(bytes.fromhex(card.node_key)) is not None
+            if card.is_validator and not has_seat and genesis.engine == "poa":
+                hint = "Join with a node of --kind reader"
+                raise InvalidInput("the validators of a poa network never change", hint=hint, code="wrong_engine")
+            is_closed_pow = genesis.engine == "pow" and genesis.profile != "public"
+            if card.is_validator and not has_seat and is_first and is_closed_pow:
+                what = f"only the validators of the genesis mine in a {genesis.profile} pow network"
+                raise InvalidInput(what, hint="Join with a node of --kind reader", code="wrong_engine")
+            config = replace(load_config(self.folder), degree=network.degree, **settings)
+            if genesis.profile == "public" and network.degree:
+                seeds = () if has_seat else tuple((one.host, one.port) for one in network.nodes)
+                config = replace(config, seeds=seeds)
+            with self.stopped():
+                write_config(config)
+                Contacts.of(network.nodes, network.height).save(self.folder)
+                write_durably(self.folder / GENESIS_FILE, genesis.encode())
+        for seat in genesis.validators:
+            if seat.key.hex() == card.node_key:  # The proposal for a new key asks for the same weight.
+                replace(self, card=replace(card, weight=seat.weight)).save_card()
+        write_durably(self.directory / NETWORK_JSON, network.encode())
+        write_durably(self.directory / GENESIS_FILE, genesis.encode())  # Last: with it the directory has everything.
+
+
+@contextmanager
+def filling(directory: Path) -> Iterator[None]:
+    """For a directory that must be new or empty. It is empty again after an error."""
+
+    def contents() -> list[Path]:
+        return sorted(path for path in directory.iterdir() if path.name != "lost+found")
+
+    directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+    if found := contents():
+        raise InvalidInput(
+            "the directory is not empty",
+            where=str(directory),
+            why=f"found {', '.join(path.name for path in found[:3])}",
+            hint="Keys are never overwritten: choose a new directory",
+            code="foreign_directory",
+        )
+    try:
+        yield
+    except BaseException:
+        for path in contents():
+            shutil.rmtree(path) if path.is_dir() else path.unlink()
+        raise
+
+
+def stored_nodes(directory: Path) -> dict[str, Validator]:
+    """The nodes whose files belong into the directory of a cluster or an institution, by name."""
+    if not is_institution(directory):
+        return {seat.name: seat for seat in load_genesis(directory).validators}
+    institution = Institution.load(directory)
+    name = institution.folder.name
+    return {name: Validator(bytes.fromhex(institution.card.node_key), institution.card.weight, name)}
+
+
+def stop_hint(directory: Path) -> str:
+    if is_institution(directory):
+        return "Stop the node first"
+    return f"Stop the nodes first: p2pledger cluster down --directory {directory}"

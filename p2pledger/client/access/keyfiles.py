@@ -1,0 +1,133 @@
+"""Secret keys on disk, and keys that are not secret at all."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from hashlib import sha256
+from pathlib import Path
+from typing import Final
+from urllib.parse import quote
+
+from p2pledger.engine.directory.config import KEY_FILE, load_keypair
+from p2pledger.engine.directory.restore_detection import is_marked_original, mark_original
+from p2pledger.engine.signers.encrypted import EncryptedKey
+from p2pledger.engine.signers.external import ExternalSigner
+from p2pledger.engine.signers.files import PROTECTED_SCHEMA, protected_fields, protected_key
+from p2pledger.engine.storage.files import read_bounded, write_durably
+from p2pledger.primitives.errors import BadConfiguration, InvalidInput
+from p2pledger.primitives.keys import Keypair
+from p2pledger.primitives.text.saved_text import json_of, text_value
+
+__all__ = ["KeyFile", "development_keypair", "key_path", "load_keys"]
+
+_KEY_SCHEMA: Final = "p2pledger.key/1"
+_MAX_STEM_BYTES: Final = 200
+
+
+@dataclass(frozen=True, slots=True)
+class KeyFile:
+    """A key on disk, readable by its owner only: plain, encrypted, or the command of an external signer."""
+
+    name: str
+    keypair: Keypair = field(repr=False)
+
+    def save(self, path: str | Path, passphrase: str | None = None) -> None:
+        """Encrypted, if there is a passphrase. InvalidInput if the file exists: a key is never overwritten."""
+        self._write(Path(path), passphrase, fresh=True)
+
+    @classmethod
+    def set_passphrase(cls, path: Path, ask: Callable[[], str | None]) -> KeyFile:
+        """Rewrites a file, whole or not at all. ``ask`` gives the new passphrase, or None to decrypt the key."""
+        there = cls.load(path)
+        was_original = path.name == KEY_FILE and is_marked_original(path.parent)
+        cls(there.name, Keypair.from_seed(there.keypair.seed))._write(path, ask(), fresh=False)
+        if was_original:  # The new file must not make the node take its directory for a copy.
+            mark_original(path.parent)
+        return cls.load(path)
+
+    def _write(self, path: Path, passphrase: str | None, *, fresh: bool) -> None:
+        if passphrase is not None or isinstance(self.keypair, EncryptedKey | ExternalSigner):
+            values = protected_fields(self.name, self.keypair, passphrase)
+        else:
+            public_key, seed = self.keypair.public_key.hex(), self.keypair.seed.hex()
+            values = {"schema": _KEY_SCHEMA, "name": self.name, "public_key": public_key, "secret_seed": seed}
+            if path.name == KEY_FILE and not fresh:
+                values = {"public_key": public_key, "seed": seed}
+        try:
+            path.parent.mkdir(parents=True, exist_ok=True)
+            # To replace a link would leave the old key where the link leads.
+            target = path if fresh else path.resolve()
+            write_durably(target, f"{json.dumps(values, indent=2)}\n".encode(), mode=0o600, fresh=fresh)
+        except FileExistsError:
+            raise InvalidInput(
+                f"the key file {path} exists", hint="Keys are never overwritten: choose another name", code="key_exists"
+            ) from None
+        except OSError as error:
+            raise InvalidInput(
+                f"the key file {path} cannot be written", why=error.strerror or str(error), code="key_not_written"
+            ) from None
+
+    @classmethod
+    def load(cls, path: str | Path, passphrase: str | None = None) -> KeyFile:
+        """BadConfiguration unless the file is there and is a key file, a member's or a node's.
+
+        An encrypted key is opened at its first use: by ``passphrase``, else by the environment, else by a prompt.
+        """
+        path = Path(path)
+        try:
+            values = json_of(read_bounded(path), str(path), "key file", error=BadConfiguration, code="bad_key_file")
+            if path.name == KEY_FILE and "schema" not in values:
+                return cls(path.absolute().parent.name or path.stem, load_keypair(path.parent))
+            schema = values["schema"]
+            if schema == PROTECTED_SCHEMA:
+                return cls(text_value(values["name"], "name").strip(), protected_key(values, path, passphrase))
+            if schema != _KEY_SCHEMA:
+                raise BadConfiguration(f"the key file has the schema {schema!r}", where=str(path), code="bad_key_file")
+            keypair = Keypair.from_seed(bytes.fromhex(values["secret_seed"]))
+            name, public_key = text_value(values["name"], "name").strip(), bytes.fromhex(values["public_key"])
+        except FileNotFoundError:
+            raise BadConfiguration("there is no such key file", where=str(path), code="no_key") from None
+        except OSError as error:
+            why = error.strerror or str(error)
+            raise BadConfiguration("the key file cannot be read", where=str(path), why=why, code="unreadable") from None
+        except (ValueError, KeyError, TypeError) as error:
+            why = str(error)
+            if isinstance(error, KeyError):
+                why = f"{error} is missing"
+            elif isinstance(error, TypeError):
+                why = "it is not made of texts by name"
+            raise BadConfiguration("this is not a key file", where=str(path), why=why, code="bad_key_file") from None
+        if keypair.public_key != public_key:
+            raise BadConfiguration("the public key does not belong to the secret one", where=str(path))
+        return cls(name, keypair)
+
+
+def key_path(folder: Path, name: str) -> Path:
+    """Return the file for the key of any name, directly inside the folder. Different names get different files."""
+    stem = re.sub(r"^\.|[/\\%\x00-\x1f]", lambda found: quote(found[0], safe="").replace(".", "%2E"), name)
+    if len(data := stem.encode()) > _MAX_STEM_BYTES:
+        stem = f"{data[:128].decode(errors='ignore')}%%{sha256(data).hexdigest()}"
+    return folder / f"{stem}.json"
+
+
+def load_keys(directory: Path) -> dict[str, Keypair]:
+    """Return the keys in a directory's ``keys/``, by the names in the files.
+
+    Of several files with one name the last gets it, and the others are listed under their file names.
+    """
+    keys: dict[str, Keypair] = {}
+    paths: dict[str, Path] = {}
+    for path in sorted((directory / "keys").glob("*.json")):
+        key = KeyFile.load(path)
+        if key.name in paths:
+            keys[paths[key.name].name] = keys[key.name]
+        keys[key.name], paths[key.name] = key.keypair, path
+    return keys
+
+
+def development_keypair(seed: int, purpose: str, name: str) -> Keypair:
+    """A DEV KEY: anybody who knows the seed has it too. For trials and tests, never for money."""
+    return Keypair.from_seed(sha256(f"p2pledger dev key/{seed}/{purpose}/{name}".encode()).digest())

@@ -1,0 +1,49 @@
+"""The validators that a client has learnt of since it got its network file or its first address.
+
+A client believes its node about who the validators are. Each address is signed by its validator.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from itertools import islice
+from pathlib import Path
+from typing import Final
+
+import trio
+
+from p2pledger.engine.directory.contacts import Contact, Contacts
+from p2pledger.engine.rpc.connection import Place
+from p2pledger.engine.rpc.failover import Failover
+from p2pledger.primitives.keys import Keypair
+
+_MAX_NODES: Final = 256
+
+
+class KnownNodes:
+    """``directory``: where the list is kept for later programs, if anywhere."""
+
+    def __init__(self, network_id: bytes, directory: Path | None = None) -> None:
+        self._network_id, self._directory = network_id, directory
+        self._contacts = (Contacts.load(directory) if directory else None) or Contacts()
+
+    def places(self, known: list[Place], keypair: Keypair | None = None) -> list[Place]:
+        """Return the ``known`` places, followed by the further ones that were learnt."""
+        learnt = [Place(one.host, one.port, one.key, keypair) for one in self._contacts.by_key.values()]
+        return list(dict.fromkeys(known + learnt))
+
+    async def learn(self, node: Failover) -> None:
+        """Ask a node for the validators. PeerFault if its answer is malformed."""
+        answer = await node.ask_node("contacts")
+        if answer.code:
+            return
+        contacts = self._contacts
+        told = [Contact.decode(values) for values in answer.result[:_MAX_NODES]]
+        if not [one for one in told if contacts.learn(one, self._network_id)]:
+            return
+        # Former validators stay at the end of the list, since this node may be the one that is out of date.
+        listed = {one.key: contacts.by_key[one.key] for one in told if one.key in contacts.by_key}
+        contacts.by_key = dict(islice((listed | contacts.by_key).items(), _MAX_NODES))
+        if self._directory is not None:
+            with suppress(OSError):  # In a read-only directory each program learns them again.
+                await trio.to_thread.run_sync(Contacts(dict(contacts.by_key)).save, self._directory)

@@ -1,0 +1,95 @@
+"""The network file: all that a node needs to join. It is public.
+
+It holds the genesis, the addresses of the validators, and the founding file with all signatures. A network that began
+as a local cluster has no founding file.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping
+from dataclasses import field
+from pathlib import Path
+from typing import Final
+
+from p2pledger.client.access.cards import read_small
+from p2pledger.client.access.founding import Founding
+from p2pledger.engine.directory.contacts import Contact
+from p2pledger.engine.directory.signed_files import approvals_of, approvals_text, number_within
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.errors import BadConfiguration, PeerFault
+from p2pledger.primitives.text.saved_text import json_of, text_value
+
+__all__ = ["NetworkFile"]
+
+_SCHEMA: Final = "p2pledger.network/1"
+_PUBLIC_DEGREE: Final = 8
+
+
+@dataclass(frozen=True, slots=True)
+class NetworkFile:
+    """``height``: at which ``nodes`` were the validators. ``degree`` is the setting that all nodes have to share."""
+
+    genesis: Genesis
+    nodes: tuple[Contact, ...]
+    height: int = 0
+    degree: int = 0
+    founding: Founding | None = None
+    signatures: Mapping[bytes, bytes] = field(default_factory=dict)
+
+    @classmethod
+    def founded(cls, founding: Founding, signatures: Mapping[bytes, bytes]) -> NetworkFile:
+        nodes = tuple(card.contact for card in founding.validators)
+        degree = _PUBLIC_DEGREE if founding.profile == "public" else 0
+        return cls(founding.genesis, nodes, 0, degree, founding, signatures)
+
+    def encode(self) -> bytes:
+        values = {
+            "schema": _SCHEMA,
+            "height": self.height,
+            "degree": self.degree,
+            "nodes": [contact.to_json() for contact in self.nodes],
+            "genesis": self.genesis.encode().hex(),
+            "founding": self.founding and self.founding.text,
+            "signatures": approvals_text(sorted(self.signatures.items())),
+        }
+        return (json.dumps(values, indent=2) + "\n").encode()
+
+    @classmethod
+    def load(cls, path: Path) -> NetworkFile:
+        """BadConfiguration unless it is one, and all founders that it lists have signed its genesis."""
+        where = str(path)
+        values = json_of(read_small(path, "network file"), where, "network file", error=BadConfiguration)
+        try:
+            if not isinstance(values, dict) or values.get("schema") != _SCHEMA:
+                raise ValueError(f"its schema is not {_SCHEMA}")
+            text = values["founding"]
+            return cls(
+                Genesis.decode(bytes.fromhex(values["genesis"])),
+                tuple(map(Contact.from_json, values["nodes"])),
+                number_within(values["height"], "height", 0, 2**63),
+                number_within(values["degree"], "degree", 0, 64),
+                None if text is None else Founding.parse(text_value(text, "founding"), where),
+                dict(approvals_of(values["signatures"])),
+            )._checked()
+        except (KeyError, TypeError, ValueError, PeerFault, BadConfiguration) as error:
+            why = f"{error} is missing" if isinstance(error, KeyError) else str(error)
+            hint = "Get one from 'p2pledger network genesis assemble', or from a member's 'p2pledger node invite'"
+            raise BadConfiguration("the network file cannot be used", where=where, why=why, hint=hint) from None
+
+    def _checked(self) -> NetworkFile:
+        if not self.nodes:
+            raise ValueError("it names no node")
+        agreed = {card.contact for card in self.founding.validators} if self.founding else set()
+        for contact in self.nodes:
+            is_of_cluster = self.founding is None and not contact.time_ms and not contact.signature
+            is_of_restart = any(each.validators.signer_of(contact.key) is not None for each in self.genesis.restarts)
+            if not (contact in agreed or is_of_cluster or is_of_restart or contact.is_signed(self.genesis.network_id)):
+                raise ValueError(f"the address of {contact.name} is not the one that it signed")
+        if self.founding is not None:
+            if self.founding.genesis.hash != self.genesis.founding.hash:
+                raise ValueError("its genesis is not the one that the founders signed")
+            if missing := self.founding.unsigned(self.signatures):
+                raise ValueError(f"a valid signature is missing from {', '.join(missing)}")
+        return self

@@ -1,0 +1,360 @@
+"""Reaches a running cluster from outside the process that runs it: by its directory, with its members' keys."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
+from contextvars import copy_context
+from dataclasses import replace
+from functools import cache, cached_property
+from pathlib import Path
+from typing import Final, TypeVar
+
+import trio
+
+from p2pledger.client.access.consortium import DEPOSITORIES, Consortium, node_directory, suggestion
+from p2pledger.client.access.control import running_state
+from p2pledger.client.access.directory import ClusterState, NodeState, is_institution, trouble_of
+from p2pledger.client.access.institution import Institution
+from p2pledger.client.access.node_selection import other_places, reach
+from p2pledger.client.api.client import CannotConnect, Client, NodeRefused, Place
+from p2pledger.client.api.ledger import all_decimals, all_names
+from p2pledger.client.api.references import with_accounts
+from p2pledger.client.api.signing import policy_keys
+from p2pledger.client.api.wallets import Wallet
+from p2pledger.engine.directory.config import load_config, load_keypair
+from p2pledger.engine.ledger.tables import Register, Table
+from p2pledger.primitives.errors import BadConfiguration, InvalidInput, P2PLedgerError
+from p2pledger.primitives.keys import Keypair
+from p2pledger.primitives.names import account_named, as_known, asset_text
+from p2pledger.primitives.notation.values import Names
+
+__all__ = [
+    "Remote",
+    "TableReader",
+    "decimals_of",
+    "heights_of",
+    "issuer_of",
+    "load_consortium",
+    "require_asset",
+    "table_rows",
+]
+
+_T = TypeVar("_T")
+HOST = "127.0.0.1"
+_PAGE: Final = 1_000
+
+
+class Remote:
+    """A cluster that somebody else runs, or the network of an institution. Only a cluster has a ``state``.
+
+    BadConfiguration if there is neither, InvalidInput if the cluster is not running.
+    """
+
+    def __init__(self, directory: Path) -> None:
+        self.directory = directory
+        self.consortium = replace(Consortium.load(directory), resolver=self.names_for, policy_keys=self._policy)
+        self.institution = Institution.load(directory) if is_institution(directory) else None
+        if self.institution is None:
+            self.state: ClusterState = running_state(directory)
+        elif self.institution.card.is_validator:
+            with suppress(BadConfiguration):  # A newcomer's node key is not in the genesis, but earns fees and rewards.
+                own = {self.institution.card.name: load_keypair(self.institution.folder)}
+                self.consortium = replace(self.consortium, node_keys={**self.consortium.node_keys, **own})
+
+    @cached_property
+    def names(self) -> Names:
+        """The resolver for all parties, nodes and local keys. A node is asked at its first use."""
+        return self.with_local_names(self._ask(all_names))
+
+    def names_for(self, text: str) -> Names:
+        """Return ``names``, able to resolve this text also if it is the prefix of an account."""
+        names = self.names
+        if re.fullmatch("[0-9a-fA-F]{1,63}", text) and text.lower() not in names.prefixes:
+            self.names = self._ask(lambda client: with_accounts(client, names, text))
+        return self.names
+
+    def _policy(self, account: bytes) -> Sequence[bytes]:
+        return self._ask(lambda client: policy_keys(client, account))
+
+    def _ask(self, question: Callable[[Client], Awaitable[_T]]) -> _T:
+        async def ask() -> _T:
+            async with self.connect() as client:
+                return await question(client)
+
+        with ThreadPoolExecutor(1) as thread:  # The caller may be inside a Trio run.
+            return thread.submit(copy_context().run, lambda: trio.run(ask)).result()
+
+    def with_local_names(self, names: Names) -> Names:
+        """Add the key files and the institution's own node, which has no name on the ledger of a public network."""
+        names = replace(names, keys={name: key.public_key for name, key in self.consortium.member_keys.items()})
+        if self.institution is None or not (card := self.institution.card).has_node:
+            return names
+        return replace(names, nodes={bytes.fromhex(card.node_key): card.name, **names.nodes})
+
+    def ahead_ms(self) -> int:
+        """Return how far a development cluster's clocks are ahead of the machine's."""
+        state = None if self.institution else ClusterState.load(self.directory)
+        return state.ahead_ms if state else 0
+
+    async def keypairs(self, client: Client, members: Iterable[str]) -> list[Keypair]:
+        """Return ``Consortium.keypairs`` of these parties, each key once, using a session that is open."""
+        accounts = {name: self.consortium.account(name) for name in members}
+        policies = {account: await policy_keys(client, account) for account in accounts.values()}
+        known = replace(self.consortium, policy_keys=policies.__getitem__)
+        return list({key.public_key: key for name in accounts for key in known.keypairs(name)}.values())
+
+    def node_of(self, account: bytes) -> str:
+        """Return the name of the node that an account's member runs, or "" if none is known."""
+        if self.institution is None:
+            names = [node.name for node in self.state.nodes]
+        else:
+            card = self.institution.card
+            names = [name for name, _ in other_places(self.institution)] + [card.name] * card.has_node
+        return next((name for name in names if account_named(name) == account), "")
+
+    def payer(self, member: str) -> str:
+        """Who pays. Commands default to the first member of a cluster; an institution without that key pays itself."""
+        if self.institution is not None and member == DEPOSITORIES[0] and not self.if_here(member):
+            return self.institution.card.name
+        return member
+
+    def if_here(self, member: str) -> str:
+        """Return the name if its key is here and every node admits it, and else "" for the directory's own session."""
+        consortium = self.consortium
+        if (known := as_known(member, consortium.member_keys)) not in consortium.member_keys:
+            return ""
+        is_own = self.institution is not None and known == self.institution.card.name
+        is_welcome = is_own or consortium.genesis.profile == "public"
+        return member if is_welcome or consortium.account(known) == account_named(known) else ""
+
+    def signer_for(self, account: bytes) -> str:
+        """Return the name of an account if one of its keys is here, and else ""."""
+        return (self.names.name_of(account) or account.hex()) if self.consortium.keys_of(account) else ""
+
+    def _nodes(self) -> tuple[NodeState, ...]:
+        """As they are at the moment. They may all be gone and come back: whoever waits for an outcome waits on."""
+        state = ClusterState.load(self.directory)
+        return self.state.nodes if state is None else state.nodes
+
+    @asynccontextmanager
+    async def connect(self, member: str = "", node: str = "") -> AsyncIterator[Client]:
+        """Open a session as a party at ``node``, or at the first node that answers.
+
+        Without ``member`` it uses the node's own key, which reads everything. If that key is not here, or an older
+        node refuses it, it uses any member's. So does a party that the nodes do not admit, but only in an open network,
+        where everybody reads the same.
+        """
+        async with AsyncExitStack() as stack:
+            try:
+                client = await stack.enter_async_context(self._session(member, node))
+            except NodeRefused as refusal:
+                if refusal.code != "stranger" or not member or self.if_here(member):
+                    raise
+                client = await stack.enter_async_context(self._session("", node))
+                if (await client.readers()).statement.is_closed:
+                    refusal.hint = f"{member} is not a member, and the network is closed. Ask as its custodian"
+                    raise
+            yield client
+
+    @asynccontextmanager
+    async def _session(self, member: str, node: str) -> AsyncIterator[Client]:
+        consortium = self.consortium
+        if self.institution is not None:
+            is_own = as_known(member, [self.institution.card.name]) in ("", self.institution.card.name)
+            # To look up the institution's own name would need a session in turn.
+            async with reach(
+                self.institution, replace(consortium, resolver=None) if is_own else consortium, member, node
+            ) as client:
+                yield client
+            return
+        founders = {one.name for one in consortium.genesis.members}
+        owner = member or min(consortium.member_keys, key=lambda name: name not in founders)
+        keypair = consortium.keypair(owner)
+        owner = consortium.session_name(member) if member else owner
+        names = [state.name for state in self.state.nodes]
+        if node and node not in names:
+            raise InvalidInput(f"there is no node {node!r}", hint=suggestion(node, names), code="unknown_node")
+        candidates = [state for state in self.state.nodes if state.is_alive and node in ("", state.name)]
+        if not candidates:
+            raise CannotConnect(
+                f"node {node} is not running" if node else "no node is running",
+                where=str(self.directory),
+                why=trouble_of(state for state in self.state.nodes if node in ("", state.name)),
+                hint=f"Start it again with: p2pledger cluster restart {node or names[0]}",
+            )
+
+        def places() -> list[Place]:
+            keys = {} if key is keypair else operators
+            return [
+                Place(HOST, one.port, bytes.fromhex(one.key), keys.get(one.name))
+                for one in self._nodes()
+                if one.is_alive and one.port and node in ("", one.name)
+            ]
+
+        operators = {} if member else self.consortium.node_keys
+        ways = [(state, operators[state.name]) for state in candidates if state.name in operators]
+        ways += [(state, keypair) for state in candidates]
+        failure: P2PLedgerError | None = None
+        connected, given_up = False, set[str]()
+        for candidate, key in ways:
+            if candidate.name in given_up:
+                continue
+            try:
+                async with Client.connect(
+                    HOST,
+                    candidate.port,
+                    self.consortium.genesis,
+                    key,
+                    name=owner,
+                    node_key=bytes.fromhex(candidate.key),
+                    places=places,
+                    trouble=lambda: trouble_of(self._nodes()),
+                ) as client:
+                    connected = True
+                    yield client
+                    return
+            except (CannotConnect, NodeRefused) as error:  # a node that hangs is refused by us, for taking too long
+                if connected:
+                    raise
+                failure = error
+                if error.code != "own_key":
+                    given_up.add(candidate.name)
+            except P2PLedgerError as error:
+                if node and (error.code == "no_index" or "node with an index" in str(error)):
+                    self._name_index(error, node)
+                raise
+        assert failure is not None, "there is a way to each node"
+        failure.why = trouble_of(self._nodes()) or failure.why
+        raise failure
+
+    def _name_index(self, error: P2PLedgerError, asked: str) -> None:
+        """Add the nodes that keep an index to the error of a node that has none."""
+        folders = {one.name: node_directory(self.directory, one.name) for one in self._nodes()}
+        with suppress(P2PLedgerError):  # Another node's files may be unreadable.
+            keepers = [name for name, folder in folders.items() if load_config(folder).index]
+            if keepers and asked not in keepers:
+                error.hint = f"Ask again with --node {' or --node '.join(keepers)}"
+
+
+def open_wallet(client: Client, account: bytes, keypairs: Sequence[Keypair]) -> Wallet:
+    """Return an account's confidential wallet. Programs that use none do not load its modules."""
+    from p2pledger.client.confidential import wallet
+
+    return wallet.Wallet(client, account, keypairs)
+
+
+def load_consortium(directory: Path) -> Consortium:
+    """Return a directory's keys, for commands that work offline. Only a name that is not a founder's needs a node."""
+    remote = cache(lambda: Remote(directory))
+    own = Institution.load(directory).card.name if is_institution(directory) else None
+
+    def names(text: str) -> Names:
+        try:
+            return remote().names_for(text)
+        except CannotConnect:
+            if own is None:
+                raise
+            return Names({own: account_named(own)})
+
+    return replace(
+        Consortium.load(directory), resolver=names, policy_keys=lambda account: remote().consortium.policy_keys(account)
+    )
+
+
+async def decimals_of(client: Client, assets: Iterable[bytes] | None) -> dict[bytes, int]:
+    """asset -> its decimals; of all assets if None. InvalidInput, with a suggestion, for one that does not exist."""
+    known = await all_decimals(client)
+    if assets is None:
+        return known
+    return {asset: require_asset(known, asset) for asset in assets}
+
+
+def require_asset(decimals: Mapping[bytes, int], asset: bytes) -> int:
+    """The decimals of an asset. InvalidInput, with a suggestion, for one that does not exist."""
+    if asset not in decimals:
+        raise InvalidInput(
+            f"there is no asset {asset_text(asset)}",
+            hint=suggestion(asset_text(asset), [asset_text(other) for other in decimals]),
+            code="unknown_asset",
+        )
+    return decimals[asset]
+
+
+async def issuer_of(client: Client, asset: bytes) -> bytes | None:
+    """The account that issues an asset; None if there is no such asset."""
+    after = b""
+    while lines := (await client.assets(after=after)).lines:
+        for line in lines:
+            if line.asset == asset:
+                return line.issuer
+        after = lines[-1].asset
+    return None
+
+
+async def keeper_of(client: Client, asset: bytes) -> bytes:
+    """Return the account that keeps an asset's register. InvalidInput ``unknown_register``."""
+    rows = (await table_rows(client, (Table.REGISTERS,)))[1][Table.REGISTERS]
+    if asset[12:] not in rows:
+        code, *known = (key.rstrip(b"\0").decode() for key in (asset[12:], *rows))
+        raise InvalidInput(f"there is no register {code!r}", hint=suggestion(code, known), code="unknown_register")
+    return Register.decode(rows[asset[12:]]).depository
+
+
+async def table_rows(client: Client, tables: Sequence[int]) -> tuple[int, dict[int, dict[bytes, bytes]]]:
+    """All rows of some tables, by table and key, in one state, and its height: asked again if a block came between."""
+    while True:
+        found: dict[int, dict[bytes, bytes]] = {}
+        heights = set()
+        for table in tables:
+            rows = found[table] = {}
+            after = b""
+            while True:
+                answer = await client.rows(int(table), after=after, limit=_PAGE)
+                heights.add(answer.height)
+                rows.update(answer.lines)
+                if len(answer.lines) < _PAGE:
+                    break
+                after = answer.lines[-1][0]
+        if len(heights) == 1:
+            return heights.pop(), found
+
+
+class TableReader:
+    """Rows that a node told, with the face of a state: for rules of the ledger that only read."""
+
+    def __init__(self, tables: Mapping[int, Mapping[bytes, bytes]]) -> None:
+        self._tables = tables
+
+    def get(self, table: int, key: bytes) -> bytes | None:
+        return self._tables[table].get(key)
+
+    def scan(
+        self, table: int, prefix: bytes = b"", after: bytes | None = None, limit: int = _PAGE
+    ) -> list[tuple[bytes, bytes]]:
+        rows = self._tables[table]
+        keys = sorted(key for key in rows if key.startswith(prefix) and (after is None or key > after))
+        return [(key, rows[key]) for key in keys[:limit]]
+
+
+async def heights_of(directory: Path, state: ClusterState, timeout_s: float = 2.0) -> dict[str, tuple[int, int]]:
+    """The height of the last final block and of the head, of each node that answers in time."""
+    remote = Remote(directory)
+    heights: dict[str, tuple[int, int]] = {}
+
+    async def ask(name: str) -> None:
+        try:
+            with trio.move_on_after(timeout_s):
+                async with remote.connect(node=name) as client:
+                    status = await client.status()
+                    heights[name] = status.final_height, status.head_height
+        except P2PLedgerError:
+            pass  # it is shown without a height
+
+    async with trio.open_nursery() as nursery:
+        for node in state.nodes:
+            if node.is_alive:
+                nursery.start_soon(ask, node.name)
+    return heights

@@ -1,0 +1,410 @@
+"""Statements of account: opening balances, movements and closing balances.
+
+    async with account_statement(client, account, "2026-03-01", "2026-03-31") as statement:
+        for balance in statement.balances: ...
+        for line in statement.lines(): ...
+
+Balances come from the state at both ends, and lines from the index's separate record of movements. So reconciling them
+is a real check; ``faults`` lists the differences.
+
+Each line belongs to one bucket: a reservation is a debit of the free units and a credit of the settling ones. Lines are
+kept in a temporary file, so memory does not grow with their number.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+from collections import defaultdict
+from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
+from contextlib import asynccontextmanager, closing
+from dataclasses import replace
+from decimal import Decimal
+from typing import Final
+
+from p2pledger.client.api.client import Client, RequestFailed
+from p2pledger.client.api.events import Moved, events_of, position_of
+from p2pledger.client.api.index import Earlier, earlier
+from p2pledger.client.api.ledger import Ledger, all_decimals
+from p2pledger.primitives.codec import Value
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.names import asset_id, asset_text
+from p2pledger.primitives.responses.history import BlockEntries, DealingKind, Moment
+from p2pledger.primitives.responses.obligations import ObligationLine
+from p2pledger.primitives.responses.views import PositionLine
+from p2pledger.primitives.text.dates import day_text
+from p2pledger.primitives.text.typed_times import read_day
+
+__all__ = ["AccountStatement", "Balance", "Line", "Span", "account_statement"]
+
+_CAUSES: Final = {
+    "owner": "payment",
+    "settlement": "settlement",
+    "return": "release",
+    "order": "order of authority",
+    "creation": "issue",
+    "destruction": "redemption",
+    "redemption": "redemption at maturity",
+    "arrival": "arrival from another register",
+    "departure": "departure to another register",
+}
+"""The released wording of ``Line.what`` for movements that no operation of the owner caused."""
+_KEEPERS: Final = {
+    "settling": "instruction",
+    "escrowed": "escrow",
+    "pending": "payment",
+    "paid_in": "corporate action",
+    "pledged": "pledge",
+    "committed": "venue position",
+}
+"""The usual holder of the units in each bucket, for objects that the positions of the account do not show."""
+_TRADING: Final = ("enter_trading_order", "cancel_trading_order")
+_DEALINGS: Final = {int(kind): kind.name.lower() for kind in DealingKind}
+_WAIT_MS: Final = 1
+"""The index has all blocks of a statement, so there is nothing to wait for."""
+_TABLES: Final = """
+CREATE TABLE lines (
+    number INTEGER PRIMARY KEY, account BLOB, asset TEXT, bucket TEXT, height INTEGER, time_ms INTEGER, what TEXT,
+    dealing TEXT, otherwise TEXT, counterparty TEXT, amount TEXT, id BLOB,
+    business_cause TEXT, own_reference TEXT, cause_detail TEXT, cause_id TEXT, business_counterparty TEXT);
+CREATE TABLE names (dealing TEXT PRIMARY KEY, name TEXT) WITHOUT ROWID;
+"""
+_ADD_LINE: Final = "INSERT INTO lines VALUES (NULL, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)"
+_ADD_NAME: Final = """
+INSERT INTO names VALUES (?, ?)
+ON CONFLICT DO UPDATE SET name = CASE name WHEN excluded.name THEN name ELSE '' END
+"""
+"""A transaction that changes several records is named after none."""
+_UNNAMED: Final = """
+SELECT account, dealing, min(height - (amount LIKE '-%')) FROM lines LEFT JOIN names USING (dealing)
+WHERE name IS NULL AND bucket IN ('escrowed', 'paid_in', 'pledged') AND otherwise LIKE '% ' || substr(dealing, 1, 8)
+GROUP BY account, dealing
+"""
+"""Unnamed encumbrances in the buckets that several features share, each with a height at which it held units."""
+_LINES: Final = """
+SELECT account, asset, bucket, height, time_ms, what, coalesce(name, otherwise), counterparty, amount, id,
+    business_cause, own_reference, cause_detail, cause_id, business_counterparty
+FROM lines LEFT JOIN names USING (dealing) ORDER BY account, asset, number
+"""
+_Place = tuple[bytes, str, str]
+"""An account, an asset and a bucket."""
+
+
+@dataclass(frozen=True, slots=True)
+class Span:
+    """From the end of one block to that of another, for the assets of some registers."""
+
+    opening: Moment
+    closing: Moment
+    registers: tuple[bytes, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class Balance:
+    """One bucket of one holding. Amounts are in units of the asset."""
+
+    account: bytes
+    asset: str
+    bucket: str
+    opening: Decimal
+    moved: Decimal
+    closing: Decimal
+
+    @property
+    def adds_up(self) -> bool:
+        return self.opening + self.moved == self.closing
+
+
+@dataclass(frozen=True, slots=True)
+class Line:
+    """A credit to a bucket, or a debit (negative ``amount``), and the ``balance`` after it.
+
+    ``business_cause`` and the fields after it are those of ``Moved``. ``what`` is a coarser cause. ``reference``
+    describes the record: ``instruction T-1``. ``counterparty`` is the movement's other account, if any. ``transaction``
+    is empty for a scheduled task.
+    """
+
+    account: bytes
+    asset: str
+    bucket: str
+    height: int
+    time_ms: int
+    what: str
+    reference: str
+    counterparty: str
+    amount: Decimal
+    balance: Decimal
+    transaction: bytes
+    business_cause: str = ""
+    own_reference: str = ""
+    cause_detail: str = ""
+    cause_id: str = ""
+    business_counterparty: str = ""
+
+
+class AccountStatement:
+    """``spans``: between which blocks it is, mostly one for all registers. ``account_statement`` opens it.
+
+    ``obligations``: the debts of and to the ``accounts`` that were open at the close. A reader that may see only the
+    holdings of one asset gets none.
+    """
+
+    def __init__(
+        self,
+        file: sqlite3.Connection,
+        spans: Sequence[Span],
+        balances: Sequence[Balance],
+        obligations: Sequence[ObligationLine] = (),
+        accounts: Sequence[bytes] = (),
+    ) -> None:
+        self.accounts = frozenset(accounts)
+        self.spans, self.balances, self.obligations = tuple(spans), tuple(balances), tuple(obligations)
+        self._file = file
+
+    @property
+    def faults(self) -> tuple[Balance, ...]:
+        """The balances that do not reconcile. There should be none."""
+        return tuple([balance for balance in self.balances if not balance.adds_up])
+
+    def count_unexplained(self) -> int:
+        """Return the number of lines without a business cause, such as those of an index that is being migrated."""
+        return int(self._file.execute("SELECT count(*) FROM lines WHERE business_cause = ''").fetchone()[0])
+
+    def lines(self) -> Iterator[Line]:
+        """All lines, by account and asset, in the order in which things happened."""
+        balances = {(each.account, each.asset, each.bucket): each.opening for each in self.balances}
+        for row in self._file.execute(_LINES):
+            account, asset, bucket, height, time_ms, what, reference, counterparty, amount, id_, *why = row
+            place, change = (account, asset, bucket), Decimal(amount)
+            balances[place] += change
+            yield Line(*place, height, time_ms, what, reference, counterparty, change, balances[place], id_, *why)
+
+
+@asynccontextmanager
+async def account_statement(
+    client: Client, subject: bytes, first: str, last: str = "", *, asset: str = ""
+) -> AsyncIterator[AccountStatement]:
+    """Open the statement of an account, or of a party's accounts, from day ``first`` to day ``last`` or to now.
+
+    Days follow the calendar of the asset's register. Raises InvalidInput ``bad_time``, or RequestFailed ``no_index`` or
+    ``not_entitled``.
+    """
+    begins, ends = _day(first), _day(last) if last else None
+    if ends is not None and ends < begins:
+        what = f"{day_text(ends)} is before {day_text(begins)}"
+        raise InvalidInput(what, hint="Name the first day first", code="bad_time")
+    names = await Ledger(client, ()).names()
+    wanted = [asset_id(asset)] if asset else list(names.decimals)
+    accounts: tuple[bytes, ...] = (subject,)
+    only = b""
+    with closing(sqlite3.connect("")) as file:
+        file.executescript(_TABLES)
+        async with earlier(client, await client.final_height()) as past:
+            spans = await _spans(past, sorted({each[12:] for each in wanted}), begins, ends)
+            try:
+                accounts = (await client.contracts(subject)).statement.accounts
+            except RequestFailed as refusal:
+                if refusal.code != "not_entitled":
+                    raise
+                only = wanted[0] if asset else b""  # Issuers and depositories may see only their own assets.
+            openings = [(span.opening, span.registers) for span in spans]
+            closings = [(span.closing, span.registers) for span in spans]
+            if only:  # Such a reader learns the accounts of a party from its holdings.
+                seen = await _held(past, accounts, asset, [*openings, *closings])
+                accounts = tuple(dict.fromkeys([subject, *(place[0] for place in seen)]))
+            decimals = await all_decimals(client)  # An asset may be younger than ``names``.
+            lines = _Lines(file, spans, {held: name for name, held in names.accounts.items()}, decimals, asset)
+            for account in accounts if spans else ():
+                async for block in entries_in(past, account, only, spans):
+                    lines.add(account, block)
+            await _name_encumbrances(past, file)
+            before, after = await _held(past, accounts, asset, openings), await _held(past, accounts, asset, closings)
+            owed = await _owed(past, accounts, asset, closings)
+        balances = []
+        for place in sorted({*before, *lines.moved, *after}):
+            nothing = Decimal(0).scaleb(-decimals[asset_id(place[1])])
+            balances.append(Balance(*place, *(each.get(place, nothing) for each in (before, lines.moved, after))))
+        yield AccountStatement(file, spans, balances, owed, accounts)
+
+
+def _day(text: str) -> int:
+    try:
+        return read_day(text)
+    except ValueError as error:
+        hint = "Write a day such as 2026-03-02"
+        raise InvalidInput(f"{text!r} is not a day", why=str(error), hint=hint, code="bad_time") from None
+
+
+async def _spans(past: Earlier, registers: Sequence[bytes], first: int, last: int | None) -> list[Span]:
+    """Return one span for all registers whose days end with the same blocks. ``past`` is at the newest block."""
+    found: defaultdict[tuple[Moment, Moment], list[bytes]] = defaultdict(list)
+    for register in registers:
+        opening = await past.moment(day_text(first - 1) if first else 0, register=register)
+        end = past.of if last is None else await past.moment(day_text(last), register=register)
+        # A day that has not begun opens with the newest block, which may have come since.
+        found[opening if opening.height <= end.height else end, end].append(register)
+    return [Span(*moments, tuple(those)) for moments, those in found.items()]
+
+
+async def entries_in(past: Earlier, account: bytes, asset: bytes, spans: Sequence[Span]) -> AsyncIterator[BlockEntries]:
+    """Yield an account's entries from the first opening to the last close, which the index has reached."""
+    position, last = position_of(min(span.opening.height for span in spans)), max(span.closing.height for span in spans)
+    while position.height <= last:
+        answer = await past.explained_events(account, position, asset=asset, wait_ms=_WAIT_MS)
+        for block in answer.blocks:
+            if block.height <= last:
+                yield block
+        if answer.next == position and answer.height >= last:
+            return
+        position = answer.next
+
+
+class _Lines:
+    """Writes the lines of a statement into its file. ``moved`` has their sums."""
+
+    def __init__(
+        self,
+        file: sqlite3.Connection,
+        spans: Sequence[Span],
+        called: Mapping[bytes, str],
+        decimals: Mapping[bytes, int],
+        asset: str,
+    ) -> None:
+        self._file, self._called = file, called
+        self._assets = {
+            each: (asset_text(each), places) for each, places in decimals.items() if asset in ("", asset_text(each))
+        }
+        self._spans = {register: span for span in spans for register in span.registers}
+        self.moved: defaultdict[_Place, Decimal] = defaultdict(Decimal)
+
+    def add(self, account: bytes, block: BlockEntries) -> None:
+        """Only the movements that the statement lists become events, which cost ten times as much as an entry."""
+        ids: Mapping[Value, bytes] = dict(block.ids)
+        names, listed = [], []
+        for entry in block.entries:
+            match entry:
+                case (_, int(number), 1, int(kind), bytes(identifier), str(reference), _, _) if kind in _DEALINGS:
+                    name = f"{_DEALINGS[kind]} {reference or identifier.hex()[:8]}"
+                    names += [(each.hex(), name) for each in (identifier, ids.get(number)) if each]
+                case (_, _, 0, bytes(asset), *_) if not self._is_listed(asset, block.height):
+                    pass
+                case _:
+                    listed.append(entry)
+        self._file.executemany(_ADD_NAME, names)
+        for event in events_of(account, replace(block, entries=tuple(listed)), 0, self._name, self._assets.__getitem__):
+            if isinstance(event, Moved):
+                self._add_movement(account, event)
+
+    def _name(self, account: bytes) -> str:
+        return self._called.get(account) or account.hex()
+
+    def _is_listed(self, asset: bytes, height: int) -> bool:
+        span = self._spans.get(asset[12:]) if asset in self._assets else None
+        return span is not None and span.opening.height < height <= span.closing.height
+
+    def _add_movement(self, account: bytes, event: Moved) -> None:
+        parts, transaction = [], event.transaction or b""
+        if event.change <= 0:
+            parts.append((event.source_bucket, -event.amount, event.target))
+        if event.change >= 0:
+            parts.append((event.target_bucket, event.amount, event.source))
+        dealing = event.reference or ("" if event.operation == "transfer" else transaction.hex())
+        dealing = "" if event.operation in _TRADING else dealing
+        why = event.business_cause, event.own_reference, event.cause_detail, event.cause_id, event.business_counterparty
+        for bucket, amount, other in parts:
+            place, when = (account, event.asset, bucket), (event.height, event.time_ms)
+            words = _what(event), dealing, _kept_for(event, self._called), other if event.change else ""
+            self._file.execute(_ADD_LINE, (*place, *when, *words, str(amount), transaction, *why))
+            self.moved[place] += amount
+
+
+async def _name_encumbrances(past: Earlier, file: sqlite3.Connection) -> None:
+    """Name the remaining encumbrances after their kind of object, from the positions at the time."""
+    for account, reference, height in file.execute(_UNNAMED).fetchall():
+        past.of = await past.moment(height)
+        try:
+            lines = (await past.positions(account)).statement.lines
+        except RequestFailed as refusal:
+            if refusal.code not in ("unknown_account", "not_entitled"):
+                raise
+            continue
+        for kind in {part.what for line in lines for part in line.buckets if part.reference.hex() == reference} - {""}:
+            file.execute(_ADD_NAME, (reference, f"{kind} {reference[:8]}"))
+
+
+def _what(event: Moved) -> str:
+    """Return ``Line.what``."""
+    cause = "settlement" if event.operation == "settle" else event.cause
+    is_ordered = cause == "owner" and event.operation
+    return event.operation.replace("_", " ") if is_ordered else _CAUSES.get(cause, cause)
+
+
+def _kept_for(event: Moved, called: Mapping[bytes, str]) -> str:
+    """Describe the record that encumbers the units, for lines that no status event names."""
+    if not event.reference:
+        return ""
+    buckets, reference = {event.source_bucket, event.target_bucket}, bytes.fromhex(event.reference)
+    if "locked" in buckets:
+        return f"controller {called.get(reference, event.reference[:16])}"
+    if event.operation in _TRADING:  # The reference of received units is the other side's order.
+        return f"trading order {event.cause_id[:8]}".strip()
+    if event.operation == "take_offer":
+        return f"offer {event.reference[:8]}"
+    if reference[16:].startswith(b"netting "):  # It is a market's name, and "netting cycle" or "netting cover".
+        return " of ".join(part.rstrip(b"\0").decode(errors="replace") for part in (reference[16:], reference[:16]))
+    return f"{next((word for bucket, word in _KEEPERS.items() if bucket in buckets), '')} {event.reference[:8]}".strip()
+
+
+async def _held(
+    past: Earlier, accounts: Sequence[bytes], asset: str, ends: Sequence[tuple[Moment, Sequence[bytes]]]
+) -> defaultdict[_Place, Decimal]:
+    """Return the balances in the state, each register at its own height."""
+    held: defaultdict[_Place, Decimal] = defaultdict(Decimal)
+    for moment, those in ends:
+        past.of = moment
+        lines: list[PositionLine] = []
+        # A party answers for the accounts that it had then. One that was registered later answers for itself.
+        answered: set[bytes] = set()
+        for account in accounts:
+            if account in answered:
+                continue
+            try:
+                told = (await past.positions(account)).statement.lines
+            except RequestFailed as refusal:
+                # It was not there yet, or held nothing that he may read. Its events refuse a stranger.
+                if refusal.code not in ("unknown_account", "not_entitled"):
+                    raise
+                continue
+            lines += [line for line in told if line.account not in answered]
+            answered.update(line.account for line in told)
+        for line in lines:
+            if line.asset[12:] in those and asset in ("", asset_text(line.asset)):
+                for part in line.buckets:
+                    amount = Decimal(part.amount).scaleb(-line.decimals)
+                    held[line.account, asset_text(line.asset), part.bucket] += amount
+    return held
+
+
+async def _owed(
+    past: Earlier, accounts: Sequence[bytes], asset: str, ends: Sequence[tuple[Moment, Sequence[bytes]]]
+) -> list[ObligationLine]:
+    """Return the obligations of these accounts that were open at the close of each asset's register."""
+    found: dict[bytes, ObligationLine] = {}
+    for moment, registers in ends:
+        past.of = moment
+        answered: set[bytes] = set()
+        for account in accounts:
+            after = b""
+            while after or account not in answered:
+                try:
+                    page = (await past.obligations(account, after=after)).statement
+                except RequestFailed as refusal:
+                    if refusal.code == "unknown_view":  # Nodes of earlier releases know no obligations.
+                        return []
+                    if refusal.code not in ("unknown_account", "not_entitled"):
+                        raise
+                    break
+                answered.update((account, *page.accounts))
+                found |= {line.obligation: line for line in page.lines if line.asset[12:] in registers}
+                after = page.next
+    return [line for line in found.values() if asset in ("", asset_text(line.asset))]

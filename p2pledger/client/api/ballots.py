@@ -1,0 +1,126 @@
+"""Reads holders' votes: all pages of their views, and their lines by names and decimal amounts."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from dataclasses import replace
+from decimal import Decimal
+from functools import partial
+from typing import TYPE_CHECKING
+
+from p2pledger.client.api.paging import all_pages
+from p2pledger.client.api.references import identifier_named
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.names import asset_id, asset_text
+from p2pledger.primitives.text.amounts import amount_of
+
+if TYPE_CHECKING:
+    from p2pledger.client.api.queries import Questions, Viewed
+    from p2pledger.primitives.notation.values import Names
+    from p2pledger.primitives.responses.ballots import BallotLine, Ballots, ChoiceLine, HoldersVote, Votes
+
+
+@dataclass(frozen=True, slots=True)
+class ClassCount:
+    """The count of one share class. ``result`` is empty unless the classes vote separately."""
+
+    asset: str
+    votes_per_share: int
+    eligible: Decimal
+    present: Decimal
+    votes: Mapping[str, Decimal]
+    result: str
+
+
+@dataclass(frozen=True, slots=True)
+class Vote:
+    """A holders' vote. ``status`` is called, recording, open, closed, withdrawn or void.
+
+    ``result`` is empty until it has closed, and then passed, rejected, no_quorum, elected or seats_vacant. ``votes``
+    adds up the classes; it is empty while a closed network hides the running count.
+    """
+
+    id: str
+    question: str
+    status: str
+    closes_ms: int
+    choices: tuple[str, ...]
+    seats: int
+    classes: tuple[ClassCount, ...]
+    votes: Mapping[str, Decimal]
+    result: str
+    elected: tuple[str, ...]
+    tied: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class Ballot:
+    """The votes of one holder in one class. ``holder``, ``omnibus`` and ``asset`` are as ``cast_ballot`` takes them.
+
+    ``available`` is what a ballot may spend. ``cast_as`` is holder, proxy or custodian, and empty without a ballot.
+    """
+
+    holder: str
+    omnibus: str
+    asset: str
+    available: Decimal
+    proxy: str
+    cast_by: str
+    cast_as: str
+    votes: Mapping[str, Decimal]
+
+
+async def vote_named(client: Questions, vote: str | bytes) -> Viewed[HoldersVote]:
+    """Return the vote with this identifier or unique prefix."""
+    return await client.vote(await identifier_named(client, "vote", vote))
+
+
+async def votes_of(client: Questions, asset: str) -> Viewed[Votes]:
+    """Return all votes in which an asset is a class, the latest record date first."""
+    answer = await all_pages(partial(client.votes, asset_id(asset)))
+    lines = sorted(answer.statement.lines, key=lambda line: -line.record_ms)
+    return replace(answer, statement=replace(answer.statement, lines=tuple(lines)))
+
+
+async def ballots_of(client: Questions, vote: str | bytes, party: bytes = b"") -> Viewed[Ballots]:
+    """Return all ballots of a vote, or all voting rights of a party."""
+    identifier = await identifier_named(client, "vote", vote)
+    if party:
+        return await all_pages(partial(client.voting_rights, identifier, party))
+    return await all_pages(partial(client.ballots, identifier))
+
+
+def _by_choice(choices: Iterable[ChoiceLine], decimals: int) -> dict[str, Decimal]:
+    return {each.choice: amount_of(each.amount, decimals) for each in choices}
+
+
+def vote_of(line: HoldersVote) -> Vote:
+    """Return a vote with decimal amounts."""
+    classes = tuple(
+        ClassCount(
+            asset_text(each.asset),
+            each.votes_per_share,
+            amount_of(each.eligible, each.decimals),
+            amount_of(each.present, each.decimals),
+            _by_choice(each.choices, each.decimals),
+            each.result,
+        )
+        for each in line.classes
+    )
+    finest = max(each.decimals for each in line.classes)
+    votes = {  # Added as integers, because a sum of decimals is rounded.
+        choice: amount_of(sum(one.choices[at].amount * 10 ** (finest - one.decimals) for one in line.classes), finest)
+        for at, choice in enumerate(line.choices if line.shows_count else ())
+    }
+    terms = line.question, line.status, line.closes_ms, line.choices, line.seats
+    return Vote(line.vote.hex(), *terms, classes, votes, line.result, line.elected, line.tied)
+
+
+def ballot_of(line: BallotLine, names: Names) -> Ballot:
+    """Return a ballot by names and decimal amounts."""
+
+    def who(account: bytes) -> str:
+        return names.name_of(account) or account.hex() if account else ""
+
+    held = who(line.holder), who(line.omnibus), asset_text(line.asset), amount_of(line.available, line.decimals)
+    return Ballot(*held, who(line.proxy), who(line.cast_by), line.cast_as, _by_choice(line.choices, line.decimals))

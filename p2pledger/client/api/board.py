@@ -1,0 +1,79 @@
+"""Reads the over-the-counter board: all pages of its views, and their lines by names and decimal amounts."""
+
+from __future__ import annotations
+
+from decimal import Decimal
+from functools import partial
+from typing import TYPE_CHECKING
+
+from p2pledger.client.api.paging import all_pages
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.names import asset_id, asset_text
+
+if TYPE_CHECKING:
+    from p2pledger.client.api.queries import Questions, Viewed
+    from p2pledger.primitives.notation.values import Names
+    from p2pledger.primitives.responses.board import PostingLine, Postings
+
+
+@dataclass(frozen=True, slots=True)
+class Posting:
+    """An open indication, request, quote or counter_offer, with values as ``Ledger.market`` takes them.
+
+    ``side`` is that of ``by``. Everybody may answer a posting without ``addressees``. ``quantity`` is what is left, as
+    far as the reader may know, and ``price`` is that of one unit. Only quotes have a ``lot``, in whose multiples they
+    trade, and an ``origin``: the indication or request with which their negotiation began.
+    """
+
+    id: str
+    kind: str
+    by: str
+    addressees: tuple[str, ...]
+    side: str
+    security: str
+    quantity: Decimal
+    lot: Decimal | None
+    price: Decimal | None
+    money: str
+    origin: str
+    expires_ms: int
+
+
+async def board_of(client: Questions, security: str = "") -> Viewed[Postings]:
+    """Return all postings that everybody may answer, or those of one security."""
+    asset = asset_id(security) if security else b""
+    return await all_pages(partial(client.board, asset), key=_by_security_and_age)
+
+
+async def negotiations_of(client: Questions, party: bytes) -> Viewed[Postings]:
+    """Return all postings by a party or to it."""
+    return await all_pages(partial(client.negotiations, party), key=_by_security_and_age)
+
+
+def _by_security_and_age(line: PostingLine) -> tuple[bytes, int]:
+    return line.security, line.posted_ms
+
+
+def postings_of(answer: Viewed[Postings], names: Names) -> list[Posting]:
+    """Return the lines of an answer by names and decimal amounts."""
+
+    def who(account: bytes) -> str:
+        return names.name_of(account) or account.hex()
+
+    return [
+        Posting(
+            line.posting.hex(),
+            line.kind,
+            who(line.by),
+            tuple(map(who, line.addressees)),
+            line.side,
+            asset_text(line.security),
+            Decimal(line.quantity),
+            Decimal(line.lot) if line.lot else None,
+            Decimal(line.price) if line.price else None,
+            asset_text(line.money),
+            line.origin.hex(),
+            line.expires_ms,
+        )
+        for line in answer.statement.lines
+    ]

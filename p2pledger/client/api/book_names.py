@@ -1,0 +1,204 @@
+"""Resolves the names of books and trading orders, and completes the fields of the exchange's operations.
+
+A book is ``SYMBOL@VENUE``, a symbol that only one venue lists, or a prefix of its identifier. A trading order is a
+prefix of its identifier, or the own reference of an open order of the acting account.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
+from dataclasses import replace
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final
+
+from p2pledger.client.api.paging import all_pages
+from p2pledger.client.api.prefixes import ambiguous, is_prefix, is_whole
+from p2pledger.client.api.retired import past_identifiers
+from p2pledger.engine.rpc.connection import RequestFailed
+from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.market.trading import MAX_SYMBOL_BYTES, EnterTradingOrder, HaltBook, SetBookPhase
+from p2pledger.primitives.names import asset_id, asset_text
+from p2pledger.primitives.notation.values import NamedBook, Names, field_value
+from p2pledger.primitives.responses.trading import BookLine, BookList, TradingOrderLine, TradingOrders
+from p2pledger.primitives.schema.fields import Account, Reference, Text
+from p2pledger.primitives.text.amounts import units_of
+
+if TYPE_CHECKING:
+    from p2pledger.client.api.queries import Questions, Viewed
+    from p2pledger.primitives.schema.forms import Operation
+
+_INHERITED: Final = ("side", "quantity", "price", "time_in_force", "expires_ms", "self_trade", "reference")
+_KEPT_TERMS: Final = ("buy_lot", "quoted_per", "price_limit", "auction_rule", "members_only", "calendar")
+
+
+def account_of(names: Names, who: object) -> bytes:
+    return bytes(field_value(Account("account"), who, names))
+
+
+def book_name(names: Names, line: BookLine | TradingOrderLine) -> str:
+    return f"{line.symbol}@{names.name_of(line.venue) or line.venue.hex()}"
+
+
+async def books_of(client: Questions, names: Names, venue: str, security: str, symbol: str) -> Viewed[BookList]:
+    """Return all books that pass the filters, by symbol."""
+    account, asset = account_of(names, venue) if venue else b"", asset_id(security) if security else b""
+    field_value(Text("symbol", 0, MAX_SYMBOL_BYTES), symbol, names)
+    found = await all_pages(partial(client.books, venue=account, security=asset, symbol=symbol))
+    lines = sorted(found.statement.lines, key=lambda line: line.symbol)
+    return replace(found, statement=BookList(tuple(lines), b""))
+
+
+async def trading_orders_of(client: Questions, names: Names, who: str, book: str) -> Viewed[TradingOrders]:
+    """Return the open orders of a party, the oldest first; or, without a party, those in a book by priority."""
+    if not (who or book):
+        raise InvalidInput("name a party, a book, or both", code="usage")
+    identifier = (await book_named(client, names, book)).book if book else b""
+    if not who:
+        return await all_pages(partial(client.book_orders, identifier))
+    found = await all_pages(partial(client.trading_orders, account_of(names, who), book=identifier))
+    lines = sorted(found.statement.lines, key=lambda line: line.entered_ms)
+    return replace(found, statement=TradingOrders(tuple(lines), b""))
+
+
+async def book_named(client: Questions, names: Names, name: str | bytes) -> BookLine:
+    """Return the book of a name. Raises InvalidInput ``unknown_book``, ``unknown_account`` or ``ambiguous``."""
+    if not isinstance(name, str) or is_whole(name):
+        return await _book_line(client, field_value(Reference("book"), name, names))
+    symbol, at, venue = name.strip().partition("@")
+    lines: list[BookLine] = []
+    if symbol.isascii() and 0 < len(symbol) <= MAX_SYMBOL_BYTES:
+        ask = partial(client.books, venue=account_of(names, venue) if at else b"", symbol=symbol)
+        lines += (await all_pages(ask)).statement.lines
+    lines = [line for line in lines if line.phase != "delisted"] or lines
+    # A venue can choose a symbol that copies a printed prefix, so neither wins. Short symbols are often digits.
+    if is_prefix(symbol) and not at and (not lines or len(symbol) >= 8):
+        begun = {each.id for each in (await client.identifiers("book", symbol)).statement.lines}
+        lines += [await _book_line(client, each) for each in sorted(begun - {line.book for line in lines})]
+    if len(lines) > 1:
+        error = ambiguous(name, "books", [(line.book, book_name(names, line)) for line in lines])
+        error.hint = f"Name the venue too, as in {book_name(names, lines[0])}"
+        raise error
+    if not lines:
+        raise InvalidInput(f"there is no book {name!r}", hint="'p2pledger book list' shows them", code="unknown_book")
+    return lines[0]
+
+
+async def _book_line(client: Questions, identifier: bytes) -> BookLine:
+    try:
+        return (await client.view(BookLine, "book_terms", identifier)).statement
+    except RequestFailed as refusal:
+        if refusal.code != "unknown_book":
+            raise
+        raise InvalidInput(refusal.what, code=refusal.code) from None
+
+
+async def with_books(client: Questions, names: Names, operations: Iterable[Operation]) -> Names:
+    """Return ``names``, able to describe the books of these operations. An unknown book stays an identifier."""
+    books = dict(names.order_books)
+    named = {one.book for one in operations if isinstance(one, EnterTradingOrder | SetBookPhase | HaltBook)}
+    for identifier in named - books.keys():
+        with suppress(InvalidInput):
+            line = await _book_line(client, identifier)
+            books[identifier] = NamedBook(book_name(names, line), line.security, line.money, line.quoted_per)
+    return replace(names, order_books=books) if named else names
+
+
+async def trading_order_named(client: Questions, names: Names, name: str | bytes, account: bytes = b"") -> bytes:
+    """Return the identifier of a trading order. A reference is looked for among the open orders of ``account``.
+
+    Raises InvalidInput ``unknown_trading_order`` or ``ambiguous``.
+    """
+    if not isinstance(name, str) or is_whole(name):
+        return bytes(field_value(Reference("order"), name, names))
+    found: dict[bytes, str] = {}
+    if is_prefix(name):
+        found = {each.id: each.detail for each in (await client.identifiers("trading_order", name)).statement.lines}
+    if account and name:
+        lines = (await all_pages(partial(client.trading_orders, account))).statement.lines
+        own = {line.order: f"with reference {name}" for line in lines if line.reference == name}
+        # A reference such as 1001 often begins the identifier of somebody else's order.
+        found = own if own and len(name) < 8 else found | own
+    if not found and is_prefix(name):
+        found = {each.id: each.detail for each in await past_identifiers(client, "trading_order", name) or ()}
+    if len(found) > 1:
+        raise ambiguous(name, "trading orders", list(found.items()))
+    if not found:
+        why = "no identifier that you may read begins so, and "
+        why += "no open order of the account has this reference" if account else "a reference needs its account"
+        hint = "'p2pledger book orders WHO' shows the open ones. Those that ended before yesterday need an index"
+        raise InvalidInput(f"there is no trading order {name!r}", why=why, hint=hint, code="unknown_trading_order")
+    return next(iter(found))
+
+
+async def with_trading_fields(
+    client: Questions, names: Names, operation: str, fields: Mapping[str, Any]
+) -> dict[str, Any]:
+    """Return the fields of an operation with whole identifiers, and the quantity in smallest units.
+
+    ``by`` defaults to the book's venue, or to the account of the order that is cancelled or replaced. A replacement
+    keeps the terms that it does not give, and so does a change of a book. Other operations keep their fields.
+    """
+    given = dict(fields)
+    match operation.replace("-", "_"):
+        case "set_book":
+            return await _with_present_terms(client, names, given)
+        case "set_book_phase" | "halt_book" if "book" in given:
+            book = await book_named(client, names, given["book"])
+            return {"by": book.venue, **given, "book": book.book}
+        case "cancel_trading_order" if "order" in given:
+            given["order"] = await _order_meant(client, names, given, "order")
+            if "by" not in given:
+                given["by"] = (await client.trading_order(given["order"])).statement.account
+        case "enter_trading_order":
+            if given.get("replaces"):
+                given = await _with_replaced_terms(client, names, given)
+            if "book" in given:
+                book = await book_named(client, names, given["book"])
+                given["book"] = book.book
+                if "quantity" in given:
+                    given["quantity"] = f"{_units(given['quantity'], book)} units"
+    return given
+
+
+async def _with_present_terms(client: Questions, names: Names, given: dict[str, Any]) -> dict[str, Any]:
+    """The operation states all terms, so a change of the tick alone would drop the price limit and the membership."""
+    timetable = given.get("timetable")
+    if isinstance(timetable, str) and re.match(r" *[0-9:]+ +[A-Za-z]", timetable):  # As 'book show' prints it.
+        given["timetable"] = [entry.split() for entry in re.split("[,;]", timetable)]
+    if not (given.get("venue") and given.get("symbol")):
+        return given
+    symbol = field_value(Text("symbol", 1, MAX_SYMBOL_BYTES), given["symbol"], names)
+    for line in (await client.books(venue=account_of(names, given["venue"]), symbol=symbol)).statement.lines:
+        if line.symbol == symbol and line.phase != "delisted":
+            kept = {name: getattr(line, name) for name in _KEPT_TERMS if getattr(line, name)}
+            return {**kept, "timetable": [[each.time, each.phase] for each in line.timetable], **given}
+    return given
+
+
+async def _order_meant(client: Questions, names: Names, given: Mapping[str, Any], field: str) -> bytes:
+    who = given.get("account") or given.get("by")
+    identifier = await trading_order_named(client, names, given[field], account_of(names, who) if who else b"")
+    if given[field] not in (identifier, identifier.hex()):
+        names.say(f"{given[field]} is trading order {identifier.hex()}")
+    return identifier
+
+
+async def _with_replaced_terms(client: Questions, names: Names, given: dict[str, Any]) -> dict[str, Any]:
+    identifier = await _order_meant(client, names, given, "replaces")
+    old = (await client.trading_order(identifier)).statement
+    kept = {name: getattr(old, name) for name in _INHERITED if getattr(old, name)}
+    if str(given.get("time_in_force")).lower() in ("ioc", "fok"):
+        kept.pop("expires_ms", None)
+    if given.get("by") and account_of(names, given["by"]) != old.account:
+        kept["account"] = old.account
+    return {"by": old.account, "book": old.book, **kept, **given, "replaces": identifier}
+
+
+def _units(quantity: object, book: BookLine) -> int:
+    try:
+        return units_of(str(quantity), book.security_decimals, asset_text(book.security))
+    except InvalidInput as error:
+        error.where = "quantity"
+        raise

@@ -1,0 +1,166 @@
+"""The low-level client: it submits transactions, waits for their outcomes, and runs queries.
+
+    async with Client.connect("127.0.0.1", port, genesis, keypair) as client:
+        outcome = await client.transact([Transfer(alice, bob, asset, 5)], alice, [keypair])
+
+        submitted = await client.submit([transaction])
+        outcomes = await client.wait_settled([transaction_id], timeout_s=5)
+        outcomes = await client.submit_and_wait([transaction], timeout_s=5)
+        holdings = await client.holdings(account)
+
+If the session is lost, ``transact`` and ``submit_and_wait`` resubmit the same bytes to another node, so nothing is paid
+twice. Transactions without a known outcome are in ``client.unfinished``, and ``await client.finish()`` waits for them.
+A transaction with an idempotency key (``once``) is signed only once. With an outbox, that holds across crashes:
+
+    client.keep_outbox("orders.outbox")
+    outcome = await client.transact([Transfer(alice, bob, asset, 5)], alice, [keypair], once="T-17")
+    outcome.check()  # raises Refused if the transaction failed
+
+A client trusts its node, and checks only that it is a validator. For proof, request a ``row`` or a ``block`` and verify
+its certificates.
+
+Reads come from a node that is current. Otherwise the client moves to another node, or raises ``StaleAnswer``.
+
+``wait_settled`` may be called late: the newest 65,536 outcomes are in memory, and older ones are looked up.
+
+Under engines with slow finality, ``follow`` reports progress:
+
+    async for news in await client.follow():
+        ...  # ProgressStatus.PENDING, REVERTED, PENDING, CONFIRMED, and finally settled
+"""
+
+from __future__ import annotations
+
+from contextlib import AbstractAsyncContextManager
+from typing import TypeVar
+
+from p2pledger.client.api.deliveries import Deliveries, NotFinalInTime
+from p2pledger.client.api.index import Earlier, earlier
+from p2pledger.client.api.outcomes import News, Outcome, Refused
+from p2pledger.client.api.queries import Viewed
+from p2pledger.client.api.retired import fetch_record_proof, history_of, retired_view, settled_at
+from p2pledger.client.api.submissions import MAX_SUBMITTED, Progressions, Settlements, Submission
+from p2pledger.engine.network.transport import CannotConnect
+from p2pledger.engine.rpc.arguments import checked
+from p2pledger.engine.rpc.connection import ConnectionLost, NodeRefused, Place, RequestFailed, TimedOut
+from p2pledger.primitives.chain.messages import ProgressStatus
+from p2pledger.primitives.codec import Value
+from p2pledger.primitives.responses.executions import BookBars, BookTrades
+from p2pledger.primitives.responses.history import INDEXED_RECORDS
+from p2pledger.primitives.responses.queries import (
+    AssetLine,
+    AssetsAnswer,
+    BlockAnswer,
+    ForkLine,
+    HeadAnswer,
+    HolderLine,
+    HoldersAnswer,
+    HoldingLine,
+    HoldingsAnswer,
+    LookupAnswer,
+    LookupLine,
+    NodeStatus,
+    PartyAnswer,
+    ProofsAnswer,
+    RowAnswer,
+    RowsAnswer,
+    SimulationAnswer,
+    SupplyAnswer,
+    SupplyLine,
+)
+from p2pledger.primitives.responses.views import Settled
+from p2pledger.primitives.schema.field_types import Reference
+
+__all__ = [
+    "MAX_SUBMITTED",
+    "AssetLine",
+    "AssetsAnswer",
+    "BlockAnswer",
+    "CannotConnect",
+    "Client",
+    "ConnectionLost",
+    "ForkLine",
+    "HeadAnswer",
+    "HolderLine",
+    "HoldersAnswer",
+    "HoldingLine",
+    "HoldingsAnswer",
+    "LookupAnswer",
+    "LookupLine",
+    "News",
+    "NodeRefused",
+    "NodeStatus",
+    "NotFinalInTime",
+    "Outcome",
+    "PartyAnswer",
+    "Place",
+    "ProgressStatus",
+    "Progressions",
+    "ProofsAnswer",
+    "Refused",
+    "RequestFailed",
+    "RowAnswer",
+    "RowsAnswer",
+    "Settlements",
+    "SimulationAnswer",
+    "Submission",
+    "SupplyAnswer",
+    "SupplyLine",
+    "TimedOut",
+    "Viewed",
+]
+
+_T = TypeVar("_T")
+
+
+class Client(Deliveries):
+    """A session with a node. Any number of tasks of one Trio run may use it at the same time."""
+
+    def at(self, at: str | int) -> AbstractAsyncContextManager[Earlier]:
+        """Query an earlier state: ``async with client.at("2026-03-02") as past``.
+
+        ``at`` is a height, a time (``2026-03-02T17:00+08:00``), or a date, which means its end. Raises RequestFailed
+        ``no_index`` if no node has an index.
+        """
+        return earlier(self, at)
+
+    async def view(self, kind: type[_T], name: str, *arguments: Value) -> Viewed[_T]:
+        """Return the response of a view. A record that has retired comes from an index, at its last height.
+
+        Without an index, raises RequestFailed ``retired`` if the node knows that the record has retired.
+        """
+        try:
+            return await super().view(kind, name, *arguments)
+        except RequestFailed as error:
+            if error.code not in INDEXED_RECORDS:
+                raise
+            refusal = error
+        return await retired_view(self, refusal, kind, name, arguments)
+
+    @checked
+    async def book_trades(self, book: Reference, *, limit: int = 100, after: bytes = b"") -> Viewed[BookTrades]:
+        """Return a page of up to 1,000 anonymous trades of a book, the newest first. It needs an index."""
+        async with history_of(self, await self.final_height()) as past:
+            return await past.book_trades(book, limit=limit, after=after)
+
+    @checked
+    async def book_bars(self, book: Reference, *, interval_s: int = 0, limit: int = 100) -> Viewed[BookBars]:
+        """Return the newest bars of a book's trades, as ``Earlier.book_bars`` does. It needs an index."""
+        async with history_of(self, await self.final_height()) as past:
+            return await past.book_bars(book, interval_s=interval_s, limit=limit)
+
+    @checked
+    async def settled(self, height: int, *, skip: int = 0) -> Viewed[Settled]:
+        """Return a page of up to 1,000 movements by instructions, escrows, payments and crossings in a block.
+
+        If some of them may have retired an index answers. Without one, raises RequestFailed ``retired``.
+        """
+        return await settled_at(self, await super().settled(height, skip=skip), skip)
+
+    @checked
+    async def record_proof(self, identifier: bytes) -> bytes:
+        """Return the file that proves a retired record of any kind. ``p2pledger.check_record`` verifies it.
+
+        Raises RequestFailed ``unknown_record``, ``not_entitled``, ``no_index``, ``index_behind`` or ``wrong_engine``.
+        """
+        return await fetch_record_proof(self, identifier)

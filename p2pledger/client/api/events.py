@@ -1,0 +1,394 @@
+"""The events of an account, from any height on and then live.
+
+    async for event in ledger.events("broker-1"):
+        print(event.height, event)
+
+Each event arrives once and in order, whether a transaction, a scheduled task or a regulatory order caused it. Events
+come from a node's index (``--index``), so none is lost while the program, the node or the network is down. To resume,
+pass the ``cursor`` of the last event that was processed.
+
+Only a node that is current can say that nothing has happened. A stream leaves a node that is not. While no node with an
+index is current, it waits, sets ``Events.stale`` and logs a warning to the logger ``p2pledger``.
+"""
+
+from __future__ import annotations
+
+import logging
+import re
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import field
+from datetime import UTC, datetime
+from decimal import Decimal
+from functools import cache
+from math import inf
+from typing import Any, Final, Generic, Self, TypeVar
+
+import trio
+
+from p2pledger.client.api.index import Index, index_of
+from p2pledger.client.api.queries import Questions
+from p2pledger.engine.network.transport import CannotConnect
+from p2pledger.engine.rpc.connection import ConnectionLost, NodeRefused
+from p2pledger.engine.rpc.failover import PATIENCE_S
+from p2pledger.engine.rpc.staleness import StaleAnswer, is_allowed
+from p2pledger.primitives.chain.transactions import OPERATIONS
+from p2pledger.primitives.codec import Fields, Value
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.market.buckets import Bucket
+from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.notation.values import Names, field_value
+from p2pledger.primitives.responses.freshness import Staleness
+from p2pledger.primitives.responses.history import (
+    ENTRY_KINDS,
+    MOVEMENT_FIELDS,
+    BlockEntries,
+    CauseEntry,
+    DealingEntry,
+    EventsAnswer,
+    MovementEntry,
+    Position,
+)
+from p2pledger.primitives.schema.fields import Account, AssetName
+from p2pledger.primitives.schema.forms import form_of, operation_name, reader_of
+
+__all__ = ["Changed", "Event", "Events", "Moved", "events_of", "position_of"]
+
+_WAIT_MS: Final = 3_000
+"""How long the index holds a query for future events."""
+_LOOK_MS: Final = 100
+"""The same for a stream with an end, since no event announces it."""
+_PAUSE_S: Final = 0.1
+"""Before a node that was lost is looked for again."""
+_RETURNS_S: Final = 30.0
+"""How long a new stream waits for an unreachable node, which may have the index. With a cursor it waits for ever."""
+_BUCKETS: Final = tuple([bucket.name.lower() for bucket in Bucket])
+_WHOLE_BLOCK: Final = 2**32
+"""More than an account has entries in any block."""
+
+
+@dataclass(frozen=True, slots=True)
+class Event:
+    """The fields of all events. Equality ignores when they were read.
+
+    ``time_ms``: the block's time, in ms since 1970. ``transaction``: the 32-byte identifier of the transaction that
+    caused it; None for a scheduled task. ``behind``: the final blocks above this one when it was read; 0 or 1 for a
+    reader that keeps up.
+    """
+
+    height: int
+    time_ms: int
+    transaction: bytes | None
+    cursor: str
+    behind: int = field(compare=False)
+
+    @property
+    def time(self) -> datetime:
+        """The time of the block, UTC."""
+        return datetime.fromtimestamp(self.time_ms / 1_000, UTC)
+
+
+@dataclass(frozen=True, slots=True)
+class Moved(Event):
+    """A movement of the account's units, between accounts or between buckets.
+
+    ``amount`` is positive, in units of the asset. ``source`` and ``target`` are account names or hexadecimal; empty if
+    units were created or destroyed. The buckets are ``free``, ``locked``, ``settling``, ``escrowed``, ``pending``,
+    ``paid_in``, ``pledged`` or ``committed`` (docs/market/regulatory-orders.md). ``change`` is the change of the
+    account's total holding, and ``free`` that of its free units.
+
+    ``cause``: ``owner``, ``settlement``, ``return``, ``order`` (regulatory), ``creation``, ``destruction``,
+    ``redemption`` (of a bond), ``arrival`` or ``departure``. ``reference``: the instruction, offer, escrow, payment,
+    contract or controller that encumbers the units, in hexadecimal. ``operation``: the name of the operation that moved
+    them; empty for a scheduled task.
+
+    ``business_cause`` is a word such as ``trade_sale`` or ``coupon``, and ``own_reference`` the reference that this
+    account's side gave. ``cause_detail`` names the instrument and record date, the cycle or the like. ``cause_id``
+    identifies the instruction, contract or other record, in hexadecimal. ``business_counterparty`` is the other side of
+    that business. Each is empty if unknown (docs/integrating/history.md).
+    """
+
+    asset: str
+    amount: Decimal
+    source: str
+    source_bucket: str
+    target: str
+    target_bucket: str
+    change: Decimal
+    free: Decimal
+    cause: str
+    reference: str
+    operation: str = ""
+    business_cause: str = ""
+    own_reference: str = ""
+    cause_detail: str = ""
+    cause_id: str = ""
+    business_counterparty: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Changed(Event):
+    """A status change of an instruction, offer, payment, order or escrow that concerns the account.
+
+    ``what`` is one of these five words. ``before`` is empty for a new record, ``after`` for a deleted one. They are
+    equal if another field changed. ``identifier`` has 32 bytes; ``reference`` is the instruction's reference.
+    """
+
+    what: str
+    identifier: bytes
+    reference: str
+    before: str
+    after: str
+
+
+def position_of(after: str | int) -> Position:
+    """Return the position of a cursor; a height means the end of its block. Raises InvalidInput ``bad_cursor``."""
+    text = str(after).strip()
+    if re.fullmatch(r"[0-9]{1,18}", text):
+        return Position(int(text), b"", _WHOLE_BLOCK)
+    found = re.fullmatch(r"([0-9]{1,18})-([0-9a-f]{16})-([0-9]{1,18})", text)
+    if found is None:
+        hint = "Give the cursor of an event, or a height"
+        raise InvalidInput(f"{text!r} is not a cursor", hint=hint, code="bad_cursor")
+    return Position(int(found[1]), bytes.fromhex(found[2]), int(found[3]))
+
+
+_EventT = TypeVar("_EventT", bound=Event)
+
+
+class Stream(Generic[_EventT]):
+    """A stream of entries from an index, endless unless ``until`` is given.
+
+    If the node with the index is unreachable, it waits or continues at another. Raises RequestFailed ``no_index`` if no
+    node has one, ``not_entitled`` if the account may not be read, or ``foreign_cursor`` for another network's cursor.
+    """
+
+    def __init__(
+        self,
+        client: Questions,
+        names: Callable[[bool], Awaitable[Names]],
+        account: str,
+        asset: str = "",
+        after: str | int = "",
+        until: str | int | None = None,
+    ) -> None:
+        """``names`` returns the names of accounts and assets, and fetches them again if its argument is true."""
+        self._client = client
+        if isinstance(until, str) and until != "now":
+            raise InvalidInput(f"{until!r} is not a height", hint="Give a number, or 'now'", code="bad_height")
+        self._until = until
+        self._names_of = names
+        self._account, self._asset = account, asset
+        self._from_now = after == "now"
+        self._position = Position() if after in ("", "now") else position_of(after)
+        self._index: Index | None = None
+        self._is_known = False
+        """There was an index. If there is none now, it will come back."""
+        self._called: dict[bytes, str] = {b"": ""}
+        """Accounts by name; in hexadecimal those that had none when they first came."""
+        self._assets: dict[bytes, tuple[str, int]] = {}
+        """The name and decimals of each asset."""
+        self._read: list[_EventT] = []
+        self.stale: Staleness | None = None
+        """Set while the stream has no current node, so that its silence means nothing."""
+
+    def __aiter__(self) -> Self:
+        return self
+
+    async def __anext__(self) -> _EventT:
+        if not self._read:
+            self._read = (await self.page())[::-1]
+        if not self._read:
+            raise StopAsyncIteration
+        return self._read.pop()
+
+    async def page(self) -> list[_EventT]:
+        """The next events, as many as there are up to 1,000; waits for the first one. None of them: this is the end."""
+        names = await self._learn(fresh=False)
+        account = field_value(Account("account"), self._account, names)
+        asset = field_value(AssetName("asset"), self._asset, names) if self._asset else b""
+        while True:
+            try:
+                if self._from_now or self._until == "now":
+                    await self._client.reconnect()  # Only the height needs the client's own session.
+                if self._from_now:
+                    height = await self._client.final_height()
+                    self._position, self._from_now = Position(height, b"", _WHOLE_BLOCK), False
+                if self._until == "now":
+                    self._until = await self._client.final_height()
+                answer = await self._ask(account, asset)
+                events = [event for block in answer.blocks for event in await self._events_of(account, block, answer)]
+            except (ConnectionLost, CannotConnect, NodeRefused, StaleAnswer) as error:
+                if isinstance(error, StaleAnswer):
+                    if not self._is_known:
+                        raise
+                    self._note(error.mark)
+                await self._lost()
+                continue
+            is_stuck, self._position = answer.next == self._position, answer.next
+            if isinstance(self._until, int):
+                events = [event for event in events if event.height <= self._until]
+                if not events and (answer.next.height > self._until or (is_stuck and answer.height >= self._until)):
+                    return []
+            if events:
+                return events
+
+    async def _ask(self, account: bytes, asset: bytes) -> EventsAnswer:
+        """Return the next page, from the index of a current node. ConnectionLost if it has to be asked for again."""
+        index, mark = self._index, None
+        if index is not None and (mark := (await index.needed_height())[1]) is not None:
+            self._note(mark)
+            self.close()
+        index = await self._opened()
+        if mark is not None and is_allowed():
+            mark = (await index.needed_height())[1]
+        else:
+            mark = None
+        self._note(mark)
+        wait_ms = _WAIT_MS if self._until is None else _LOOK_MS
+        with trio.move_on_after(wait_ms / 1_000 + 2 * PATIENCE_S):
+            return await self._fetch(index, account, asset, wait_ms)
+        raise ConnectionLost(f"the index of node {index.node.name} does not answer")
+
+    def _note(self, mark: Staleness | None) -> None:
+        if (mark is None) != (self.stale is None):
+            words = "events are current again" if mark is None else f"events may be missing: {mark}"
+            logging.getLogger("p2pledger").warning("%s", words)
+        self.stale = mark
+
+    def close(self) -> None:
+        """Ends the session with the index, which otherwise lasts as long as the client. Reading on opens another."""
+        if self._index is not None:
+            self._index.hang_up()
+            self._index = None
+
+    async def _learn(self, *, fresh: bool) -> Names:
+        names = await self._names_of(fresh)
+        if fresh or not self._assets:
+            self._called.update({held: name for name, held in names.accounts.items()})
+            self._assets.update({asset: (asset_text(asset), decimals) for asset, decimals in names.decimals.items()})
+        return names
+
+    async def _opened(self) -> Index:
+        if self._index is None:
+            self._index = await index_of(self._client, patience_s=self._patience_s())
+            self._is_known = True
+        return self._index
+
+    def _patience_s(self) -> float:
+        """For how long nodes that are away are waited for, where those that answer have no index."""
+        if self._is_known:
+            return inf
+        if len(self._client.places()) == 1:  # Most likely the one that the user has named.
+            return 0
+        return inf if self._position.block else _RETURNS_S
+
+    async def _lost(self) -> None:
+        """ConnectionLost if the client is closed."""
+        if self._client.is_closed:
+            raise self._client.lost()
+        if self._index is not None and self.stale is None:
+            self._note(Staleness(self._index.node.name, "unreachable", self._position.height))
+        self.close()
+        await trio.sleep(_PAUSE_S)
+
+    async def _know(self, accounts: Sequence[bytes], assets: Sequence[bytes]) -> None:
+        """Fetch the names again if one of these is new."""
+        if not (all(map(self._assets.__contains__, assets)) and all(map(self._called.__contains__, accounts))):
+            await self._learn(fresh=True)
+            for unnamed in accounts:
+                self._called.setdefault(unnamed, unnamed.hex())
+
+    async def _fetch(self, index: Index, account: bytes, asset: bytes, wait_ms: int) -> EventsAnswer:
+        raise NotImplementedError
+
+    async def _events_of(self, account: bytes, block: BlockEntries, answer: EventsAnswer) -> list[_EventT]:
+        raise NotImplementedError
+
+
+class Events(Stream[Event]):
+    """The stream of ``Ledger.events``: an account's movements and status changes."""
+
+    async def _fetch(self, index: Index, account: bytes, asset: bytes, wait_ms: int) -> EventsAnswer:
+        return await index.explained_events(account, self._position, asset=asset, wait_ms=wait_ms)
+
+    async def _events_of(self, account: bytes, block: BlockEntries, answer: EventsAnswer) -> list[Event]:
+        for entry in (movement for _, _, kind, *movement in block.entries if ENTRY_KINDS[kind] is MovementEntry):
+            asset, _, source, _, _, target, *_ = entry
+            await self._know((source, target, *entry[MOVEMENT_FIELDS:][-1:]), (asset,))
+        return events_of(account, block, answer.height, self._called.__getitem__, self._assets.__getitem__)
+
+
+def events_of(
+    account: bytes,
+    block: BlockEntries,
+    newest: int,
+    called: Callable[[bytes], str],
+    asset_of: Callable[[bytes], tuple[str, int]],
+) -> list[Event]:
+    """Return an account's events in one block. ``newest`` is the height of the index.
+
+    ``called`` returns the name of an account, and ``asset_of`` the name and decimals of an asset.
+    """
+    ids = dict(block.ids)
+    named = f"{block.height}-{block.block[:8].hex()}"
+    events: list[Event] = []
+    for place, number, kind, *fields in block.entries:
+        common = block.height, block.time_ms, ids.get(number), f"{named}-{place}", newest - block.height
+        entry = read_entry(ENTRY_KINDS[kind], fields[:MOVEMENT_FIELDS])
+        if isinstance(entry, DealingEntry):
+            what = entry.kind.name.lower()
+            events.append(Changed(*common, what, entry.identifier, entry.reference, entry.before, entry.after))
+        else:
+            why = read_entry(CauseEntry, fields[MOVEMENT_FIELDS:]) if len(fields) > MOVEMENT_FIELDS else CauseEntry()
+            events.append(_moved(account, entry, why, common, called, *asset_of(entry.asset)))
+    return events
+
+
+def _moved(
+    account: bytes,
+    entry: MovementEntry,
+    why: CauseEntry,
+    common: tuple[int, int, bytes | None, str, int],
+    called: Callable[[bytes], str],
+    asset: str,
+    decimals: int,
+) -> Moved:
+    nothing = Decimal((0, (0,), -decimals))
+    amount = Decimal(entry.amount).scaleb(-decimals)
+    came = amount if entry.target == account else nothing
+    went = amount if entry.source == account else nothing
+    change = came - went
+    is_plain = entry.source_bucket == entry.target_bucket == 0
+    free = change
+    if not is_plain:
+        free = (nothing if entry.target_bucket else came) - (nothing if entry.source_bucket else went)
+    return Moved(
+        *common,
+        asset,
+        amount,
+        called(entry.source) if entry.source else "",
+        _BUCKETS[entry.source_bucket] if entry.source else "",
+        called(entry.target) if entry.target else "",
+        _BUCKETS[entry.target_bucket] if entry.target else "",
+        change,
+        free,
+        entry.cause,
+        "" if is_plain else (entry.target_reference or entry.source_reference).hex(),
+        _operation_named(entry.operation),
+        why.cause,
+        why.own_reference,
+        why.detail,
+        why.subject.hex(),
+        called(why.counterparty) if why.counterparty else "",
+    )
+
+
+@cache
+def _operation_named(code: int) -> str:
+    return operation_name(OPERATIONS[code]) if code in OPERATIONS else ""
+
+
+def read_entry(schema: type[Any], fields: Sequence[Value]) -> Any:
+    """Validate the fields of an entry that an index has sent. A later release may have added some."""
+    return reader_of(schema)(Fields(tuple(fields), what="entry", count=max(len(fields), len(form_of(schema)))))

@@ -1,0 +1,296 @@
+"""Queries a node's index: the outcome of any transaction, the events of an account, and the state after any block.
+
+The index is a separate process beside a node, with its own port, which the node reports. An index does not know whether
+its node is current, so the client also keeps a session with the node.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import AsyncIterator, Callable, Sequence
+from contextlib import asynccontextmanager
+from dataclasses import replace
+from decimal import Decimal, localcontext
+from typing import Final, TypeVar
+
+import trio
+
+from p2pledger.client.api.queries import Questions, Viewed
+from p2pledger.engine.network.transport import CannotConnect
+from p2pledger.engine.rpc.connection import Connection, ConnectionLost, NodeRefused, Place, RequestFailed
+from p2pledger.engine.rpc.failover import PATIENCE_S, SILENCE_S
+from p2pledger.engine.rpc.staleness import StaleAnswer, accept, is_allowed
+from p2pledger.primitives.chain.messages import MAX_MESSAGE_BYTES
+from p2pledger.primitives.codec import Value
+from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.responses.executions import Bar, BookBars, BookTrades
+from p2pledger.primitives.responses.freshness import Staleness
+from p2pledger.primitives.responses.history import (
+    EventsAnswer,
+    IndexStatus,
+    Moment,
+    OutcomesAnswer,
+    Position,
+    RetiredPart,
+)
+from p2pledger.primitives.text.typed_times import read_day, read_time
+
+__all__ = ["Earlier", "Index", "earlier", "index_of", "read_moment"]
+
+_PAGE: Final = min(1_000, MAX_MESSAGE_BYTES // 1_024)
+"""Entries that are asked for at once; none has a kilobyte."""
+_PAUSE_S: Final = 0.1
+"""Before nodes are asked again whose index is starting."""
+_STALE_PAUSE_S: Final = 1.0
+_CATCH_UP_S: Final = 15.0
+"""For an index that refuses a session which its node has admitted: it has not reached the block that admits the key."""
+_LOOK_S: Final = 0.02
+_CLOSED_PORT: Final = "Open its port, or wait: an index that is behind does not know later members"
+_OF_STATES: Final = ("holdings", "holders", "assets", "party", "rows", "supply", "view")
+"""Questions about a state, which an index answers about earlier ones."""
+_T = TypeVar("_T")
+_IndexT = TypeVar("_IndexT", bound="Index")
+
+
+class Index(Questions):
+    """A session with the index of a node. ``index_of`` opens it."""
+
+    _source: tuple[Connection, Questions] | None = None
+    """The client that opened this session, and its session with the index's node."""
+
+    def hang_up(self) -> None:
+        super().hang_up()
+        if self._source is not None:
+            self._source[1].hang_up()
+
+    async def needed_height(self) -> tuple[int, Staleness | None]:
+        """Return the height that this index must have to be current, and a mark if its node is not current."""
+        if self._source is None:
+            return 0, None
+        client, node = self._source
+        with trio.move_on_after(2 * SILENCE_S):
+            standing = await node.standing()
+            return max(standing.height, client.seen_height), standing.mark
+        return 0, Staleness(self.node.name, "unreachable", client.seen_height)
+
+    async def _catch_up(self, height_of: Callable[[IndexStatus], int]) -> None:
+        """Wait until the index is current. Raises StaleAnswer outside of ``allow_stale`` if it does not get there."""
+        needed, mark = await self.needed_height()
+        until_s = trio.current_time() + PATIENCE_S
+        while mark is None and (reached := height_of(await self.index_status())) < needed:
+            if trio.current_time() > until_s:
+                mark = Staleness(self.node.name, "index_behind", reached)
+            await trio.sleep(_LOOK_S)
+        if mark is not None:
+            accept(mark)
+
+    async def index_status(self) -> IndexStatus:
+        """Return the height of the index and its size on disk."""
+        return await self._reply(IndexStatus, "index_status")
+
+    async def outcomes_of(self, ids: Sequence[bytes]) -> OutcomesAnswer:
+        """Return the outcomes of up to 4,096 transactions, in the order of their identifiers.
+
+        A line is None if no block up to the answer's ``height`` has the transaction. That is final above its
+        ``valid_until``.
+        """
+        answer = await self.outcomes_so_far(ids)
+        if None not in answer.lines:
+            return answer
+        await self._catch_up(lambda status: status.height)
+        return await self.outcomes_so_far(ids)
+
+    async def outcomes_so_far(self, ids: Sequence[bytes]) -> OutcomesAnswer:
+        """Like ``outcomes_of``, however far behind the index is."""
+        return await self._reply(OutcomesAnswer, "outcomes", tuple(ids))
+
+    async def happened_to(
+        self, account: bytes, position: Position, *, asset: bytes = b"", limit: int = _PAGE, wait_ms: int = 0
+    ) -> EventsAnswer:
+        """Return a page of an account's events after a position; with ``asset``, only movements of that asset.
+
+        If there is none yet, it waits up to ``wait_ms`` (at most 20,000).
+        """
+        place = position.height, position.block, position.skip
+        return await self._reply(EventsAnswer, "events", account, asset, *place, limit, wait_ms)
+
+    async def explained_events(
+        self, account: bytes, position: Position, *, asset: bytes = b"", limit: int = _PAGE, wait_ms: int = 0
+    ) -> EventsAnswer:
+        """Like ``happened_to``, with a ``CauseEntry`` after each movement unless the node is of an earlier release."""
+        place = position.height, position.block, position.skip
+        try:
+            return await self._reply(EventsAnswer, "explained_events", account, asset, *place, limit, wait_ms)
+        except RequestFailed as refusal:
+            if refusal.code != "unknown_query":
+                raise
+        return await self.happened_to(account, position, asset=asset, limit=limit, wait_ms=wait_ms)
+
+    async def executions(
+        self, account: bytes, position: Position, *, limit: int = _PAGE, wait_ms: int = 0
+    ) -> EventsAnswer:
+        """Like ``happened_to``, for executions. An entry is its place, an ``ExecutionEntry`` and a ``BookLabel``."""
+        place = position.height, position.block, position.skip
+        return await self._reply(EventsAnswer, "executions", account, *place, limit, wait_ms)
+
+    async def retired_part(self, identifier: bytes, number: int = 0) -> RetiredPart:
+        """Return a part of the proof of a retired record, counted from 0. ``Client.record_proof`` joins them."""
+        return await self._reply(RetiredPart, "retired", identifier, number)
+
+    async def moment(self, at: str | int, *, register: bytes = b"") -> Moment:
+        """Return the block for a height, a time with its UTC offset, or the end of a date.
+
+        A time means the last block that is not later. The result is limited to the first and the newest final block. A
+        day ends by the calendar of ``register`` (4 bytes). Raises InvalidInput ``bad_time``, or RequestFailed
+        ``index_behind`` if the index has not reached a final block.
+        """
+        kind, number = read_moment(str(at))
+        if kind == "height" and (found := await self._reply(Moment, "moment", kind, number, register)).height >= number:
+            return found
+        await self._catch_up(lambda status: status.final_height)  # The index waits for the rest itself.
+        return await self._reply(Moment, "moment", kind, number, register)
+
+
+class Earlier(Index):
+    """A node's queries, answered for the state after the earlier block ``of``. ``earlier`` opens it."""
+
+    of: Moment
+
+    async def query(self, kind: str, *arguments: Value) -> tuple[Value, ...]:
+        """Like ``Questions.query``, for the state after the block ``of``."""
+        if kind in _OF_STATES:
+            return await super().query("at", self.of.height, kind, arguments)
+        return await super().query(kind, *arguments)
+
+    async def view(self, kind: type[_T], name: str, *arguments: Value) -> Viewed[_T]:
+        """Like ``Questions.view``, with the block's time. A retired record comes from the last state that had it."""
+        found = await super().view(kind, name, *arguments)
+        return replace(
+            found, time_ms=(self.of if found.height == self.of.height else await self.moment(found.height)).time_ms
+        )
+
+    async def book_trades(self, book: bytes, *, limit: int = 100, after: bytes = b"") -> Viewed[BookTrades]:
+        """Return a page of up to 1,000 anonymous trades of a book, the newest first."""
+        return await self.view(BookTrades, "book_trades", book, limit, after)
+
+    async def book_bars(self, book: bytes, *, interval_s: int = 0, limit: int = 100) -> Viewed[BookBars]:
+        """Return up to 1,000 whole bars of a book's trades, the newest first.
+
+        Without an interval, the index chooses the shortest that fits the recent trades into ``limit`` bars.
+        """
+        first = await self.view(BookBars, "book_bars", book, interval_s, limit, b"")
+        page, bars = first.statement, list(first.statement.lines)
+        while page.is_cut and len(bars) <= limit:
+            page = (await self.view(BookBars, "book_bars", book, page.interval_s, limit, page.next)).statement
+            for bar in page.lines:
+                bars.append(_joined(bar, bars.pop()) if bar.time_ms == bars[-1].time_ms else bar)
+        return replace(first, statement=replace(page, lines=tuple(bars[:limit]), is_cut=False, next=b""))
+
+
+def _joined(earlier: Bar, later: Bar) -> Bar:
+    """Join two parts of one bar."""
+    with localcontext(prec=80):
+        volume, turnover = (
+            Decimal(earlier.volume) + Decimal(later.volume),
+            Decimal(earlier.turnover) + Decimal(later.turnover),
+        )
+    high, low = max(earlier.high, later.high, key=Decimal), min(earlier.low, later.low, key=Decimal)
+    count = earlier.trades + later.trades
+    return Bar(later.time_ms, earlier.open, high, low, later.close, f"{volume:f}", f"{turnover:f}", count)
+
+
+def read_moment(at: str) -> tuple[str, int]:
+    """Parse ``at``, and return its kind (height, time or day) and its number."""
+    text = at.strip()
+    if re.fullmatch(r"[0-9]{1,18}", text):
+        return "height", int(text)
+    kind, read = ("time", read_time) if ":" in text else ("day", read_day)
+    try:
+        return kind, read(text)
+    except ValueError as error:
+        why = str(error)
+    hint = "Give a height, a day such as 2026-03-02, or a time such as 2026-03-02T17:00+08:00"
+    raise InvalidInput(f"{at!r} is not a height or a time", why=why, hint=hint, code="bad_time")
+
+
+@asynccontextmanager
+async def earlier(client: Connection, at: str | int, *, register: bytes = b"") -> AsyncIterator[Earlier]:
+    """Query the state at a height, time or date, as ``Index.moment`` reads it. Errors are those of ``index_of``."""
+    asking = await open_index(client, Earlier)
+    try:
+        asking.of = await asking.moment(at, register=register)
+        yield asking
+    finally:
+        asking.hang_up()
+
+
+async def index_of(client: Connection, *, patience_s: float = 0.0) -> Index:
+    """Open a session with the index of a known node. It ends with the client.
+
+    It waits for an index that is starting or behind, and ``patience_s`` for a silent node. Raises RequestFailed
+    ``no_index``, CannotConnect, or StaleAnswer if no node with an index is current.
+    """
+    return await open_index(client, Index, patience_s)
+
+
+async def open_index(client: Connection, kind: type[_IndexT], patience_s: float = 0.0) -> _IndexT:
+    """Like ``index_of``, for a session of this class."""
+    began_s, refused_s = trio.current_time(), None
+    while True:
+        refusal: Exception = CannotConnect("no node is running")
+        answered, is_starting = 0, False
+        of_index: Exception | None = None
+        stale: list[tuple[Place, Staleness]] = []
+        for place in client.places():
+            try:
+                index = await _index_at(client, kind, place)
+            except StaleAnswer as error:
+                stale.append((place, error.mark))
+            except RequestFailed as error:
+                if error.code not in ("no_index", "index_starting"):
+                    raise
+                answered += 1
+                is_starting = is_starting or error.code == "index_starting"
+                refusal = error
+            except (CannotConnect, NodeRefused, ConnectionLost) as error:
+                if client.is_closed:
+                    raise
+                if error.hint == _CLOSED_PORT:
+                    of_index = error
+                refusal = refusal if answered else error
+            else:
+                return index
+        waited_s = trio.current_time() - began_s
+        if stale and (is_allowed() or waited_s >= PATIENCE_S):
+            place, mark = max(stale, key=lambda each: each[1].height)
+            accept(mark)
+            return await _index_at(client, kind, place, may_be_stale=True)
+        is_away = 0 < answered < len(client.genesis.validators)
+        if isinstance(of_index, NodeRefused):
+            refused_s = waited_s if refused_s is None else refused_s
+            is_starting = is_starting or waited_s < refused_s + _CATCH_UP_S
+        if not (stale or is_starting or (is_away and waited_s < patience_s)):
+            raise of_index or refusal
+        await trio.sleep(_STALE_PAUSE_S if stale else _PAUSE_S)
+
+
+async def _index_at(client: Connection, kind: type[_IndexT], place: Place, *, may_be_stale: bool = False) -> _IndexT:
+    node = await client.beside(Questions, place)
+    try:
+        with trio.move_on_after(2 * SILENCE_S) as waiting:
+            port = await node.index_port()
+            mark = None if may_be_stale else (await node.standing()).mark
+        if waiting.cancelled_caught:
+            raise CannotConnect(f"node {node.node.name} does not answer")
+        if mark is not None:
+            raise StaleAnswer(mark)
+        try:
+            index = await client.beside(kind, replace(place, port=port, node_key=node.node.node_key))
+        except (CannotConnect, NodeRefused) as error:
+            error.hint = _CLOSED_PORT
+            raise
+    except BaseException:
+        node.hang_up()
+        raise
+    index._source = client, node
+    return index

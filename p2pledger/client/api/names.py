@@ -1,0 +1,67 @@
+"""Fetches the node names and look-alike accounts that ``Names`` needs besides the names of parties.
+
+A node has the name of its seat, or the one under which a vote admitted it as a reader. That is also how a block
+producer joins under pos and dpos, where seats never change.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+from typing import Final
+
+from p2pledger.client.api.client import Client, RequestFailed
+from p2pledger.primitives.codec import Fields, decode
+from p2pledger.primitives.names import node_names
+
+_VALIDATORS: Final = 7
+_GOVERNANCE: Final = 53
+_READERS: Final = b"\x01"
+"""Two tables of the state, and the first byte of a reader's key. Unlike a view, nodes of all versions have rows."""
+_PAGE: Final = 64
+
+
+async def named_nodes(client: Client) -> dict[bytes, str]:
+    """Return ``node_names`` of every node that has had a seat or is a reader."""
+    seats = []
+    for data in (await rows_of_kind(client, _VALIDATORS)).values():
+        for values in _only_field(data).array("seats", most=1_024):
+            seat = Fields(values, what="seat", count=3)
+            key, _, name = seat.binary("key", 32), seat.integer("weight"), seat.text("name", most=64)
+            seats.append((key, name))
+    rows = await rows_of_kind(client, _GOVERNANCE, _READERS)
+    readers = [(key[1:33], _only_field(data).text("name", most=64)) for key, data in rows.items()]
+    return node_names(client.genesis.engine, seats, readers)
+
+
+async def imitated_accounts(client: Client, names: Iterable[str]) -> frozenset[bytes]:
+    """Return the accounts whose hexadecimal digits are among these names. One that may not be read counts too."""
+    found = set()
+    for account in {bytes.fromhex(name) for name in names if re.fullmatch(" *[0-9a-fA-F]{64} *", name)}:
+        try:
+            await client.party(account)
+        except RequestFailed as error:
+            if error.code == "unknown_account":
+                continue
+        found.add(account)
+    return frozenset(found)
+
+
+async def rows_of_kind(client: Client, table: int, kind: bytes = b"") -> dict[bytes, bytes]:
+    """Return the rows of a public table, or of one kind in it. A node too old to have the table has no rows."""
+    found: dict[bytes, bytes] = {}
+    after = kind.ljust(81, b"\0") if kind else b""
+    while True:
+        try:
+            lines = (await client.rows(table, after=after, limit=_PAGE)).lines
+        except RequestFailed as error:
+            if error.code == "bad_arguments":
+                return found
+            raise
+        found.update(line for line in lines if line[0].startswith(kind))
+        if len(lines) < _PAGE or not (after := lines[-1][0]).startswith(kind):
+            return found
+
+
+def _only_field(row: bytes) -> Fields:
+    return Fields(decode(row, limit_bytes=len(row), what="row"), what="row", count=2, version=1)

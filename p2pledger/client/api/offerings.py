@@ -1,0 +1,198 @@
+"""Reads offerings and campaigns by names and decimal amounts, and repeats lotteries."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from decimal import Decimal
+from functools import partial
+from hashlib import sha256
+from typing import TYPE_CHECKING
+
+from p2pledger.client.api.book_names import account_of
+from p2pledger.client.api.paging import all_pages
+from p2pledger.client.api.references import identifier_named
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.market.allotment import draw, draw_seed
+from p2pledger.primitives.names import asset_id, asset_text
+from p2pledger.primitives.notation.values import Names
+
+if TYPE_CHECKING:
+    from p2pledger.client.api.queries import Questions, Viewed
+    from p2pledger.primitives.responses import offerings as lines
+
+
+@dataclass(frozen=True, slots=True)
+class Offering:
+    """An offering or a campaign. ``client.offering`` has all its terms, and explains ``status`` and ``reason``.
+
+    ``final_price`` is that of one unit, and None before the allotment. Rates are texts such as ``3.665%``.
+    """
+
+    id: str
+    is_campaign: bool
+    by: str
+    security: str
+    money: str
+    method: str
+    registration: str
+    quantity: Decimal
+    lot: Decimal
+    price: Decimal
+    withdraw_until_ms: int
+    closes_ms: int
+    status: str
+    reason: str
+    subscribers: int
+    demand: Decimal
+    sold: Decimal
+    raised: Decimal
+    final_price: Decimal | None
+    high_rate: str
+    coupon: str
+
+
+@dataclass(frozen=True, slots=True)
+class Milestone:
+    """``status`` is pending, voting, released or forfeited. ``report`` is the hash of its latest report, if any."""
+
+    number: int
+    title: str
+    payout: Decimal
+    due_ms: int
+    status: str
+    report: str
+
+
+@dataclass(frozen=True, slots=True)
+class Campaign:
+    """A campaign's money, and its milestones. ``client.campaign`` also has the count of each vote."""
+
+    offering: Offering
+    released: Decimal
+    repaid: Decimal
+    unreleased: Decimal
+    stake_to_stop: Decimal
+    milestones: tuple[Milestone, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class Subscription:
+    """One party's subscription. ``result`` is pending, allotted, unsuccessful, refunded, excluded or forfeited."""
+
+    offering: str
+    number: int
+    investor: str
+    quantity: Decimal
+    funds: Decimal
+    result: str
+    reason: str
+    allotted: Decimal
+    paid: Decimal
+    repaid: Decimal
+    verdict: str
+    withheld: Decimal
+
+
+@dataclass(frozen=True, slots=True)
+class CheckedDraw:
+    """A lottery as the client has repeated it. ``winners`` are the numbers of the subscriptions that must win.
+
+    ``is_valid``: both secrets have their committed hashes, and the ledger has awarded its lots to exactly these.
+    """
+
+    seed: str
+    entries: int
+    winners: tuple[int, ...]
+    is_valid: bool
+
+
+async def offering_named(client: Questions, offering: str | bytes) -> Viewed[lines.OfferingLine]:
+    return await client.offering(await identifier_named(client, "offering", offering))
+
+
+async def campaign_named(client: Questions, campaign: str | bytes) -> Viewed[lines.Campaign]:
+    return await client.campaign(await identifier_named(client, "campaign", campaign))
+
+
+async def offerings_of(client: Questions, security: str = "") -> Viewed[lines.Offerings]:
+    """Return all offerings and campaigns, or those of one security, the latest close first."""
+    answer = await all_pages(partial(client.offerings, asset_id(security) if security else b""))
+    latest_first = sorted(answer.statement.lines, key=lambda line: -line.closes_ms)
+    return replace(answer, statement=replace(answer.statement, lines=tuple(latest_first)))
+
+
+async def subscriptions_of(
+    client: Questions, names: Names, offering: str | bytes, who: str
+) -> Viewed[lines.Subscriptions]:
+    """Return an offering's subscriptions; or a party's, to that offering or to all that are running."""
+    if not (offering or who):
+        raise InvalidInput("name an offering, a party, or both", code="usage")
+    identifier = await identifier_named(client, "offering", offering) if offering else b""
+    return await all_pages(partial(client.subscriptions, identifier, account_of(names, who) if who else b""))
+
+
+async def checked_draw(client: Questions, offering: str | bytes) -> CheckedDraw:
+    """Repeat a finished lottery from its secrets and entries."""
+    identifier = await identifier_named(client, "offering", offering)
+    page = (await all_pages(partial(client.lottery, identifier))).statement
+    entries, awarded = [each.number for each in page.lines], [each.number for each in page.lines if each.has_won]
+    secrets = page.issuer_secret, page.witness_secret
+    seed = draw_seed(identifier, *secrets)
+    winners = draw(seed, entries, page.offered, page.lot)
+    are_committed = [sha256(each).digest() for each in secrets] == [page.issuer_hash, page.witness_hash]
+    return CheckedDraw(seed.hex(), len(entries), tuple(winners), are_committed and winners == awarded)
+
+
+def offering_of(line: lines.OfferingLine, names: Names) -> Offering:
+    return Offering(
+        line.offering.hex(),
+        line.is_campaign,
+        names.name_of(line.by) or line.by.hex(),
+        asset_text(line.security),
+        asset_text(line.money),
+        line.method,
+        line.registration,
+        Decimal(line.quantity),
+        Decimal(line.lot),
+        Decimal(line.price),
+        line.withdraw_until_ms,
+        line.closes_ms,
+        line.status,
+        line.reason,
+        line.subscribers,
+        Decimal(line.demand),
+        Decimal(line.sold),
+        Decimal(line.raised),
+        Decimal(line.final_price) if line.final_price else None,
+        line.high_rate,
+        line.coupon,
+    )
+
+
+def campaign_of(found: lines.Campaign, names: Names) -> Campaign:
+    reports = {each.milestone: each.document.hex() for each in found.reports}
+    milestones = tuple(
+        Milestone(one.number, one.title, Decimal(one.payout or 0), one.due_ms, one.status, reports.get(one.number, ""))
+        for one in found.milestones
+    )
+    released, repaid, unreleased = map(Decimal, (found.released, found.repaid, found.unreleased))
+    offering = offering_of(found.offering, names)
+    return Campaign(offering, released, repaid, unreleased, Decimal(found.stake_to_stop), milestones)
+
+
+def subscription_of(line: lines.SubscriptionLine, names: Names) -> Subscription:
+    return Subscription(
+        line.offering.hex(),
+        line.number,
+        names.name_of(line.investor) or line.investor.hex(),
+        Decimal(line.quantity),
+        Decimal(line.funds),
+        line.result,
+        line.reason,
+        Decimal(line.allotted),
+        Decimal(line.paid),
+        Decimal(line.repaid),
+        line.verdict,
+        Decimal(line.withheld),
+    )

@@ -1,0 +1,232 @@
+"""Signed transactions whose outcome is not known yet, and outcomes by name, so that nobody signs a thing twice.
+
+Transactions are kept before they are sent, in memory, and in a file where there is one: then a program that dies finds
+them when it starts again. A program may give a transaction a *name* of its own, such as `T-17`: who asks for the same
+name again gets the transaction that was signed under it, or its outcome.
+
+The file is a row of entries, each its length in 4 bytes (big-endian) and the canonical bytes of
+
+    [1, name or "", digest, signed transaction]                                       it is going to be sent
+    [2, id, height, time_ms, code, operation, rule, open_until]                       its outcome is known
+    [3, height, valid_until]           the network was put back to this height: see ``go_back``
+
+where *digest* is that of ``digest_of``; it is made again when the file is read, for earlier programs made another one.
+What a crash has cut off at the end was never sent.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import os
+from collections.abc import Iterable, Mapping
+from dataclasses import astuple, dataclass, replace
+from hashlib import sha256
+from pathlib import Path
+from typing import Final
+
+import trio
+
+from p2pledger.client.api.outcomes import Outcome, object_of
+from p2pledger.primitives.chain.transactions import Operation, SignedTransaction
+from p2pledger.primitives.codec import Fields, Value, decode, encode
+from p2pledger.primitives.errors import BadConfiguration, InvalidInput, P2PLedgerError, PeerFault
+from p2pledger.primitives.schema.forms import Salt
+
+__all__ = ["Kept", "Outbox", "digest_of"]
+
+_KEPT: Final = 1
+_KNOWN: Final = 2
+_BACK: Final = 3
+_COUNTS: Final = {4: 4, 3: 3}
+"""Fields of an entry where they are not those of an outcome."""
+_HEADER_BYTES: Final = 4
+_ENTRY_LIMIT_BYTES: Final = 1_048_576
+
+
+@dataclass(slots=True)
+class Kept:
+    """A signed transaction, with its idempotency key if it has one, and its outcome once that is known."""
+
+    id: bytes
+    signed: bytes
+    name: str = ""
+    digest: bytes = b""
+    outcome: Outcome | None = None
+    objects: tuple[str, ...] = ()
+    """The identifiers that its operations create."""
+
+    @classmethod
+    def of(cls, signed: bytes, name: str = "") -> Kept:
+        """Decode a signed transaction. Only one with a name needs a digest."""
+        known = SignedTransaction.decode(signed, limit_bytes=len(signed))
+        operations = known.transaction.operations
+        digest = digest_of(operations) if name else b""
+        return cls(known.id, signed, name, digest, objects=tuple(map(object_of, operations)))
+
+    def completed(self, outcome: Outcome) -> Outcome:
+        """Add the created identifiers, which a node does not report, to a successful outcome."""
+        return replace(outcome, objects=self.objects) if outcome.ok else outcome
+
+
+class Outbox:
+    """Raises InvalidInput ``outbox_in_use`` if another program holds the file, or BadConfiguration if it is invalid."""
+
+    def __init__(self, path: Path | None = None) -> None:
+        self._kept: dict[bytes, Kept] = {}
+        self._named: dict[str, Kept] = {}
+        self._path = path
+        self._end = 0
+        """Bytes of the file."""
+        self._writing = trio.Lock()
+        self._file = -1 if path is None else self._opened(path)
+
+    def _opened(self, path: Path) -> int:
+        """The file, with what is in it read, and nothing cut off at its end."""
+        file = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+        try:
+            fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            self._end = self._read(file)
+            os.ftruncate(file, self._end)
+        except BlockingIOError:
+            os.close(file)
+            hint = "Give each program an outbox of its own"
+            raise InvalidInput(
+                "another program uses this outbox", where=str(path), hint=hint, code="outbox_in_use"
+            ) from None
+        except PeerFault as fault:
+            os.close(file)
+            raise BadConfiguration(
+                "this is not an outbox", where=str(path), why=str(fault), code="bad_outbox"
+            ) from None
+        return file
+
+    def _read(self, file: int) -> int:
+        """Takes in the entries; returns how many bytes of the file they are."""
+        whole_bytes = 0
+        with open(file, "rb", closefd=False) as entries:
+            while len(header := entries.read(_HEADER_BYTES)) == _HEADER_BYTES:
+                size_bytes = int.from_bytes(header, "big")
+                if size_bytes > _ENTRY_LIMIT_BYTES:
+                    raise PeerFault(f"an entry of {size_bytes} bytes at byte {whole_bytes}", code="too_large")
+                if len(entry := entries.read(size_bytes)) < size_bytes:
+                    break
+                self._take(decode(entry, limit_bytes=size_bytes, what="entry"))
+                whole_bytes += _HEADER_BYTES + size_bytes
+        return whole_bytes
+
+    def _take(self, entry: Value) -> None:
+        count = len(entry) if type(entry) is tuple else 0
+        fields = Fields(entry, what="entry", count=_COUNTS.get(count, 8))
+        kind = fields.integer("kind", least=_KEPT, most=_BACK)
+        if kind == _BACK:
+            self._go_back(fields.integer("height"), fields.integer("valid_until"))
+        elif kind == _KEPT:
+            name, _, signed = fields.text("name"), fields.binary("digest"), fields.binary("signed")
+            self._add(Kept.of(signed, name))
+        else:
+            identifier, height, time_ms = fields.binary("id", 32), fields.integer("height"), fields.integer("time_ms")
+            code, operation, rule = fields.integer("code"), fields.integer("operation"), fields.text("rule")
+            self._settle(Outcome(identifier, height, time_ms, code, operation, rule, fields.integer("open_until")))
+
+    def _add(self, kept: Kept) -> None:
+        self._kept[kept.id] = kept
+        if kept.name:
+            self._named[kept.name] = kept
+
+    def _settle(self, outcome: Outcome) -> None:
+        kept = self._kept.pop(outcome.id, None)
+        if kept is not None:
+            kept.outcome, kept.signed = kept.completed(outcome), b""
+
+    @property
+    def transactions(self) -> Mapping[bytes, bytes]:
+        """The signed bytes, by id, of the transactions without a known outcome."""
+        return {kept.id: kept.signed for kept in self._kept.values()}
+
+    def named(self, name: str) -> Kept | None:
+        """Return the transaction with this idempotency key."""
+        return self._named.get(name)
+
+    async def keep(self, transactions: Iterable[Kept]) -> None:
+        """Store transactions before they are sent. With a file, they are durable when this returns."""
+        new = [kept for kept in transactions if kept.id not in self._kept]
+        await self._write([(_KEPT, kept.name, kept.digest, kept.signed) for kept in new], durable=True)
+        for kept in new:
+            self._add(kept)
+
+    async def settle(self, outcomes: Iterable[Outcome]) -> None:
+        """Record outcomes. They can be learnt again, so this does not wait for the disk."""
+        known = [outcome for outcome in outcomes if outcome.id in self._kept]
+        for outcome in known:
+            self._settle(outcome)
+        if self._kept or self._named:
+            await self._write([(_KNOWN, *astuple(outcome)[:7]) for outcome in known], durable=False)
+        elif known and self._file >= 0:
+            async with self._writing:
+                if not self._kept:
+                    os.ftruncate(self._file, 0)
+                    self._end = 0
+
+    async def go_back(self, height: int, valid_until: int) -> None:
+        """Forget everything after this height, to which the network was restored.
+
+        Earlier transactions with an idempotency key stay, since they may have settled. ``valid_until`` is that of a
+        transaction signed at this height.
+        """
+        self._go_back(height, valid_until)
+        await self._write([(_BACK, height, valid_until)], durable=True)
+
+    def _go_back(self, height: int, valid_until: int) -> None:
+        def stays(kept: Kept) -> bool:
+            if kept.outcome is not None:
+                return 0 < kept.outcome.height <= height
+            transaction = SignedTransaction.decode(kept.signed, limit_bytes=len(kept.signed)).transaction
+            return transaction.valid_until < valid_until
+
+        self._named = {name: kept for name, kept in self._named.items() if stays(kept)}
+        self._kept = {kept.id: kept for kept in self._named.values() if kept.outcome is None}
+
+    async def _write(self, entries: list[tuple[Value, ...]], *, durable: bool) -> None:
+        if self._file < 0 or not entries:
+            return
+        encoded = [encode(entry) for entry in entries]
+        data = b"".join([len(entry).to_bytes(_HEADER_BYTES, "big") + entry for entry in encoded])
+
+        def write() -> None:
+            done = 0
+            while done < len(data):
+                done += os.pwrite(self._file, data[done:], self._end + done)
+            if durable:
+                os.fsync(self._file)
+
+        async with self._writing:
+            try:
+                await trio.to_thread.run_sync(write)
+            except OSError as error:
+                os.ftruncate(self._file, self._end)
+                why = os.strerror(error.errno or 0)
+                raise P2PLedgerError(
+                    "the outbox cannot be written",
+                    where=str(self._path),
+                    why=why,
+                    hint="Nothing was sent",
+                    code="outbox_failed",
+                ) from None
+            self._end += len(data)
+
+    def close(self) -> None:
+        if self._file >= 0:
+            os.close(self._file)
+            self._file = -1
+
+
+def digest_of(operations: Iterable[Operation]) -> bytes:
+    """Return a digest of operations that ignores their salts."""
+    return sha256(encode([*map(_unsalted, operations)])).digest()
+
+
+def _unsalted(operation: Operation) -> tuple[Value, ...]:
+    """What an operation does: a salt is drawn anew whenever somebody asks for the same thing."""
+    code, *values = operation.values()
+    named = zip(operation.form, values, strict=False)  # Fields of later rules are left out where they are empty.
+    return code, *[b"" if isinstance(field, Salt) else value for field, value in named]

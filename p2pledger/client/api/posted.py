@@ -1,0 +1,223 @@
+"""Posts, reads, signs and declines drafts on the ledger (docs/integrating/keys.md).
+
+A posted draft's identifier is a hash of its content. The client checks it, so a node cannot show one draft and get a
+signature for another.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import field
+from datetime import timedelta
+from functools import partial
+
+from p2pledger.client.api.client import Client, Outcome
+from p2pledger.client.api.drafts import Draft, aligned, operation_rows
+from p2pledger.client.api.expiry import duration_ms
+from p2pledger.client.api.paging import all_pages
+from p2pledger.client.api.program_files import with_terms
+from p2pledger.client.api.signing import keys_for
+from p2pledger.primitives.chain.transactions import Operation, decode_operation
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.errors import InvalidInput, PeerFault
+from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.keys import Keypair
+from p2pledger.primitives.market.drafts import (
+    MOST_DRAFT_BYTES,
+    MOST_DRAFT_OPERATIONS,
+    ExecuteDraft,
+    PostDraft,
+    SignDraft,
+    encoded,
+)
+from p2pledger.primitives.notation.operations import operation_of
+from p2pledger.primitives.notation.values import Names
+from p2pledger.primitives.policies import Policy
+from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason
+from p2pledger.primitives.responses.keys import DraftLine
+from p2pledger.primitives.text.dates import time_text
+from p2pledger.primitives.text.display import html_table, visible
+from p2pledger.primitives.text.typed_text import narrow
+from p2pledger.primitives.text.typed_times import read_time
+
+__all__ = ["PostedDraft", "PostedDrafts"]
+
+
+@dataclass(frozen=True, slots=True)
+class PostedDraft:
+    """A draft on the ledger, as it was when it was read. ``operations`` is empty once it has ended."""
+
+    line: DraftLine
+    operations: tuple[Operation, ...]
+    names: Names = field(repr=False)
+
+    @property
+    def id(self) -> bytes:
+        """A hash of poster, operations and deadline."""
+        return self.line.id
+
+    @property
+    def status(self) -> str:
+        """``open``, ``executed``, ``declined`` or ``expired``."""
+        return self.line.status
+
+    @property
+    def missing(self) -> tuple[str, ...]:
+        """The accounts that still have to sign, by name or else in hexadecimal."""
+        return tuple(map(self._name, self.line.missing))
+
+    def text(self) -> str:
+        """Describe the operations, the signers and the deadline."""
+        return aligned(self._rows())
+
+    def __str__(self) -> str:
+        return self.text()
+
+    def _repr_html_(self) -> str:
+        return html_table(self._rows())
+
+    def _rows(self) -> list[tuple[str, str]]:
+        line, status = self.line, self.status
+        status += f" by {self._name(line.ended_by)}" if line.ended_by else ""
+        status += f" at height {line.ended_height:,}" if line.ended_height else ""
+        status += f": {visible(line.reason)}" if line.reason else ""
+        return [
+            ("draft", self.id.hex()),
+            ("status", status),
+            ("posted by", self._name(line.by)),
+            ("deadline", time_text(line.expires_ms)),
+            *(operation_rows(self.operations, self.names) or [("about", ", ".join(line.about))]),
+            ("signed by", ", ".join(map(self._name, line.signed)) or "nobody"),
+            ("missing", ", ".join(self.missing) or "nobody"),
+        ]
+
+    def _name(self, account: bytes) -> str:
+        return visible(self.names.name_of(account) or account.hex())
+
+
+class PostedDrafts:
+    """A client's calls on posted drafts. A refusal by the ledger raises ``Refused``."""
+
+    def __init__(self, client: Client, keypairs: Iterable[Keypair], names: Names, timeout_s: float = 60.0) -> None:
+        self.client, self.names = client, names
+        self._keypairs, self._timeout_s = tuple(keypairs), timeout_s
+
+    async def get(self, identifier: bytes) -> PostedDraft:
+        draft = self._checked((await self.client.posted_draft(identifier)).statement, identifier)
+        return replace(draft, names=await with_terms(self.client, draft.names, draft.operations))
+
+    async def of(self, party: bytes, *, ended: bool = False) -> list[PostedDraft]:
+        """Return the drafts that concern a party, earliest deadline first."""
+        lines = sorted((await self._lines(party))[0], key=lambda line: line.expires_ms)
+        return [self._checked(line, line.id) for line in lines if ended or line.status == "open"]
+
+    async def post(self, draft: Draft, by: bytes, deadline: str | timedelta, now_ms: int, *, sign: bool) -> PostedDraft:
+        """Post a draft's operations, or return this account's earlier posting if it is open or executed."""
+        body = draft.check(self.client.genesis.network_id).transaction
+        operations = encoded(body.operations)
+        if draft.signatures:
+            why = "it could settle twice, from the file and from the ledger"
+            raise InvalidInput("a signed draft cannot be posted", why=why, hint="Make a new one", code="signed_draft")
+        if len(operations) > MOST_DRAFT_OPERATIONS or sum(map(len, operations)) > MOST_DRAFT_BYTES:
+            why = f"the limits are {MOST_DRAFT_OPERATIONS} operations and {MOST_DRAFT_BYTES:,} bytes"
+            raise InvalidInput("the draft is too large to post", why=why, hint="Pass its file on", code="too_large")
+        lines, ledger_ms = await self._lines(by)
+        for line in lines:
+            if (
+                line.status in ("open", "executed")
+                and line.id == PostDraft(by, body.salt, operations, line.expires_ms).id
+            ):
+                return self._checked(line, line.id)
+        post = PostDraft(by, body.salt, operations, _deadline_ms(deadline, max(now_ms, ledger_ms)))
+        asked = (await self.client.signers(operations)).statement.accounts
+        signs = sign and by in asked and len(asked) > 1
+        (await self._send([post, SignDraft(post.id, by)] if signs else [post], by)).check()
+        return await self.get(post.id)
+
+    def _signature(self, draft: PostedDraft, by: bytes) -> tuple[Operation, ...]:
+        """The operations by which an account signs; none if it has signed."""
+        if draft.status not in ("open", "executed"):
+            what, why = f"the draft is {draft.status}", visible(draft.line.reason)
+            raise InvalidInput(what, why=why, hint="Post a new one", code="draft_ended")
+        if by in draft.line.signed:
+            return ()
+        if by not in draft.line.missing:
+            what = f"the draft does not ask {self.names.name_of(by) or by.hex()}"
+            raise InvalidInput(what, why=f"missing: {', '.join(draft.missing) or 'nobody'}", code="stranger")
+        if len(draft.missing) > 1:
+            return (SignDraft(draft.id, by),)
+        return ExecuteDraft(draft.id, by), *draft.operations
+
+    async def sign(self, identifier: bytes, by: bytes) -> PostedDraft:
+        """Sign for an account, and execute the draft if no other signature is missing."""
+        while operations := self._signature(await self.get(identifier), by):
+            outcome = await self._send(operations, by)
+            if outcome.code == Reason.LAST_SIGNATURE:  # Another signed at the same time.
+                continue
+            at = outcome.operation  # People count the operations of the draft.
+            replace(outcome, operation=at - 1 if 0 < at < WHOLE_TRANSACTION else WHOLE_TRANSACTION).check()
+            break
+        return await self.get(identifier)
+
+    async def signature_draft(self, identifier: bytes, by: bytes) -> Draft:
+        """Return the transaction that ``sign`` would send, for an account with several key holders."""
+        draft = await self.get(identifier)
+        operations = self._signature(draft, by)
+        if not operations:
+            raise InvalidInput("this account has signed the draft already", code="usage")
+        window = self.client.genesis.parameters.replay_window
+        transaction = await self.client.draft(operations, by, valid_heights=window)
+        asked = {by: Policy.decode((await self.client.party(by)).policy)}
+        posted = [_as_posted(draft.line)] if isinstance(operations[0], SignDraft) else []
+        return Draft(transaction, asked, names=draft.names, posted=posted)
+
+    async def decline(self, identifier: bytes, by: bytes, reason: str) -> PostedDraft:
+        if (await self.get(identifier)).status != "declined":
+            decline = operation_of("decline_draft", {"draft": identifier, "by": by, "reason": reason}, self.names)
+            (await self._send([decline], by)).check()
+        return await self.get(identifier)
+
+    async def _send(self, operations: Sequence[Operation], by: bytes) -> Outcome:
+        keypairs = await keys_for(self.client, [by], self._keypairs, self.names)
+        return await self.client.transact(operations, by, keypairs, timeout_s=self._timeout_s)
+
+    async def _lines(self, party: bytes) -> tuple[list[DraftLine], int]:
+        """With the time of the newest block."""
+        found = (await all_pages(partial(self.client.posted_drafts, party))).statement
+        return list(found.lines), found.time_ms
+
+    def _checked(self, line: DraftLine, identifier: bytes) -> PostedDraft:
+        # An ended draft has no content to check, so it must never lead to a signature.
+        has_ended = line.status in ("declined", "expired") or (line.status == "executed" and not line.missing)
+        if has_ended and line.id == identifier:
+            return PostedDraft(line, (), self.names)
+        try:
+            post = _as_posted(line)
+            fits = line.status == "open" and post.id == line.id == identifier
+        except ValueError:
+            fits = False
+        if not fits:
+            raise PeerFault(
+                "the node's draft does not match its identifier", hint="Ask another node", code="other_draft"
+            )
+        return PostedDraft(line, tuple(map(decode_operation, post.operations)), self.names)
+
+
+def _as_posted(line: DraftLine) -> PostDraft:
+    return PostDraft(line.by, bytes.fromhex(line.salt), tuple(map(bytes.fromhex, line.operations)), line.expires_ms)
+
+
+def _deadline_ms(deadline: str | timedelta, now_ms: int) -> int:
+    if isinstance(deadline, timedelta):
+        return max(0, now_ms + deadline // timedelta(milliseconds=1))
+    text = narrow(str(deadline)).strip()
+    if (span_ms := duration_ms(text)) is not None:
+        return now_ms + span_ms
+    try:
+        if not text.isdecimal():
+            return read_time(text)
+        why = "it has no unit"
+    except ValueError as error:
+        why = str(error)
+    hint = "Write a duration such as 30m, 8h or 3d, or a time such as 2026-03-02T17:00+08:00"
+    raise InvalidInput(f"{text[:80]!r} is not a deadline", why=why, hint=hint, code="bad_field")

@@ -1,0 +1,359 @@
+"""Builds deployments and calls from names and amounts, and explains their results by source lines."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
+from dataclasses import astuple, dataclass, replace
+from functools import partial
+from hashlib import sha256
+from operator import length_hint
+from typing import Any, Final, TypeAlias
+
+import trio
+
+from p2pledger.client.api.book_names import account_of
+from p2pledger.client.api.outcomes import Outcome
+from p2pledger.client.api.program_files import (
+    OpenedProgram,
+    file_of,
+    interface_of,
+    open_program,
+    program_name,
+    program_named,
+    read_data,
+    state_of,
+    viewed_read,
+    warning_of,
+)
+from p2pledger.client.api.program_results import (
+    Failure,
+    Payment,
+    Program,
+    ProgramFailed,
+    ProgramOutcome,
+    Simulation,
+    TracedLine,
+    Verification,
+)
+from p2pledger.client.api.queries import Questions, Viewed
+from p2pledger.client.programs.compiler import COMPILER, Compiled, compile_file, compile_source, place_text, source_line
+from p2pledger.client.programs.interface import Entry
+from p2pledger.client.programs.values import Arguments, Coder, Event, allowances_of, amount_of, signature_text
+from p2pledger.engine.rpc.connection import RequestFailed
+from p2pledger.primitives.chain.transactions import Operation
+from p2pledger.primitives.codec import encode
+from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.market.programs import (
+    MAX_DATA_BYTES,
+    MAX_GAS,
+    CallProgram,
+    DeployProgram,
+    PublishProgramFile,
+    RunningOperation,
+    WakeProgram,
+)
+from p2pledger.primitives.notation.operations import operation_of
+from p2pledger.primitives.notation.values import Names
+from p2pledger.primitives.responses.programs import (
+    ProgramEvent,
+    ProgramLine,
+    ProgramReceipt,
+    ProgramRun,
+    ProgramSimulation,
+    ProgramTrace,
+    TraceStep,
+)
+
+Source: TypeAlias = str | os.PathLike[str] | Compiled
+"""The path of a Vyper file, or a program that is compiled already."""
+Allow: TypeAlias = str | Sequence[str]
+"""The most that a program may take, such as ``100.00 CNY@ICBC``; one text for each asset."""
+
+_MAX_TRACE_PAGES: Final = 8
+_SIGNING_BYTES: Final = 4_096
+"""Room in a transaction for its head and signatures."""
+
+
+@dataclass(frozen=True, slots=True)
+class Prepared:
+    """An operation that runs code, with the files that explain it. ``entry`` is its function, if that is known."""
+
+    operation: RunningOperation
+    program: bytes
+    name: str
+    source: bytes
+    coder: Coder
+    entry: Entry | None = None
+    files: tuple[PublishProgramFile, ...] = ()
+    warning: str = ""
+
+    def transactions(self, max_bytes: int) -> list[list[Operation]]:
+        """Return the operation and the publication of its files, in as few transactions as hold them."""
+        found: list[list[Operation]] = [[self.operation]]
+        for file in self.files:
+            if sum(len(encode(each.values())) for each in (*found[-1], file)) > max_bytes - _SIGNING_BYTES:
+                found.append([])
+            found[-1].append(file)
+        return found
+
+    def line_at(self, pc: int) -> int:
+        return self.coder.interface.line_at(pc, in_constructor=isinstance(self.operation, DeployProgram))
+
+    def result(self, output: bytes) -> Any:
+        if self.entry is None or not isinstance(self.operation, CallProgram):
+            return None
+        return self.coder.result(self.entry, self.operation.data, output)
+
+    def events(self, events: Sequence[ProgramEvent]) -> tuple[Event, ...]:
+        return tuple(self.coder.event(each) for each in events if each.program == self.program)
+
+
+async def compiled_of(source: Source) -> Compiled:
+    return source if isinstance(source, Compiled) else await trio.to_thread.run_sync(compile_file, source)
+
+
+def prepare_deployment(
+    names: Names, now_ms: int, who: str, compiled: Compiled, arguments: Arguments, allow: Allow, **terms: str | int
+) -> Prepared:
+    """``terms`` are ``name``, ``slots`` and ``salt``."""
+    coder = Coder(compiled.interface, names, {}, now_ms)
+    constructor, name = coder.interface.constructor, terms.get("name") or compiled.name
+    if "@" in str(name):
+        raise InvalidInput("a program's name has no @", hint="Give another name", code="bad_field")
+    fields = {
+        "by": who,
+        "bytecode": compiled.bytecode + coder.encode(constructor, arguments),
+        "source": sha256(compiled.source).digest(),
+        "abi": sha256(compiled.abi).digest(),
+        "compiler": COMPILER,
+    }
+    operation = operation_of("deploy_program", {**fields, **terms, "name": name}, names, os.urandom(16))
+    assert isinstance(operation, DeployProgram)
+    operation = replace(operation, allowances=allowances_of(allow, names))
+    coder = coder.beside_arguments(constructor, operation.bytecode[len(compiled.bytecode) :])
+    files = tuple(PublishProgramFile(operation.by, operation.id, each) for each in (compiled.abi, compiled.source))
+    return Prepared(operation, operation.id, operation.name, compiled.source, coder, constructor, files)
+
+
+async def prepare_call(
+    client: Questions,
+    names: Names,
+    now_ms: int,
+    who: str,
+    program: str | bytes,
+    function: str | None,
+    arguments: Arguments,
+    allow: Allow = (),
+    gas: int = MAX_GAS,
+    may_be_finished: bool = False,
+    arrange: Callable[[Entry, Any], Arguments] = lambda _, given: given,
+) -> Prepared:
+    """Without a ``function``, it is the retry of a failed wake-up. Only a read may lack ``who``.
+
+    ``may_be_finished`` is for repeating a call that may have finished the program. ``arrange`` fits a command
+    line's arguments to the function.
+    """
+    caller = account_of(names, who) if who else b""
+    line = await program_named(client, names, program)
+    if line.heir and not may_be_finished:
+        hint = "Its heir collects any units with 'p2pledger program sweep'"
+        raise InvalidInput(f"program {line.program.hex()} has finished", hint=hint, code="program_finished")
+    if not 0 < gas <= MAX_GAS:
+        raise InvalidInput(f"the gas limit is 1 to {MAX_GAS:,}", code="bad_field")
+    opened = await open_program(client, names, line, now_ms, caller)
+    files = line.program, program_name(line, names), opened.source, opened.coder
+    if function is None:
+        return Prepared(WakeProgram(caller, line.program), *files)
+    entry = opened.interface.function(function, length_hint(arguments))  # The coder refuses what is no list.
+    if len(data := opened.coder.encode(entry, arrange(entry, arguments))) > MAX_DATA_BYTES:
+        raise InvalidInput(f"the arguments exceed {MAX_DATA_BYTES:,} bytes", code="bad_field")
+    operation = CallProgram(caller, line.program, data, gas, allowances_of(allow, names))
+    return Prepared(operation, *files, entry, warning=warning_of(line))
+
+
+async def read(client: Questions, prepared: Prepared) -> Any:
+    """Return the result of a function that changes nothing. Raises ProgramFailed."""
+    return (await viewed_result(client, prepared)).statement
+
+
+async def viewed_result(client: Questions, prepared: Prepared) -> Viewed[Any]:
+    """As ``read``, with the state that was read."""
+    operation, entry = prepared.operation, prepared.entry
+    if not isinstance(operation, CallProgram) or entry is None or not entry.is_view:
+        hint = "Call it, or trace it to see what it would do"
+        raise InvalidInput(f"{entry.name if entry else 'a wake-up'} is not a view", hint=hint, code="not_a_view")
+    found = await viewed_read(client, operation.program, operation.by, operation.data, prepared.coder.now_ms)
+    run = found.statement
+    if run.status != "returned":
+        if not operation.by:
+            # Only a call with a caller can be traced. The deployer stands in, if its read fails in the same way.
+            with suppress(RequestFailed):
+                deployer = (await client.view(ProgramLine, "program", operation.program)).statement.party
+                again = await read_data(client, operation.program, deployer, operation.data, prepared.coder.now_ms)
+                if (again.pc, again.gas_used) == (run.pc, run.gas_used):
+                    prepared = replace(prepared, operation=replace(operation, by=deployer))
+        raise ProgramFailed(await _failure(client, prepared, run.failure, run.pc))
+    return replace(found, statement=prepared.result(run.output))
+
+
+async def simulated(client: Questions, prepared: Prepared) -> ProgramSimulation:
+    """Return the node's simulation: for now, or where the reader may not choose, for the newest block's time."""
+    data = encode(prepared.operation.values())
+    try:
+        return (await client.view(ProgramSimulation, "program_simulation", data, prepared.coder.now_ms)).statement
+    except RequestFailed as refusal:
+        if refusal.code != "not_entitled":
+            raise
+    return (await client.view(ProgramSimulation, "program_simulation", data, 0)).statement
+
+
+async def simulation_of(client: Questions, prepared: Prepared, *, traces: bool) -> Simulation:
+    found, names = await simulated(client, prepared), prepared.coder.names
+
+    def called(account: bytes) -> str:
+        return prepared.name if account == prepared.program else names.name_of(account) or account.hex()
+
+    payments = tuple(
+        Payment(called(each.source), called(each.target), amount_of(each.amount, each.asset, names))
+        for each in found.movements
+    )
+    simulation = Simulation(found.code, found.rule, payments=payments)
+    if not found.run:
+        return simulation
+    [run] = found.run
+    if traces:
+        return explained(simulation, prepared, run, *await _steps(client, prepared))
+    failure = None if run.status == "returned" else await _failure(client, prepared, run.failure, run.pc)
+    return replace(explained(simulation, prepared, run, [], False), failure=failure)
+
+
+def explained(
+    simulation: Simulation, prepared: Prepared, run: ProgramRun, steps: Sequence[TraceStep], is_cut: bool
+) -> Simulation:
+    """Add a run and its trace to a simulation."""
+    lines, has_returned = _traced_lines(prepared, steps), run.status == "returned"
+    line = prepared.line_at(run.pc) or (lines[-1].line if lines and not is_cut else 0)
+    return replace(
+        simulation,
+        gas_used=run.gas_used,
+        result=prepared.result(run.output) if has_returned else None,
+        events=prepared.events(run.events),
+        failure=None if has_returned else Failure(run.failure, line, place_text(prepared.name, prepared.source, line)),
+        lines=lines,
+        steps=tuple(steps),
+        is_cut=is_cut,
+    )
+
+
+async def _steps(client: Questions, prepared: Prepared) -> tuple[list[TraceStep], bool]:
+    data = encode(prepared.operation.values())
+    return await paged_steps(partial(client.view, ProgramTrace, "program_trace", data, prepared.coder.now_ms))
+
+
+async def paged_steps(ask: Callable[[int], Awaitable[Viewed[ProgramTrace]]]) -> tuple[list[TraceStep], bool]:
+    """Return the first pages of a trace, and whether there are more."""
+    steps = list[TraceStep]()
+    for _ in range(_MAX_TRACE_PAGES):
+        page = (await ask(len(steps))).statement
+        steps += page.steps
+        if not page.next:
+            return steps, False
+    return steps, True
+
+
+def _traced_lines(prepared: Prepared, steps: Sequence[TraceStep]) -> tuple[TracedLine, ...]:
+    """The compiler's own instructions count towards the line before them."""
+    own, starts = [step for step in steps if not step.depth], list[tuple[int, int]]()
+    for step in own:
+        if (line := prepared.line_at(step.pc)) and (not starts or starts[-1][0] != line):
+            starts.append((line, step.gas))
+    ends = [*(gas for _, gas in starts[1:]), own[-1].gas] if starts else []
+    return tuple(
+        TracedLine(line, source_line(prepared.source, line), gas - end)
+        for (line, gas), end in zip(starts, ends, strict=True)
+    )
+
+
+async def _failure(client: Questions, prepared: Prepared, reason: str, pc: int) -> Failure:
+    line = prepared.line_at(pc)
+    if not line and prepared.coder.interface.lines and prepared.operation.by:
+        # Checks without a reason share one REVERT. A trace that ends there too shows the way to it.
+        with suppress(RequestFailed):
+            steps, is_cut = await _steps(client, prepared)
+            if (lines := _traced_lines(prepared, steps)) and not is_cut and steps[-1].pc == pc:
+                line = lines[-1].line
+    return Failure(reason, line, place_text(prepared.name, prepared.source, line))
+
+
+async def forecast(client: Questions, prepared: Prepared) -> ProgramRun | None:
+    """Return the run that is expected. Its events and output count only if the receipt confirms them."""
+    with suppress(RequestFailed):
+        return next(iter((await simulated(client, prepared)).run), None)
+    return None
+
+
+async def outcome_of(
+    client: Questions, prepared: Prepared, outcome: Outcome, expected: ProgramRun | None
+) -> ProgramOutcome:
+    """Add the details from the receipt, which the state keeps until the transaction expires."""
+    plain = ProgramOutcome(*astuple(outcome))
+    lines = (await client.identifiers("transaction", outcome.id.hex())).statement.lines if outcome.height else ()
+    if not lines:
+        return replace(plain, events=None if outcome.ok else ())
+    for run in (await client.view(ProgramReceipt, "program_receipt", lines[0].number, outcome.id)).statement.runs:
+        plain = replace(plain, gas_used=run.gas_used)
+        if run.status != "returned":
+            return replace(plain, failure=await _failure(client, prepared, outcome.rule, run.pc))
+        if outcome.ok:
+            events = () if expected is None or not run.events_hash else expected.events
+            digest = sha256(encode([(each.program, each.topics, each.data) for each in events])).digest()
+            is_confirmed = run.events_hash in (b"", digest)
+            result = prepared.result(run.output) if run.output_bytes == len(run.output) else None
+            return replace(plain, result=result, events=prepared.events(events) if is_confirmed else None)
+    return plain
+
+
+def program_of(line: ProgramLine, names: Names) -> Program:
+    party, heir = (names.name_of(each) or each.hex() for each in (line.party, line.heir))
+    due_ms, failure = next(((each.due_ms, each.failure) for each in line.wake_up), (0, ""))
+    terms = line.program.hex(), line.name, party, line.status, heir, line.deployed_ms, due_ms, failure
+    return Program(*terms, is_deployer_expelled=line.is_deployer_expelled)
+
+
+async def described(client: Questions, opened: OpenedProgram, caller: bytes = b"") -> Program:
+    """Return a program with its functions, state and source."""
+    getters = opened.interface.getters
+    return replace(
+        program_of(opened.line, opened.coder.names),
+        functions=tuple(signature_text(each) for each in opened.interface.functions if each not in getters),
+        state=await state_of(client, opened, caller),
+        source=opened.source.decode(errors="replace"),
+    )
+
+
+async def verified(client: Questions, names: Names, line: ProgramLine, path: str | os.PathLike[str]) -> Verification:
+    """Compile a file, or else the published source, and compare the result with the deployment and its files.
+
+    The creation code decides the program's code and first state, so nothing else needs comparing.
+    """
+    source, abi, bytecode = [await file_of(client, line.program, each) for each in ("source", "abi", "bytecode")]
+    if not bytecode:
+        raise InvalidInput("the program has finished, and its code is deleted", code="program_finished")
+    if path:
+        compiled = await compiled_of(path)
+    elif source:
+        compiled = await trio.to_thread.run_sync(compile_source, source, line.name)
+    else:
+        raise InvalidInput("the source is not published", hint="Give the source file", code="unknown_file")
+    coder, differences, arguments = Coder(compiled.interface, names), [], None
+    if not bytecode.startswith(compiled.bytecode):
+        differences.append(f"the deployed code is not what {COMPILER} makes of this source")
+    elif (arguments := coder.arguments(coder.interface.constructor, bytecode[len(compiled.bytecode) :])) is None:
+        differences.append("the deployed code is followed by other bytes than the constructor's arguments")
+    if source not in (b"", compiled.source):
+        differences.append("the published source is another one")
+    if abi and interface_of(abi) != compiled.interface:
+        differences.append("the published ABI has other functions, units or lines than this source")
+    return Verification(tuple(differences), arguments or {})

@@ -1,0 +1,455 @@
+"""Resolves a reference, or a unique prefix of an identifier, to the identifier.
+
+A prefix is completed by the view ``identifiers``, and by the index for records that have retired. Text that names
+several records is refused with the candidates. ``Names.say`` reports each record that an operation is to act on.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextvars import ContextVar
+from dataclasses import replace
+from typing import TYPE_CHECKING, Any, Final
+
+from p2pledger.client.api.prefixes import ambiguous, is_prefix, is_whole
+from p2pledger.primitives.errors import InvalidInput
+
+if TYPE_CHECKING:  # The command line loads a client only when it needs one.
+    from p2pledger.client.api.queries import Questions
+    from p2pledger.primitives.notation.values import Names
+    from p2pledger.primitives.responses.identifiers import IdentifierLine
+    from p2pledger.primitives.responses.views import InstructionLine
+    from p2pledger.primitives.schema.forms import Field, Form
+
+__all__ = ["INSTRUCTION", "instruction_meant", "instruction_named"]
+
+INSTRUCTION: Final = "instruction"
+"""The field by which operations name an instruction."""
+TYPED: Final[ContextVar[object]] = ContextVar("typed", default=())
+"""The arguments of the running command. ``all_names`` looks up the account prefixes in them."""
+_RETIRING: Final = (
+    "action",
+    "contract",
+    "crossing",
+    "draft",
+    "escrow",
+    "offering",
+    "order",
+    "payment",
+    "repo",
+    "sale",
+    "vote",
+)
+"""The kinds of record, other than instructions, that ``record_named`` looks for."""
+_MOST_PAGES: Final = 10
+"""Pages of instructions among which a mistyped reference is looked for."""
+_MAX_NAMESAKES: Final = 1_000
+"""Instructions with one reference among which a choice is made."""
+_DELIBERATE_DIGITS: Final = 8
+"""A reference of this many digits does not begin an identifier by chance."""
+_MAY_HAVE_RETIRED: Final = ". It may have retired: ask a node with an index that reaches back to that day"
+
+
+async def identifier_named(client: Questions, kind: str, name: str | bytes) -> bytes:
+    """Return the identifier of a record of a kind, given in full or by a prefix.
+
+    A proposal also has its number, and a contract its ``contractID``.
+
+    Raises InvalidInput ``unknown_KIND``, ``ambiguous`` or ``bad_field``.
+    """
+    from p2pledger.primitives.notation.values import Names, field_value
+    from p2pledger.primitives.schema.fields import Reference
+
+    if isinstance(name, str) and _needs_lookup(kind, name):
+        return (await line_named(client, kind, name)).id
+    return bytes(field_value(Reference(kind), name, Names()))
+
+
+def _needs_lookup(kind: str, text: str) -> bool:
+    if kind == "contract":
+        return bool(text) and not is_whole(text)
+    return is_prefix(text) or (kind == "proposal" and re.fullmatch("[0-9]{1,3}", text) is not None)
+
+
+async def line_named(client: Questions, kind: str, text: str) -> IdentifierLine:
+    """Return the one record, transaction or block whose identifier begins with these digits, or all of them."""
+    from p2pledger.engine.rpc.connection import RequestFailed
+    from p2pledger.primitives.responses.identifiers import MIN_DIGITS, IdentifierLine
+
+    is_digits = len(text) >= MIN_DIGITS and (kind != "contract" or is_prefix(text) or is_whole(text))
+    lines, has_index = await _matches(client, kind, text) if is_digits else ([], True)
+    if kind == "contract":
+        lines += [line for line in await _contracts_named(client, text, is_needed=not lines) if line not in lines]
+    if kind == "proposal" and re.fullmatch("[0-9]{1,18}", text) and int(text):
+        try:
+            found = (await client.proposal(int(text))).statement.proposal
+        except RequestFailed as refusal:
+            if refusal.code != "unknown_proposal" or not lines:
+                raise
+        else:
+            others = [line for line in lines if line.id != found.id]
+            lines = [IdentifierLine(found.id, kind, f"number {found.number}", found.number), *others]
+    if len(lines) > 1:
+        raise ambiguous(text, f"{kind}s", [(line.id, line.detail) for line in lines])
+    if not lines:
+        hint = "" if has_index else "The nodes have no index. Only an index (--index) can search the past"
+        why = f"no identifier that you may read begins with {text}"
+        if kind == "contract":
+            why = f"none that you may read has the reference {text!r}, or an identifier with these first digits"
+            hint = hint or "'p2pledger contract list' shows references and identifiers"
+        raise InvalidInput(f"there is no such {kind}", why=why, hint=hint, code=f"unknown_{kind}")
+    return lines[0]
+
+
+async def _contracts_named(client: Questions, reference: str, *, is_needed: bool) -> tuple[IdentifierLine, ...]:
+    """The search reads all contracts. If they exceed the row budget, a prefix that has matched still counts."""
+    from p2pledger.engine.rpc.connection import RequestFailed
+    from p2pledger.primitives.responses.identifiers import MAX_REFERENCE_BYTES, Identifiers
+
+    if not reference.isprintable() or len(reference.encode()) > MAX_REFERENCE_BYTES:
+        return ()
+    try:
+        return (await client.view(Identifiers, "contracts_named", reference)).statement.lines
+    except RequestFailed as refusal:
+        if refusal.code not in ("unknown_view", "too_many_rows"):
+            raise
+        if is_needed and refusal.code == "too_many_rows":
+            hint = "Give the first digits of its identifier, which 'p2pledger contract list' shows"
+            raise InvalidInput("there are too many contracts to search", hint=hint, code="unknown_contract") from None
+        return ()
+
+
+async def _matches(client: Questions, kind: str, digits: str) -> tuple[list[IdentifierLine], bool]:
+    """Return the matches in the state and in the past, and whether the past could be searched."""
+    from p2pledger.client.api.retired import past_identifiers
+    from p2pledger.engine.rpc.connection import RequestFailed
+
+    try:
+        lines = [] if kind == "block" else list((await client.identifiers(kind, digits)).statement.lines)
+    except RequestFailed as refusal:
+        if refusal.code != "unknown_view":
+            raise
+        hint = "Give all 64 digits" + " and --valid-until" * (kind == "transaction")
+        what = f"a node of an earlier release cannot look up a {kind} by {digits}"
+        raise InvalidInput(what, hint=hint, code="bad_field") from None
+    past = [] if lines and is_whole(digits) else await past_identifiers(client, kind, digits)
+    return lines + [line for line in past or () if all(line.id != each.id for each in lines)], past is not None
+
+
+async def with_accounts(client: Questions, names: Names, given: object) -> Names:
+    """Return ``names``, able to resolve the account prefixes that occur in a text, or in lists and tables of texts."""
+    from p2pledger.engine.rpc.connection import RequestFailed
+
+    found = {}
+    for digits in set(_account_prefixes(given)) - names.prefixes.keys():
+        try:
+            found[digits] = tuple(line.id for line in (await client.identifiers("account", digits)).statement.lines)
+        except RequestFailed as refusal:
+            if refusal.code != "unknown_view":  # Nodes of earlier releases complete no accounts.
+                raise
+    return replace(names, prefixes={**names.prefixes, **found}) if found else names
+
+
+def _account_prefixes(given: object) -> Iterator[str]:
+    from p2pledger.primitives.responses.identifiers import MIN_ACCOUNT_DIGITS
+
+    if isinstance(given, str):
+        yield from re.findall(rf"\b[0-9a-f]{{{MIN_ACCOUNT_DIGITS},63}}\b", given.lower())
+    elif isinstance(given, Mapping | list | tuple):
+        for each in given.values() if isinstance(given, Mapping) else given:
+            yield from _account_prefixes(each)
+
+
+def record_kinds(form: Form) -> dict[str, str]:
+    """Return the kind of record that each identifier field of an operation names."""
+    from p2pledger.primitives.market.trading import CancelTradingOrder
+    from p2pledger.primitives.schema.fields import Reference
+
+    # A note is always named in full: looking up a prefix would tell the node whose note it is.
+    fields = [field.name for field in form if isinstance(field, Reference) and field.name != "note"]
+    kinds = {"lifts": "order", "answers": "posting", "quote": "posting", "replaces": "trading_order"}
+    if form is CancelTradingOrder.form:
+        kinds["order"] = "trading_order"
+    return {name: fields[0] if name == "against" else kinds.get(name, name) for name in fields}
+
+
+def _has_account(field: Field) -> bool:
+    from p2pledger.primitives.schema.forms import Account, ListOf, Record, Row
+
+    if isinstance(field, ListOf):
+        return _has_account(field.item)
+    return any(map(_has_account, field.form)) if isinstance(field, Record | Row) else isinstance(field, Account)
+
+
+async def completed(
+    client: Questions, names: Names, operation: str, fields: Mapping[str, Any]
+) -> tuple[dict[str, Any], Names]:
+    """Return the fields of an operation with whole identifiers, and ``names`` for its accounts."""
+    from p2pledger.client.api.book_names import with_trading_fields
+    from p2pledger.client.api.subscribing import require_secret_due, with_quantities
+    from p2pledger.client.api.voters import with_voter
+    from p2pledger.primitives.notation.operations import list_items
+    from p2pledger.primitives.notation.values import operation_kind
+    from p2pledger.primitives.schema.fields import PublicKey
+    from p2pledger.primitives.schema.forms import ListOf, operation_name
+
+    form, given = operation_kind(operation).form, dict(fields)
+    names = await with_accounts(client, names, [given.get(field.name) for field in form if _has_account(field)])
+    given = await with_trading_fields(client, names, operation, given)
+    if isinstance(program := given.get("program"), str) and program and not is_whole(program):
+        from p2pledger.client.api.program_files import program_named
+
+        given["program"] = (await program_named(client, names, program)).program.hex()
+    for field, kind in record_kinds(form).items():
+        text = given.get(field)
+        if not isinstance(text, str) or not text or is_whole(text):
+            continue
+        if kind == INSTRUCTION:
+            given[field] = (await instruction_meant(client, names, operation, given)).hex()
+        elif _needs_lookup(kind, text):
+            given[field] = (await line_named(client, kind, text)).id.hex()
+        if given[field] != text and (is_prefix(text) or kind == "contract"):
+            names.say(f"{text} is {kind} {given[field]}")
+    for each in form:
+        if each.name == "only" and isinstance(each, ListOf) and given.get("only"):
+            given["only"] = await _encumbrances_named(client, names, given, list_items(each, given["only"], names))
+        if isinstance(each, PublicKey) and is_prefix(given.get(each.name)):
+            given[each.name] = names.node_key(given[each.name]).hex()
+    given = await _with_share(client, operation_name(operation_kind(operation)), given)
+    if operation_name(operation_kind(operation)) == "reveal_secret":
+        await require_secret_due(client, names, given)
+    given = await with_quantities(client, operation, given)
+    return await with_voter(client, names, operation_name(operation_kind(operation)), given), names
+
+
+async def _with_share(client: Questions, operation: str, fields: dict[str, Any]) -> dict[str, Any]:
+    """Return the fields of a first refusal or a tag-along with the sale's share, in which the quantity is read."""
+    from p2pledger.primitives.names import asset_text
+
+    if operation not in ("exercise_first_refusal", "tag_along") or fields.get("asset") or not fields.get("sale"):
+        return fields
+    sale = await client.sale(await identifier_named(client, "sale", fields["sale"]))
+    return {**fields, "asset": asset_text(sale.statement.asset)}
+
+
+async def _encumbrances_named(
+    client: Questions, names: Names, order: Mapping[str, Any], items: Sequence[Any]
+) -> list[Any]:
+    """Return the references for a seizure's ``only``. Each is a controller's name, or a prefix in the positions."""
+    from p2pledger.primitives.names import asset_text
+    from p2pledger.primitives.notation.values import field_value
+    from p2pledger.primitives.schema.fields import Account, AssetName
+
+    short = [text for text in items if isinstance(text, str) and not is_whole(text)]
+    holder = order.get("account") or order.get("party")
+    if not short or not holder:
+        return list(items)
+    asset = field_value(AssetName("asset"), order["asset"], names) if order.get("asset") else b""
+    positions = (await client.positions(field_value(Account("account"), holder, names))).statement
+    lines = [line for line in positions.lines if asset in (b"", line.asset)]
+    held = {each.reference: each.what for line in lines for each in line.buckets if any(each.reference)}
+    whole = {}
+    for text in short:
+        controller, digits = names.find_account(text), text.lower() if is_prefix(text) else None
+        found = [(key, what) for key, what in held.items() if key == controller or key.hex()[: len(text)] == digits]
+        if len(found) > 1:
+            raise ambiguous(text, "encumbrances", found)
+        if not found:
+            raise InvalidInput(
+                f"{text!r} names no lock or encumbrance of this holder" + (f" in {asset_text(asset)}" if asset else ""),
+                hint="Give a controller's name or an identifier that 'p2pledger account positions' shows",
+                code="bad_field",
+            )
+        whole[text] = found[0][0].hex()
+        names.say(f"{text} is {found[0][1]} {whole[text]}")
+    return [whole[text] if text in short else text for text in items]
+
+
+async def instruction_named(
+    client: Questions,
+    names: Names,
+    text: str,
+    *,
+    by: bytes = b"",
+    party: bytes = b"",
+    rather: Callable[[InstructionLine], bool] = lambda line: True,
+    either_side: bool = False,
+) -> bytes:
+    """Return the identifier of the instruction with this reference or this prefix.
+
+    ``by`` and ``party`` restrict a reference to one sender and one participant. Among instructions that share a
+    reference, those that satisfy ``rather`` are preferred, and then the open ones; ``names.say`` reports that choice.
+    With ``either_side``, a matched pair counts as one trade. Raises InvalidInput unless exactly one remains.
+    """
+    from p2pledger.client.api.retired import retired_instructions
+
+    if is_whole(text):
+        return bytes.fromhex(text)
+    lines = await _instructions_referenced(client, text, party, by)
+    is_long_prefix = is_prefix(text) and len(text) >= _DELIBERATE_DIGITS
+    is_answered = bool(lines) and not is_long_prefix
+    retired = [] if is_answered or len(text.encode()) > 63 else await retired_instructions(client, text, party, by)
+    begun = await _instructions_beginning(client, text) if is_prefix(text) else []
+    for line in (*begun, *(retired or ())):
+        if all(line.id != each.id for each in lines):
+            lines.append(line)
+    count = len(lines)
+    if any(line.reference == text for line in lines):
+        lines = await _preferred(client, text, lines, party, by, rather)
+        if either_side and len(lines) == 2 and (await client.instruction(lines[0].id)).statement.pair == lines[1].id:
+            lines = lines[:1]
+    senders = [(line.id, f"by {names.name_of(line.by) or line.by.hex()[:16]}") for line in lines]
+    if len(lines) == 1:
+        if count > 1:
+            names.say(f"{text} names {count} instructions; this is {lines[0].id.hex()[:16]} {senders[0][1]}")
+        return await _retired_id(client, lines[0]) if lines[0] in (retired or ()) else lines[0].id
+    if not lines:
+        near = await _nearest(client, text, party, by)
+        raise InvalidInput(
+            f"there is no instruction {text or repr(text)}",
+            why="none has this reference, or an identifier with these first digits"
+            + ("" if retired is not None else _MAY_HAVE_RETIRED),
+            hint=f"{near} 'p2pledger instruction list' shows references and identifiers".lstrip(),
+            code="unknown_instruction",
+        )
+    raise InvalidInput(
+        f"{text} names {len(lines)} instructions",
+        why=ambiguous(text, "instructions", senders).why,
+        hint="Give the first digits of one identifier. 'instruction show' and 'simulate' also take the sender, as --by",
+        code="unknown_instruction",
+    )
+
+
+async def _instructions_referenced(client: Questions, text: str, party: bytes, by: bytes) -> list[InstructionLine]:
+    """Without the indexes a page ends at the row budget, so even an empty one may have a successor."""
+    lines: list[InstructionLine] = []
+    after = b""
+    while 0 < len(text.encode()) <= 35:
+        page = (await client.instruction_list(party, by=by, reference=text, after=after, limit=100)).statement
+        lines += [each.line for each in page.lines]
+        if not (after := page.next):
+            break
+        if len(lines) >= _MAX_NAMESAKES:
+            what, hint = f"{text} names over {_MAX_NAMESAKES:,} instructions", "Give the identifier of one"
+            raise InvalidInput(what, hint=hint, code="unknown_instruction")
+    return lines
+
+
+async def _preferred(
+    client: Questions,
+    text: str,
+    lines: list[InstructionLine],
+    party: bytes,
+    by: bytes,
+    rather: Callable[[InstructionLine], bool],
+) -> list[InstructionLine]:
+    """Narrow down the matches of a text that is a reference, and perhaps also the prefix of other instructions.
+
+    Anybody can choose a reference that copies a prefix. So a long prefix never yields to a reference, and a reference
+    never to a prefix: both then remain, and the caller refuses them.
+    """
+    if len(text) >= _DELIBERATE_DIGITS and any(line.reference != text for line in lines):
+        return lines
+
+    async def may_be_meant(line: InstructionLine) -> bool:
+        if line.reference == text or not (party or by):
+            return True
+        before = (int.from_bytes(line.id) - 1).to_bytes(32)
+        page = await client.instruction_list(party, by=by, reference=line.reference, after=before, limit=1)
+        return any(each.line.id == line.id for each in page.statement.lines)
+
+    chosen = lines = [line for line in lines if await may_be_meant(line)]
+    for is_meant in (rather, _is_open):
+        chosen = list(filter(is_meant, chosen)) or chosen
+    return chosen if all(line.reference == text for line in chosen) else lines
+
+
+async def _instructions_beginning(client: Questions, digits: str) -> list[InstructionLine]:
+    from p2pledger.engine.rpc.connection import RequestFailed
+
+    try:
+        found = (await client.identifiers(INSTRUCTION, digits)).statement.lines
+    except RequestFailed as refusal:
+        if refusal.code != "unknown_view":
+            raise
+        least = int(digits.ljust(64, "0"), 16)  # A node of an earlier release lists them from a cursor.
+        page = await client.instructions(after=(least - 1).to_bytes(32, "big") if least else b"", limit=2)
+        return [line for line in page.statement.lines if line.id.hex().startswith(digits.lower())]
+    return [(await client.instruction(line.id)).statement.line for line in found]
+
+
+async def _retired_id(client: Questions, line: InstructionLine) -> bytes:
+    """Return the identifier of a retired instruction, unless it names a later one by now."""
+    from p2pledger.engine.rpc.connection import RequestFailed
+    from p2pledger.primitives.text.dates import day_text
+
+    try:
+        newest = (await client.instruction(line.id)).statement.line
+    except RequestFailed as refusal:
+        if refusal.code != "not_entitled":
+            raise
+        newest = None
+    if newest is None or (newest.reference, newest.settle_day) != (line.reference, line.settle_day):
+        raise InvalidInput(
+            f"instruction {line.reference} has retired, and a later one has its identifier",
+            hint=f"Read the ledger as it was then: --at {day_text(line.settle_day)}",
+            code="identifier_used",
+        )
+    return line.id
+
+
+async def _nearest(client: Questions, text: str, party: bytes, by: bytes) -> str:
+    """Suggest the nearest reference; empty if none is near."""
+    from p2pledger.primitives.notation.descriptions import meant
+
+    known, after = set[str](), b""
+    for _ in range(_MOST_PAGES):
+        page = (await client.instruction_list(party, by=by, after=after, limit=500)).statement
+        known.update(each.line.reference for each in page.lines)
+        if not (after := page.next):
+            break
+    return meant(text, sorted(known - {""}))
+
+
+def _is_open(line: InstructionLine) -> bool:
+    return line.processing in ("pending", "accepted") and line.settlement != "settled"
+
+
+async def instruction_meant(client: Questions, names: Names, operation: str, fields: Mapping[str, Any]) -> bytes:
+    """Return the instruction that an operation names, among those of the acting account.
+
+    If both sides use one reference, it names the account's own instruction, except that it affirms the other's.
+    """
+    from p2pledger.primitives.notation.values import field_value
+    from p2pledger.primitives.schema.fields import Account
+
+    who = next((fields[field] for field in ("by", "account", "party") if field in fields), "")
+    acting = field_value(Account("account"), who, names) if who else b""
+    affirms = operation.replace("-", "_") == "affirm"
+    return await instruction_named(
+        client, names, fields[INSTRUCTION], party=acting, rather=lambda line: (line.by == acting) != affirms
+    )
+
+
+async def record_named(client: Questions, names: Names, name: str | bytes, *, by: bytes = b"") -> bytes:
+    """Return the identifier of a retired record of any kind. Either side stands for a matched pair of instructions."""
+    from p2pledger.client.api.retired import past_identifiers, retired_instructions
+
+    if isinstance(name, bytes):
+        return name
+    if re.fullmatch(r"([0-9a-fA-F]{2}){32,80}", name):
+        return bytes.fromhex(name)
+    lines = (await retired_instructions(client, name, b"", by) if len(name.encode()) <= 63 else None) or []
+    if len(lines) == 2 and lines[1].id in (lines[0].id, (await client.instruction(lines[0].id)).statement.pair):
+        lines = lines[:1]
+    kinds = _RETIRING if is_prefix(name) and not by else ()
+    others = [line for kind in kinds for line in await past_identifiers(client, kind, name) or ()]
+    if others and len(others) + len(lines) > 1:
+        described = [(line.id, f"{line.kind} {line.detail}") for line in others]
+        raise ambiguous(name, "records", [*((line.id, INSTRUCTION) for line in lines), *described])
+    if others:
+        return others[0].id
+    return (
+        await _retired_id(client, lines[0]) if len(lines) == 1 else await instruction_named(client, names, name, by=by)
+    )

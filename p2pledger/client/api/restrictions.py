@@ -1,0 +1,135 @@
+"""Reads transfer restrictions and sales by names and decimal amounts."""
+
+from __future__ import annotations
+
+from decimal import Decimal
+from functools import partial
+from typing import TYPE_CHECKING
+
+from p2pledger.client.api.paging import all_pages
+from p2pledger.client.api.references import identifier_named
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.text.amounts import amount_of
+
+if TYPE_CHECKING:
+    from p2pledger.client.api.queries import Questions, Viewed
+    from p2pledger.primitives.notation.values import Names
+    from p2pledger.primitives.responses.restrictions import Restrictions, SaleLine, Sales
+
+
+@dataclass(frozen=True, slots=True)
+class ShareRestrictions:
+    """The terms of a restricted share, named as in ``restrict_transfers``. An amendment ``replaces`` their ``version``.
+
+    ``delivered`` is the used part of ``issuable``. ``takeover`` is the corporate action of an agreed drag-along.
+    """
+
+    asset: str
+    money: str
+    version: int
+    company: str
+    founders: tuple[str, ...]
+    representatives: tuple[str, ...]
+    threshold: int
+    needs_approval: bool
+    company_refusal: bool
+    investor_refusal: bool
+    tag_along: bool
+    company_days: int
+    investor_days: int
+    locked_until_ms: int
+    founders_locked_until_ms: int
+    drag_majority: str
+    floor_price: Decimal | None
+    issuable: Decimal | None
+    delivered: Decimal
+    takeover: str
+
+
+@dataclass(frozen=True, slots=True)
+class Sale:
+    """A sale of restricted shares, or a drag-along, which has no ``seller`` and counts ``consenting`` shares.
+
+    ``status`` is offered, company_decides, investors_decide, holders_consent, allotting or delivering; at the end
+    completed, failed, cancelled, rejected, expired or agreed. ``action`` carries out an agreed drag-along.
+    """
+
+    id: str
+    kind: str
+    status: str
+    note: str
+    seller: str
+    buyer: str
+    asset: str
+    quantity: Decimal
+    sold: Decimal
+    consenting: Decimal
+    needed: Decimal
+    price: Decimal
+    money: str
+    rights: tuple[str, ...]
+    deadline_ms: int
+    action: str
+
+
+async def sale_named(client: Questions, sale: str | bytes) -> Viewed[SaleLine]:
+    """Return the sale with this identifier or unique prefix."""
+    return await client.sale(await identifier_named(client, "sale", sale))
+
+
+async def sales_of(client: Questions, party: bytes) -> Viewed[Sales]:
+    """Return all open sales that concern a party, the earliest deadline first."""
+    return await all_pages(partial(client.sales, party), key=lambda line: line.deadline_ms)
+
+
+def _name(names: Names, account: bytes) -> str:
+    return names.name_of(account) or account.hex() if account else ""
+
+
+def restrictions_of(line: Restrictions, names: Names) -> ShareRestrictions:
+    """Return the terms of a share by names and decimal amounts."""
+    return ShareRestrictions(
+        asset_text(line.asset),
+        asset_text(line.money),
+        line.version,
+        _name(names, line.company),
+        tuple(_name(names, each) for each in line.founders),
+        tuple(_name(names, each) for each in line.representatives),
+        line.threshold,
+        line.needs_approval,
+        line.company_refusal,
+        line.investor_refusal,
+        line.tag_along,
+        line.company_days,
+        line.investor_days,
+        line.locked_until_ms,
+        line.founders_locked_until_ms,
+        line.drag_majority,
+        Decimal(line.floor_price) if line.floor_price else None,
+        amount_of(line.issuable, line.decimals) if line.issuable else None,
+        amount_of(line.delivered, line.decimals),
+        line.takeover.hex(),
+    )
+
+
+def sale_of(line: SaleLine, names: Names) -> Sale:
+    """Return a sale by names and decimal amounts."""
+    return Sale(
+        line.sale.hex(),
+        line.kind,
+        line.status,
+        line.note,
+        _name(names, line.seller),
+        _name(names, line.buyer),
+        asset_text(line.asset),
+        amount_of(line.quantity, line.decimals),
+        amount_of(line.sold, line.decimals),
+        amount_of(line.consenting, line.decimals),
+        amount_of(line.needed, line.decimals),
+        Decimal(line.price),
+        asset_text(line.money),
+        line.rights,
+        line.deadline_ms,
+        line.action.hex(),
+    )

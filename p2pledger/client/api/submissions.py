@@ -1,0 +1,366 @@
+"""Submits transactions, and receives their progress and final outcomes from the node."""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections import OrderedDict, deque
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any, Final, Generic, Self, TypeVar
+
+import trio
+
+from p2pledger import core
+from p2pledger.client.api.outcomes import News, Outcome, outcomes_of
+from p2pledger.client.api.queries import Questions
+from p2pledger.client.api.transaction_lookup import from_index, outcomes_in
+from p2pledger.engine.network.transport import Session
+from p2pledger.engine.rpc.arguments import checked
+from p2pledger.engine.rpc.connection import TimedOut
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.messages import (
+    MAX_MESSAGE_BYTES,
+    Follow,
+    Message,
+    Progress,
+    Settled,
+    Submit,
+    Submitted,
+)
+from p2pledger.primitives.chain.parameters import limits_of
+from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
+from p2pledger.primitives.reasons import Reason
+
+__all__ = [
+    "MAX_SUBMITTED",
+    "Progressions",
+    "Settlements",
+    "Submission",
+    "Submissions",
+]
+
+_T = TypeVar("_T")
+MAX_SUBMITTED: Final = 4_096
+"""Most transactions in one submission."""
+_SOON_S: Final = 1.0
+"""What is on its way is told by then, as a rule. So only then is it worth to read blocks for what was forgotten."""
+_SUBMIT_BYTES: Final = MAX_MESSAGE_BYTES - 65_536
+"""Most bytes of transactions in one submission: the rest of the message is for what goes round them."""
+_BACKLOG: Final = 4_096
+"""Most messages that a stream keeps for who reads it."""
+_QUEUED_BYTES: Final = 4 * 1_048_576
+"""Bytes queued above which submissions wait: a node that takes them slowly must not cost the session."""
+
+
+@dataclass(frozen=True, slots=True)
+class Submission:
+    """One code per transaction, where 0 means accepted. ``retry_after_ms`` accompanies *busy*."""
+
+    codes: tuple[int, ...]
+    retry_after_ms: int
+
+
+class _Stream(ABC, Generic[_T]):
+    """What a node tells, as it comes. Ends with ConnectionLost.
+
+    Whoever lets 4,096 messages lie loses the rest, and is told: P2PLedgerError ``settlements_overflow``.
+    """
+
+    def __init__(self, client: Submissions) -> None:
+        self._client = client
+        self._send, self._receive = trio.open_memory_channel[tuple[_T, ...] | Settled](_BACKLOG)
+        self._overflowed = False
+
+    def put(self, told: tuple[_T, ...] | Settled) -> None:
+        try:
+            self._send.send_nowait(told)
+        except trio.WouldBlock:
+            self._overflowed = True
+            self.end()
+        except trio.ClosedResourceError:
+            pass  # It overflowed before.
+
+    def end(self) -> None:
+        self._send.close()
+
+    def close(self) -> None:
+        """No more is wanted."""
+        self._client.forget(self)
+        self._send.close()
+        self._receive.close()
+
+    def __aiter__(self) -> Self:
+        return self
+
+    @abstractmethod
+    def _items(self, message: Settled) -> tuple[_T, ...]:
+        """What a message says, an item for each transaction."""
+
+    async def __anext__(self) -> tuple[_T, ...]:
+        told = await self.next_as_told()
+        return self._items(told) if isinstance(told, Settled) else told
+
+    async def next_as_told(self) -> tuple[_T, ...] | Settled:
+        """The same without an item for each: outcomes in columns, as the node sent them, for who hears of very many."""
+        self._client.check_loop()
+        try:
+            return await self._receive.receive()
+        except trio.EndOfChannel:
+            if self._overflowed:
+                raise P2PLedgerError(
+                    f"more than {_BACKLOG} settlements were waiting", code="settlements_overflow"
+                ) from None
+            raise self._client.lost() from None
+        except trio.ClosedResourceError:
+            raise StopAsyncIteration from None
+
+
+class Settlements(_Stream[Outcome]):
+    """Final outcomes: ``async for outcomes in client.settlements()``, one tuple for each message."""
+
+    def _items(self, message: Settled) -> tuple[Outcome, ...]:
+        return outcomes_of(message)
+
+
+class Progressions(_Stream[News]):
+    """Progress reports: ``async for news in await client.follow()``, one tuple per message."""
+
+    def _items(self, message: Settled) -> tuple[News, ...]:
+        return tuple(News(None, outcome) for outcome in outcomes_of(message))
+
+
+class Submissions(Questions):
+    """The part of the client that submits transactions and receives their outcomes."""
+
+    def __init__(self, session: Session, genesis: Genesis) -> None:
+        super().__init__(session, genesis)
+        self._outcomes: OrderedDict[bytes, Outcome] = OrderedDict()
+        self._unread: deque[Settled] = deque()
+        """What was told and is not among the outcomes yet: most clients never ask for them."""
+        self._unread_count = 0
+        self.remembered = 65_536
+        """Most outcomes that are kept in memory for whoever asks later. Those before them are in the blocks."""
+        self._forgotten = range(0)
+        """Heights between which the outcomes were told that are kept no more."""
+        self._deferred: OrderedDict[bytes, None] = OrderedDict()
+        """The ids that were told ``block_full`` and have not been handed in again."""
+        self._news = trio.Event()
+        self._listeners: list[Settlements] = []
+        self._followers: list[Progressions] = []
+
+    async def submit(self, transactions: Sequence[bytes]) -> Submission:
+        """Submit signed transactions in as few messages as possible, and return one code for each.
+
+        After ConnectionLost it is unknown which ones the node accepted. Resubmitting them is safe.
+        """
+        self.check_loop()
+        groups = groups_of(transactions)
+        await self._wake()
+        if self.before_submit is not None:
+            await self.before_submit()
+        questions = []
+        for group in groups:
+            await self._session.wait_queued_below(_QUEUED_BYTES)
+            if self._deferred:
+                self._drop_deferred(group)
+            questions.append(self._ask(Submit, group))
+        codes: list[int] = []
+        retry_after_ms = 0
+        for question, group in zip(questions, groups, strict=True):
+            answer = await self._watched(question)
+            if not isinstance(answer, Submitted) or len(answer.codes) != len(group):
+                raise self._broken("a submission was answered with something else")
+            codes += answer.codes
+            retry_after_ms = max(retry_after_ms, answer.retry_after_ms)
+        return Submission(tuple(codes), retry_after_ms)
+
+    def _drop_deferred(self, transactions: Sequence[bytes]) -> None:
+        """Forget ``block_full`` for transactions that are handed in again: it is not the outcome of this attempt."""
+        genesis = self._genesis
+        ids = core.scan_transactions(transactions, genesis.network_id, limits_of(genesis.parameters))[0].ids
+        again = self._deferred.keys() & {ids[at : at + 32] for at in range(0, len(ids), 32)}
+        if again:
+            self._take(set(), {})
+        for identifier in again:
+            del self._deferred[identifier]
+            if identifier in self._outcomes and self._outcomes[identifier].code == Reason.BLOCK_FULL:
+                del self._outcomes[identifier]
+
+    def settlements(self) -> Settlements:
+        """Return a stream of the final outcomes of this client's transactions, from now on."""
+        settlements = Settlements(self)
+        if self._is_lost and not self._is_resting:
+            settlements.end()
+        else:
+            self._listeners.append(settlements)
+        return settlements
+
+    async def follow(self) -> Progressions:
+        """Return a stream of the progress of this client's transactions from now on, also before they are final."""
+        self.check_loop()
+        await self._wake()
+        progressions = Progressions(self)
+        if self._is_lost:
+            progressions.end()
+            return progressions
+        if not self._followers:
+            await self._session.wait_queued_below(_QUEUED_BYTES)
+            self._session.send(Follow(True).encode())
+        self._followers.append(progressions)
+        return progressions
+
+    @checked
+    async def wait_settled(self, ids: Iterable[bytes], timeout_s: float) -> Mapping[bytes, Outcome]:
+        """Wait until these transactions are final, and return their outcomes by id. Raises TimedOut.
+
+        Outcomes that are no longer in memory are looked up in the node's index or blocks.
+        """
+        self.check_loop()
+        missing, found = _ids(ids), dict[bytes, Outcome]()
+        left_to_read = len(self._forgotten)
+        with trio.move_on_after(timeout_s):
+            if self._forgotten:
+                with trio.move_on_after(min(_SOON_S, timeout_s / 2)):
+                    await self._told(missing, found)
+                known, told = await from_index(self, missing) if missing else (0, {})
+                found.update(told)
+                missing.difference_update(told)
+                unread = range(max(self._forgotten.start, known + 1), self._forgotten.stop)
+                left_to_read = len(unread)
+                for height in reversed(unread):
+                    if not missing:
+                        break
+                    found.update(await outcomes_in(self, height, missing))
+                    missing.difference_update(found)
+                    self._take(missing, found)
+                    left_to_read -= 1
+            await self._told(missing, found)
+            return found
+        why = f"{left_to_read:,} blocks that may contain them have not been searched yet" if left_to_read else ""
+        raise TimedOut(
+            f"{len(missing)} of {len(missing) + len(found)} transactions were not final within {timeout_s:g} s",
+            why=why,
+            hint="Give it more time" if why else "They may still become final: look them up",
+        )
+
+    async def _told(self, missing: set[bytes], found: dict[bytes, Outcome]) -> None:
+        """Moves outcomes from ``missing`` to ``found`` as the node tells them, until none is missing."""
+        session = self._session
+        while True:
+            self._take(missing, found)
+            if not missing:
+                return
+            if self._is_lost or session is not self._session:
+                raise self.lost()
+            await self._news.wait()
+
+    def _take(self, missing: set[bytes], found: dict[bytes, Outcome]) -> None:
+        """The same with what was told by now."""
+        while self._unread:
+            for outcome in outcomes_of(self._unread.popleft()):
+                self._outcomes[outcome.id] = outcome
+        self._unread_count = 0
+        for key in [key for key in missing if key in self._outcomes]:
+            found[key] = self._outcomes[key]
+            missing.remove(key)
+        while len(self._outcomes) > self.remembered:
+            self._forget(self._outcomes.popitem(last=False)[1].height)
+
+    async def go_back(self, height: int) -> None:
+        await super().go_back(height)
+        self._take(set(), {})
+        for identifier in [key for key, outcome in self._outcomes.items() if outcome.height > height]:
+            del self._outcomes[identifier]
+        known = self._forgotten
+        self._forgotten = range(known.start, min(known.stop, height + 1))
+
+    def forget(self, stream: _Stream[Any]) -> None:
+        """Stop feeding a stream."""
+        if stream in self._listeners:
+            self._listeners.remove(stream)
+        if stream in self._followers:
+            self._followers.remove(stream)
+            if not self._followers and not self._is_lost:
+                self._session.send(Follow(False).encode())
+
+    def _end(self) -> None:
+        super()._end()
+        streams: list[_Stream[Any]] = [*self._listeners, *self._followers]
+        for stream in streams:
+            stream.end()
+        self._listeners, self._followers = [], []
+        self._news.set()
+        self._news = trio.Event()
+
+    def _hear(self, message: Message) -> bool:
+        match message:
+            case Settled():
+                self._tell_final(message)
+            case Progress():
+                news = tuple(News(message.status, outcome) for outcome in outcomes_of(message))
+                for progressions in self._followers:
+                    progressions.put(news)
+            case _:
+                return False
+        return True
+
+    def _tell_final(self, message: Settled) -> None:
+        self.seen_height = max(self.seen_height, message.height)
+        if Reason.BLOCK_FULL in message.codes[1::4]:
+            self._deferred.update((each.id, None) for each in outcomes_of(message) if each.code == Reason.BLOCK_FULL)
+            while len(self._deferred) > self.remembered:
+                self._deferred.popitem(last=False)
+        self._unread.append(message)
+        self._unread_count += len(message.ids) // 32
+        while self._unread_count - len(self._unread[0].ids) // 32 >= self.remembered:
+            oldest = self._unread.popleft()
+            self._unread_count -= len(oldest.ids) // 32
+            self._forget(oldest.height)
+        self._news.set()
+        self._news = trio.Event()
+        for settlements in self._listeners:
+            settlements.put(message)
+        for progressions in self._followers:
+            progressions.put(message)
+
+    def _forget(self, height: int) -> None:
+        """Outcomes that were told of this block are not kept."""
+        known = self._forgotten or range(height, height + 1)
+        self._forgotten = range(min(known.start, height), max(known.stop, height + 1))
+
+
+def _ids(ids: Iterable[bytes]) -> set[bytes]:
+    """InvalidInput for anything that is the identifier of no transaction."""
+    wanted = set(ids)
+    for one in wanted:
+        if type(one) is not bytes or len(one) != 32:
+            hint = "Give a list of identifiers, of 32 bytes each"
+            raise InvalidInput(f"{repr(one)[:60]} is not the id of a transaction", hint=hint, code="bad_id")
+    return wanted
+
+
+def groups_of(transactions: Sequence[bytes]) -> list[tuple[bytes, ...]]:
+    """Split transactions into groups that each fit one message. Raises InvalidInput for one that is too large."""
+    given = tuple(transactions)
+    is_one_group = len(given) <= MAX_SUBMITTED and set(map(type, given)) == {bytes}
+    if is_one_group and sum(map(len, given)) + 5 * len(given) <= _SUBMIT_BYTES:
+        return [given]
+    groups: list[tuple[bytes, ...]] = []
+    group: list[bytes] = []
+    size_bytes = 0
+    for transaction in given:
+        if type(transaction) is not bytes:
+            hint = "Give a list of results of Transaction.sign"
+            raise InvalidInput(f"{repr(transaction)[:60]} is not a signed transaction", hint=hint, code="bad_field")
+        if len(transaction) > _SUBMIT_BYTES:
+            raise InvalidInput(
+                f"a transaction of {len(transaction)} bytes is too large for a message", code="too_large"
+            )
+        if group and (len(group) == MAX_SUBMITTED or size_bytes + len(transaction) > _SUBMIT_BYTES):
+            groups.append(tuple(group))
+            group, size_bytes = [], 0
+        group.append(transaction)
+        size_bytes += len(transaction) + 5
+    if group:
+        groups.append(tuple(group))
+    return groups

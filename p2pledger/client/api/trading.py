@@ -1,0 +1,193 @@
+"""Books and trading orders as ``Ledger`` returns them: by names, with exact decimals, and None for a missing price."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from dataclasses import field, fields
+from decimal import Decimal
+from typing import TYPE_CHECKING, Any, TypeVar
+
+import trio
+
+from p2pledger.client.api.book_names import book_name
+from p2pledger.client.api.outcomes import Outcome
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
+from p2pledger.primitives.text.display import plain_of
+
+if TYPE_CHECKING:
+    from p2pledger.client.api.queries import Questions
+    from p2pledger.primitives.notation.values import Names
+    from p2pledger.primitives.responses.trading import BookDepth, BookLine, TradingOrderLine
+
+_T = TypeVar("_T")
+
+
+@dataclass(frozen=True, slots=True)
+class Book:
+    """An order book: its terms as ``set_book`` takes them, its phase, and its trades since it last opened.
+
+    ``name`` is ``SYMBOL@VENUE``. ``lowest`` and ``highest`` are the price limits.
+    """
+
+    id: str
+    name: str
+    symbol: str
+    venue: str
+    security: str
+    money: str
+    phase: str
+    is_halted: bool
+    halt_reason: str
+    is_uncrossing: bool
+    tick: Decimal
+    lot: Decimal
+    buy_lot: Decimal | None
+    quoted_per: int
+    reference_price: Decimal | None
+    lowest: Decimal | None
+    highest: Decimal | None
+    auction_rule: str
+    members_only: bool
+    next_phase_ms: int
+    best_bid: Decimal | None
+    best_ask: Decimal | None
+    bid_total: Decimal
+    ask_total: Decimal
+    trades: int
+    volume: Decimal
+    turnover: Decimal
+    first_price: Decimal | None
+    high_price: Decimal | None
+    low_price: Decimal | None
+    last_price: Decimal | None
+
+
+@dataclass(frozen=True, slots=True)
+class Level:
+    """The open quantity at one price, and the number of its orders."""
+
+    price: Decimal
+    quantity: Decimal
+    count: int
+
+
+@dataclass(frozen=True, slots=True)
+class Indicative:
+    """The result that an auction would have now, with the fields of ``IndicativeLine``."""
+
+    price: Decimal | None
+    volume: Decimal
+    surplus: Decimal
+    surplus_side: str
+    basis: str
+
+
+@dataclass(frozen=True, slots=True)
+class Depth:
+    """The best levels of a book. ``indicative`` is None unless orders wait for an auction."""
+
+    book: Book
+    bids: tuple[Level, ...]
+    asks: tuple[Level, ...]
+    indicative: Indicative | None
+
+
+@dataclass(frozen=True, slots=True)
+class TradingOrder:
+    """A trading order. ``status`` is open, filled, cancelled, expired or replaced.
+
+    ``filled`` and ``value`` (the money paid or received) include the orders that it replaced. ``reason`` and ``rule``
+    say why the ledger cancelled it.
+    """
+
+    id: str
+    book: str
+    account: str
+    side: str
+    price: Decimal
+    quantity: Decimal
+    filled: Decimal
+    remaining: Decimal
+    value: Decimal
+    time_in_force: str
+    reference: str
+    replaces: str
+    entered_ms: int
+    expires_ms: int
+    status: str
+    reason: str
+    rule: str
+    finished_ms: int
+
+
+@dataclass(frozen=True, slots=True)
+class OrderOutcome(Outcome):
+    """The outcome of entering, replacing or cancelling a trading order. ``made`` is a new order's identifier.
+
+    ``order`` is the order as it was read just afterwards, so it may include later fills. It is None after a refusal,
+    or if it could not be read: the outcome stands all the same.
+    """
+
+    order: TradingOrder | None = field(default=None, compare=False)
+
+
+def _converted(kind: type[_T], names: Names, *lines: object, **given: Any) -> _T:
+    """Build a record from the fields of the same names in responses."""
+    values = {name: value for line in lines for name, value in plain_of(line).items()}
+    for each in fields(kind):  # type: ignore[arg-type]
+        if each.name in ("venue", "account"):
+            given[each.name] = names.name_of(bytes.fromhex(values[each.name])) or values[each.name]
+        elif str(each.type).startswith("Decimal"):
+            given[each.name] = Decimal(values[each.name]) if values[each.name] else None
+        elif each.name not in given:
+            given[each.name] = values[each.name]
+    return kind(**given)
+
+
+def book_of(line: BookLine, names: Names) -> Book:
+    return _converted(Book, names, line, line.ticker, id=line.book.hex(), name=book_name(names, line))
+
+
+def depth_of(found: BookDepth, names: Names) -> Depth:
+    bids, asks = (tuple(_converted(Level, names, each) for each in side) for side in (found.bids, found.asks))
+    indicative = None if found.indicative is None else _converted(Indicative, names, found.indicative)
+    return Depth(book_of(found.line, names), bids, asks, indicative)
+
+
+def order_of(line: TradingOrderLine, names: Names) -> TradingOrder:
+    return _converted(TradingOrder, names, line, id=line.order.hex(), book=book_name(names, line))
+
+
+def order_terms(price: object, market: bool, time_in_force: str, **others: object) -> dict[str, Any]:
+    """Return the fields of a limit or market order. A price of 0 is never taken for a market order."""
+    if price in (None, "") and not market:
+        raise InvalidInput("the order has no price", hint="Give its limit, or make it a market order", code="usage")
+    if market and time_in_force.lower() not in ("", "ioc", "fok"):
+        raise InvalidInput("a market order never rests in the book", hint="It is ioc or fok", code="usage")
+    terms = {"price": "0", "time_in_force": "ioc"} if market else {}
+    return terms | _given(price, time_in_force=time_in_force, **others)
+
+
+def replacement_terms(
+    order: object, by: str, quantity: object, price: object, time_in_force: str, expires: object, reference: str
+) -> dict[str, Any]:
+    """Return the fields of a replacement that are given. It must change something."""
+    changes = _given(price, quantity=quantity, time_in_force=time_in_force, expires_ms=expires, reference=reference)
+    if not order or not changes:
+        hint = "Name the order, and a new quantity, price, time in force, expiry or reference"
+        raise InvalidInput("there is nothing to replace", hint=hint, code="usage")
+    return changes | _given(None, replaces=order, by=by)
+
+
+def _given(price: object, **others: object) -> dict[str, Any]:
+    if price not in (None, "") and not any(digit.isdecimal() and int(digit) for digit in str(price)):
+        raise InvalidInput(f"{price!r} is no price above zero", where="price", code="bad_field")
+    return {name: value for name, value in {"price": price, **others}.items() if value not in (None, "")}
+
+
+async def order_after(client: Questions, identifier: bytes, timeout_s: float = 20.0) -> TradingOrderLine | None:
+    """Read an order after its transaction. No failure here may hide that the transaction is final."""
+    with trio.move_on_after(timeout_s), suppress(P2PLedgerError):
+        return (await client.trading_order(identifier)).statement
+    return None

@@ -1,0 +1,164 @@
+"""Looks up the outcome of a transaction whose receipt has left the state, in an index or in the blocks."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator, Collection, Mapping, Sequence
+from contextlib import aclosing
+from dataclasses import astuple, replace
+from typing import Final, TypeAlias
+
+import trio
+
+from p2pledger import core
+from p2pledger.client.api.index import index_of
+from p2pledger.client.api.outcomes import Outcome
+from p2pledger.client.api.queries import Questions
+from p2pledger.engine.network.transport import CannotConnect
+from p2pledger.engine.rpc.connection import ConnectionLost, NodeRefused, RequestFailed
+from p2pledger.engine.rpc.staleness import allow_stale
+from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.parameters import limits_of
+from p2pledger.primitives.chain.transactions import SignedTransaction
+from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason
+
+__all__ = ["from_blocks", "from_index", "judged", "outcomes_in"]
+
+_UNREMEMBERED: Final = (Reason.EXPIRED, Reason.TOO_FAR_AHEAD, Reason.DUPLICATE, Reason.BLOCK_FULL)
+"""Codes in a block that say nothing of what became of the transaction elsewhere."""
+_MAX_LOOKUPS: Final = 4_096
+_INDEX_WITHIN_S: Final = 5.0
+_Receipt: TypeAlias = tuple[bytes, int, int, int]
+"""Identifier, code, operation and ``valid_until`` of a transaction."""
+
+
+async def judged(client: Questions, outcome: Outcome, signed: bytes) -> Outcome:
+    """Add ``open_until`` to a refusal that the ledger does not record.
+
+    If this copy has expired, look up whether an earlier one was executed. A later copy's outcome replaces it too.
+    """
+    if outcome.ok or not outcome.height:
+        return outcome
+    if outcome.code == Reason.EXPIRED:
+        earlier = await from_blocks(client, outcome.id, signed)
+        return earlier if earlier.height else outcome
+    valid_until = SignedTransaction.decode(signed, limit_bytes=len(signed)).transaction.valid_until
+    answer = await client.lookup([(valid_until, outcome.id)])
+    if any(line is not None and line.height > outcome.height for line in answer.lines):
+        return await from_blocks(client, outcome.id, signed)
+    if answer.lines != (None,):
+        return outcome
+    if answer.height < valid_until:
+        return replace(outcome, open_until=valid_until)
+    latest = await from_blocks(client, outcome.id, signed)  # The state may have forgotten a later copy already.
+    return latest if latest.height > outcome.height else outcome
+
+
+async def from_blocks(client: Questions, identifier: bytes, signed: bytes) -> Outcome:
+    """Search the blocks in which a transaction was valid for its outcome."""
+    valid_until = SignedTransaction.decode(signed, limit_bytes=len(signed)).transaction.valid_until
+    known, told = await from_index(client, (identifier,))
+    found = told.get(identifier, Outcome(identifier, 0, 0, int(Reason.EXPIRED), WHOLE_TRANSACTION))
+    newest = min(valid_until, await client.final_height())
+    for height in range(newest, max(known, valid_until - client.genesis.parameters.replay_window - 1), -1):
+        if found.ok:
+            break
+        found = (await outcomes_in(client, height, (identifier,))).get(identifier, found)
+    return found
+
+
+async def from_index(client: Questions, wanted: Collection[bytes]) -> tuple[int, dict[bytes, Outcome]]:
+    """Return the height of the node's index, and the outcomes that it has, by id.
+
+    The height is 0 if there is no index, or it does not answer promptly.
+    """
+    ids, found, height = tuple(wanted), dict[bytes, Outcome](), 0
+    with trio.move_on_after(_INDEX_WITHIN_S), allow_stale():  # The caller reads the blocks above that height.
+        try:
+            await client.index_port()
+            index = await index_of(client)
+        except (RequestFailed, CannotConnect, NodeRefused):
+            return 0, {}
+        try:
+            for start in range(0, len(ids), _MAX_LOOKUPS):
+                part = ids[start : start + _MAX_LOOKUPS]
+                answer = await index.outcomes_so_far(part)
+                height = min(height or answer.height, answer.height)
+                for identifier, line in zip(part, answer.lines, strict=True):
+                    if line is not None and line.code not in _UNREMEMBERED:
+                        found[identifier] = Outcome(identifier, *astuple(line))
+        except (RequestFailed, ConnectionLost):  # The blocks still tell.
+            return 0, found
+        finally:
+            index.hang_up()
+        return height, found
+    return 0, found
+
+
+async def outcomes_in(client: Questions, height: int, wanted: Collection[bytes]) -> dict[bytes, Outcome]:
+    """Return the outcomes of the wanted transactions in the block of a height, by id."""
+    answer = await client.block(height)
+    block = Block.decode(answer.block)
+    found: dict[bytes, Outcome] = {}
+    refused: list[tuple[int, bytes]] = []
+    if not block.digests:
+        return found
+    # In a closed network batches and all their receipts are not for everybody. Who can name a transaction is told its.
+    is_whole = bool(answer.codes)
+    told = _in_batches(client, block, answer.codes, wanted) if is_whole else _by_name(client, height, tuple(wanted))
+    async with aclosing(told) as receipts:
+        async for identifier, code, operation, valid_until in receipts:
+            if code not in _UNREMEMBERED:
+                found[identifier] = Outcome(identifier, height, block.header.time_ms, code, operation)
+                if code:
+                    refused.append((valid_until, identifier))
+    return {**found, **await _with_rules(client, found, refused)}
+
+
+async def _in_batches(
+    client: Questions, block: Block, codes: bytes, wanted: Collection[bytes]
+) -> AsyncGenerator[_Receipt, None]:
+    """The receipts of those that are wanted, found in the batches of a block."""
+    at = 0
+    for digest in block.digests:
+        data, limits = await client.batch(digest), limits_of(client.genesis.parameters)
+        columns = core.scan_batch(data, client.genesis.network_id, limits)
+        if len(codes) < 4 * (at + columns.count):
+            raise RequestFailed(f"the node has no receipts of block {block.height}", code="unknown_receipts")
+        ids = columns.ids
+        for index in range(columns.count):
+            identifier = ids[32 * index : 32 * index + 32]
+            if identifier in wanted:
+                receipt = codes[4 * (at + index) : 4 * (at + index) + 4]
+                code, operation = int.from_bytes(receipt[:2], "big"), int.from_bytes(receipt[2:], "big")
+                yield identifier, code, operation, columns.valid_until(index)
+        at += columns.count
+
+
+async def _by_name(client: Questions, height: int, wanted: Sequence[bytes]) -> AsyncGenerator[_Receipt, None]:
+    """The same, as the node finds them by their identifiers."""
+    for start in range(0, len(wanted), _MAX_LOOKUPS):
+        first = 0
+        while True:
+            page = await client.transactions(height, wanted[start : start + _MAX_LOOKUPS], first=first)
+            for line in page.lines:
+                valid_until = 0  # it is not known of a transaction that concerns others, nor which rule refused it
+                if line.signed:
+                    signed = SignedTransaction.decode(line.signed, limit_bytes=len(line.signed))
+                    valid_until = signed.transaction.valid_until
+                yield line.id, line.code, line.operation, valid_until
+            first = page.next
+            if not first:
+                break
+
+
+async def _with_rules(
+    client: Questions, found: Mapping[bytes, Outcome], refused: Sequence[tuple[int, bytes]]
+) -> dict[bytes, Outcome]:
+    """The refused ones with the names of the rules, which no block has, as far as the ledger remembers them."""
+    named: dict[bytes, Outcome] = {}
+    for start in range(0, len(refused), _MAX_LOOKUPS):
+        part = refused[start : start + _MAX_LOOKUPS]
+        for (_, identifier), line in zip(part, (await client.lookup(part)).lines, strict=True):
+            if line is not None and line.height == found[identifier].height:
+                named[identifier] = replace(found[identifier], rule=line.rule)
+    return named

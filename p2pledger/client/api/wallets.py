@@ -1,0 +1,78 @@
+"""The interface by which ``Ledger`` uses a confidential wallet. ``confidential/wallet.py`` implements it."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from typing import Protocol, TypeAlias
+
+import trio
+
+from p2pledger.client.api.client import Client, Outcome
+from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
+from p2pledger.primitives.keys import Keypair
+
+
+@dataclass(frozen=True, slots=True)
+class Deal:
+    """The terms of a delivery versus payment, in smallest units."""
+
+    seller: bytes
+    buyer: bytes
+    security: bytes
+    quantity: int
+    money: bytes
+    price: int
+
+
+@dataclass(frozen=True, slots=True)
+class NoteBalance:
+    """An account's smallest units in a pool, and the number of its notes."""
+
+    asset: bytes
+    decimals: int
+    free: int
+    frozen: int
+    notes: int
+
+
+class Wallet(Protocol):
+    async def balances(self) -> list[NoteBalance]: ...
+
+    async def lodge(self, asset: bytes, *, timeout_s: float) -> None: ...
+
+    async def enter(self, asset: bytes, amount: int, *, once: str, timeout_s: float) -> Outcome: ...
+
+    async def leave(self, asset: bytes, amount: int, *, once: str, timeout_s: float) -> Outcome: ...
+
+    async def transfer(self, receiver: bytes, asset: bytes, amount: int, *, once: str, timeout_s: float) -> Outcome: ...
+
+    async def trade(self, deal: Deal, *, once: str, timeout_s: float) -> Outcome: ...
+
+    async def withdraw(self, asset: bytes, *, timeout_s: float) -> list[Outcome]: ...
+
+
+OpenWallet: TypeAlias = Callable[[Client, bytes, Sequence[Keypair]], Wallet]
+"""Returns the wallet of an account, given the local keys."""
+
+
+async def trade_sides(wallets: Sequence[Wallet], deal: Deal, once: str, timeout_s: float) -> Outcome:
+    """Settle each side of a deal whose keys are here. Raises InvalidInput ``no_key`` if that is neither."""
+    outcomes: list[Outcome] = []
+    errors: list[P2PLedgerError] = []
+
+    async def side(wallet: Wallet, both: trio.CancelScope) -> None:
+        try:
+            outcomes.append(await wallet.trade(deal, once=once, timeout_s=timeout_s))
+        except P2PLedgerError as error:
+            if error.code == "no_key":
+                return
+            errors.append(error)
+        both.cancel()
+
+    async with trio.open_nursery() as nursery:
+        for wallet in wallets:
+            nursery.start_soon(side, wallet, nursery.cancel_scope)
+    if outcomes:
+        return outcomes[0]
+    raise errors[0] if errors else InvalidInput("the keys of neither party are here", code="no_key")

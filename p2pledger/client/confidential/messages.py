@@ -1,0 +1,242 @@
+"""The messages between a wallet and a keeper's service.
+
+A wallet connects as one account: the session's name is that account in hexadecimal, and its key is in the account's
+policy. It sends one request at a time.
+
+    request   = [name, [field, ...]]
+    response  = [0, [field, ...]]  or  [1, [code, what, why]]
+
+    request     response    purpose
+    Begin       Position    the account's notes, and the fate of earlier attempts at the same payment
+    Lodge       Nothing     tickets by which others pay the account while it is offline
+    TicketFor   Ticket      one of a receiver's tickets
+    Settle      Result      the keeper signs, pays for and submits a transaction of one leg
+    Meet        Ticket      at the security's keeper: the counterparty's ticket, or none yet
+    Offer       Body        a party's leg; the response has both
+    Cosign      Signatures  the signatures of a keeper that does not submit
+    Sign        Result      a party's signatures; the keeper submits when it has both
+
+A payment's *marker* is the salt of its change ticket. The first half stands for the payment's reference and the second
+for its terms. It is stored in the change note, so a keeper recognises a repeated payment from the ledger alone.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Annotated, Final, TypeAlias, TypeVar
+
+from p2pledger.client.api.outcomes import Outcome
+from p2pledger.primitives.chain.transactions import Transaction
+from p2pledger.primitives.codec import Fields, Value, decode, encode
+from p2pledger.primitives.errors import InvalidInput, P2PLedgerError, PeerFault
+from p2pledger.primitives.hashing import CONSENT_TAG
+from p2pledger.primitives.market.confidential import MAX_INPUTS
+from p2pledger.primitives.responses.queries import Reply
+from p2pledger.primitives.schema.field_types import Account, Approval, AssetName, Digest, Reference
+from p2pledger.primitives.schema.forms import within
+
+MAX_REQUEST_BYTES: Final = 65_536
+MAX_RESPONSE_BYTES: Final = 262_144
+MAX_TICKETS: Final = 32
+"""The most tickets that a keeper holds for one account."""
+MAX_LISTED_NOTES: Final = 128
+MAX_FORMER: Final = 32
+REFERENCE_BYTES: Final = 16
+"""The part of a marker that stands for the payment's reference."""
+VALID_MS: Final = 60_000
+"""The time after which a signed leg expires."""
+
+_Reply = TypeVar("_Reply", bound=Reply)
+_Ticket: TypeAlias = Annotated[bytes, within(0, 1_024)]
+_Body: TypeAlias = Annotated[bytes, within(1, 16_384)]
+_Signatures: TypeAlias = Annotated[tuple[Approval, ...], within(0, 16)]
+
+
+class KeeperRefused(InvalidInput):
+    """A keeper refused a request. ``code`` is its reason."""
+
+    code = "keeper_refused"
+    exit_code = 1
+
+
+@dataclass(frozen=True, slots=True)
+class Nothing(Reply):
+    """A response without content."""
+
+
+@dataclass(frozen=True, slots=True)
+class Result(Reply):
+    """The outcome of a transaction."""
+
+    id: Digest
+    height: int
+    time_ms: int
+    code: int
+    operation: int
+    rule: Annotated[str, within(0, 256)]
+
+    @classmethod
+    def of(cls, outcome: Outcome) -> Result:
+        return cls(outcome.id, outcome.height, outcome.time_ms, int(outcome.code), outcome.operation, outcome.rule)
+
+    @property
+    def outcome(self) -> Outcome:
+        return Outcome(self.id, self.height, self.time_ms, self.code, self.operation, self.rule)
+
+
+@dataclass(frozen=True, slots=True)
+class Begin(Reply):
+    """``former`` are the markers that the payment had, or would have had, under the wallet's other keys."""
+
+    asset: AssetName
+    marker: Digest
+    former: Annotated[tuple[Digest, ...], within(0, MAX_FORMER)]
+
+
+@dataclass(frozen=True, slots=True)
+class OwnNote:
+    id: Reference
+    contents: Annotated[bytes, within(1, 2_048)]
+    is_frozen: bool
+
+
+@dataclass(frozen=True, slots=True)
+class Position(Reply):
+    """An account's largest and smallest notes, and the terms of a transaction that the keeper would accept now.
+
+    ``settled`` is the outcome of the payment if it has been made. Otherwise it must spend the notes in ``required``,
+    which an earlier attempt spends too: then at most one of the two settles.
+    """
+
+    notes: Annotated[tuple[OwnNote, ...], within(0, MAX_LISTED_NOTES + MAX_INPUTS)]
+    unlisted_units: int
+    settled: Result | None
+    required: Annotated[tuple[Reference, ...], within(0, MAX_INPUTS)]
+    tickets_wanted: Annotated[int, within(0, MAX_TICKETS)]
+    time_ms: int
+    valid_until: int
+    fee: int
+
+
+@dataclass(frozen=True, slots=True)
+class Lodge(Reply):
+    tickets: Annotated[tuple[_Ticket, ...], within(1, MAX_TICKETS)]
+
+
+@dataclass(frozen=True, slots=True)
+class TicketFor(Reply):
+    receiver: Account
+
+
+@dataclass(frozen=True, slots=True)
+class Ticket(Reply):
+    ticket: _Ticket
+
+
+@dataclass(frozen=True, slots=True)
+class Consent:
+    """An account's private consent to a transaction: its keys' signatures over ``consent_message``."""
+
+    marker: Digest
+    approvals: _Signatures
+
+
+@dataclass(frozen=True, slots=True)
+class Settle(Reply):
+    body: _Body
+    signatures: _Signatures
+    consent: Consent
+
+
+@dataclass(frozen=True, slots=True)
+class Meet(Reply):
+    """``terms`` is a hash of both assets and amounts. ``ticket`` is the one that the counterparty is to pay."""
+
+    seller: Account
+    buyer: Account
+    security: AssetName
+    terms: Digest
+    ticket: _Ticket
+
+
+@dataclass(frozen=True, slots=True)
+class Offer(Reply):
+    operation: _Body
+
+
+@dataclass(frozen=True, slots=True)
+class Body(Reply):
+    body: _Body
+
+
+@dataclass(frozen=True, slots=True)
+class Cosign(Reply):
+    body: _Body
+    consent: Consent
+
+
+@dataclass(frozen=True, slots=True)
+class Signatures(Reply):
+    signatures: _Signatures
+
+
+@dataclass(frozen=True, slots=True)
+class Sign(Reply):
+    """``consent`` is for a leg that this keeper keeps. Another keeper's signatures are among ``signatures``."""
+
+    signatures: _Signatures
+    consent: Consent | None
+
+
+@dataclass(frozen=True, slots=True)
+class _Refusal(Reply):
+    code: Annotated[str, within(1, 64)]
+    what: Annotated[str, within(0, 1_024)]
+    why: Annotated[str, within(0, 1_024)]
+
+
+Request: TypeAlias = Begin | Lodge | TicketFor | Settle | Meet | Offer | Cosign | Sign
+_REQUESTS: Final[dict[str, type[Request]]] = {
+    kind.__name__: kind for kind in (Begin, Lodge, TicketFor, Settle, Meet, Offer, Cosign, Sign)
+}
+
+
+def consent_message(transaction: Transaction, account: bytes) -> bytes:
+    """Return the message by which an account consents. No validator would accept its signature."""
+    return CONSENT_TAG + transaction.id + account
+
+
+def read_body(body: bytes) -> Transaction:
+    """Raises PeerFault."""
+    return Transaction.read(decode(body, limit_bytes=len(body), what="transaction"))
+
+
+def encode_request(request: Request) -> bytes:
+    return encode((type(request).__name__, request.values()))
+
+
+def decode_request(payload: bytes) -> Request:
+    """Raises PeerFault."""
+    fields = Fields(decode(payload, limit_bytes=MAX_REQUEST_BYTES, what="request"), what="request", count=2)
+    if (kind := _REQUESTS.get(fields.text("name", most=32))) is None:
+        raise PeerFault("the keeper does not know this request", code="unknown_request")
+    return _read(kind, fields.value())
+
+
+def encode_response(response: Reply | P2PLedgerError) -> bytes:
+    if isinstance(response, P2PLedgerError):
+        return encode((1, _Refusal(response.code, response.what[:256], response.why[:256]).values()))
+    return encode((0, response.values()))
+
+
+def decode_response(payload: bytes, kind: type[_Reply]) -> _Reply:
+    """Raises KeeperRefused, or PeerFault."""
+    fields = Fields(decode(payload, limit_bytes=MAX_RESPONSE_BYTES, what="response"), what="response", count=2)
+    if not fields.integer("status", most=1):
+        return _read(kind, fields.value())
+    refusal = _read(_Refusal, fields.value())
+    raise KeeperRefused(refusal.what, why=refusal.why, code=refusal.code)
+
+
+def _read(kind: type[_Reply], values: Value) -> _Reply:
+    return kind.read(Fields(values, what=kind.__name__, count=len(kind.form)))

@@ -1,0 +1,97 @@
+"""Reads the ledger without showing the node which accounts or notes are of interest: always whole lists."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator, Iterable
+
+from p2pledger.client.api.client import Client, RequestFailed, Viewed
+from p2pledger.client.confidential.keys import wallet_seed
+from p2pledger.engine.ledger.tables import Account, Table
+from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.keys import Keypair
+from p2pledger.primitives.names import account_named, asset_text
+from p2pledger.primitives.policies import Policy
+from p2pledger.primitives.responses.confidential import Notes, PoolLine, Pools
+
+
+async def all_pools(client: Client) -> tuple[int, dict[bytes, PoolLine]]:
+    """Return the height of the last page, and all pools by asset."""
+    pools: dict[bytes, PoolLine] = {}
+    after = b""
+    while True:
+        page = await client.view(Pools, "pools", after)
+        pools |= {pool.asset: pool for pool in page.statement.pools}
+        if not (after := page.statement.next):
+            return page.height, pools
+
+
+def pool_of(pools: dict[bytes, PoolLine], asset: bytes) -> PoolLine:
+    """Raises InvalidInput ``unknown_pool``."""
+    if asset not in pools:
+        hint = "Its issuer, keeper and regulator switch them on with: p2pledger confidential enable"
+        raise InvalidInput(f"{asset_text(asset)} has no confidential holdings", hint=hint, code="unknown_pool")
+    return pools[asset]
+
+
+async def note_pages(client: Client, asset: bytes) -> AsyncGenerator[Viewed[Notes], None]:
+    """Yield all pages of a pool's unspent notes. Blocks may come between them."""
+    after = b""
+    while True:
+        page = await client.view(Notes, "notes", asset, after)
+        yield page
+        if not (after := page.statement.next):
+            return
+
+
+async def whole_table(client: Client, table: int) -> dict[bytes, bytes]:
+    rows: dict[bytes, bytes] = {}
+    after = b""
+    while True:
+        lines = (await client.rows(table, after=after, limit=1_000)).lines
+        rows.update(lines)
+        if len(lines) < 1_000:
+            return rows
+        after = lines[-1][0]
+
+
+def local_seeds(policy: Policy, keypairs: Iterable[Keypair], network_id: bytes) -> dict[bytes, bytes]:
+    """Return, by public key, the seeds of an account's local keys, and of other keys that may once have been its own.
+
+    Other keys that are encrypted or external are left out, because they would prompt.
+    """
+    usable = [each for each in keypairs if each.public_key in dict(policy.keys) or type(each) is Keypair]
+    return {keypair.public_key: wallet_seed(keypair, network_id) for keypair in usable}
+
+
+def is_node_of(client: Client, account: bytes) -> bool:
+    """Return whether the genesis names the client's node after this member."""
+    seats = client.genesis.validators
+    return any(seat.key == client.node.node_key and account_named(seat.name) == account for seat in seats)
+
+
+class Policies:
+    """The accounts' signing policies, read once. ``trusted`` are the members whose nodes may learn which are used.
+
+    A closed network does not hand out all accounts, so there the node must be one of theirs, unless the
+    account's activity is no secret.
+    """
+
+    def __init__(self, client: Client, *trusted: bytes, is_secret: bool = True) -> None:
+        self._client, self._trusted, self._is_secret = client, trusted, is_secret
+        self._rows: dict[bytes, bytes] | None = None
+
+    async def of(self, account: bytes) -> Policy:
+        """Raises InvalidInput ``unknown_account`` or ``not_entitled``."""
+        if self._rows is None:
+            try:
+                self._rows = await whole_table(self._client, Table.ACCOUNTS)
+            except RequestFailed as error:
+                if error.code != "not_entitled":
+                    raise
+                if not self._is_secret or any(is_node_of(self._client, member) for member in self._trusted):
+                    return Policy.decode((await self._client.party(account)).policy)
+                what = f"node {self._client.node.name} would learn the parties, because the network is closed"
+                raise InvalidInput(what, hint="Connect to the keeper's node, or your own", code=error.code) from None
+        if account not in self._rows:
+            raise InvalidInput(f"there is no account {account.hex()}", code="unknown_account")
+        return Account.decode(self._rows[account]).policy

@@ -1,0 +1,8 @@
+"""The light client: trusts the genesis, and checks everything that a node tells (docs/operating/storage.md)."""
+
+from typing import TYPE_CHECKING
+
+from p2pledger._moved import moved_names
+
+if not TYPE_CHECKING:
+    __getattr__ = moved_names(__name__)

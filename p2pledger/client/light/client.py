@@ -1,0 +1,200 @@
+"""A light client keeps the changes of the validators and the newest header that it has seen. Nothing else.
+
+    light = LightClient(genesis, "light.state")
+    header = await light.sync(client)
+    holding = await light.holding(client, account, asset)
+
+    file = body || first 8 bytes of SHA-256(body)
+    body = [1, genesis hash, epoch, [[first epoch, bytes(row of VALIDATORS)], ...], header]
+
+A node can withhold newer blocks, so look at a header's time. It cannot go back behind what this client has seen.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from hashlib import sha256
+from pathlib import Path
+from typing import Final
+
+import trio
+
+from p2pledger.client.api.client import Client, RequestFailed
+from p2pledger.engine.ledger.finality import Finality
+from p2pledger.engine.ledger.tables import Table, ValidatorsRow
+from p2pledger.engine.ledger.validator_chain import ValidatorChain
+from p2pledger.engine.rpc.fetch import fetch_finality, fetch_turns, in_time
+from p2pledger.engine.storage.files import write_durably
+from p2pledger.market.conditions.lookalikes import Lookalike, NameKind
+from p2pledger.market.proofs.holding_proof import ProvedHolding, holding_under, proved_owner, proved_row, rows_to_prove
+from p2pledger.primitives.chain.blocks import Block, Header
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.codec import Fields, decode, encode
+from p2pledger.primitives.errors import BadConfiguration, InvalidInput, P2PLedgerError, PeerFault
+from p2pledger.primitives.market.lookalikes import skeleton_key
+from p2pledger.primitives.names import account_named
+from p2pledger.primitives.notation.values import Names
+from p2pledger.primitives.responses.queries import ProofsAnswer
+
+__all__ = ["LightClient"]
+
+_FORMAT: Final = 1
+_MOST_FILE_BYTES: Final = 16 * 1_048_576
+_ATTEMPTS: Final = 40
+_PAUSE_S: Final = 0.05
+
+
+class LightClient:
+    """Verifies a node's headers and proofs from the genesis, without executing blocks. It needs a simplex network.
+
+    Each method queries the node of ``client``. ``path`` is a file that keeps the verified state between runs. PeerFault
+    means that the node has lied, and P2PLedgerError ``node_behind`` that it is behind a height verified earlier. Other
+    engines raise InvalidInput ``wrong_engine``.
+    """
+
+    def __init__(self, genesis: Genesis, path: str | Path | None = None) -> None:
+        self.validators = ValidatorChain(genesis)
+        self.newest: Header = genesis.block.header
+        self._path = None if path is None else Path(path)
+        self._asking = trio.Lock()
+        if self._path is not None:
+            self._load(self._path)
+
+    async def sync(self, client: Client) -> Header:
+        """Return the newest header that the node can prove final."""
+        async with self._asking:
+            final = await in_time(client.final_height())
+            for height in range(final, max(0, final - _ATTEMPTS), -1):
+                if (await in_time(client.block(height))).finalisation:
+                    self._see((await fetch_finality(client, self.validators, height)).header)
+                    break
+            else:
+                if final:
+                    raise RequestFailed("the node has no finalisation of its newest blocks yet", code="not_ready")
+            self._require_current(final)
+            return self.newest
+
+    async def header(self, client: Client, height: int) -> Finality:
+        """Return the header at a height and its finality signers. Raises RequestFailed ``pruned`` or
+        ``unknown_height``.
+        """
+        if height < 1:
+            raise InvalidInput(f"height {height} has no certificate: the first block has height 1", code="usage")
+        async with self._asking:
+            found = await fetch_finality(client, self.validators, height)
+            self._see(found.header)
+            return found
+
+    async def row(self, client: Client, table: int, key: bytes) -> tuple[int, bytes | None]:
+        """Return the height of the newest certified state and a row of it. The row is None if it is proved absent."""
+        finality, [proof] = await self._proofs(client, [(table, key)])
+        return finality.header.height - 1, proved_row(finality.header.parent_state_root, proof, (table, key))
+
+    async def account(self, client: Client, name: str) -> bytes:
+        """Return the account of a name: a founder's from the genesis, and a later party's with a proof.
+
+        64 hexadecimal digits are an account, unless they are quoted. An unknown name gives the account that a member
+        of that name would have.
+        """
+        founders = Names({member.name: member.account for member in self.validators.genesis.members})
+        if account := founders.find_account(name):
+            return account
+        place = Table.LOOKALIKES, skeleton_key(NameKind.PARTY, name)
+        finality, [proof] = await self._proofs(client, [place])
+        data = proved_row(finality.header.parent_state_root, proof, place)
+        row = None if data is None else Lookalike.decode(data)
+        return Names({row.text: row.owner} if row else {}).find_account(name) or account_named(name)
+
+    async def holding(self, client: Client, account: bytes, asset: bytes) -> ProvedHolding:
+        """Return an account's holding in the newest certified state. Raises InvalidInput ``unknown_holding``."""
+        finality, proofs = await self._proofs(client, rows_to_prove(account, account, asset))
+        if (owner := proved_owner(finality.header.parent_state_root, account, proofs)) != account:
+            finality, proofs = await self._proofs(client, rows_to_prove(account, owner, asset))
+        try:
+            return holding_under(finality, account, asset, proofs)
+        except PeerFault as fault:
+            if fault.code != "unknown_holding":
+                raise
+            raise InvalidInput(fault.what, code=fault.code) from None  # The node has proved just that.
+
+    async def _proofs(self, client: Client, rows: Sequence[tuple[int, bytes]]) -> tuple[Finality, tuple[bytes, ...]]:
+        async with self._asking:
+            answer = await in_time(proofs_when_ready(client, rows))
+            header = Block.decode(answer.block).header
+            await fetch_turns(client, self.validators, header.epoch)
+            finality = self.validators.check([header.encode()], answer.finalisation)
+            self._see(header)
+            self._require_current(header.height)
+            return finality, answer.proofs
+
+    def _require_current(self, height: int) -> None:
+        if height < self.newest.height:
+            what = f"the node answers for height {height}, but height {self.newest.height} is known to be final"
+            raise P2PLedgerError(what, hint="Ask again, or ask another node", code="node_behind")
+
+    def _see(self, header: Header) -> None:
+        if header.height == self.newest.height and header.id != self.newest.id:
+            raise PeerFault(
+                f"two blocks are certified at height {header.height}",
+                why=f"{self.newest.id.hex()} was seen earlier, and {header.id.hex()} was received now",
+                code="finality_violated",
+            )
+        if header.height > self.newest.height:
+            self.newest = header
+            if self._path is not None:
+                self._save(self._path)
+
+    def _save(self, path: Path) -> None:
+        chain = self.validators
+        changes = [(each.epoch, ValidatorsRow(each.members).encode()) for each in chain.changes[1:]]
+        body = encode((_FORMAT, chain.genesis.hash, chain.epoch, changes, self.newest.values()))
+        try:
+            write_durably(path, body + sha256(body).digest()[:8])
+        except OSError as error:
+            what = "the light client's state cannot be written"
+            raise BadConfiguration(what, where=str(path), why=error.strerror or str(error)) from None
+
+    def _load(self, path: Path) -> None:
+        genesis = self.validators.genesis
+        try:
+            with path.open("rb") as file:
+                data = file.read(_MOST_FILE_BYTES)
+            if sha256(data[:-8]).digest()[:8] != data[-8:]:
+                raise PeerFault("it is damaged, or another kind of file")
+            values = decode(data[:-8], limit_bytes=_MOST_FILE_BYTES, what="light state")
+            fields = Fields(values, what="light state", count=5, version=_FORMAT)
+            if (saved := fields.binary("genesis", 32)) not in genesis.hashes:
+                is_ours = saved[:8] == genesis.network_id
+                raise PeerFault("it has accepted another restart" if is_ours else "it belongs to another network")
+            epoch, changes = fields.integer("epoch"), []
+            for item in fields.array("changes", most=epoch):
+                change = Fields(item, what="change", count=2)
+                since = change.integer("epoch")
+                changes.append(ValidatorsRow.decode(change.binary("seats")).validators(since))
+            self.newest = Header.of(fields.array("header", most=14))
+            if genesis.excludes(self.newest):
+                raise PeerFault(f"it recorded block {self.newest.height} as final, but a restart has abandoned it")
+            for restart in genesis.restarts[genesis.hashes.index(saved) :]:  # They void the sets that were scheduled.
+                epoch = max(1, min(epoch, restart.header.epoch - 1))
+            self.validators = ValidatorChain(genesis, [each for each in changes if each.epoch <= epoch], epoch)
+        except FileNotFoundError:
+            pass
+        except (OSError, PeerFault) as error:
+            raise BadConfiguration(
+                "the light client's state cannot be used",
+                where=str(path),
+                why=getattr(error, "strerror", "") or str(error),
+                hint="Name another file: the client then verifies again from the genesis",
+            ) from None
+
+
+async def proofs_when_ready(client: Client, rows: Sequence[tuple[int, bytes]]) -> ProofsAnswer:
+    """A node lacks the finalisation of its newest block for some milliseconds now and then."""
+    for _ in range(_ATTEMPTS):
+        try:
+            return await client.proofs(rows)
+        except RequestFailed as error:
+            if error.code != "not_ready":
+                raise
+        await trio.sleep(_PAUSE_S)
+    return await client.proofs(rows)

@@ -1,0 +1,192 @@
+"""Compiles a Vyper source, which may come from another party.
+
+A program is one file: the compiler runs in a process with limits on time and memory, and can import only its own
+built-in modules. A template comes compiled, so an unchanged one needs no compiler.
+
+The tag ``@custom:units`` in the source's first docstring gives numbers their units, by name:
+
+    @custom:units amount, held: money; strike: price; deadline: time
+
+It applies to every parameter, struct member and event field of that name, and to the result of such a function.
+"""
+
+from __future__ import annotations
+
+import codecs
+import json
+import os
+import re
+import subprocess
+import sys
+from collections.abc import Iterator
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import lru_cache
+from importlib import metadata
+from pathlib import Path
+from typing import Any, Final
+
+from p2pledger.client.programs.interface import Interface
+from p2pledger.client.programs.values import SCALED_UNITS
+from p2pledger.engine.storage.files import read_bounded, read_input
+from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.market.programs import MAX_FILE_BYTES
+from p2pledger.primitives.names import suggestion
+from p2pledger.primitives.text.display import visible
+from p2pledger.primitives.text.parsers import parse_json
+
+VYPER_VERSION: Final = "0.4.3"
+COMPILER: Final = f"vyper {VYPER_VERSION}"
+TEMPLATES: Final = ("blank", "escrow", "autocallable", "revenue_share")
+TEMPLATE_FOLDER: Final = Path(__file__).with_name("templates")
+_TIMEOUT_S: Final = 120
+_ASSET: Final = re.compile(r"[A-Z0-9]{1,12}@[A-Z0-9]{1,4}")
+
+
+@dataclass(frozen=True, slots=True)
+class Compiled:
+    """A source, its creation code without arguments, and its ABI file (``interface.py``)."""
+
+    name: str
+    source: bytes
+    bytecode: bytes
+    abi: bytes
+
+    @property
+    def interface(self) -> Interface:
+        return Interface.decode(self.abi)
+
+
+def template(name: str) -> Compiled:
+    """Return a template as it is shipped. Raises InvalidInput ``unknown_template``."""
+    if name not in TEMPLATES:
+        raise InvalidInput(f"there is no template {name!r}", hint=suggestion(name, TEMPLATES), code="unknown_template")
+    shipped = parse_json(read_bounded(TEMPLATE_FOLDER / f"{name}.json"))
+    source = read_bounded(TEMPLATE_FOLDER / f"{name}.vy")
+    return Compiled(name, source, bytes.fromhex(shipped.pop("bytecode")), _compact(shipped))
+
+
+def compile_file(path: str | os.PathLike[str]) -> Compiled:
+    """Compile a file, and name it by its stem. Raises InvalidInput ``no_file``, or as ``compile_source``."""
+    path = Path(path)
+    source = _normalised(read_input(path))
+    for shipped in map(template, TEMPLATES):
+        if shipped.source == source:
+            return Compiled(path.stem, source, shipped.bytecode, shipped.abi)
+    return compile_source(source, path.stem)
+
+
+def compile_source(source: bytes, name: str) -> Compiled:
+    """Compile a source. Raises InvalidInput ``missing_extra``, or ``compile_error`` with the line."""
+    try:
+        installed = metadata.version("vyper")
+    except metadata.PackageNotFoundError:
+        installed = ""
+    if installed != VYPER_VERSION:
+        why, hint = f"{installed} is installed" if installed else "", "Run pip install '.[vyper]' in the clone"
+        raise InvalidInput(f"compiling needs Vyper {VYPER_VERSION}", why=why, hint=hint, code="missing_extra")
+    try:
+        if len(source) > MAX_FILE_BYTES:
+            raise ValueError(f"it has more than {MAX_FILE_BYTES:,} bytes")
+        if "\r" in source.decode():  # It could hide code in what looks like a comment.
+            raise ValueError("it has a carriage return; its lines must end with a line feed alone")
+        found = parse_json(_run_vyper(source))
+        if "error" in found:
+            where = place_text(name, source, found["line"])
+            why, hint = (visible(" ".join(str(found[key] or "").split()))[:400] for key in ("message", "hint"))
+            why = re.sub(r" \(<unknown>, line \d+\)$", "", why)
+            if found["error"] == "ModuleNotFound":
+                why, hint = f"it imports {why}", "A program is one file. Copy the module's code into it"
+            raise InvalidInput("the program does not compile", where=where, why=why, hint=hint, code="compile_error")
+        _add_units(found["abi"], found.pop("units"))
+    except UnicodeDecodeError as error:
+        where = place_text(name, source, source.count(b"\n", 0, error.start) + 1)
+        why, hint = "it is not UTF-8 text", "Save it as UTF-8"
+        raise InvalidInput(
+            "the program does not compile", where=where, why=why, hint=hint, code="compile_error"
+        ) from None
+    except ValueError as error:
+        where, why = place_text(name, source, 0), visible(str(error))[:400]
+        raise InvalidInput("the program does not compile", where=where, why=why, code="compile_error") from None
+    bytecode = bytes.fromhex(found.pop("bytecode"))
+    abi = _compact(found)
+    return Compiled(name, source, bytecode, abi if len(abi) <= MAX_FILE_BYTES else _compact({"abi": found["abi"]}))
+
+
+def source_line(source: bytes, line: int) -> str:
+    """Return a line of a source, safe for a terminal; empty if there is none."""
+    lines = source.decode(errors="replace").split("\n")
+    return visible(lines[line - 1].strip())[:160] if 0 < line <= len(lines) else ""
+
+
+def place_text(name: str, source: bytes, line: int) -> str:
+    """Such as ``escrow, line 62: assert msg.sender == buyer``."""
+    text = source_line(source, line)
+    return visible(name) + (f", line {line}" if line else "") + (f": {text}" if text else "")
+
+
+def _normalised(source: bytes) -> bytes:
+    """Return a file as UTF-8 with line feeds and no byte order mark, so that it compiles alike on every system."""
+    if source.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
+        with suppress(UnicodeDecodeError):
+            source = source.decode("utf-16").encode()
+    return re.sub(rb"\r\n?", b"\n", source.removeprefix(codecs.BOM_UTF8))
+
+
+@lru_cache(maxsize=16)
+def _run_vyper(source: bytes) -> bytes:
+    command = [sys.executable, "-P", str(Path(__file__).with_name("vyper_process.py"))]
+    # Vyper reads settings from the environment, which must not change the bytecode.
+    environment = {name: value for name, value in os.environ.items() if not name.startswith("VYPER_")}
+    try:
+        done = subprocess.run(command, input=source, capture_output=True, env=environment, timeout=_TIMEOUT_S)
+    except subprocess.TimeoutExpired:
+        raise ValueError(f"the compiler did not finish within {_TIMEOUT_S} s") from None
+    if done.returncode:
+        last = done.stderr.decode(errors="replace").strip().rpartition("\n")[2]
+        raise ValueError(f"the compiler ended with status {done.returncode}: {last}")
+    return done.stdout
+
+
+def _compact(values: dict[str, Any]) -> bytes:
+    return json.dumps(values, separators=(",", ":"), sort_keys=True).encode()
+
+
+def _add_units(abi: list[dict[str, Any]], declared: str) -> None:
+    """Write the units into the ABI. Raises ValueError for a name or a unit that means nothing."""
+    units: dict[str, str] = {}
+    for group in filter(str.strip, declared.split(";")):
+        names, _, unit = (each.strip() for each in group.partition(":"))
+        if not unit:
+            raise ValueError(f"@custom:units has groups such as 'amount, fee: money;', not {group.strip()!r}")
+        units |= {name.strip().removesuffix("_"): unit for name in names.split(",")}
+    getters = {
+        each["name"]
+        for each in abi
+        if each.get("stateMutability") in ("view", "pure") and not each["inputs"]
+        if [one["type"] for one in each["outputs"]] == ["bytes16"]
+    }
+    unused = set(units)
+    for entry in abi:
+        known = set() if entry["type"] == "constructor" else getters  # The program does not exist yet.
+        for name, parameter, assets in _numbers([*entry.get("inputs", ()), *entry.get("outputs", ())], entry, known):
+            if unit := units.get(name, ""):
+                if unit not in (*SCALED_UNITS, *assets) and not _ASSET.fullmatch(unit):
+                    why = f"{unit} is not price, rate, time, an asset, a bytes16 beside it or a public bytes16"
+                    raise ValueError(f"{name} in {entry.get('name', '__init__')} has no unit: {why}")
+                parameter["unit"] = unit
+                unused.discard(name)
+    if unused:
+        raise ValueError(f"@custom:units names {min(unused)}, which is no number in a function or an event")
+
+
+def _numbers(
+    parameters: list[dict[str, Any]], owner: dict[str, Any], assets: set[str]
+) -> Iterator[tuple[str, dict[str, Any], set[str]]]:
+    """Yield each integer with its name, and the assets that it can see. A result has the name of its function."""
+    assets = assets | {each["name"].removesuffix("_") for each in parameters if each["type"] == "bytes16"}
+    for each in parameters:
+        if "components" in each:
+            yield from _numbers(each["components"], each, assets)
+        elif "int" in each["type"]:
+            yield (each["name"] or owner.get("name", "")).removesuffix("_"), each, assets

@@ -1,1 +1,0 @@
-"""Confidential settlement as its parties see it: keys, notes, proofs, wallets and openings."""

@@ -1,0 +1,173 @@
+"""Proof of stake by coin-age: stake that has rested long wins, and rests anew.
+
+S. King and S. Nadal, "PPCoin: Peer-to-Peer Crypto-Currency with Proof-of-Stake", 2012. The *coin-age* of a stake row is
+its amount times the heights since it was made or last won, capped (hoarding beyond ``coin_age_cap`` heights gains
+nothing). In each slot each row has one lot:
+
+    kernel = H("p2pl.kn1" || modifier || stake id (32) || slot (8))          wins if kernel <= base_target * coin-age
+
+The modifier was fixed ``modifier_depth`` blocks before, so nothing that the producer chooses now, neither the content
+of its block nor its time within the slot, changes its luck; and nobody hashes, for there is one lot in a slot. What is
+left is *grinding*: who wins a slot may leave it empty and thereby choose between modifiers for ``modifier_depth``
+blocks later, one bit for each block that it forgoes. Producing consumes the coin-age: the row starts again at this
+height. A chain's weight is the coin-age consumed in it.
+
+Exact integers throughout: amounts below 2^64 times at most ``coin_age_cap`` heights fit 128 bits, the product with the
+target is capped at 2^256 - 1.
+
+**What a chain of headers proves.** Little: old keys, sold or stolen, can sign a chain from far back at no cost (the
+*long-range attack*). Therefore nothing that leaves out the last final block is ever followed, ``finality_depth`` blocks
+deep; a node that was away for longer, or is new, needs the identifier of a recent block from somebody it trusts (a
+checkpoint). A chain below the final block that honest stake has made while the network was parted raises the alarm:
+see ``pos_rivals.py``.
+
+The proof is the stake's identifier (32 bytes).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final, NamedTuple
+
+from p2pledger.engine.consensus.eligibility import PosStanding, Stake, Standing
+from p2pledger.engine.consensus.engine import BlockRef
+from p2pledger.engine.consensus.pos_rivals import Note
+from p2pledger.engine.consensus.rule import Clock, Members, Past, Turn, with_depths
+from p2pledger.primitives.chain.blocks import Header
+from p2pledger.primitives.hashing import KERNEL_TAG, MODIFIER_TAG, ZERO_HASH, tagged_hash
+from p2pledger.primitives.keys import Keypair
+
+__all__ = ["PosRule", "coin_age", "kernel", "kernel_wins", "next_modifier"]
+
+_MAX_TARGET: Final = (1 << 256) - 1
+_SLOTS_SEARCHED: Final = 16
+_EASIER: Final = 2
+"""How much easier than at the fork lots may be on a rival chain."""
+
+
+class _Step(NamedTuple):
+    """A header of a rival path, with the weight of the path up to it."""
+
+    stake_id: bytes
+    moved_before: Stake | None
+    modifier: bytes
+    lot: bytes
+    weight: int
+
+
+def kernel(modifier: bytes, stake_id: bytes, slot: int) -> bytes:
+    """The lot (32 bytes) of a stake row in a slot."""
+    return tagged_hash(KERNEL_TAG, modifier + stake_id + slot.to_bytes(8, "big"))
+
+
+def coin_age(stake: Stake, height: int, cap: int) -> int:
+    """What a row has gathered when the block at ``height`` is made: amount times heights, at most ``cap`` of them."""
+    return stake.amount * min(max(0, height - stake.since_height), cap)
+
+
+def kernel_wins(lot: bytes, base_target: int, age: int) -> bool:
+    return int.from_bytes(lot, "big") <= min(_MAX_TARGET, base_target * age)
+
+
+def next_modifier(modifier: bytes, lot: bytes) -> bytes:
+    """The modifier after a block whose kernel was ``lot``."""
+    return tagged_hash(MODIFIER_TAG, modifier + lot)
+
+
+class PosRule:
+    """``Rule`` for coin-age."""
+
+    slotted = True
+    ranged = False
+    rests = False
+
+    def __init__(self, clock: Clock, modifier_depth: int) -> None:
+        self._clock = clock
+        self._modifier_depth = modifier_depth
+
+    def form(self, header: Header) -> str | None:
+        return None if len(header.proof) == 32 else "malformed_proof"
+
+    def judge(self, header: Header, parent: BlockRef, standing: Standing) -> int | str:
+        """``unknown_stake``, ``wrong_proposer``, ``no_coin_age``, ``bad_stake_proof``, or the coin-age consumed."""
+        assert isinstance(standing, PosStanding)
+        stake = standing.stake(header.proof)
+        if stake is None:
+            return "unknown_stake"
+        if stake.key != header.proposer:
+            return "wrong_proposer"
+        age = coin_age(stake, header.height, standing.coin_age_cap)
+        if age == 0:
+            return "no_coin_age"
+        lot = kernel(standing.modifier, header.proof, header.view)
+        return age if kernel_wins(lot, standing.base_target, age) else "bad_stake_proof"
+
+    def turn(self, standing: Standing, parent: BlockRef, key: bytes, slot: int, now_ms: int) -> Turn | None:
+        """The first slot soon in which one of the key's rows wins; of several rows the oldest in coin-age."""
+        assert isinstance(standing, PosStanding)
+        rows = [
+            (coin_age(stake, parent.height + 1, standing.coin_age_cap), stake_id)
+            for stake_id, stake in standing.stakes_of(key)
+        ]
+        rows = sorted(((age, stake_id) for age, stake_id in rows if age), reverse=True)
+        for later in range(slot, slot + _SLOTS_SEARCHED):
+            for age, stake_id in rows:
+                if kernel_wins(kernel(standing.modifier, stake_id, later), standing.base_target, age):
+                    return Turn(later, self._clock.start_ms(later), stake_id)
+        return None
+
+    def prove(self, standing: Standing, turn: Turn, parent: BlockRef, confirm_from: int, keypair: Keypair) -> bytes:
+        return turn.proof
+
+    def confirms(self, turn: Turn, standing: Standing, key: bytes) -> bool:
+        return False
+
+    def confirm_from(self, header: Header) -> int:
+        return header.height + 1
+
+    def members(self, standing: Standing) -> Members:
+        return Members(())
+
+    def note(self, header: Header | None, standing: Standing, before: Standing | None) -> object:
+        assert isinstance(standing, PosStanding)
+        stake_id, stake = ZERO_HASH, None
+        if header is not None and isinstance(before, PosStanding):
+            stake_id, stake = header.proof, before.stake(header.proof)
+        return Note(standing.base_target, standing.modifier, standing.coin_age_cap, stake_id, stake)
+
+    def usual_weight(self, note: object) -> int | None:
+        return None
+
+    def rival_weight(self, branch: Sequence[Header], past: Sequence[Past], standing: Standing) -> int:
+        """Estimate the coin-age that known rows have consumed on the heaviest path, with lots that win.
+
+        A minority can raise this figure, so it decides a stop only if the standing has no ``total_stake``.
+        """
+        assert isinstance(standing, PosStanding)
+        notes = [each.note for each in past if isinstance(each.note, Note)]
+        if len(notes) < len(past):
+            return 0
+        at_fork = {note.stake_id: note.stake for note in reversed(notes[1:])}
+        path: list[_Step] = []
+        moved: dict[bytes, Stake | None] = {}
+        heaviest = 0
+        for depth, header in with_depths(branch):
+            while len(path) > depth:
+                left = path.pop()
+                moved[left.stake_id] = left.moved_before
+            if depth > len(path) or len(notes) <= depth < self._modifier_depth:
+                continue  # Our own chain is too short to tell.
+            if depth < self._modifier_depth:
+                modifier = notes[depth].modifier
+            else:
+                modifier = next_modifier(path[-1].modifier, path[-self._modifier_depth].lot)
+            name, weight = header.proof, path[-1].weight if path else 0
+            lot, before = kernel(modifier, name, header.view), moved.get(name)
+            row = before or at_fork.get(name, standing.stake(name))
+            if row and row.key == header.proposer and (before or row.since_height <= past[0].ref.height):
+                age = coin_age(row, header.height, notes[0].coin_age_cap)
+                moved[name] = Stake(row.amount, header.height, row.key)
+                weight += age if kernel_wins(lot, notes[0].base_target * _EASIER, age) else 0
+            path.append(_Step(name, before, modifier, lot, weight))
+            heaviest = max(heaviest, weight)
+        return heaviest

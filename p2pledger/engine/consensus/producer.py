@@ -1,0 +1,226 @@
+"""Own blocks of the chain family: when to ask the node for one, when it is ready for its seal, and what that binds to.
+
+Each block is asked for on the head, and is of no use on anything else:
+
+    a turn          the rule names the next slot in which this key may produce. When it has come the node is asked for a
+                    block (``Build``), once for each head and slot; it may answer that there is nothing to do
+    a search        where work wins there are no slots. The node makes a template, and nonces are tried in slices
+                    (``Work``). A new template is asked for when the head has moved, when there is other work, and once
+                    a second, so that the time in it stays right
+
+**Promises.** One sealed block in a slot, and no height confirmed twice, across crashes too: what a seal binds to is
+summed up in a ``Promise``, which is on the disk before the block leaves. Whatever this key is seen to have sealed binds
+it as well, also if the disk has lost it, or another machine did it. Proof of work promises nothing; there a second
+block costs what the first did.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from dataclasses import dataclass, replace
+from typing import Final
+
+from p2pledger.engine.consensus.eligibility import Ask, PowStanding, Standing
+from p2pledger.engine.consensus.engine import Build, Built, Effect, Work, WorkDone
+from p2pledger.engine.consensus.pow import NONCE_BYTES, search_prefix
+from p2pledger.engine.consensus.promise import Promise
+from p2pledger.engine.consensus.rule import Clock, Rule, Turn
+from p2pledger.engine.consensus.tree import TreeBlock
+from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.keys import Keypair
+
+__all__ = ["Producer"]
+
+_SLICE: Final = 65_536
+"""Nonces in one slice of search."""
+_RENEW_MS: Final = 1_000
+"""Time after which a template for a search is renewed."""
+
+
+@dataclass(slots=True)
+class _Search:
+    """Proof of work: a block without its nonce, and how far the search has got."""
+
+    block: Block
+    prefix: bytes
+    target: int
+    begun_ms: int
+    next_nonce: int = 0
+
+
+class Producer:
+    """One key's turns. Effects go into ``out``, and what came too late is counted in ``counters``: the engine's."""
+
+    def __init__(
+        self,
+        keypair: Keypair,
+        promise: Promise,
+        *,
+        rule: Rule,
+        clock: Clock,
+        ask: Ask,
+        out: list[Effect],
+        counters: Counter[str],
+    ) -> None:
+        self.keypair = keypair
+        self.promise = promise
+        """What this key has bound itself to so far."""
+        self._rule = rule
+        self._clock = clock
+        self._ask = ask
+        self._out = out
+        self._counters = counters
+        self._build: Build | None = None
+        """Asked for and not answered."""
+        self._turn: Turn | None = None
+        self._turn_found: tuple[bytes, int] | None = None
+        """For which head and from which slot on ``_turn`` was looked for."""
+        self._declined: tuple[bytes, int] | None = None
+        """The head and the slot for which there is no block to be had."""
+        self._search: _Search | None = None
+        self._renew = False
+
+    # --- asking -----------------------------------------------------------------------------------------------------
+
+    def rest(self) -> None:
+        """There is nothing to do."""
+        self._build = None
+
+    def work_changed(self) -> None:
+        """There may be something else to put into a block."""
+        self._declined = None
+        self._renew = True
+
+    def decline(self, parent: bytes, view: int) -> None:
+        """The block for this head and slot was not right: no other one is asked for."""
+        self._declined = (parent, view)
+
+    def look(self, head: TreeBlock, final_height: int, standing: Standing, now_ms: int) -> int | None:
+        """Ask for a block if it is this key's turn. When to look again; None if something else will happen."""
+        if not self._rule.slotted:
+            self._renew_search(head, standing, now_ms)
+            return None
+        first = max(0, self._clock.slot(now_ms), head.ref.view + 1, self.promise.slot + 1)
+        if self._turn_found != (head.ref.id, first):
+            self._turn_found = (head.ref.id, first)
+            self._turn = self._rule.turn(standing, head.ref, self.keypair.public_key, first, now_ms)
+        turn = self._turn
+        if turn is None:
+            return self._clock.start_ms(first + 1)
+        if now_ms < turn.at_ms:
+            return turn.at_ms
+        wanted, asked = (head.ref.id, turn.slot), self._build
+        if (asked is None or (asked.parent.id, asked.view) != wanted) and self._declined != wanted:
+            confirm_from = self._confirm_from(head, final_height, turn, standing)
+            self._ask_for(head, turn, confirm_from, standing, max(now_ms, turn.at_ms))
+        return self._clock.start_ms(turn.slot + 1)
+
+    def _ask_for(self, head: TreeBlock, turn: Turn, confirm_from: int, standing: Standing, time_ms: int) -> None:
+        proof = self._rule.prove(standing, turn, head.ref, confirm_from, self.keypair)
+        time_ms = max(time_ms, head.ref.time_ms + 1)
+        self._build = Build(turn.slot, head.ref, needed=True, proof=proof, time_ms=time_ms)
+        self._out.append(self._build)
+
+    def take(self, built: Built, head: TreeBlock, now_ms: int) -> Block | None:
+        """The node's answer. The block, if it is to be sealed now."""
+        asked = self._build
+        if asked is None or built.view != asked.view:
+            self._counters["stale_build"] += 1
+            return None
+        if built.block is None:
+            self._build, self._declined = None, (asked.parent.id, asked.view)
+            return None
+        header = built.block.header
+        if header.parent != asked.parent.id or header.proof != asked.proof or head.ref.id != header.parent:
+            self._counters["stale_build"] += 1
+            return None
+        self._build = None
+        if not self._rule.slotted:
+            self._begin_search(built.block, now_ms)
+            return None
+        if self._clock.slot(now_ms) > header.view + 1 or header.view <= self.promise.slot:
+            # Too late: or this key has sealed one for this slot meanwhile, somewhere else.
+            self._counters["late_build"] += 1
+            return None
+        return built.block
+
+    # --- promises ---------------------------------------------------------------------------------------------------
+
+    def _confirm_from(self, parent: TreeBlock, final_height: int, turn: Turn, standing: Standing) -> int:
+        """The two promises of ``confirmation.py``: nothing is confirmed twice, and the lock is not left."""
+        nothing = parent.ref.height + 2
+        if not self._rule.confirms(turn, standing, self.keypair.public_key):
+            return nothing
+        return nothing if self._is_locked_out(parent, final_height) else min(nothing, self.first_open(final_height))
+
+    def first_open(self, final_height: int) -> int:
+        """The lowest height that this key may still confirm."""
+        return max(self.promise.confirmed_to, final_height) + 1
+
+    def _is_locked_out(self, parent: TreeBlock, final_height: int) -> bool:
+        """Whether a chain leaves out the block on which this producer is locked, and is not justified above it."""
+        promise = self.promise
+        if promise.lock_height <= final_height or parent.tally.justified > promise.lock_height:
+            return False
+        locked = parent.ancestor_at(promise.lock_height)
+        return locked is None or locked.ref.id != promise.lock
+
+    def bind(self, node: TreeBlock, final_height: int) -> None:
+        """This key has sealed a block: that binds it, with all that was promised before."""
+        assert node.block is not None
+        promise = self.promise
+        if node.ref.view > promise.slot:
+            promise = replace(promise, slot=node.ref.view, block=node.ref.id)
+        if self._rule.confirm_from(node.block.header) <= node.ref.height:
+            promise = replace(promise, confirmed_to=max(promise.confirmed_to, node.ref.height))
+            justified = node.tally.justified
+            if justified > max(promise.lock_height, final_height):
+                locked = node.ancestor_at(justified)
+                assert locked is not None
+                promise = replace(promise, lock_height=justified, lock=locked.ref.id)
+        self.promise = promise
+
+    # --- the search for work ----------------------------------------------------------------------------------------
+
+    def _renew_search(self, head: TreeBlock, standing: Standing, now_ms: int) -> None:
+        ref, search = head.ref, self._search
+        if search is not None and search.block.header.parent != ref.id:
+            self._search = search = None
+        if self._declined == (ref.id, ref.height + 1):
+            return
+        if self._build is not None and self._build.parent.id == ref.id:
+            return
+        if search is None or self._renew or now_ms >= search.begun_ms + _RENEW_MS:
+            turn = self._rule.turn(standing, ref, self.keypair.public_key, ref.height + 1, now_ms)
+            assert turn is not None
+            self._renew = False
+            self._ask_for(head, turn, ref.height + 2, standing, now_ms)
+
+    def _begin_search(self, block: Block, now_ms: int) -> None:
+        standing = self._ask(block.header.parent)
+        assert isinstance(standing, PowStanding)
+        self._search = _Search(block, search_prefix(block.header), standing.target, now_ms)
+        self._continue_search(self._search)
+
+    def _continue_search(self, search: _Search) -> None:
+        self._out.append(Work(search.block.header.view, search.prefix, search.next_nonce, _SLICE, search.target))
+        search.next_nonce += _SLICE
+
+    def found(self, done: WorkDone, head: TreeBlock) -> Block | None:
+        """What a slice of search has found. The block, if it is to be sealed now."""
+        search = self._search
+        if search is None or done.view != search.block.header.view or search.block.header.parent != head.ref.id:
+            self._counters["stale_work"] += 1
+            return None
+        if done.nonce is None:
+            self._continue_search(search)
+            return None
+        header = replace(search.block.header, proof=done.nonce.to_bytes(NONCE_BYTES, "big"))
+        standing = self._ask(header.parent)
+        assert standing is not None
+        if isinstance(self._rule.judge(header, head.ref, standing), str):
+            # Found for a template that was replaced meanwhile.
+            self._counters["stale_work"] += 1
+            return None
+        self._search = None
+        return Block(header, search.block.digests)

@@ -1,0 +1,258 @@
+"""The votes of one view: one slot for each validator and kind, checked lazily.
+
+A vote is stored unchecked and costs nothing until it matters. When the votes for one thing reach a quorum, those not
+checked yet are checked together in one batch; bad ones are thrown out and whoever brought them is named. So n votes
+cost one batch, and a vote that comes after the quorum costs no signature check at all.
+
+The price of storing unchecked votes is that a stranger's forgery may sit in an honest validator's slot. Hence the
+rule for a second, different vote in a slot: both are checked now. The forged one goes (an *offence* of its bringer);
+if both are good, the signer has contradicted itself (*evidence*), which is reported once, and the first one stays.
+
+Certificates are votes too: one that is held convicts whoever signed it and said something else here. So a leader that
+shows one block to some and another to the rest is found out by those few, as soon as the block of the others is
+notarised.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from typing import Final
+
+from p2pledger import core
+from p2pledger.engine.consensus.engine import Effect, Evidence, Offence
+from p2pledger.primitives.chain.evidence import EvidenceKind
+from p2pledger.primitives.chain.validators import Validators
+from p2pledger.primitives.chain.votes import Certificate, Vote, VoteKind, vote_message
+from p2pledger.primitives.faults import NO_FAULTS, Faults
+from p2pledger.primitives.hashing import ZERO_HASH
+
+__all__ = ["Tally", "certificate_fault", "valid_votes"]
+
+
+def valid_votes(network_id: bytes, validators: Validators, votes: Sequence[Vote]) -> list[bool]:
+    """Which of these votes carry a good signature of their signer, in one batch. Signers must be in range."""
+    signatures = [(vote.signer, vote.signature) for vote in votes]
+    return [flag == 1 for flag in _verify(validators, signatures, [vote.message(network_id) for vote in votes])]
+
+
+def _verify(validators: Validators, signatures: Sequence[tuple[int, bytes]], messages: Sequence[bytes]) -> bytes:
+    """A flag for each (signer, signature) and its message: 1 if it is valid."""
+    if not signatures:
+        return b""
+    members = validators.members
+    keys = b"".join([members[signer].key for signer, _ in signatures])
+    return core.verify_batch(keys, b"".join([signature for _, signature in signatures]), messages)
+
+
+def certificate_fault(
+    certificate: Certificate,
+    network_id: bytes,
+    validators: Validators,
+    quorum: int,
+    *,
+    known: Tally | None = None,
+    faults: Faults = NO_FAULTS,
+) -> str | None:
+    """Why this certificate proves nothing (a stable code), or None. Cheap checks first, then one batch of signatures.
+
+    Signatures that stand in ``known`` as checked are not checked again.
+    """
+    signers, members = list(certificate.signers), validators.members
+    kind, block, unchecked = certificate.kind, certificate.block, certificate.signatures
+    if not signers or signers != sorted(signers if faults.double_counted_signer else set(signers)):
+        return "bad_certificate"
+    if signers[-1] >= len(members) or signers[0] < 0:
+        return "unknown_signer"
+    if (kind is VoteKind.NULLIFY) != (block == ZERO_HASH):
+        return "bad_certificate"
+    if sum([members[signer].weight for signer in signers]) < quorum:
+        return "too_few_signers"
+    if known is not None:
+        unchecked = tuple([row for row in unchecked if not known.holds_checked(kind, block, row[0], row[1])])
+    message = vote_message(network_id, certificate.epoch, certificate.view, kind, block)
+    return "bad_signature" if 0 in _verify(validators, unchecked, [message] * len(unchecked)) else None
+
+
+def _evidence(first: Vote, second: Vote) -> Evidence:
+    return Evidence(EvidenceKind.VOTES, first.encode(), second.encode())
+
+
+_EXCLUDED: Final = {
+    VoteKind.NOTARISE: (VoteKind.NOTARISE,),
+    VoteKind.NULLIFY: (VoteKind.FINALISE,),
+    VoteKind.FINALISE: (VoteKind.NULLIFY, VoteKind.FINALISE),
+}
+"""Kinds of which an honest signer says nothing of another block in the same view."""
+
+
+@dataclass(slots=True)
+class _Slot:
+    vote: Vote
+    sender: bytes
+    checked: bool
+
+
+class Tally:
+    """All votes of one view. Bounded: three slots for each validator."""
+
+    __slots__ = ("_accused", "_block", "_certificates", "_is_split", "_network_id", "_slots", "_validators", "_weights")
+
+    def __init__(self, network_id: bytes, validators: Validators) -> None:
+        self._network_id = network_id
+        self._validators = validators
+        self._slots: dict[tuple[VoteKind, int], _Slot] = {}
+        self._weights: dict[tuple[VoteKind, bytes], int] = {}
+        """Of the slots, so that a vote costs the same however many there are."""
+        self._certificates: list[Certificate] = []
+        self._accused: set[int] = set()
+        self._block: bytes | None = None
+        """The first block that a vote or certificate named; zero for a nullify."""
+        self._is_split = False
+        """Whether another one was named since. Until then there is no contradiction to look for."""
+
+    def clear(self) -> None:
+        """Forgets all votes (the view is long past)."""
+        self._slots.clear()
+        self._weights.clear()
+        self._certificates.clear()
+        self._accused.clear()
+        self._block, self._is_split = None, False
+
+    def holds(self, vote: Vote) -> bool:
+        """Whether this very vote is stored."""
+        slot = self._slots.get((vote.kind, vote.signer))
+        return slot is not None and slot.vote == vote
+
+    def has_accused(self, signer: int) -> bool:
+        """Whether this signer has contradicted itself here."""
+        return signer in self._accused
+
+    def holds_checked(self, kind: VoteKind, block: bytes, signer: int, signature: bytes) -> bool:
+        """Whether this signature is known to be good."""
+        slot = self._slots.get((kind, signer))
+        return slot is not None and slot.checked and slot.vote.block == block and slot.vote.signature == signature
+
+    def add(self, sender: bytes, vote: Vote, *, checked: bool = False) -> list[Effect]:
+        """Stores a vote whose epoch, view and signer are right. ``checked``: its signature is known to be good."""
+        slot = self._slots.get((vote.kind, vote.signer))
+        if slot is None:
+            slot = self._fill(_Slot(vote, sender, checked))
+            return self._contradiction(slot) if self._is_split else []
+        if slot.vote == vote:
+            slot.checked = slot.checked or checked
+            return []
+        if slot.checked and (slot.vote.block == vote.block or vote.signer in self._accused):
+            # A second signature under the same words adds nothing, nor does a third contradiction.
+            return []
+        found = self._check([slot])
+        good = checked or valid_votes(self._network_id, self._validators, [vote])[0]
+        if not good:
+            return [*found, Offence(sender, "bad_signature")]
+        if (vote.kind, vote.signer) not in self._slots:
+            return [*found, *self._contradiction(self._fill(_Slot(vote, sender, True)))]
+        if slot.vote.block != vote.block:
+            self._accused.add(vote.signer)
+            found.append(_evidence(slot.vote, vote))
+        return found
+
+    def learn(self, certificate: Certificate) -> list[Effect]:
+        """Remembers a valid certificate of this view; evidence against those who signed it and said otherwise here."""
+        self._certificates.append(certificate)
+        self._note(certificate.block)
+        if not self._is_split:
+            return []
+        found: list[Effect] = []
+        for signer, signature in certificate.signatures:
+            for kind in _EXCLUDED[certificate.kind]:
+                slot = self._slots.get((kind, signer))
+                if slot is not None and slot.vote.block != certificate.block:
+                    said = replace(slot.vote, kind=certificate.kind, block=certificate.block, signature=signature)
+                    found += self._accuse(slot, said)
+        return found
+
+    def _note(self, block: bytes) -> None:
+        if self._block is None:
+            self._block = block
+        elif block != self._block:
+            self._is_split = True
+
+    def _contradiction(self, slot: _Slot) -> list[Effect]:
+        """Evidence, if this signer says otherwise in another slot or in a certificate."""
+        vote = slot.vote
+        found: list[Effect] = []
+        for kind in _EXCLUDED[vote.kind]:
+            other = self._slots.get((kind, vote.signer))
+            if other is not None and other is not slot and vote.signer not in self._accused:
+                found += self._check([other])
+                if other.checked:
+                    found += self._accuse(slot, other.vote)
+        for certificate in self._certificates:
+            if certificate.kind in _EXCLUDED[vote.kind] and certificate.block != vote.block:
+                signature = dict(certificate.signatures).get(vote.signer)
+                if signature is not None:
+                    said = replace(vote, kind=certificate.kind, block=certificate.block, signature=signature)
+                    found += self._accuse(slot, said)
+        return found
+
+    def _accuse(self, slot: _Slot, said: Vote) -> list[Effect]:
+        """Evidence by a slot and something that its signer is known to have said, once; unless the slot is forged."""
+        if slot.vote.signer in self._accused or self._slots.get((slot.vote.kind, slot.vote.signer)) is not slot:
+            return []
+        found = self._check([slot])
+        if slot.checked:
+            self._accused.add(slot.vote.signer)
+            found.append(_evidence(said, slot.vote))
+        return found
+
+    def _fill(self, slot: _Slot) -> _Slot:
+        vote = slot.vote
+        self._note(vote.block)
+        self._slots[vote.kind, vote.signer] = slot
+        weight = self._weights.get((vote.kind, vote.block), 0)
+        self._weights[vote.kind, vote.block] = weight + self._validators.members[vote.signer].weight
+        return slot
+
+    def _empty(self, slot: _Slot) -> None:
+        vote = slot.vote
+        del self._slots[vote.kind, vote.signer]
+        self._weights[vote.kind, vote.block] -= self._validators.members[vote.signer].weight
+        if not self._weights[vote.kind, vote.block]:
+            del self._weights[vote.kind, vote.block]
+
+    def _check(self, slots: Sequence[_Slot]) -> list[Effect]:
+        """Verifies the unchecked ones of ``slots``, which are votes for one thing. A forged vote loses its slot, and
+        its sender is named."""
+        unchecked = [slot for slot in slots if not slot.checked]
+        if not unchecked:
+            return []
+        signatures = [(slot.vote.signer, slot.vote.signature) for slot in unchecked]
+        flags = _verify(self._validators, signatures, [unchecked[0].vote.message(self._network_id)] * len(unchecked))
+        found: list[Effect] = []
+        for slot, flag in zip(unchecked, flags, strict=True):
+            slot.checked = flag == 1
+            if not slot.checked:
+                self._empty(slot)
+                found.append(Offence(slot.sender, "bad_signature"))
+        return found
+
+    def weight(self, kind: VoteKind, block: bytes) -> int:
+        """The weight of the stored votes for this, checked or not."""
+        return self._weights.get((kind, block), 0)
+
+    def checked_weight(self, kind: VoteKind, block: bytes, enough: int) -> tuple[int, list[Effect]]:
+        """The weight of good votes for this; below ``enough`` nothing is checked and the answer is 0."""
+        if self.weight(kind, block) < enough:
+            return 0, []
+        found = self._check(self._of(kind, block))
+        return self.weight(kind, block), found
+
+    def certificate(self, kind: VoteKind, block: bytes, quorum: int) -> tuple[Certificate | None, list[Effect]]:
+        """The certificate of this kind for this block, once good votes of a quorum are here."""
+        weight, found = self.checked_weight(kind, block, quorum)
+        if weight < quorum:
+            return None, found
+        return Certificate.of({slot.vote.signer: slot.vote for slot in self._of(kind, block)}), found
+
+    def _of(self, kind: VoteKind, block: bytes) -> list[_Slot]:
+        return [slot for slot in self._slots.values() if slot.vote.kind is kind and slot.vote.block == block]

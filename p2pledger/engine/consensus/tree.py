@@ -1,0 +1,39 @@
+"""A block in the tree of the chain family: judged, and with its whole chain from the last final block on below it."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+
+from p2pledger.engine.consensus.confirmation import Tally
+from p2pledger.engine.consensus.engine import BlockRef
+from p2pledger.primitives.chain.blocks import Block
+
+__all__ = ["TreeBlock"]
+
+
+@dataclass(slots=True, eq=False)
+class TreeBlock:
+    """What the engine knows of it."""
+
+    ref: BlockRef
+    """``weight`` is that of the whole chain."""
+    block: Block | None
+    """None for the root after a start."""
+    parent: TreeBlock | None
+    sender: bytes
+    order: int
+    """Rank of its coming: the earlier of two equals stays."""
+    tally: Tally
+    loaded_height: int
+    """The height of the highest block on its chain that orders anything; -1 if none above the root does."""
+    accepted: bool = False
+    executed: bool = False
+    note: object = None
+    children: list[TreeBlock] = field(default_factory=list)
+
+    def ancestor_at(self, height: int) -> TreeBlock | None:
+        """The block of its chain at a height; None below the tree."""
+        node: TreeBlock | None = self
+        while node is not None and node.ref.height > height:
+            node = node.parent
+        return node

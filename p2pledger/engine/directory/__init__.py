@@ -1,0 +1,1 @@
+"""The files that configure a node: its settings, key, contacts and signed proposals."""

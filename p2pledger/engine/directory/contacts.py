@@ -1,0 +1,148 @@
+"""Where the validators listen: what a node was told when it joined, and what they have announced since.
+
+A validator signs its own address with its node key, so anybody can pass it on and nobody can forge it. The newest one
+counts. Only addresses of validators are kept, which bounds the list. Read-only nodes dial out and are never dialled.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterable
+from dataclasses import field, replace
+from pathlib import Path
+from typing import Any, Final
+
+from p2pledger.engine.directory.signed_files import bytes_of, number_within
+from p2pledger.engine.storage.files import read_bounded, write_durably
+from p2pledger.primitives.codec import Fields, Value, encode
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.errors import BadConfiguration, PeerFault
+from p2pledger.primitives.hashing import CONTACT_TAG
+from p2pledger.primitives.keys import Keypair, verify
+from p2pledger.primitives.text.saved_text import json_of, text_value
+
+__all__ = ["CONTACTS_FILE", "Contact", "Contacts", "address_text", "host_and_port"]
+
+CONTACTS_FILE: Final = "contacts.json"
+_SCHEMA: Final = "p2pledger.contacts/1"
+_LABEL: Final = r"[A-Za-z0-9_-]{1,63}"
+_ADDRESS: Final = re.compile(rf"(?:\[([0-9a-fA-F:]{{2,39}})\]|({_LABEL}(?:\.{_LABEL})*)):([0-9]{{1,5}})")
+_MOST_ADDRESS_BYTES: Final = 259
+
+
+def host_and_port(address: str, what: str = "the address") -> tuple[str, int]:
+    """The parts of HOST:PORT. BadConfiguration for anything else."""
+    found = _ADDRESS.fullmatch(address) if len(address) <= _MOST_ADDRESS_BYTES else None
+    if found is None or not 0 < int(found[3]) < 65_536:
+        hint = "For example ledger.bank.example:7400 or [::1]:7400; ports are 1 to 65535"
+        raise BadConfiguration(f"{what} {address[:80]!r} is not HOST:PORT", hint=hint)
+    return found[1] or found[2], int(found[3])
+
+
+def address_text(host: str, port: int) -> str:
+    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
+
+
+@dataclass(frozen=True, slots=True)
+class Contact:
+    """The address of one validator. Without a signature it comes from a network file, and is not passed on."""
+
+    key: bytes
+    name: str
+    host: str
+    port: int
+    region: str = ""
+    time_ms: int = 0
+    signature: bytes = b""
+
+    @property
+    def address(self) -> str:
+        return address_text(self.host, self.port)
+
+    def values(self) -> tuple[Value, ...]:
+        return self.key, self.name, self.address, self.region, self.time_ms, self.signature
+
+    @classmethod
+    def decode(cls, values: Value) -> Contact:
+        """PeerFault unless these are the values of a contact. The signature is not checked."""
+        row = Fields(values, what="contact", count=6)
+        key, name = row.binary("key", 32), row.text("name", most=64)
+        try:
+            host, port = host_and_port(row.text("address", most=_MOST_ADDRESS_BYTES))
+        except BadConfiguration as error:
+            raise PeerFault(error.what, code="malformed") from None
+        if not name.strip() or not name.isprintable():
+            raise PeerFault("the name of a contact is not printable", code="malformed")
+        region, time_ms = row.text("region", most=64), row.integer("time_ms")
+        if not region.isprintable():
+            raise PeerFault("the region of a contact is not printable", code="malformed")
+        return cls(key, name, host, port, region, time_ms, row.binary("signature", 64))
+
+    def _message(self, network_id: bytes) -> bytes:
+        return CONTACT_TAG + encode((network_id, *self.values()[:-1]))
+
+    def signed(self, keypair: Keypair, network_id: bytes) -> Contact:
+        return replace(self, signature=keypair.sign(self._message(network_id)))
+
+    def is_signed(self, network_id: bytes) -> bool:
+        return bool(self.signature) and verify(self.key, self.signature, self._message(network_id))
+
+    def to_json(self) -> dict[str, Any]:
+        values = {"name": self.name, "key": self.key.hex(), "address": self.address, "region": self.region}
+        return {**values, "time_ms": self.time_ms, "signature": self.signature.hex()} if self.signature else values
+
+    @classmethod
+    def from_json(cls, values: Any) -> Contact:
+        """KeyError, TypeError, ValueError or BadConfiguration for what ``to_json`` did not write."""
+        return cls(
+            bytes_of(values["key"], 32),
+            text_value(values["name"], "a name"),
+            *host_and_port(text_value(values["address"], "an address")),
+            str(values["region"]),
+            number_within(values.get("time_ms", 0), "a time", 0, 2**64 - 1),
+            bytes_of(values["signature"], 64) if "signature" in values else b"",
+        )
+
+
+@dataclass(slots=True)
+class Contacts:
+    """The contacts of one node, by key.
+
+    ``height`` is where the network stood when they were saved. Below it, the node's own state may not know today's
+    validators, so it talks to its contacts whatever that state says. It still checks every block.
+    """
+
+    by_key: dict[bytes, Contact] = field(default_factory=dict)
+    height: int = 0
+
+    @classmethod
+    def of(cls, contacts: Iterable[Contact], height: int = 0) -> Contacts:
+        return cls({contact.key: contact for contact in contacts}, height)
+
+    def learn(self, contact: Contact, network_id: bytes) -> bool:
+        """Keep it if it is signed, and newer than the one known. Whether it was kept."""
+        known = self.by_key.get(contact.key)
+        if (known is not None and known.time_ms >= contact.time_ms) or not contact.is_signed(network_id):
+            return False
+        self.by_key[contact.key] = contact
+        return True
+
+    def save(self, directory: Path) -> None:
+        values = {"schema": _SCHEMA, "height": self.height, "nodes": [one.to_json() for one in self.by_key.values()]}
+        write_durably(directory / CONTACTS_FILE, (json.dumps(values, indent=2) + "\n").encode())
+
+    @classmethod
+    def load(cls, directory: Path) -> Contacts | None:
+        """None for a node that has no such file, as in a cluster. BadConfiguration if it is damaged."""
+        path = directory / CONTACTS_FILE
+        if not path.exists():
+            return None
+        try:
+            values = json_of(read_bounded(path), str(path), "list of contacts", error=BadConfiguration)
+            if values["schema"] != _SCHEMA:
+                raise ValueError(f"its schema is {values['schema']!r}, not {_SCHEMA!r}")
+            return cls.of(map(Contact.from_json, values["nodes"]), number_within(values["height"], "height", 0, 2**63))
+        except (OSError, KeyError, TypeError, ValueError, BadConfiguration) as error:
+            hint = "Write it again with: p2pledger node join NETWORK_FILE"
+            raise BadConfiguration("the contacts cannot be read", where=str(path), why=str(error), hint=hint) from None

@@ -1,0 +1,142 @@
+"""Detects that a validator's directory was restored from a copy, whose vote log may lack the latest votes.
+
+A copy does not preserve the inodes and change times of files. They are recorded when the key is created, and compared
+at every start. A rollback of the whole disk preserves them, and is not detected.
+
+``chown`` and ``chmod`` alter the key's change time just as overwriting it does. ``VIEW_FILE`` tells them apart. It
+holds its own birth time, and is replaced by a new file while the node votes. So a version that was copied back holds
+the birth time of another file. Where the file system keeps no birth times, any change of the key counts as a copy.
+
+What the files cannot show, the peers may (``network/last_vote.py``). ``LATER_VOTE_FILE`` remembers their finding.
+"""
+
+from __future__ import annotations
+
+import ctypes
+import os
+from pathlib import Path
+from typing import Final
+
+from p2pledger.engine.directory.config import KEY_FILE
+from p2pledger.engine.storage.files import sync_directory, write_durably
+from p2pledger.engine.storage.tables import VOTES_FILE
+from p2pledger.primitives.errors import BadConfiguration
+
+__all__ = [
+    "ORIGINAL_FILE",
+    "VIEW_FILE",
+    "has_later_vote",
+    "is_marked_original",
+    "mark_original",
+    "note_later_vote",
+    "require_newest_votes",
+    "require_original",
+]
+
+ORIGINAL_FILE: Final = "original"
+VIEW_FILE: Final = "voted_view"
+"""A view (8 bytes) and the file's birth time. Not named after the vote log: a copy of ``votes.db*`` must not bring an
+old one back."""
+LATER_VOTE_FILE: Final = "later_vote"
+"""The public node key of which a peer has shown a vote that the vote log lacks."""
+_AT_FDCWD, _STATX_BTIME = -100, 0x800
+_STATX_BYTES: Final = 256
+_BTIME: Final = slice(80, 92)
+"""Seconds and nanoseconds in ``struct statx``, whose layout is the same on all processors."""
+
+
+def _birth_time(path: Path) -> bytes:
+    """Empty if the system does not know it."""
+    statx, result = getattr(ctypes.CDLL(None), "statx", None), ctypes.create_string_buffer(_STATX_BYTES)
+    if statx is None or statx(_AT_FDCWD, os.fsencode(path), 0, _STATX_BTIME, result):
+        return b""
+    return result.raw[_BTIME] if ctypes.c_uint32.from_buffer(result).value & _STATX_BTIME else b""
+
+
+def _noted_view(directory: Path) -> int:
+    path = directory / VIEW_FILE
+    return int.from_bytes(path.read_bytes()[:8], "big") if path.exists() else 0
+
+
+def _note_view(directory: Path, view: int) -> None:
+    partial = directory / f"{VIEW_FILE}.partial"
+    partial.unlink(missing_ok=True)
+    with partial.open("xb") as file:
+        file.write(view.to_bytes(8, "big") + _birth_time(partial))
+        file.flush()
+        os.fsync(file.fileno())
+    partial.replace(directory / VIEW_FILE)
+    sync_directory(directory)
+
+
+def _is_view_original(directory: Path) -> bool:
+    birth = _birth_time(directory / VIEW_FILE)
+    return bool(birth) and (directory / VIEW_FILE).read_bytes()[8:] == birth
+
+
+def _fingerprint(directory: Path) -> bytes:
+    """Format 1: a line for the node key, and one for the vote log once there is one."""
+    key, votes = (directory / KEY_FILE).stat(), directory / VOTES_FILE
+    return (f"1 {key.st_ino} {key.st_ctime_ns}\n" + (f"{votes.stat().st_ino}\n" if votes.exists() else "")).encode()
+
+
+def mark_original(directory: Path) -> None:
+    """Declare that the vote log in this directory is the newest one of its key."""
+    write_durably(directory / ORIGINAL_FILE, _fingerprint(directory))
+    _note_view(directory, _noted_view(directory))
+
+
+def is_marked_original(directory: Path) -> bool:
+    """Whether there is a mark, and these are its files."""
+    path = directory / ORIGINAL_FILE
+    if not path.exists():
+        return False
+    marked, found = path.read_bytes().split(), _fingerprint(directory).split()
+    if len(marked) > 2 and _is_view_original(directory):
+        marked[2] = found[2]  # The change time.
+    return found[: len(marked)] == marked
+
+
+def require_newest_votes(directory: Path, view: int) -> None:
+    """Notes how far the vote log of a marked directory reaches: at each start and stop, and every few seconds.
+
+    BadConfiguration ``old_vote_log`` if it reached further before: a file that is overwritten keeps its inode.
+    """
+    noted = _noted_view(directory)
+    if view < noted:
+        raise BadConfiguration(
+            "an older vote log was put back",
+            where=str(directory),
+            why=f"it ends with view {view}, and this key has voted up to view {noted}",
+            hint="Put the newest one back, or: p2pledger node rekey",
+            code="old_vote_log",
+        )
+    if view > noted and (directory / ORIGINAL_FILE).exists():
+        _note_view(directory, view)
+
+
+def note_later_vote(directory: Path, key: bytes) -> None:
+    """Keep a key from voting at all later starts, when its peers may have forgotten the vote."""
+    write_durably(directory / LATER_VOTE_FILE, key)
+
+
+def has_later_vote(directory: Path, key: bytes) -> bool:
+    path = directory / LATER_VOTE_FILE
+    return path.exists() and path.read_bytes() == key
+
+
+def require_original(directory: Path) -> None:
+    """BadConfiguration ``copied_directory`` if these are not the files that were marked. Unmarked ones pass."""
+    if not (directory / ORIGINAL_FILE).exists():
+        return
+    if not is_marked_original(directory):
+        raise BadConfiguration(
+            "this validator's directory is a copy",
+            where=str(directory),
+            why="with an old vote log it could contradict its own votes",
+            hint="If it is a backup: p2pledger node rekey. If it is the newest state, and the original will never run "
+            "again: p2pledger node moved",
+            code="copied_directory",
+        )
+    if (directory / ORIGINAL_FILE).read_bytes() != _fingerprint(directory) or not _is_view_original(directory):
+        mark_original(directory)

@@ -1,0 +1,107 @@
+"""Proposals as files: one JSON object that goes from one validator to the next, who each add a signature."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Callable, Iterable, Mapping
+from itertools import pairwise
+from pathlib import Path
+from typing import Any, Final, TypeVar
+
+from p2pledger.engine.storage.files import write_durably
+from p2pledger.primitives.errors import BadConfiguration, InvalidInput
+from p2pledger.primitives.keys import Keypair, verify
+from p2pledger.primitives.text.saved_text import json_of, whole_number
+
+__all__ = [
+    "approvals_of",
+    "approvals_text",
+    "approved_by",
+    "bytes_of",
+    "number_within",
+    "read_proposal",
+    "rows_of",
+    "write_proposal",
+]
+
+_MOST_BYTES: Final = 1_048_576
+ProposalT = TypeVar("ProposalT")
+
+
+def write_proposal(path: Path, values: Mapping[str, Any], *, fresh: bool = False) -> None:
+    """Writes the file whole or not at all; InvalidInput if it is there already and must be ``fresh``."""
+    try:
+        write_durably(path, (json.dumps(values, indent=2) + "\n").encode(), fresh=fresh)
+    except FileExistsError:
+        raise InvalidInput(f"{path} exists", hint="Choose another file", code="exists") from None
+    except OSError as error:
+        why = error.strerror or str(error)
+        raise InvalidInput("the proposal cannot be written", where=str(path), why=why, code="not_written") from None
+
+
+def read_proposal(path: Path, schema: str, make: Callable[[Any], ProposalT]) -> ProposalT:
+    """What ``make`` reads from the object of a file. BadConfiguration for a file that is no such proposal."""
+    try:
+        with path.open("rb") as file:
+            data = file.read(_MOST_BYTES)
+        values = json_of(data, str(path), "proposal", error=BadConfiguration, code="bad_proposal")
+        if not isinstance(values, dict):
+            raise ValueError("it is not a JSON object")
+        if values["schema"] != schema:
+            raise ValueError(f"its schema is {values['schema']!r}, not {schema!r}")
+        return make(values)
+    except OSError as error:
+        why = error.strerror or str(error)
+        raise BadConfiguration("the proposal cannot be read", where=str(path), why=why, code="unreadable") from None
+    except (KeyError, ValueError) as error:
+        why = f"{error} is missing" if isinstance(error, KeyError) else str(error)
+        hint = "Get the file again from whoever wrote it: editing it invalidates its approvals"
+        raise BadConfiguration(
+            "this is not a proposal", where=str(path), why=why, hint=hint, code="bad_proposal"
+        ) from None
+
+
+def number_within(value: Any, what: str, least: int, most: int) -> int:
+    """ValueError unless it is one as it stands: nothing is rounded that others have signed."""
+    number = whole_number(value, what)
+    if not least <= number <= most:
+        raise ValueError(f"{what} is {number}, but must be {least} to {most}")
+    return number
+
+
+def rows_of(values: Any, what: str, width: int) -> list[list[Any]]:
+    """ValueError unless it is a list of lists of so many parts."""
+    if not isinstance(values, list) or not all(isinstance(row, list) and len(row) == width for row in values):
+        raise ValueError(f"{what} are not a list of lists with {width} parts each")
+    return values
+
+
+def approved_by(
+    keypair: Keypair, message: bytes, approvals: Iterable[tuple[bytes, bytes]]
+) -> tuple[tuple[bytes, bytes], ...]:
+    """These approvals of a message and this keypair's. Those that were given for another text are dropped."""
+    others = [(key, text) for key, text in approvals if key != keypair.public_key and verify(key, text, message)]
+    return tuple(sorted([*others, (keypair.public_key, keypair.sign(message))]))
+
+
+def approvals_text(approvals: Iterable[tuple[bytes, bytes]]) -> list[list[str]]:
+    """(key, signature) as they stand in a file."""
+    return [[key.hex(), signature.hex()] for key, signature in approvals]
+
+
+def approvals_of(values: Any) -> tuple[tuple[bytes, bytes], ...]:
+    """The way back, ascending by key. ValueError for anything else."""
+    rows = rows_of(values, "its approvals", 2)
+    approvals = sorted((bytes_of(key, 32), bytes_of(signature, 64)) for key, signature in rows)
+    for (key, _), (other, _) in pairwise(approvals):
+        if key == other:
+            raise ValueError(f"{key.hex()} approves twice")
+    return tuple(approvals)
+
+
+def bytes_of(text: Any, width: int) -> bytes:
+    """ValueError unless these are ``width`` bytes in hexadecimal."""
+    if not isinstance(text, str) or not re.fullmatch(f"[0-9a-fA-F]{{{2 * width}}}", text):
+        raise ValueError(f"{str(text)[:80]!r} is not {width} bytes in hexadecimal")
+    return bytes.fromhex(text)

@@ -1,0 +1,392 @@
+"""The books as one transaction sees them: reads go through to the state below, writes stay in a journal.
+
+Nothing reaches the state before ``post``: a transaction that fails is forgotten by dropping its books, which is how
+"all operations succeed, or nothing changes" holds without any undoing. One pair of books serves one transaction.
+
+Rows are values, and stay as they are in the journal: however often an operation changes one, it is encoded once, by
+``post``. What was read of the state is kept too, since nobody else writes there while these books are open.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import dataclass
+from functools import lru_cache
+from types import MappingProxyType
+from typing import Any, ClassVar, Final, Protocol, Self, TypeVar
+
+from p2pledger import core
+from p2pledger.engine.ledger.tables import (
+    KEY_WIDTHS,
+    Account,
+    Asset,
+    BrokenState,
+    EvidenceRow,
+    FinalityRow,
+    Holding,
+    Lock,
+    Native,
+    PartRow,
+    Register,
+    Stake,
+    Staked,
+    Table,
+    ValidatorsRow,
+    evidence_key,
+    fields_of,
+    holding_key,
+    lock_key,
+    validators_key,
+)
+from p2pledger.primitives.chain.transactions import SignedTransaction
+from p2pledger.primitives.chain.validators import Validators
+
+__all__ = ["Books", "Mark", "Readable", "Row", "Written", "is_reported", "read_row", "validators_in_force"]
+
+_PAGE: Final = 256
+_FIRST_PAGE: Final = 16
+_MAX_ROW_BYTES: Final = 16 * 2**20
+"""The limit of both cores."""
+
+
+class Readable(Protocol):
+    """A frozen version or an open branch."""
+
+    def get(self, table: int, key: bytes) -> bytes | None: ...
+
+    def scan(
+        self, table: int, prefix: bytes = ..., after: bytes | None = ..., limit: int = ...
+    ) -> list[tuple[bytes, bytes]]: ...
+
+
+class Row(Protocol):
+    """A row class that declares its own table and encoding, as the market's rows do."""
+
+    table: ClassVar[Table]
+
+    def encode(self) -> bytes: ...
+
+    @classmethod
+    def decode(cls, row: bytes, /) -> Self: ...
+
+
+RowT = TypeVar("RowT", bound=Row)
+_DEALINGS: Final = frozenset({Table.INSTRUCTIONS, Table.OFFERS, Table.PAYMENTS, Table.ORDERS, Table.ESCROWS})
+
+
+@dataclass(frozen=True, slots=True)
+class Written:
+    """Told beside the movements: who wrote the row of an instruction, offer, payment, order or escrow."""
+
+    table: Table
+    key: bytes
+
+
+Noted = Row | bytes | None
+"""A row in a journal: itself, or its bytes; None: taken away."""
+
+_DECODERS: Final[Mapping[type[Row], Callable[[bytes], Any]]] = MappingProxyType(
+    {
+        Account: lru_cache(maxsize=4_096)(Account.decode),
+        Asset: lru_cache(maxsize=1_024)(Asset.decode),
+        Holding: lru_cache(maxsize=4_096)(Holding.decode),
+    }
+)
+"""Transactions one after another read the same few rows of these: what was read of their bytes is kept."""
+_NOT_NOTED: Final = b"not noted"
+
+
+class Mark(dict[Table, dict[bytes, Noted]]):
+    """A copy of a journal, and how much had been told."""
+
+    told_count = 0
+
+
+def _stored(state: Readable, table: Table, prefix: bytes, after: bytes | None) -> Iterator[tuple[bytes, bytes]]:
+    """The rows of the state page by page: a small one first, for most who read want few."""
+    limit = _FIRST_PAGE
+    while True:
+        page = state.scan(table, prefix, after, limit)
+        yield from page
+        if len(page) < limit:
+            return
+        after, limit = page[-1][0], _PAGE
+
+
+def validators_in_force(state: Readable, epoch: int) -> Validators:
+    """The validators of an epoch: the row of VALIDATORS with the greatest number that is not above it."""
+    rows = [each for each in state.scan(Table.VALIDATORS, limit=_FIRST_PAGE) if each[0] <= validators_key(epoch)]
+    assert rows, "the state is broken: no validators were ever set"
+    key, newest = rows[-1]
+    last = epoch if len(rows) == _FIRST_PAGE else 0
+    while (found := int.from_bytes(key, "big")) < last:  # A table can only be read forwards, so bisect.
+        middle = (found + last) // 2
+        page = state.scan(Table.VALIDATORS, after=validators_key(middle), limit=1)
+        if page and page[0][0] <= validators_key(last):
+            key, newest = page[0]
+        else:
+            last = middle
+    return ValidatorsRow.decode(newest).validators(epoch)
+
+
+def read_row(state: Readable, table: Table, key: bytes, count: int) -> tuple[Any, ...]:
+    """The ``count`` fields of a row that must be there, behind its version."""
+    row = state.get(table, key)
+    assert row is not None, f"the state is broken: a row of {table.name} is missing"
+    return fields_of(row, table.name, count)
+
+
+def is_reported(state: Readable, key: bytes) -> bool:
+    """Whether table EVIDENCE knows a public key."""
+    return bool(state.scan(Table.EVIDENCE, key, limit=1))
+
+
+def _bytes_of(noted: Row | bytes) -> bytes:
+    return noted if isinstance(noted, bytes) else noted.encode()
+
+
+def _row_of(kind: type[RowT], noted: Noted) -> RowT | None:
+    """A row as one of this kind: a table may be read by another kind than it was written by."""
+    if noted is None or isinstance(noted, kind):
+        return noted
+    return decoded_row(kind, _bytes_of(noted))
+
+
+def decoded_row(kind: type[RowT], stored: bytes) -> RowT:
+    """Decode a row of the state. Raise BrokenState if it is invalid."""
+    decode: Callable[[bytes], RowT] = _DECODERS.get(kind, kind.decode)
+    try:
+        return decode(stored)
+    except (AssertionError, LookupError, TypeError, ValueError) as error:
+        if isinstance(error, BrokenState):
+            raise
+        raise BrokenState(f"the state is broken: a row of {kind.table.name} is invalid: {error}") from error
+
+
+def _checked(table: Table, key: bytes) -> bytes:
+    """A wrong key is the fault of a rule. It must not reach a core, whose errors stop the node."""
+    if len(key) != KEY_WIDTHS[table]:
+        raise ValueError(f"a key of {table.name} has {KEY_WIDTHS[table]} bytes, not {len(key)}")
+    return key
+
+
+_NO_HOLDING: Final = Holding()
+
+
+class Books:
+    """Typed rows over a ``Readable``. Missing holdings and locks are rows of zeros, and rows of zeros are not kept."""
+
+    __slots__ = ("_journal", "_seen", "_state", "is_deferred", "is_reorganising", "notes_made", "signed", "told")
+
+    def __init__(self, state: Readable) -> None:
+        self._state = state
+        self._journal: dict[Table, dict[bytes, Noted]] = {}
+        self._seen: dict[type[Row], dict[bytes, Any]] = {}
+        self.told: list[object] = []
+        """What rules have to say beside the rows that they write, for ``report.py``. No part of the state."""
+        self.is_deferred = False
+        """Whether the transaction has to wait for a later block, even if its rule has caught that refusal."""
+        self.is_reorganising = False
+        """Whether these are the books of the running reorganisation, to which its asset's register is open."""
+        self.signed: SignedTransaction | None = None
+        """The transaction that these books serve; None for scheduled tasks and views."""
+        self.notes_made = 0
+        """The number of confidential notes that it has created so far."""
+
+    def read(self, table: Table, key: bytes) -> bytes | None:
+        """The row as this transaction left it, else as it found it."""
+        journal = self._journal.get(table)
+        if journal is not None and key in journal:
+            noted = journal[key]
+            return None if noted is None else _bytes_of(noted)
+        return self._state.get(table, _checked(table, key))
+
+    def write(self, table: Table, key: bytes, row: bytes | None) -> None:
+        """Notes a row, or with None its deletion, in the journal."""
+        self._note(table, key, row)
+
+    def _note(self, table: Table, key: bytes, row: Noted) -> None:
+        journal = self._journal.get(table)
+        if journal is None:
+            journal = self._journal[table] = {}
+        journal[key] = row
+
+    def row(self, kind: type[RowT], key: bytes) -> RowT | None:
+        """The row of this key in the kind's table."""
+        journal = self._journal.get(kind.table)
+        if journal is not None:
+            noted = journal.get(key, _NOT_NOTED)
+            if noted is not _NOT_NOTED:
+                return _row_of(kind, noted)
+        seen: dict[bytes, RowT | None] | None = self._seen.get(kind)
+        if seen is None:
+            seen = self._seen[kind] = {}
+        elif key in seen:
+            return seen[key]
+        stored = self._state.get(kind.table, _checked(kind.table, key))
+        row = seen[key] = None if stored is None else decoded_row(kind, stored)
+        return row
+
+    def put(self, kind: type[RowT], key: bytes, row: RowT | None) -> None:
+        """Writes a row, or with None takes it away."""
+        self._note(kind.table, key, row)
+
+    def rows(self, kind: type[RowT], prefix: bytes = b"", after: bytes | None = None) -> Iterator[tuple[bytes, RowT]]:
+        """(key, row) of a kind below a prefix and behind ``after``, in key order, as this transaction sees them.
+
+        The state is read page by page, so that who stops early has read little. While the rows come, one that is
+        deleted or changed further on is seen so; one that is new is not seen.
+        """
+        if issubclass(kind, PartRow) and not prefix:
+            prefix = kind.prefix()  # Other kinds stand in the same table.
+        journal = self._journal.setdefault(kind.table, {})
+        ahead = [key for key in journal if key.startswith(prefix) and (after is None or key > after)]
+        written = sorted(ahead, reverse=True)
+        for key, stored in _stored(self._state, kind.table, prefix, after):
+            while written and written[-1] <= key:
+                earlier = written.pop()
+                if earlier != key and (row := _row_of(kind, journal[earlier])) is not None:
+                    yield earlier, row
+            if (row := _row_of(kind, journal.get(key, stored))) is not None:
+                yield key, row
+        for key in reversed(written):
+            if (row := _row_of(kind, journal[key])) is not None:
+                yield key, row
+
+    def encoded_rows(self, table: Table, limit: int) -> tuple[tuple[bytes, bytes], ...]:
+        """Return (key, bytes) of all rows of a small table, in key order. ``limit`` is its usual bound."""
+        stored = self._state.scan(table, b"", None, limit + 1)
+        if len(stored) > limit:
+            stored = list(_stored(self._state, table, b"", None))
+        if journal := self._journal.get(table):
+            merged: dict[bytes, Noted] = {**dict(stored), **journal}
+            stored = sorted((key, _bytes_of(row)) for key, row in merged.items() if row is not None)
+        return tuple(stored)
+
+    def is_empty(self, table: Table, prefix: bytes = b"") -> bool:
+        """Whether a table has no rows with this prefix, and these books have not written to it. Else ask ``rows``."""
+        return not self._journal.get(table) and not self._state.scan(table, prefix, None, 1)
+
+    def written(self) -> Iterator[tuple[Table, bytes]]:
+        """Yield the table and key of each row that these books have written or deleted."""
+        return ((table, key) for table, journal in self._journal.items() for key in journal)
+
+    def rows_written(self) -> int:
+        return sum(map(len, self._journal.values()))
+
+    def stored(self, table: Table, prefix: bytes, after: bytes | None, limit: int) -> list[tuple[bytes, bytes]]:
+        """Return a page of encoded rows as these books found them, without their own writes."""
+        return self._state.scan(table, prefix, after, limit)
+
+    def assets_read(self, flag: int) -> list[bytes]:
+        """Return the assets that had this flag when these books read their rows."""
+        flag = int(flag)
+        return [asset for asset, row in self._seen.get(Asset, {}).items() if row is not None and row.flags & flag]
+
+    def mark(self) -> Mark:
+        """Return a savepoint for ``back_to``, with which a scheduled task undoes a failed attempt."""
+        mark = Mark({table: dict(journal) for table, journal in self._journal.items()})
+        mark.told_count = len(self.told)
+        return mark
+
+    def back_to(self, mark: Mark) -> None:
+        """Forgets what was written and told since the mark, which serves once."""
+        self._journal = mark
+        del self.told[mark.told_count :]
+
+    def encode_rows(self) -> None:
+        """Replace the rows in the journal by their bytes. Raises for any row or key that the state would not take."""
+        for table, journal in self._journal.items():
+            for key, row in journal.items():
+                _checked(table, key)
+                if row is not None:
+                    journal[key] = data = _bytes_of(row)
+                    if len(data) > _MAX_ROW_BYTES:
+                        raise ValueError(f"a row of {table.name} has {len(data)} bytes")
+
+    def post(self, branch: core.Branch) -> None:
+        """Write the journal to the state, all of it or nothing, and report its dealings. The books are done then."""
+        if self._journal:
+            self.encode_rows()
+        for table, journal in self._journal.items():
+            if table in _DEALINGS:
+                self.told += [Written(table, key) for key in journal]
+            for key, row in journal.items():
+                if row is None:
+                    branch.delete(table, key)
+                else:
+                    branch.put(table, key, _bytes_of(row))
+        self._journal.clear()
+        self._seen.clear()
+
+    def account(self, account: bytes) -> Account | None:
+        return self.row(Account, account)
+
+    def put_account(self, account: bytes, row: Account) -> None:
+        self.put(Account, account, row)
+
+    def asset(self, asset: bytes) -> Asset | None:
+        return self.row(Asset, asset)
+
+    def put_asset(self, asset: bytes, row: Asset) -> None:
+        self.put(Asset, asset, row)
+
+    def register(self, code: bytes) -> Register | None:
+        return self.row(Register, code)
+
+    def holding(self, asset: bytes, account: bytes) -> Holding:
+        return self.row(Holding, holding_key(asset, account)) or _NO_HOLDING
+
+    def put_holding(self, asset: bytes, account: bytes, row: Holding) -> None:
+        self.put(Holding, holding_key(asset, account), row if row.total else None)
+
+    def lock(self, asset: bytes, account: bytes, controller: bytes) -> Lock:
+        return self.row(Lock, lock_key(asset, account, controller)) or Lock()
+
+    def put_lock(self, asset: bytes, account: bytes, controller: bytes, row: Lock) -> None:
+        self.put(Lock, lock_key(asset, account, controller), row if row.amount else None)
+
+    def native(self, account: bytes) -> int:
+        row = self.row(Native, account)
+        return 0 if row is None else row.free
+
+    def put_native(self, account: bytes, free: int) -> None:
+        self.put(Native, account, Native(free) if free else None)
+
+    def stake(self, identifier: bytes) -> Stake | None:
+        return self.row(Stake, identifier)
+
+    def put_stake(self, identifier: bytes, row: Stake | None) -> None:
+        self.put(Stake, identifier, row)
+
+    def staked(self, key: bytes) -> Staked:
+        return self.row(Staked, key) or Staked()
+
+    def put_staked(self, key: bytes, row: Staked) -> None:
+        self.put(Staked, key, row if row.rows else None)
+
+    def put_finality(self, asset: bytes, row: FinalityRow | None) -> None:
+        self.put(FinalityRow, asset, row)
+
+    def seats(self, epoch: int) -> ValidatorsRow | None:
+        """What is set for exactly this epoch."""
+        return self.row(ValidatorsRow, validators_key(epoch))
+
+    def put_seats(self, epoch: int, row: ValidatorsRow) -> None:
+        self.put(ValidatorsRow, validators_key(epoch), row)
+
+    def validators_in_force(self, epoch: int) -> Validators:
+        """As ``validators_in_force``; of what this transaction has set, only the row of the epoch itself counts."""
+        row = self.seats(epoch)
+        return validators_in_force(self._state, epoch) if row is None else row.validators(epoch)
+
+    def evidence(self, key: bytes, epoch: int) -> EvidenceRow | None:
+        return self.row(EvidenceRow, evidence_key(key, epoch))
+
+    def put_evidence(self, key: bytes, epoch: int, row: EvidenceRow) -> None:
+        self.put(EvidenceRow, evidence_key(key, epoch), row)
+
+    def is_reported(self, key: bytes) -> bool:
+        """Whether there is evidence against a public key, of whatever epoch."""
+        noted = any(place[:32] == key for place in self._journal.get(Table.EVIDENCE, ()))
+        return noted or is_reported(self._state, key)

@@ -1,0 +1,96 @@
+"""The candidates of dpos in the order of their stakes, so that an election reads only the first (rules version 5).
+
+Anybody can put a stake behind a new key, so the candidates are not limited. The ranking repeats STAKED without the keys
+that are on record in EVIDENCE. The first blocks under these rules build it a page at a time. An election meanwhile
+keeps the delegates. Each change of a stake ranks one more key, so that new stakes cannot keep the ranking unfinished.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from itertools import islice
+from typing import ClassVar, Final
+
+from p2pledger.engine.ledger.books import Books, Readable
+from p2pledger.engine.ledger.tables import PartRow, Staked, Table
+from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.deferred import dataclass
+
+KEY_PAGE: Final = 1_024
+
+
+@dataclass(frozen=True, slots=True)
+class Ranked(PartRow):
+    """Under 2^64 - 1 less a candidate's stake, and its key."""
+
+    table: ClassVar[Table] = Table.SHARED
+    kind: ClassVar[int] = 145
+
+
+@dataclass(frozen=True, slots=True)
+class Ranking(PartRow):
+    """A single row: changes of stakes are ranked, and so are the older keys up to ``after``."""
+
+    table: ClassVar[Table] = Table.SHARED
+    kind: ClassVar[int] = 146
+
+    after: bytes = b""
+    is_complete: bool = False
+
+
+_RANKING: Final = Ranking.key()
+
+
+def _rank_key(key: bytes, amount: int) -> bytes:
+    return Ranked.key((U64_MAX - amount).to_bytes(8, "big"), key)
+
+
+def rerank(books: Books, key: bytes, before: int) -> None:
+    """Update the ranking, if there is one, after a change of a key's stake or record. ``before``: its earlier stake."""
+    if books.row(Ranking, _RANKING) is not None:
+        _rank(books, key, before)
+        rank_next(books, 1)
+
+
+def _rank(books: Books, key: bytes, before: int) -> None:
+    books.put(Ranked, _rank_key(key, before), None)
+    if (amount := books.staked(key).amount) and not books.is_reported(key):
+        books.put(Ranked, _rank_key(key, amount), Ranked())
+
+
+def rank_next(books: Books, count: int = 0) -> None:
+    """Rank the next ``count`` keys, by default a page, unless the ranking is complete."""
+    count = count or KEY_PAGE
+    row = books.row(Ranking, _RANKING) or Ranking()
+    if row.is_complete:
+        return
+    page = list(islice(books.rows(Staked, after=row.after or None), count))
+    books.put(Ranking, _RANKING, Ranking(page[-1][0]) if len(page) == count else Ranking(is_complete=True))
+    for key, staked in page:
+        _rank(books, key, staked.amount)
+
+
+def is_ranking(books: Books) -> bool:
+    """Return whether the ranking is begun and not complete."""
+    return (row := books.row(Ranking, _RANKING)) is not None and not row.is_complete
+
+
+def candidates(books: Books) -> Iterator[bytes]:
+    """Yield the keys that have a stake and no record, by stake descending and then by key."""
+    if (books.row(Ranking, _RANKING) or Ranking()).is_complete:
+        return (key[9:41] for key, _ in books.rows(Ranked))
+    stakes = sorted((-row.amount, key) for key, row in books.rows(Staked))
+    return (key for _, key in stakes if not books.is_reported(key))
+
+
+def check_ranking(version: Readable) -> list[str]:
+    """Report a ranking that differs from STAKED and EVIDENCE. An unfinished one is checked by its result."""
+    books = Books(version)
+    expected = set()
+    if books.row(Ranking, _RANKING) is not None:
+        while not (books.row(Ranking, _RANKING) or Ranking()).is_complete:
+            rank_next(books)
+        expected = {_rank_key(key, row.amount) for key, row in books.rows(Staked) if not books.is_reported(key)}
+    return (
+        [] if {key for key, _ in books.rows(Ranked)} == expected else ["the candidates are not ranked by their stakes"]
+    )

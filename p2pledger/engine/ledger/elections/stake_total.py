@@ -1,0 +1,129 @@
+"""The sum of all stakes under pos, and its moving average (rules version 5).
+
+The difficulty follows the stake only as blocks are made, so a chain that loses its stake too fast stalls. The average
+stands for the stake to which the difficulty has adapted: each block closes one ``difficulty_window``-th of its distance
+from the sum. A withdrawal must leave a sixteenth of it. A stake need not have a running node, so the same holds for
+the stake on the keys of the latest producers. Stakes win by coin-age, which can fall much further than their amount, so
+the row also has the coin-age that the newest block withdrew, and ``pos.py`` lowers the difficulty.
+
+Anybody can put a stake behind a new key, so the first blocks under these rules add up STAKED a page at a time. Each new
+stake adds up one more key, so that new stakes cannot keep the sum unfinished.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from itertools import islice
+from typing import ClassVar, Final
+
+from p2pledger import core
+from p2pledger.engine.ledger.books import Books, Readable
+from p2pledger.engine.ledger.tables import PartRow, Staked, Table
+from p2pledger.primitives.deferred import dataclass
+
+KEY_PAGE: Final = 1_024
+MAX_SLOWDOWN: Final = 16
+_RECENT_BLOCKS: Final = 64
+
+
+@dataclass(frozen=True, slots=True)
+class StakeTotal(PartRow):
+    """A single row. Until it is complete, ``amount`` covers only the keys up to ``after``, and there is no average."""
+
+    table: ClassVar[Table] = Table.SHARED
+    kind: ClassVar[int] = 216
+
+    amount: int = 0
+    average: int = 0
+    after: bytes = b""
+    is_complete: bool = False
+    withdrawn: bytes = b""
+    """The coin-age withdrawn in the newest block: 32 bytes, big-endian, or empty for 0."""
+    withdrawn_amount: int = 0
+    """The sum of the stakes that had this coin-age."""
+    producers: tuple[bytes, ...] = ()
+    """The keys that made the last 64 blocks, oldest first."""
+    producing: int = 0
+    """The stake on these keys."""
+    producing_average: int = 0
+
+    @property
+    def withdrawn_coin_age(self) -> int:
+        return int.from_bytes(self.withdrawn, "big")
+
+    @property
+    def is_filling(self) -> bool:
+        """Whether the list is too short to show which stakes produce. A simulated block leaves it one key short."""
+        return len(self.producers) < _RECENT_BLOCKS - 1
+
+
+_KEY: Final = StakeTotal.key()
+
+
+def stake_total(books: Books) -> StakeTotal | None:
+    """Return the row, or None under earlier rules and other engines."""
+    return books.row(StakeTotal, _KEY)
+
+
+def advance_total(branch: core.Branch, window: int, producer: bytes | None = None) -> None:
+    """At the start of a block, note its producer if known, add up the next keys, and move the averages."""
+    books = Books(branch)
+    row = stake_total(books) or StakeTotal()
+    producers = row.producers[1 - _RECENT_BLOCKS :] + (() if producer is None else (producer,))
+    producing = _staked_on(books, producers)
+    average = _moved(row.producing_average, producing, window)
+    row = replace(
+        row,
+        withdrawn=b"",
+        withdrawn_amount=0,
+        producers=producers,
+        producing=producing,
+        producing_average=max(average, producing) if row.is_filling else average,
+    )
+    if row.is_complete:
+        row = replace(row, average=_moved(row.average, row.amount, window))
+    books.put(StakeTotal, _KEY, row if row.is_complete else _with_next_keys(books, row, KEY_PAGE))
+    books.post(branch)
+
+
+def _staked_on(books: Books, keys: tuple[bytes, ...]) -> int:
+    return sum(books.staked(key).amount for key in set(keys))
+
+
+def _moved(average: int, amount: int, window: int) -> int:
+    window = max(2, window)  # A block lowers the difficulty to a sixth at most.
+    rest = abs(average - amount) * (window - 1) // window
+    return amount + (rest if average > amount else -rest)
+
+
+def add_to_total(books: Books, key: bytes, change: int, withdrawn_coin_age: int = 0) -> None:
+    """Update the sum, if there is one, after a key's row in STAKED has changed by this amount."""
+    if (row := stake_total(books)) is None:
+        return
+    if withdrawn_coin_age:
+        withdrawn = (row.withdrawn_coin_age + withdrawn_coin_age).to_bytes(32, "big")
+        row = replace(row, withdrawn=withdrawn, withdrawn_amount=row.withdrawn_amount - change)
+    if key in row.producers:
+        row = replace(row, producing=row.producing + change)
+    if row.is_complete or key <= row.after:
+        row = replace(row, amount=row.amount + change)
+    books.put(StakeTotal, _KEY, row if row.is_complete else _with_next_keys(books, row, 1))
+
+
+def _with_next_keys(books: Books, row: StakeTotal, count: int) -> StakeTotal:
+    page = list(islice(books.rows(Staked, after=row.after or None), count))
+    amount = row.amount + sum(staked.amount for _, staked in page)
+    if len(page) == count:
+        return replace(row, amount=amount, after=page[-1][0])
+    return replace(row, amount=amount, average=amount, after=b"", is_complete=True)
+
+
+def check_total(version: Readable) -> list[str]:
+    """Report a sum that differs from STAKED."""
+    books = Books(version)
+    if (row := stake_total(books)) is None:
+        return []
+    if (producing := _staked_on(books, row.producers)) != row.producing:
+        return [f"the stake on recent producers is {row.producing}, but their stakes add up to {producing}"]
+    amount = sum(staked.amount for key, staked in books.rows(Staked) if row.is_complete or key <= row.after)
+    return [] if amount == row.amount else [f"the total stake is {row.amount}, but the stakes add up to {amount}"]

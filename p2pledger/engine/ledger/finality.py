@@ -1,0 +1,375 @@
+"""A proof that a block is final, checked offline from the genesis alone (simplex; docs/reference/protocol/proofs.md).
+
+Whoever has such a file, and knows the genesis of the network, needs no node and no history of blocks:
+
+    finality = [1, bytes(genesis), [turn, ...], [bytes(header), ...], bytes(certificate)]
+    turn     = [bytes(proof), [bytes(header), ...], bytes(certificate)]
+
+The headers lead from the block in question up to one that the certificate names; a final block makes its ancestors
+final. The certificate is signed by a quorum of the validators of its epoch. These validators are proved by
+*validator-set proofs* (``turn`` in the format), one for each epoch from 2 on (epochs 0 and 1 have the validators of the
+genesis):
+
+    epoch      0             1             2             3
+    set        genesis       genesis       turn 1        turn 2
+                             |             ^ |           ^
+                             | state after epoch 0       |
+                             +-- certified by epoch 1    |
+                                             +-- state after epoch 1, certified by epoch 2
+
+A validator-set proof holds a header of epoch e - 1, final by a certificate of the validators of e - 1, who are known
+already, and a proof of row VALIDATORS[e] under the state root in that header. By then the row cannot change any more:
+it is written in epoch e - 2 or never. If it is absent the set stays. It makes no difference whether the row came from
+an approval by a quorum or from evidence against somebody: both stand in the state that the quorum of e - 1 has signed.
+Nothing can be left out either: an epoch without such a proof has no validators, so a set that was replaced cannot
+pretend that it was not.
+
+A restart that the genesis holds (``primitives/chain/restarts.py``) replaces the validators from its restart block on,
+for the rest of that epoch and all of the next. ``NO_TURN`` may stand for an epoch whose set it fixes. Headers that it
+has abandoned are refused.
+
+What it cannot show: that the keys of old validators were not stolen later. More than two thirds of the keys of a past
+epoch can write another past from there on. After a long time offline, compare one recent block with a trusted source.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Sequence
+from typing import Final, Protocol, TypeAlias
+
+from p2pledger import core
+from p2pledger.engine.ledger import proofs
+from p2pledger.engine.ledger.tables import Table, validators_key
+from p2pledger.primitives.chain.blocks import Header
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.parameters import Parameters
+from p2pledger.primitives.chain.restarts import Restart
+from p2pledger.primitives.chain.validators import Validator, Validators
+from p2pledger.primitives.chain.votes import Certificate, VoteKind, vote_message
+from p2pledger.primitives.codec import Fields, decode, encode
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.errors import BadConfiguration, InvalidInput, PeerFault
+from p2pledger.primitives.schema.forms import ListOf, Record
+
+__all__ = [
+    "MAX_FINALITY_BYTES",
+    "NO_TURN",
+    "Finality",
+    "FinalityProof",
+    "Trusted",
+    "Turn",
+    "ValidatorSets",
+    "check_finality",
+    "check_headers",
+    "check_turn",
+    "require_trusted",
+    "restarted_epochs",
+    "trusted_hash",
+    "turn_of",
+    "validators_of",
+]
+
+MAX_FINALITY_BYTES: Final = 64 * 1024 * 1024
+_MAX_TURNS: Final = 100_000
+_MAX_TURN_BYTES: Final = 393_216
+_MAX_HEADERS: Final = 100_000
+_MAX_HEADER_BYTES: Final = 1_024
+_MAX_GENESIS_BYTES: Final = 16 * 1024 * 1024
+_MAX_CERTIFICATE_BYTES: Final = 98_304
+
+Trusted: TypeAlias = bytes | str | Genesis | None
+"""A known genesis hash, also in hexadecimal; or the genesis itself, which also admits files from before a restart."""
+
+
+class Chain(Protocol):
+    """The parts of a genesis that verify headers. A ledger's link to another one has no more."""
+
+    @property
+    def hash(self) -> bytes: ...
+    @property
+    def network_id(self) -> bytes: ...
+    @property
+    def parameters(self) -> Parameters: ...
+    @property
+    def restarts(self) -> tuple[Restart, ...]: ...
+    def excludes(self, header: Header, /) -> bool: ...
+
+
+class ValidatorSets(Protocol):
+    """The validators of the first epochs, by epoch. Iteration gives each different set at least once."""
+
+    def __len__(self) -> int: ...
+    def __getitem__(self, epoch: int, /) -> Validators: ...
+    def __iter__(self) -> Iterator[Validators]: ...
+
+
+@dataclass(frozen=True, slots=True)
+class Turn:
+    """Which validators an epoch has: a proof of its row, and why the state of the proof is right."""
+
+    proof: bytes
+    headers: tuple[bytes, ...]
+    certificate: bytes
+
+    def values(self) -> tuple[bytes, tuple[bytes, ...], bytes]:
+        return self.proof, self.headers, self.certificate
+
+    def encode(self) -> bytes:
+        return encode(self.values())
+
+    @classmethod
+    def of(cls, values: object) -> Turn:
+        """PeerFault ``malformed``."""
+        fields = Fields(values, what="turn", count=3)
+        return cls(
+            fields.binary("proof", most=proofs.MAX_PROOF_BYTES),
+            fields.binaries("headers", most=_MAX_HEADERS),
+            fields.binary("certificate", most=_MAX_CERTIFICATE_BYTES),
+        )
+
+    @classmethod
+    def decode(cls, data: bytes) -> Turn:
+        """PeerFault ``malformed`` or ``too_large``."""
+        return cls.of(decode(data, limit_bytes=_MAX_TURN_BYTES, what="turn"))
+
+
+NO_TURN: Final = Turn(b"", (), b"")
+
+
+@dataclass(frozen=True, slots=True)
+class FinalityProof:
+    """The proof file with its parts still encoded. ``check_finality`` verifies it."""
+
+    genesis: bytes
+    turns: tuple[Turn, ...]
+    headers: tuple[bytes, ...]
+    certificate: bytes
+
+    def encode(self) -> bytes:
+        turns = tuple(turn.values() for turn in self.turns)
+        return encode((1, self.genesis, turns, self.headers, self.certificate))
+
+    @classmethod
+    def decode(cls, data: bytes) -> FinalityProof:
+        """PeerFault ``malformed``, ``too_large`` or ``unknown_version``."""
+        values = decode(data, limit_bytes=MAX_FINALITY_BYTES, what="finality proof")
+        fields = Fields(values, what="finality proof", count=5, version=1)
+        genesis = fields.binary("genesis", most=_MAX_GENESIS_BYTES)
+        turns = [Turn.of(row) for row in fields.array("turns", most=_MAX_TURNS)]
+        headers = fields.binaries("headers", most=_MAX_HEADERS)
+        return cls(genesis, tuple(turns), headers, fields.binary("certificate", most=_MAX_CERTIFICATE_BYTES))
+
+
+@dataclass(frozen=True, slots=True)
+class Finality:
+    """What a proof shows: this block of this network is final, because these validators signed."""
+
+    genesis_hash: bytes
+    header: Header
+    certified: Header
+    """The block that the certificate names: the block itself or a descendant."""
+    signers: tuple[str, ...]
+    """The operators' names."""
+    validators: Validators
+    """Of the certificate's epoch."""
+
+
+def turn_of(version: core.Version, headers: Sequence[Header], certificate: Certificate) -> Turn:
+    """Return the validator-set proof for the epoch after that of ``headers[0]``.
+
+    ``version`` is the state after the parent of that block.
+    """
+    proof = proofs.prove(version, Table.VALIDATORS, validators_key(headers[0].epoch + 1))
+    return Turn(proof, tuple(header.encode() for header in headers), certificate.encode())
+
+
+def restarted_epochs(restart: Restart, genesis: Chain) -> range:
+    """Return the epochs that have no other validators than those of this restart, unless another one follows."""
+    header = restart.header
+    begins_epoch = header.height == _last_height(header.epoch - 1, genesis) + 1
+    return range(header.epoch + (not begins_epoch), header.epoch + 2)
+
+
+def trusted_hash(trusted: Trusted) -> bytes | None:
+    """Return the hash of a trusted genesis. Raises InvalidInput for a text that is no hash."""
+    if isinstance(trusted, str):
+        if not re.fullmatch("[0-9a-fA-F]{64}", trusted):
+            raise InvalidInput(f"{trusted!r} is no genesis hash", hint="Give its 64 hexadecimal digits", code="usage")
+        return bytes.fromhex(trusted)
+    return trusted.hash if isinstance(trusted, Genesis) else trusted
+
+
+def require_trusted(genesis: Genesis, trusted: Trusted, kind: str = "file") -> Genesis:
+    """Return the genesis against which to verify a file that holds ``genesis``. Raises PeerFault ``wrong_genesis``."""
+    if isinstance(trusted, Genesis) and genesis.hash in trusted.hashes:
+        return trusted
+    known = trusted_hash(trusted)
+    if known is None and not all(map(genesis.vouches_for, genesis.restarts)):
+        # Anybody can append a restart, and the forged genesis keeps the name and the start of the hash of the true one.
+        what = f"the {kind} rests on a restart that too few founders have signed"
+        raise PeerFault(what, hint="Name the genesis hash that you know", code="wrong_genesis")
+    if known is None or known == genesis.hash:
+        return genesis
+    what, hint = f"the {kind} is about another network", ""
+    if known in genesis.hashes:
+        what = "the network was restarted, and the genesis here has not accepted that"
+        hint = "p2pledger network restart accept"
+    elif known[:8] == genesis.network_id:
+        what, hint = f"the {kind} lacks a restart that is accepted here", "Check it with --directory, not by a hash"
+    why = f"its genesis has hash {genesis.hash.hex()}, not {known.hex()}"
+    raise PeerFault(what, why=why, hint=hint, code="wrong_genesis")
+
+
+def check_finality(data: bytes, genesis_hash: Trusted = None) -> Finality:
+    """What a file proves. ``genesis_hash`` is that of the network one knows; None takes the file's word for it.
+
+    PeerFault otherwise; its code is one of ``malformed``, ``too_large``, ``unknown_version``, ``bad_genesis``,
+    ``wrong_genesis``, ``wrong_engine``, ``wrong_network``, ``broken_chain``, ``closing_block``, ``wrong_epoch``,
+    ``wrong_validators``, ``bad_proof``, ``not_final``, ``other_block``, ``wrong_view``, ``duplicate_signer``,
+    ``unknown_signer``, ``too_few_signers``, ``bad_signature``, ``removed_validator`` and ``abandoned_block``.
+    """
+    proof = FinalityProof.decode(data)
+    try:
+        genesis = Genesis.decode(proof.genesis)
+    except BadConfiguration as error:
+        raise PeerFault("the genesis in the file makes no sense", why=str(error), code="bad_genesis") from None
+    genesis = require_trusted(genesis, genesis_hash)
+    if genesis.engine != "simplex":
+        raise PeerFault(f"under {genesis.engine} blocks have no finality certificates", code="wrong_engine")
+    sets = [genesis.validator_set, Validators(1, genesis.validator_set.members)]
+    for turn in proof.turns:
+        sets.append(check_turn(turn, genesis, sets))
+    return check_headers(proof.headers, proof.certificate, genesis, sets)
+
+
+def check_turn(turn: Turn, genesis: Chain, sets: ValidatorSets) -> Validators:
+    """The validators of the first epoch that ``sets`` lacks. PeerFault as from ``check_finality``."""
+    epoch = len(sets)
+    fixed = [restart.validators for restart in genesis.restarts if epoch in restarted_epochs(restart, genesis)]
+    if fixed and turn == NO_TURN:
+        return Validators(epoch, fixed[-1].members)
+    headers = _chain(turn.headers, genesis, sets)
+    if headers[0].epoch != epoch - 1:
+        raise PeerFault(f"the turn to epoch {epoch} stands on a block of epoch {headers[0].epoch}", code="wrong_epoch")
+    certificate = _certificate(turn.certificate, headers[-1], genesis, sets)
+    if certificate.epoch != epoch - 1:
+        raise PeerFault(f"the turn to epoch {epoch} is signed by epoch {certificate.epoch}", code="wrong_epoch")
+    table, key, row = proofs.verify(headers[0].parent_state_root, turn.proof)
+    if table != Table.VALIDATORS or key != validators_key(epoch):
+        raise PeerFault(f"the turn to epoch {epoch} proves another row", code="bad_proof")
+    members = (validators_of(headers[0], genesis, sets) if row is None else _validators_in(row, epoch)).members
+    return Validators(epoch, fixed[-1].members if fixed else members)
+
+
+def _validators_in(row: bytes, epoch: int) -> Validators:
+    """A faulty quorum can certify any bytes, so a proved row is validated too."""
+    fields = Fields(decode(row, limit_bytes=_MAX_TURN_BYTES, what="validators"), what="validators", count=2, version=1)
+    try:
+        return Validators(epoch, ListOf("members", Record("validator", Validator), 1, 1_024).read(fields))
+    except BadConfiguration as error:
+        raise PeerFault(f"the validators of epoch {epoch} are not valid", why=str(error), code="malformed") from None
+
+
+def check_headers(encoded: tuple[bytes, ...], signed: bytes, genesis: Chain, sets: ValidatorSets) -> Finality:
+    """That the first header is final, by the certificate of the last. PeerFault as from ``check_finality``."""
+    headers = _chain(encoded, genesis, sets)
+    if headers[0].height > _last_height(headers[0].epoch, genesis):
+        raise PeerFault("a closing block is no part of the chain", code="closing_block")
+    certificate = _certificate(signed, headers[-1], genesis, sets)
+    validators = validators_of(headers[-1], genesis, sets)
+    names = tuple(validators.members[signer].name for signer in certificate.signers)
+    return Finality(genesis.hash, headers[0], headers[-1], names, validators)
+
+
+def _last_height(epoch: int, genesis: Chain) -> int:
+    return (epoch + 1) * genesis.parameters.epoch_blocks
+
+
+def validators_of(header: Header, genesis: Chain, sets: ValidatorSets) -> Validators:
+    """Return the set of the header's epoch, or that of the restart whose views the header has."""
+    for restart in reversed(genesis.restarts):
+        if header.view >= restart.header.view and header.epoch <= restart.header.epoch + 1:
+            return Validators(header.epoch, restart.validators.members)
+    return sets[header.epoch]
+
+
+def _chain(encoded: tuple[bytes, ...], genesis: Chain, sets: ValidatorSets) -> tuple[Header, ...]:
+    """Headers of this network, each the child of the one before, each in the epoch that its height says."""
+    if not encoded:
+        raise PeerFault("there is no header", code="broken_chain")
+    headers = tuple(Header.of(decode(data, limit_bytes=_MAX_HEADER_BYTES, what="header")) for data in encoded)
+    for below, header in zip((None, *headers), headers, strict=False):
+        if header.network_id != genesis.network_id:
+            raise PeerFault(f"the header of height {header.height} is of another network", code="wrong_network")
+        if below is not None and (header.parent != below.id or header.height != below.height + 1):
+            raise PeerFault(f"the header of height {header.height} is no child of the one below", code="broken_chain")
+        if below is not None and header.view <= below.view:
+            raise PeerFault(f"the view of height {header.height} is not after that of its parent", code="broken_chain")
+        if genesis.excludes(header):
+            raise PeerFault(f"a restart has abandoned this block of height {header.height}", code="abandoned_block")
+        if header.epoch >= len(sets):
+            raise PeerFault(f"nothing shows the validators of epoch {header.epoch}", code="wrong_epoch")
+        # Closing blocks stand above the last height of their epoch; the first block of an epoch stands on that height.
+        first_height = header.epoch * genesis.parameters.epoch_blocks + 1
+        follows = below is None or below.epoch == header.epoch
+        if header.height < first_height or not (follows or header.height == first_height):
+            raise PeerFault(f"height {header.height} is not of epoch {header.epoch}", code="wrong_epoch")
+        if header.validators_hash != validators_of(header, genesis, sets).hash:
+            raise PeerFault(
+                f"the header of height {header.height} names other validators than epoch {header.epoch} has",
+                code="wrong_validators",
+            )
+    return headers
+
+
+def _certificate(data: bytes, header: Header, genesis: Chain, sets: ValidatorSets) -> Certificate:
+    """The finalisation of this very block by a quorum of its epoch's validators."""
+    _refuse_repeated_signers(data)
+    certificate = Certificate.decode(data)
+    if certificate.kind is not VoteKind.FINALISE:
+        raise PeerFault(f"the certificate is one of kind {certificate.kind.name.lower()}", code="not_final")
+    if certificate.block != header.id:
+        raise PeerFault("the certificate names another block than the last header", code="other_block")
+    if certificate.epoch != header.epoch:
+        raise PeerFault("the certificate is of another epoch than the block that it names", code="wrong_epoch")
+    if certificate.view != header.view:
+        raise PeerFault("the certificate is of another view than the block that it names", code="wrong_view")
+    validators, network_id = validators_of(header, genesis, sets), genesis.network_id
+    if certificate.signers[-1] >= len(validators):
+        raise PeerFault(f"epoch {certificate.epoch} has no validator {certificate.signers[-1]}", code="unknown_signer")
+    weight = validators.weight_of(certificate.signers)
+    if weight < validators.quorum:
+        raise PeerFault(f"the signers weigh {weight} of {validators.quorum}", code="too_few_signers")
+    message = vote_message(network_id, certificate.epoch, certificate.view, certificate.kind, certificate.block)
+    keys = b"".join(validators.members[signer].key for signer in certificate.signers)
+    signatures = b"".join(signature for _, signature in certificate.signatures)
+    flags = core.verify_batch(keys, signatures, [message] * len(certificate.signatures))
+    bad = [entry for entry, flag in zip(certificate.signatures, flags, strict=True) if flag != 1]
+    if bad:
+        _refuse_removed(bad, message, validators, sets)
+        raise PeerFault(f"the signature of validator {bad[0][0]} is not valid", code="bad_signature")
+    return certificate
+
+
+def _refuse_repeated_signers(data: bytes) -> None:
+    """Give a repeated signer its own error code. ``Certificate`` reports all other encoding faults."""
+    values = decode(data, limit_bytes=_MAX_CERTIFICATE_BYTES, what="certificate")
+    rows = values[-1] if type(values) is tuple and values else ()
+    signers = [row[0] for row in rows if type(row) is tuple and row] if type(rows) is tuple else []
+    numbers = [signer for signer in signers if type(signer) is int]
+    if len(set(numbers)) < len(numbers):
+        raise PeerFault("a validator signs the certificate twice", code="duplicate_signer")
+
+
+def _refuse_removed(
+    bad: Sequence[tuple[int, bytes]], message: bytes, validators: Validators, sets: ValidatorSets
+) -> None:
+    """A name of its own for a signature by somebody who was a validator before and is none in this epoch."""
+    former = {seat.key for past in sets for seat in past.members if validators.signer_of(seat.key) is None}
+    for key in sorted(former):
+        flags = core.verify_batch(key * len(bad), b"".join(signature for _, signature in bad), [message] * len(bad))
+        if 1 in flags:
+            raise PeerFault(
+                f"{key.hex()} was a validator, but not in epoch {validators.epoch}", code="removed_validator"
+            )

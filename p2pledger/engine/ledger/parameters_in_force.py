@@ -1,0 +1,286 @@
+"""The parameters in the state, and which changes of them are safe.
+
+Table PARAMETERS after block H governs block H + 1. It begins as a copy of the genesis. The rows of ``CapacityTerms``
+are absent until they are voted, so the genesis keeps its format.
+
+The limits of a transaction and of a batch never change. A batch is checked before anybody knows which block will order
+it, by nodes at different heights, and whoever sends a bad one is blamed: all must reach the same verdict, for ever. Nor
+do the parameters change by which heights, slots and proofs are read.
+
+A change is validated only against the conditions that it touches: a genesis may be bolder than a vote.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from dataclasses import asdict, dataclass, fields
+from functools import lru_cache
+from types import MappingProxyType
+from typing import Annotated, Final, cast
+
+from p2pledger import core
+from p2pledger.engine.ledger.books import Books, Readable
+from p2pledger.engine.ledger.chainspec import Chainspec
+from p2pledger.engine.ledger.elections.pos import SLOTS_PER_BLOCK
+from p2pledger.engine.ledger.gas import GAS_PER_MS, MIN_BLOCK_GAS
+from p2pledger.engine.ledger.rule import BlockContext, Refused
+from p2pledger.engine.ledger.tables import ParameterRow, Table, parameter_key
+from p2pledger.market.features.governance.seats import voters_of
+from p2pledger.primitives.chain.parameters import MAX_RETENTION_DAYS, MOST_BLOCK_BATCHES, Parameters
+from p2pledger.primitives.chain.versions import NEWEST_RULES, Gate
+from p2pledger.primitives.chain.work import DUE_WORK, LEAST_BLOCK_WORK
+from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.schema.forms import form_of, since
+
+__all__ = [
+    "CHANGEABLE",
+    "KEYS",
+    "CapacityTerms",
+    "capacity_terms",
+    "change_parameters",
+    "parameters_in_force",
+    "settings",
+    "spec_in_force",
+]
+
+
+@dataclass(frozen=True, slots=True)
+class CapacityTerms:
+    """The parameters that no genesis has. The order of the fields is that of their identifiers, from 257."""
+
+    block_work: int = 0
+    """The work that the transactions of one block may cost (``chain/work.py``); 0 = work is not counted."""
+    elastic: int = 0
+    """1 = ``block_bytes`` follows what validators attest (``elastic.py``)."""
+    elastic_min_bytes: int = 0
+    elastic_max_bytes: int = 0
+    elastic_step_bytes: int = 0
+    """What one raise adds."""
+    elastic_lower_percent: int = 75
+    """What one lowering leaves."""
+    latency_objective_ms: int = 0
+    latency_band_ms: int = 0
+    """The dead band, on either side of the objective."""
+    program_gas: Annotated[int, since(5)] = 0
+    """The gas of one block's programs; 0 = a default that follows the view timeout (``block_gas``)."""
+
+
+KEYS: Final[Mapping[str, bytes]] = MappingProxyType(
+    {
+        item.name: parameter_key(number)
+        for kind, first in ((Parameters, 1), (CapacityTerms, 257))
+        for number, item in enumerate(fields(kind), first)
+    }
+)
+"""Name of a parameter -> its key in table PARAMETERS."""
+
+_MAX_CACHED: Final = 16
+_BY_ROOT: Final[dict[bytes, tuple[Parameters, CapacityTerms]]] = {}
+_MOST_BLOCK_BYTES: Final = 64 * 1_048_576
+_BYTES_PER_MS: Final = 49_152
+"""Bytes of plain trades that the core executes in a millisecond, over a million accounts."""
+_OPERATIONS_AFFORDED: Final = 100
+"""For so many operations voters must be able to pay a higher fee: they may want to take it back."""
+_LARGEST: Final = 2**40
+_RANGES: Final[Mapping[str, tuple[int, int]]] = MappingProxyType(
+    {
+        "block_bytes": (1, _MOST_BLOCK_BYTES),
+        "max_block_batches": (16, MOST_BLOCK_BATCHES),
+        "lane_bytes": (1, 4 * _MOST_BLOCK_BYTES),
+        "view_timeout_ms": (200, 60_000),
+        "view_timeout_cap_ms": (3_000, 600_000),
+        "batch_delay_ms": (1, 1_000),
+        "block_interval_ms": (1, 1_000),
+        "least_fee": (0, _LARGEST),
+        "due_per_block": (1, _LARGEST),
+        "block_work": (0, _LARGEST),
+        "elastic": (0, 1),
+        "elastic_min_bytes": (1, _MOST_BLOCK_BYTES),
+        "elastic_max_bytes": (1, _MOST_BLOCK_BYTES),
+        "elastic_step_bytes": (1, _MOST_BLOCK_BYTES),
+        "elastic_lower_percent": (25, 99),
+        "latency_objective_ms": (2, 600_000),
+        "latency_band_ms": (1, 600_000),
+        "retention_days": (0, MAX_RETENTION_DAYS),
+        "duplicate_window_days": (0, MAX_RETENTION_DAYS),
+        "voted_powers": (0, 1),
+        "accredited_issuers": (0, 1),
+        "program_gas": (0, _LARGEST),
+    }
+)
+CHANGEABLE: Final = tuple(_RANGES)
+"""The names of the parameters that a vote may change."""
+_OF_BATCHES: Final = ("max_operations", "max_signatures", "max_transaction_bytes", "max_batch_bytes",
+                      "max_batch_signatures")  # fmt: skip
+_OF_ELASTIC: Final = ("block_work", "elastic_min_bytes", "elastic_max_bytes", "elastic_step_bytes",
+                      "elastic_lower_percent", "latency_objective_ms", "latency_band_ms")  # fmt: skip
+_OF_SIMPLEX: Final = ("view_timeout_ms", "view_timeout_cap_ms", "block_interval_ms")
+
+
+def parameters_in_force(state: Readable) -> Parameters:
+    """The parameters that govern the block above this state."""
+    return in_force(state)[0]
+
+
+def capacity_terms(state: Readable) -> CapacityTerms:
+    """The terms that govern the block above this state."""
+    return in_force(state)[1]
+
+
+def in_force(state: Readable) -> tuple[Parameters, CapacityTerms]:
+    """Return both sets of values. A node asks several times a block, so they are cached by the table's root."""
+    # The root of a branch would have to be computed first.
+    root = cast("core.Version", state).table_root(Table.PARAMETERS) if isinstance(state, core.Version) else None
+    if root is not None and (known := _BY_ROOT.get(root)):
+        return known
+    known = _decoded(tuple(state.scan(Table.PARAMETERS, limit=len(KEYS))))
+    if root is not None:
+        if len(_BY_ROOT) >= _MAX_CACHED:
+            _BY_ROOT.clear()
+        _BY_ROOT[root] = known
+    return known
+
+
+def spec_in_force(spec: Chainspec, state: Readable, rules_version: int) -> Chainspec:
+    """The chainspec of a genesis, with the parameters that govern the block above this state."""
+    if not Gate.VOTED_PARAMETERS.applies(rules_version):
+        return spec
+    parameters = in_force(state)[0]
+    constants = spec.engine, spec.genesis_time_ms, parameters, spec.network_id
+    return Chainspec(*constants, spec.faults, spec.profile, spec.restarted, spec.genesis_hash)
+
+
+def block_gas(spec: Chainspec, terms: CapacityTerms) -> int:
+    """Return the gas of one block, given the chainspec in force. The default stops growing at a view of one second."""
+    return terms.program_gas or max(GAS_PER_MS * min(_view_ms(spec.parameters, spec.engine), 1_000), MIN_BLOCK_GAS)
+
+
+def _view_ms(parameters: Parameters, engine: str) -> int:
+    if engine == "simplex":
+        return parameters.view_timeout_ms
+    return parameters.slot_ms * (SLOTS_PER_BLOCK if engine == "pos" else 1)
+
+
+def settings(books: Books) -> dict[str, int]:
+    """Every parameter by name, with what these books have changed."""
+    parameters, terms = _decoded(tuple((key, row.encode()) for key, row in books.rows(ParameterRow)))
+    voted = {name: value for name, value in asdict(terms).items() if value or name != "program_gas"}
+    return parameters.stated() | voted
+
+
+@lru_cache(maxsize=_MAX_CACHED)
+def _decoded(rows: tuple[tuple[bytes, bytes], ...]) -> tuple[Parameters, CapacityTerms]:
+    stored = dict(rows)
+    return _split({name: ParameterRow.decode(stored[key]).value for name, key in KEYS.items() if key in stored})
+
+
+def _split(values: Mapping[str, int]) -> tuple[Parameters, CapacityTerms]:
+    stated = {item.name: values[item.name] for item in fields(Parameters) if item.name in values}
+    voted = {item.name: values[item.name] for item in fields(CapacityTerms) if item.name in values}
+    return Parameters(**stated), CapacityTerms(**voted)
+
+
+def change_parameters(books: Books, place: BlockContext, changes: Mapping[str, int]) -> None:
+    """Write new values, which govern the next block. They are validated together, and all are written or none.
+
+    Refuses ``bad_parameter`` for an unknown or fixed parameter, and for a value that could halt the chain or lock
+    everybody out.
+    """
+    for name, value in sorted(changes.items()):
+        if why := _objection(name, value, place):
+            raise Refused(Reason.BAD_PARAMETER, why)
+    before = settings(books)
+    parameters, terms = _split({**before, **changes})
+    for names, holds, why in _conditions(parameters, terms, place.spec):
+        if not holds and not changes.keys().isdisjoint(names):
+            raise Refused(Reason.BAD_PARAMETER, why)
+    if parameters.least_fee > before["least_fee"] and not _voters_can_pay(books, place, parameters.least_fee):
+        raise Refused(Reason.BAD_PARAMETER, f"least_fee: too few voters could pay it {_OPERATIONS_AFFORDED} times")
+    for name, value in changes.items():
+        books.put(ParameterRow, KEYS[name], ParameterRow(value))
+
+
+def objection_to_vote(parameters: Parameters, name: str) -> str:
+    """Return why a vote in a simplex consortium could not set ``name`` to its value in ``parameters``, or ""."""
+    place = BlockContext(1, 0, Chainspec("simplex", 0, parameters, bytes(8)), NEWEST_RULES)
+    conditions = _conditions(parameters, CapacityTerms(), place.spec)
+    broken = (why for names, holds, why in conditions if not holds and name in names)
+    return _objection(name, getattr(parameters, name), place) or next(broken, "")
+
+
+def _objection(name: str, value: int, place: BlockContext) -> str:
+    """What is wrong with one change by itself; empty if nothing is."""
+    engine, known = place.spec.engine, (*form_of(Parameters), *form_of(CapacityTerms))
+    if not any(field.name == name and field.since <= place.rules_version for field in known):
+        return f"no parameter is called {name}"
+    if name in _OF_BATCHES:
+        return f"{name} is fixed: batches are judged by it"
+    if name not in _RANGES:
+        return f"{name} is fixed by the genesis"
+    if name in _OF_SIMPLEX and engine != "simplex":
+        return f"{name} means nothing under {engine}"
+    least, most = _RANGES[name]
+    if value < least:
+        return f"{name} must be at least {least}"
+    return f"{name} must be at most {most}" if value > most else ""
+
+
+def _conditions(new: Parameters, terms: CapacityTerms, spec: Chainspec) -> Iterator[tuple[tuple[str, ...], bool, str]]:
+    """What must hold between parameters: whose change could break it, whether it holds, and what to say if not."""
+    batch, view_ms = new.max_batch_bytes, _view_ms(new, spec.engine)
+    most_bytes, most_due = view_ms * _BYTES_PER_MS, view_ms * 1_000 // DUE_WORK
+    most_work = max(0, view_ms * 1_000 - new.due_per_block * DUE_WORK)
+    yield ("block_bytes",), new.block_bytes >= batch, f"block_bytes is below one batch of {batch}"
+    yield ("lane_bytes",), new.lane_bytes >= 2 * batch, f"lane_bytes is below two batches of {batch}"
+    yield ("least_fee",), new.least_fee > 0 or spec.profile != "public", "least_fee: a public network needs a fee"
+    yield (
+        ("duplicate_window_days",),
+        new.retention_days > 0 or new.duplicate_window_days == 0,
+        "duplicate_window_days needs retention_days",
+    )
+    yield _OF_SIMPLEX[:2], new.view_timeout_cap_ms >= view_ms, "view_timeout_cap_ms is below view_timeout_ms"
+    yield (
+        ("block_interval_ms", "view_timeout_ms"),
+        4 * new.block_interval_ms <= view_ms,
+        "block_interval_ms is above a quarter of view_timeout_ms",
+    )
+    for name, value, most, others in (
+        ("block_bytes", new.block_bytes, most_bytes, ()),
+        ("elastic_max_bytes", terms.elastic_max_bytes, most_bytes, ()),
+        ("due_per_block", new.due_per_block, most_due, ()),
+        ("block_work", terms.block_work, most_work, ("due_per_block",)),
+        ("program_gas", terms.program_gas, max(GAS_PER_MS * view_ms, MIN_BLOCK_GAS), ()),
+    ):
+        yield (name, "view_timeout_ms", *others), value <= most, f"{name} above {most} could outlast a view"
+    yield (
+        ("block_work",),
+        not 0 < terms.block_work < LEAST_BLOCK_WORK,
+        f"block_work below {LEAST_BLOCK_WORK} would shut out an operation",
+    )
+    yield (
+        ("program_gas",),
+        not 0 < terms.program_gas < MIN_BLOCK_GAS,
+        f"program_gas below {MIN_BLOCK_GAS} would shut out a call",
+    )
+    if terms.elastic:
+        for name in _OF_ELASTIC:
+            yield CHANGEABLE, getattr(terms, name) > 0, f"elastic capacity needs {name}"
+        yield CHANGEABLE, terms.elastic_min_bytes >= batch, f"elastic_min_bytes is below one batch of {batch}"
+        yield (
+            CHANGEABLE,
+            terms.elastic_min_bytes <= new.block_bytes <= terms.elastic_max_bytes,
+            f"block_bytes of {new.block_bytes} is outside the elastic bounds",
+        )
+        yield (
+            CHANGEABLE,
+            terms.latency_band_ms < terms.latency_objective_ms,
+            "latency_band_ms must be below latency_objective_ms",
+        )
+
+
+def _voters_can_pay(books: Books, place: BlockContext, fee: int) -> bool:
+    """Whether more than two thirds of the voters have the native money, by seats and by stake."""
+    voters = voters_of(books, place)
+    poor = [voter for voter in voters if books.native(voter.account) < _OPERATIONS_AFFORDED * fee]
+    by_seats = 3 * sum(voter.seats for voter in poor) < sum(voter.seats for voter in voters)
+    return by_seats and 3 * sum(voter.stake for voter in poor) < max(1, sum(voter.stake for voter in voters))

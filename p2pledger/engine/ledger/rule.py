@@ -1,0 +1,149 @@
+"""What the rules of all operations share: their shape, what they know of the block, and how they refuse."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Final, Protocol, TypeVar
+
+from p2pledger._moved import moved_names
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.chainspec import Chainspec
+from p2pledger.engine.ledger.gas import GasBudget
+from p2pledger.engine.ledger.tables import Account, Asset
+from p2pledger.primitives.chain import transactions as tx
+from p2pledger.primitives.chain.activation import FIRST_RULES
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.reasons import MOST_RULE_BYTES, Reason, sentence_of
+
+__all__ = [
+    "BlockContext",
+    "Refused",
+    "Rule",
+    "require_account",
+    "require_amount",
+    "require_asset",
+    "require_native",
+    "require_room",
+    "shortened",
+]
+
+if not TYPE_CHECKING:
+    __getattr__ = moved_names(__name__)
+
+OperationT = TypeVar("OperationT", bound=tx.Operation, contravariant=True)
+
+
+MATCHES_PER_BLOCK: Final = 2_048
+
+
+@dataclass(slots=True)
+class MatchBudget:
+    """The matches that a block's trading orders may still make beyond those that their work charge covers.
+
+    It is not in the state, because a transaction that fails has done the work too.
+    """
+
+    left: int = MATCHES_PER_BLOCK
+
+    def take(self, count: int) -> bool:
+        """Use so many matches, and return whether they were there."""
+        if self.left < count:
+            return False
+        self.left -= count
+        return True
+
+
+@dataclass(frozen=True, slots=True)
+class BlockContext:
+    """Where a transaction is executed, beside the state: all that the rules may depend on.
+
+    A rule that differs by rules version asks ``has``.
+    """
+
+    height: int
+    time_ms: int
+    spec: Chainspec
+    rules_version: int = FIRST_RULES
+    is_rerun: bool = False
+    """Whether the transaction has crashed under rules that contain no faults. It then has no result to preserve, so a
+    rule may apply the fix of a later version."""
+    cut_off_ms: int = 0
+    """The cut-off past which a backlog has delayed this settlement task; 0 if there is none."""
+    matches: MatchBudget = field(default_factory=MatchBudget, compare=False, repr=False)
+    gas: GasBudget = field(default_factory=GasBudget, compare=False, repr=False)
+
+    @property
+    def as_of_ms(self) -> int:
+        """The time that decides the day of a settlement attempt, and whether it is late."""
+        return self.cut_off_ms or self.time_ms
+
+    def has(self, gate: Gate) -> bool:
+        """Return whether the block's rules version has this difference."""
+        return self.rules_version >= gate.since
+
+
+class Refused(InvalidInput):
+    """An operation breaks a rule. The transaction's execution catches it, and its receipt reports it.
+
+    ``rule`` names the obstacle, if it is not the operation's own rule: a permission, a regulatory order, an asset's
+    holder rules or a calendar. It is cut to 64 bytes and stored with the receipt, so its text is part of the protocol.
+    ``missing`` describes a shortage as (account, asset, needed, available). It serves later queries
+    (``overview/shortages.py``), and is not part of the receipt.
+    """
+
+    def __init__(self, reason: Reason, rule: str = "", missing: tuple[bytes, bytes, int, int] | None = None) -> None:
+        super().__init__(sentence_of(reason), code=reason.title, why=rule)
+        self.missing = missing
+        self.reason = reason
+        self.rule = shortened(rule)
+
+
+def shortened(rule: str) -> str:
+    """The name of a rule in at most 64 bytes of UTF-8."""
+    data = rule.encode()
+    return rule if len(data) <= MOST_RULE_BYTES else data[:MOST_RULE_BYTES].decode("utf-8", "ignore")
+
+
+class Rule(Protocol[OperationT]):
+    """What every operation has: who must sign it, and what it does."""
+
+    def must_sign(self, books: Books, operation: OperationT, /) -> Iterator[bytes]: ...
+
+    def execute(self, books: Books, operation: OperationT, place: BlockContext, /) -> None: ...
+
+
+def require_account(books: Books, account: bytes) -> Account:
+    """Return the account, or refuse with ``unknown_account``. The guards check its flags."""
+    row = books.account(account)
+    if row is None:
+        raise Refused(Reason.UNKNOWN_ACCOUNT)
+    return row
+
+
+def require_asset(books: Books, asset: bytes) -> Asset:
+    """Return the asset, or refuse with ``unknown_asset``. The guards check its flags."""
+    row = books.asset(asset)
+    if row is None:
+        raise Refused(Reason.UNKNOWN_ASSET)
+    return row
+
+
+def require_amount(amount: int) -> None:
+    if amount == 0:
+        raise Refused(Reason.ZERO_AMOUNT)
+
+
+def require_room(total: int, amount: int) -> None:
+    if total + amount > U64_MAX:
+        raise Refused(Reason.OVERFLOW)
+
+
+def require_native(books: Books, account: bytes, amount: int) -> int:
+    """The native money of the account, which is at least the amount."""
+    free = books.native(account)
+    if free < amount:
+        raise Refused(Reason.INSUFFICIENT_NATIVE)
+    return free

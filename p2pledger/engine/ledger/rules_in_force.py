@@ -1,0 +1,154 @@
+"""By which rules version a block is executed, and the rule that puts a later one into force.
+
+A version comes into force with the first block of an epoch, and stays until a greater one does:
+
+    a block that begins no epoch       has the version of its parent
+    the first block of an epoch        has the greatest version that was activated from this epoch on or from an earlier
+                                       one, but never less than its parent
+
+Activations stand in table RULES, where ``ActivateRules`` writes them. Version 1 does not know that operation: the way
+out of it is a signed file that each node reads. Its approvals are checked against the validators of the epoch that
+ends, so that all who have the file reach the same verdict, whenever they read it.
+
+Every header carries its version (``protocol_version``). Whoever replays or checks a chain reads it there.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import ClassVar
+
+from p2pledger.engine.ledger.books import Books, Readable, validators_in_force
+from p2pledger.engine.ledger.chainspec import Chainspec
+from p2pledger.engine.ledger.rule import BlockContext, Refused
+from p2pledger.engine.ledger.tables import Table, TableRow
+from p2pledger.market.features.validators.seats import EPOCHS_AHEAD, approving_weight
+from p2pledger.primitives.chain.activation import (
+    NEWEST_RULES,
+    RULES_VERSIONS,
+    ActivateRules,
+    rules_message,
+)
+from p2pledger.primitives.chain.blocks import Header
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.errors import NodeStopped
+from p2pledger.primitives.reasons import Reason
+
+__all__ = [
+    "ActivateRulesRule",
+    "RulesRow",
+    "activations",
+    "is_approved",
+    "may_follow",
+    "newest_and_earliest",
+    "next_activation",
+    "require_known",
+    "rules_after",
+]
+
+
+@dataclass(frozen=True, slots=True)
+class RulesRow(TableRow):
+    """RULES: the epoch from which on a rules version is in force; the key is the version, in 4 bytes."""
+
+    table: ClassVar[Table] = Table.RULES
+
+    epoch: int
+
+
+def activations(state: Readable) -> dict[int, int]:
+    """rules version -> the epoch from which on it is in force, of those that the ledger knows."""
+    return {int.from_bytes(key, "big"): row.epoch for key, row in Books(state).rows(RulesRow)}
+
+
+def is_approved(signed: ActivateRules, state: Readable, epoch: int, spec: Chainspec) -> bool:
+    """Whether a quorum of the validators of this epoch has signed."""
+    validators = validators_in_force(state, epoch)
+    message = rules_message(spec.network_id, signed.version, signed.epoch)
+    return approving_weight(signed.approvals, message, validators) >= validators.quorum
+
+
+def rules_after(
+    parent: Header, state: Readable, spec: Chainspec, *, epoch: int | None = None, signed: ActivateRules | None = None
+) -> int:
+    """The rules version of the blocks above ``parent``, after which the state is ``state``.
+
+    ``epoch``: that of the block above it, where it is not what the height says (a block that closes an epoch of
+    simplex). ``signed``: the activation that this node has read from its file.
+    """
+    ending = spec.epoch_of(parent.height)
+    beginning = spec.epoch_of(parent.height + 1) if epoch is None else epoch
+    if beginning <= ending:
+        return parent.protocol_version
+    due = [version for version, since in activations(state).items() if since <= beginning]
+    version = max([parent.protocol_version, *due])
+    if not Gate.ACTIVATION_BY_OPERATION.applies(version) and signed is not None and signed.epoch <= beginning:
+        if signed.version > version and is_approved(signed, state, ending, spec):
+            return signed.version
+    return version
+
+
+def may_follow(header: Header, parent: Header, state: Readable, spec: Chainspec) -> bool:
+    """Whether a block may have its version, as far as the chain tells. It does not know the file that ends the first
+    one: that may have happened with any epoch."""
+    if header.protocol_version == rules_after(parent, state, spec):
+        return True
+    begins_epoch = spec.epoch_of(header.height) > spec.epoch_of(parent.height)
+    return begins_epoch and not Gate.ACTIVATION_BY_OPERATION.applies(parent.protocol_version)
+
+
+def require_known(version: int, height: int) -> None:
+    """NodeStopped ``unknown_rules`` where this program cannot execute the block of this height."""
+    if version not in RULES_VERSIONS:
+        raise NodeStopped(
+            f"height {height} is executed by rules version {version}, and this program knows versions up to "
+            f"{NEWEST_RULES}",
+            hint="Install a newer one, and start the node again",
+            code="unknown_rules",
+        )
+
+
+def next_activation(state: Readable, present: int, signed: ActivateRules | None = None) -> tuple[int, int] | None:
+    """(version, epoch) of the next rules version above the ``present`` one; None where none is activated."""
+    known = activations(state)
+    if not Gate.ACTIVATION_BY_OPERATION.applies(present) and signed is not None:
+        known.setdefault(signed.version, signed.epoch)
+    return min(((version, epoch) for version, epoch in known.items() if version > present), default=None)
+
+
+def newest_and_earliest(books: Books, place: BlockContext) -> tuple[int, int]:
+    """The newest version that is in force or activated, and the first epoch with which a later one could come."""
+    known = {int.from_bytes(key, "big"): row.epoch for key, row in books.rows(RulesRow)}
+    newest = max([place.rules_version, *known])
+    return newest, max(place.spec.epoch_of(place.height) + EPOCHS_AHEAD, known.get(newest, 0) + 1)
+
+
+class ActivateRulesRule:
+    """Activates a later rules version from an epoch on.
+
+    who may     anybody who has the approvals of a quorum
+    signed by   only the fee payer; the operation carries the approvals of a quorum of the current validators
+    needs       a version above all that are in force or activated; the epoch after the next or a later one, after the
+                epochs of earlier activations
+    changes     the rules version, from the first block of the epoch
+    refuses     bad_activation, too_few_approvals
+    """
+
+    def must_sign(self, books: Books, operation: ActivateRules) -> Iterator[bytes]:
+        return iter(())
+
+    def execute(self, books: Books, operation: ActivateRules, place: BlockContext) -> None:
+        present = place.spec.epoch_of(place.height)
+        newest, earliest = newest_and_earliest(books, place)
+        if operation.version <= newest or operation.epoch < earliest:
+            raise Refused(Reason.BAD_ACTIVATION)
+        message = rules_message(place.spec.network_id, operation.version, operation.epoch)
+        validators = books.validators_in_force(present)
+        if approving_weight(operation.approvals, message, validators) < validators.quorum:
+            raise Refused(Reason.TOO_FEW_APPROVALS)
+        self.apply(books, operation, place)
+
+    def apply(self, books: Books, operation: ActivateRules, place: BlockContext) -> None:
+        """Make the change that a quorum has approved."""
+        books.put(RulesRow, operation.version.to_bytes(4, "big"), RulesRow(operation.epoch))

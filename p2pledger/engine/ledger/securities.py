@@ -1,0 +1,35 @@
+"""The securities root: who holds what, whoever wrote the blocks (docs/reference/protocol/state.md).
+
+The state root commits to everything, also to native money, rewards, stakes, memories and the engine's own rows, which
+depend on who produced which block. Two networks that execute the same trades under different engines agree on the
+accounts, assets, holdings, locks, registers and parties, on everything that the market keeps, and therefore on this
+root.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Final
+
+from p2pledger import core
+from p2pledger.engine.ledger.tables import Table
+
+__all__ = ["SECURITIES_TABLES", "securities_root"]
+
+SECURITIES_TABLES: Final = (
+    Table.ACCOUNTS,
+    Table.ASSETS,
+    Table.HOLDINGS,
+    Table.LOCKS,
+    Table.REGISTERS,
+    Table.PARTIES,
+    *(table for table in Table if Table.ENCUMBRANCES <= table <= Table.ESCROWS),
+)
+"""Those that always count. Later ones count while they have rows, so that the root of a state without them stays."""
+_LATER: Final = tuple(table for table in Table if table > Table.RULES)
+
+
+def securities_root(version: core.Version, *, later: Iterable[int] = _LATER) -> bytes:
+    """The RFC 9162 root (32 bytes) over the table roots of the securities tables, in order."""
+    filled = [table for table in later if version.count(table)]
+    return core.merkle_root([version.table_root(table) for table in (*SECURITIES_TABLES, *filled)])

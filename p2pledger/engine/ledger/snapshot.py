@@ -1,0 +1,96 @@
+"""A version of the state as a stream of chunks, and back.
+
+    chunk = [table, [[key, row], ...]]      canonical MessagePack
+
+Tables come in order, keys in order within and across the chunks of a table, and every chunk holds at least one row and
+as many as its size allows: one state and one chunk size make exactly one stream. Nothing in a stream needs to be
+trusted, for the root of what was imported decides: it must be the certified one, and a single missing, added or altered
+row gives another.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from typing import Final
+
+from p2pledger import core
+from p2pledger.engine.ledger.tables import KEY_WIDTHS, Table
+from p2pledger.primitives.errors import PeerFault
+
+__all__ = ["CHUNK_BYTES", "MAX_CHUNK_BYTES", "Importer", "export_chunks", "import_chunks"]
+
+CHUNK_BYTES: Final = 262_144
+"""What a chunk holds unless somebody asks for another size."""
+MAX_CHUNK_BYTES: Final = 917_504
+"""What an importer accepts: a chunk must fit one frame, with room for the message around it."""
+
+
+def export_chunks(version: core.Version, *, chunk_bytes: int = CHUNK_BYTES) -> Iterator[bytes]:
+    """The stream of a version. A chunk stays within ``chunk_bytes`` unless a single row exceeds it.
+
+    The stream lets go of the rows that it has passed. If the caller keeps no reference to ``version``, the rows that
+    later blocks have replaced are freed piece by piece, and a slow reader keeps only the rest of them in memory.
+    """
+    limit_bytes = min(max(chunk_bytes, 0), 2**32 - 1)
+    for table in Table:
+        after = None
+        while (found := version.export_chunk(table, after, limit_bytes)) is not None:
+            chunk, after = found
+            with version.branch() as rest:
+                rest.delete_below(table, after)
+                version = rest.commit()
+            yield chunk
+
+
+def _add(branch: core.Branch, data: bytes, *, keeps_rows: bool) -> None:
+    if len(data) > MAX_CHUNK_BYTES:
+        raise PeerFault(f"a chunk of {len(data)} bytes exceeds {MAX_CHUNK_BYTES}", code="too_large")
+    try:
+        branch.import_chunk(data, keeps_rows)
+    except ValueError as error:
+        raise PeerFault(str(error), code="malformed") from None
+
+
+def _require_root(branch: core.Branch, root: bytes) -> None:
+    if (found := branch.root()) != root:
+        branch.drop()
+        raise PeerFault(
+            "the snapshot does not lead to the state root",
+            why=f"it has {found.hex()} instead of {root.hex()}",
+            code="wrong_root",
+        )
+
+
+def verified_chunks(chunks: Iterable[bytes], *, root: bytes) -> Iterator[bytes]:
+    """Pass a stream on, and raise the PeerFault of ``import_chunks`` before it ends. It keeps hashes, and no rows."""
+    with core.empty_state(KEY_WIDTHS).branch() as branch:
+        for chunk in chunks:
+            _add(branch, chunk, keeps_rows=False)
+            yield chunk
+        _require_root(branch, root)
+
+
+class Importer:
+    """Takes the chunks of a stream in order, then ``finish``. After an error it is of no further use."""
+
+    __slots__ = ("_branch",)
+
+    def __init__(self) -> None:
+        self._branch = core.empty_state(KEY_WIDTHS).branch()
+
+    def add(self, data: bytes) -> None:
+        """PeerFault ``malformed`` or ``too_large`` for a chunk that no export makes."""
+        _add(self._branch, data, keeps_rows=True)
+
+    def finish(self, root: bytes) -> core.Version:
+        """The imported version. PeerFault ``wrong_root`` unless ``root`` is its state root."""
+        _require_root(self._branch, root)
+        return self._branch.commit()
+
+
+def import_chunks(chunks: Iterable[bytes], *, root: bytes) -> core.Version:
+    """The version of a stream, which must have this state root. PeerFault otherwise."""
+    importer = Importer()
+    for chunk in chunks:
+        importer.add(chunk)
+    return importer.finish(root)

@@ -1,0 +1,52 @@
+"""The validator sets of all epochs, each proved by the one before, from the genesis on (simplex).
+
+Only changes are kept, so the chain stays small however many epochs pass. ``finality.py`` explains the proofs.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from collections.abc import Iterable, Iterator, Sequence
+from operator import attrgetter
+
+from p2pledger.engine.ledger.finality import Finality, Turn, check_headers, check_turn
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.validators import Validators
+from p2pledger.primitives.errors import InvalidInput
+
+__all__ = ["ValidatorChain"]
+
+
+class ValidatorChain:
+    """Knows the validators of the epochs 0 to ``epoch``. ``changes`` has each set with the first epoch that it served.
+
+    The arguments of these names continue a chain that was checked before. InvalidInput ``wrong_engine``.
+    """
+
+    def __init__(self, genesis: Genesis, changes: Iterable[Validators] = (), epoch: int = 1) -> None:
+        if genesis.engine != "simplex":
+            raise InvalidInput(f"under {genesis.engine} blocks have no finality certificates", code="wrong_engine")
+        self.genesis = genesis
+        self.changes = [genesis.validator_set, *changes]
+        self.epoch = epoch
+
+    def __len__(self) -> int:
+        return self.epoch + 1
+
+    def __getitem__(self, epoch: int) -> Validators:
+        since = self.changes[bisect_right(self.changes, epoch, key=attrgetter("epoch")) - 1]
+        return Validators(epoch, since.members)
+
+    def __iter__(self) -> Iterator[Validators]:
+        return iter(self.changes)
+
+    def add(self, turn: Turn) -> None:
+        """Add the next epoch's validators. An invalid validator-set proof raises PeerFault and changes nothing."""
+        validators = check_turn(turn, self.genesis, self)
+        if validators.members != self.changes[-1].members:
+            self.changes.append(validators)
+        self.epoch += 1
+
+    def check(self, headers: Sequence[bytes], certificate: bytes) -> Finality:
+        """That the first of these linked headers is final, by the certificate of the last. PeerFault otherwise."""
+        return check_headers(tuple(headers), certificate, self.genesis, self)

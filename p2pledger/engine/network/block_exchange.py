@@ -1,0 +1,117 @@
+"""The interface for exchanging blocks between nodes, implemented once for each family of consensus.
+
+The implementations are ``voting.py`` and ``heaviest.py``. A ``Talk`` handles consensus messages, tracks the progress of
+other nodes, serves requests for parts of the chain, and chooses what to request next. Sessions, clients, batches and
+the relay belong to ``peer.py``.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import Protocol
+
+from p2pledger.engine.consensus import engine as consensus
+from p2pledger.engine.network.session import PeerSession
+from p2pledger.engine.node.effects import Effect
+from p2pledger.engine.node.node import Node
+from p2pledger.engine.node.outbox import NodeEffect
+from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.messages import Message, Status
+
+__all__ = ["Host", "Talk"]
+
+
+class Host(Protocol):
+    """What a talk may use of its peer."""
+
+    has_news: bool
+    now_ms: int
+
+    @property
+    def genesis(self) -> Genesis: ...
+    @property
+    def node(self) -> Node: ...
+    @property
+    def nodes(self) -> Mapping[bytes, PeerSession]:
+        """The sessions with other nodes, by node key."""
+        ...
+
+    @property
+    def is_relaying(self) -> bool:
+        """Whether there are not sessions with all nodes, so that the others are reached through the neighbours."""
+        ...
+
+    def send(self, session: PeerSession, message: Message, *, bulk: bool = False) -> None: ...
+
+    def send_all(self, message: Message, *, bulk: bool = False, but: bytes = b"") -> None:
+        """To all nodes with which there are sessions, except the one with the key ``but``."""
+        ...
+
+    def spread(self, message: Message) -> None:
+        """To all nodes of the network."""
+        ...
+
+    def put(self, *effects: Effect) -> None:
+        """For the shell."""
+        ...
+
+    def obey(self, effects: list[NodeEffect]) -> None:
+        """What the node has answered."""
+        ...
+
+    def may_ask(self, session: PeerSession, items: int) -> bool:
+        """Whether this session's question is answered; who asks for more than its share is not."""
+        ...
+
+    def standing(self) -> Status:
+        """Where this node is, for others."""
+        ...
+
+
+class Talk(Protocol):
+    """One node's side of it."""
+
+    is_lenient: bool
+    """Whether an offence may be bad luck; otherwise the first one ends the session."""
+
+    def take(self, session: PeerSession, message: Message, sender: bytes) -> None:
+        """A message about blocks. ``sender``: who answers for it; not the session's key where it was relayed.
+
+        PeerFault if it has no place here.
+        """
+        ...
+
+    def show(self, session: PeerSession, block: Block) -> None:
+        """A single block has come."""
+        ...
+
+    @property
+    def own_height(self) -> int:
+        """How far this node has got with what others may call final."""
+        ...
+
+    def believed_height(self) -> int:
+        """The greatest final height that is credible."""
+        ...
+
+    def ask(self) -> None:
+        """Ask for what is missing, and for the next piece of the chain while somebody is ahead."""
+        ...
+
+    def timers_ms(self) -> Iterator[int | None]:
+        """When to ask again."""
+        ...
+
+    def lost(self, key: bytes) -> None:
+        """The session with this node has ended."""
+        ...
+
+    @property
+    def given_up(self) -> int:
+        """Blocks and branches that were wanted and are not any more, because nobody has sent them."""
+        ...
+
+    def obey(self, effect: consensus.Effect | Effect) -> None:
+        """What an engine of this family wants of other nodes."""
+        ...

@@ -1,0 +1,255 @@
+"""Decides whether a node's final state is current: it has recently heard a quorum, and is level with it.
+
+An idle network makes no blocks, so silence proves nothing. A node that wants to know sends a ``Probe`` with its own
+time. Each peer returns that time in a ``Confirmation``, with the greatest height that it may have helped to finalise:
+under Simplex its newest notarised block, in the chain family its final block. Once the node's final height has reached
+that claim, the peer *confirms* it as of the probe's time. The node counts itself in the same way. It is *current* while
+a quorum has confirmed it as of at most ``MAX_AGE_MS`` ago. This is the read index of Raft (Ongaro 2014, section 6.4),
+with a result that serves many reads.
+
+Under Simplex a quorum voted for each final block, and any two quorums share an honest validator. So a current node has
+every block that was final anywhere ``MAX_AGE_MS`` ago. A peer that claims too much is merely not counted. Only the
+node's own clock is used, so a confirmation that waited in a socket while the process was paused is as old as its probe.
+
+    engine           witnesses                            quorum
+    simplex, poa     the validators of the epoch          more than two thirds, by weight
+    pow, pos, dpos   the producers of the last 64 blocks  more than half, by blocks
+
+A validator with sessions to all others believes each witness about itself only. Any other node may have no session with
+most witnesses. It also believes what its neighbours have heard, and makes them probe in turn.
+
+Nodes probe only while somebody wants to know: for ``KEEP_MS`` after a read, or once for each ``ProbeWanted``. A peer of
+wire version 1 is sent the query ``status`` instead.
+"""
+
+from __future__ import annotations
+
+from collections import Counter, deque
+from collections.abc import Mapping
+from math import inf
+from typing import Final
+
+from p2pledger.engine.network.block_exchange import Host
+from p2pledger.engine.network.session import PeerSession
+from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.messages import MAX_WITNESSES, Answer, Confirmation, Probe, Query
+from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.errors import PeerFault
+
+MAX_AGE_MS: Final = 5_000
+"""The greatest age of a quorum's confirmation with which a node is current."""
+KEEP_MS: Final = 30_000
+"""Time after a read for which the confirmation is renewed, so that the next read need not wait."""
+PROBING_WIRE_VERSION: Final = 2
+_RENEW_MS: Final = 2_000
+"""The age at which a confirmation is renewed."""
+_MIN_RETRY_MS: Final = 100
+_MAX_RETRY_MS: Final = 1_000
+_MAX_HOPS: Final = 16
+_RECENT_BLOCKS: Final = 64
+_STATUS_REQUESTS: Final = 2**62
+"""Added to the time of a probe, to give the request number of a query ``status``."""
+
+_Claim = tuple[int, dict[bytes, int]]
+"""A height, and for some witnesses a time at which they knew of no greater one."""
+
+
+class Freshness:
+    """The confirmations of one node. Times are those of the node's clock, in milliseconds."""
+
+    def __init__(self, host: Host) -> None:
+        self._host, self._node = host, host.node
+        self._own_key = host.node.keypair.public_key
+        self._has_seats = host.genesis.engine in ("simplex", "poa")
+        self.confirmed_ms: float = -inf
+        """The newest time as of which a quorum has confirmed this node."""
+        self.unopposed_ms: float = -inf
+        """The same for enough witnesses that the others are no quorum. It holds unless one of them lies."""
+        self.due_ms: int | None = None
+        self._levels: dict[bytes, int] = {}
+        """By witness, the newest time as of which it has confirmed this node."""
+        self._claims: dict[bytes, list[_Claim]] = {}
+        """By sender, its oldest and its newest claim above the final height."""
+        self._wanted_until_ms: float = -inf
+        self._probed_ms: float = -inf
+        self._trying_since_ms = 0
+        founders = [seat.key for seat in host.genesis.validators]
+        self._producers = deque((founders[at % len(founders)] for at in range(_RECENT_BLOCKS)), _RECENT_BLOCKS)
+        self._producers_height = 0
+
+    # --- results ------------------------------------------------------------------------------------------------------
+
+    def is_current(self, now_ms: int) -> bool:
+        return now_ms - self.confirmed_ms <= MAX_AGE_MS
+
+    def age_ms(self, now_ms: int) -> int | None:
+        """Return the age of the newest confirmation by a quorum; None if there was none since the start."""
+        return None if self.confirmed_ms == -inf else max(0, now_ms - int(self.confirmed_ms))
+
+    def reason(self, now_ms: int, max_age_ms: int = MAX_AGE_MS) -> str:
+        """Return why the node is not current: ``behind``, ``unseated`` or ``cut_off``. Empty if it is current."""
+        if now_ms - self.confirmed_ms <= max_age_ms:
+            return ""
+        weights, quorum = self._witnesses()
+        if now_ms - _time_of(self._heard(), weights, quorum) <= max_age_ms:
+            return "behind"
+        is_unseated = self._has_seats and not self._node.is_read_only and self._own_key not in weights
+        return "unseated" if is_unseated else "cut_off"
+
+    def silent(self, now_ms: int, max_age_ms: int = MAX_AGE_MS) -> frozenset[bytes]:
+        """Return the other witnesses that have answered no probe of the last ``max_age_ms``."""
+        heard = self._heard()
+        others = self._witnesses()[0].keys() - {self._own_key}
+        return frozenset(key for key in others if now_ms - heard.get(key, -inf) > max_age_ms)
+
+    def failing_ms(self, now_ms: int) -> int:
+        """Return for how long the node has been probing without a new confirmation."""
+        return now_ms - self._trying_since_ms if self._is_trying(now_ms) else 0
+
+    def _is_trying(self, now_ms: int) -> bool:
+        """False after a pause: the time without probes was no failure."""
+        return self.confirmed_ms < self._trying_since_ms and now_ms - self._probed_ms <= 2 * _MAX_RETRY_MS
+
+    def _heard(self) -> dict[bytes, int]:
+        heard = dict(self._levels)
+        for claims in self._claims.values():
+            for _, times in claims:
+                _merge(heard, times)
+        return heard
+
+    def _witnesses(self) -> tuple[Mapping[bytes, int], int]:
+        """Return the weight of each witness, and the weight of a quorum."""
+        node = self._node
+        if self._has_seats:
+            return {seat.key: seat.weight for seat in node.validators.members}, node.validators.quorum
+        for height in range(max(self._producers_height, node.final_height - _RECENT_BLOCKS), node.final_height):
+            if (data := node.archive.final_block(height + 1)) is not None:
+                self._producers.append(Block.decode(data).header.proposer)
+        self._producers_height = node.final_height
+        return Counter(self._producers), _RECENT_BLOCKS // 2 + 1
+
+    # --- probing ------------------------------------------------------------------------------------------------------
+
+    def want(self) -> None:
+        """Keep the node confirmed for ``KEEP_MS`` from now."""
+        self._wanted_until_ms = self._host.now_ms + KEEP_MS
+        if self.due_ms is None:
+            self._host.has_news = True
+
+    def look(self) -> None:
+        """Count the claims that the final height has reached, and probe if that is due."""
+        now_ms = self._host.now_ms
+        if self._claims:
+            self._count()
+        self.due_ms = None
+        if now_ms >= self._wanted_until_ms:
+            return
+        if now_ms >= self._next_probe_ms():
+            self.probe()
+        self.due_ms = int(self._next_probe_ms())
+
+    def _next_probe_ms(self) -> float:
+        # The retries are quick at first, because news travels one hop with each of them.
+        is_new = self._probed_ms - self._trying_since_ms < _RENEW_MS
+        return max(self.confirmed_ms + _RENEW_MS, self._probed_ms + (_MIN_RETRY_MS if is_new else _MAX_RETRY_MS))
+
+    def probe(self, hops: int = _MAX_HOPS) -> None:
+        """Ask the peers once. A peer that owes an answer is asked again after a second."""
+        host, now_ms = self._host, self._host.now_ms
+        if not self._is_trying(now_ms):
+            self._trying_since_ms = now_ms
+        self._probed_ms = now_ms
+        weights, is_direct = self._witnesses()[0], self._is_direct
+        self._levels = {key: time_ms for key, time_ms in self._levels.items() if key in weights}
+        for key, session in host.nodes.items():
+            if (is_direct and key not in weights) or now_ms < session.probe_due_ms:
+                continue
+            session.probe_due_ms = now_ms + _MAX_RETRY_MS
+            if session.identity.wire_version >= PROBING_WIRE_VERSION:
+                host.send(session, Probe(now_ms, 0 if is_direct else hops))
+            else:
+                host.send(session, Query(_STATUS_REQUESTS + now_ms, "status", ()))
+        self._note(self._own_key, self._own_claim(), {self._own_key: now_ms})
+
+    @property
+    def _is_direct(self) -> bool:
+        """Whether this node should have a session with every witness."""
+        is_seated = self._has_seats and self._node.validators.signer_of(self._own_key) is not None
+        return is_seated and not self._host.is_relaying
+
+    def _own_claim(self) -> int:
+        node = self._node
+        if node.genesis.engine != "simplex":
+            return node.final_height
+        if node.pending_restart is not None:
+            return node.genesis.restarts[-1].header.height
+        # A validator votes to finalise a block that it has not seen, and then does not know its height.
+        return U64_MAX if node.simplex.lacks_blocks else max(node.tip.block.height, node.final_height)
+
+    # --- messages -----------------------------------------------------------------------------------------------------
+
+    def probed(self, session: PeerSession, probe: Probe) -> None:
+        host, now_ms = self._host, self._host.now_ms
+        if not host.may_ask(session, 1 + len(self._levels) // 16 if probe.hops else 1):
+            return
+        others: list[tuple[bytes, int]] = []
+        if probe.hops:
+            others = [(key, now_ms - time_ms) for key, time_ms in self._levels.items() if key != self._own_key]
+        claim = self._own_claim()
+        host.send(session, Confirmation(probe.sent_ms, self._node.final_height, claim, tuple(others[:MAX_WITNESSES])))
+        if probe.hops and now_ms >= self._probed_ms + _MIN_RETRY_MS // 2:
+            self.probe(min(probe.hops, _MAX_HOPS) - 1)
+
+    def confirmed(self, session: PeerSession, message: Confirmation) -> None:
+        if message.sent_ms > self._probed_ms:
+            raise PeerFault("a confirmation answers no probe", code="unasked")
+        session.probe_due_ms = 0
+        session.final_height = max(session.final_height, message.final_height)
+        times = {} if self._is_direct else {key: message.sent_ms - age_ms for key, age_ms in message.others}
+        self._note(session.key, message.height, times | {session.key: message.sent_ms})
+
+    def takes(self, session: PeerSession, answer: Answer) -> bool:
+        """Return whether this answers a query ``status`` that stood in for a probe, and count it if so."""
+        if answer.request < _STATUS_REQUESTS:
+            return False
+        match answer.code, answer.result:
+            case "", (_, int(height), *_) if height >= 0:
+                self.confirmed(session, Confirmation(answer.request - _STATUS_REQUESTS, height, height, ()))
+        return True
+
+    def lost(self, key: bytes) -> None:
+        self._claims.pop(key, None)
+
+    def _note(self, sender: bytes, height: int, times: dict[bytes, int]) -> None:
+        """The oldest claim is kept too: under load a node may never reach the newest one before the next comes."""
+        earlier = [claim for claim in self._claims.get(sender, ())[:1] if claim[0] < height]
+        self._claims[sender] = [*earlier, (height, times)]
+        self._count()
+
+    def _count(self) -> None:
+        final_height = self._node.final_height
+        reached = [claims for claims in self._claims.values() if claims[0][0] <= final_height]
+        if not reached:
+            return
+        weights, quorum = self._witnesses()
+        for claims in reached:
+            while claims and claims[0][0] <= final_height:
+                _merge(self._levels, {key: time_ms for key, time_ms in claims.pop(0)[1].items() if key in weights})
+        self._claims = {sender: claims for sender, claims in self._claims.items() if claims}
+        self.confirmed_ms = max(self.confirmed_ms, _time_of(self._levels, weights, quorum))
+        blocking = min(quorum, sum(weights.values()) - quorum + 1) if self._has_seats else quorum
+        self.unopposed_ms = max(self.unopposed_ms, _time_of(self._levels, weights, blocking))
+
+
+def _merge(newest: dict[bytes, int], times: Mapping[bytes, int]) -> None:
+    for key, time_ms in times.items():
+        newest[key] = max(time_ms, newest.get(key, time_ms))
+
+
+def _time_of(times: Mapping[bytes, int], weights: Mapping[bytes, int], needed: int) -> float:
+    """Return the newest time that witnesses of the needed weight have all reached."""
+    for key in sorted(times, key=times.__getitem__, reverse=True):
+        needed -= weights.get(key, 0)
+        if needed <= 0:
+            return times[key]
+    return -inf

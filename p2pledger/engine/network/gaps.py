@@ -1,0 +1,119 @@
+"""What a node does about parts of the past that do not come by themselves.
+
+* **Blocks.** A node that is behind and gets no further asks its peers from which height on they keep blocks. Those that
+  have pruned the next block are not asked for it again. If all have, the node says so, and stops with
+  ``blocks_pruned``. One liar cannot stop a node that has taken part: more than f of the validators must be ahead.
+* **Validator-set proofs.** A node that has caught up may have passed an epoch without seeing one of its finalisations.
+  It asks its peers for that epoch's proof, one after the other, and checks what comes.
+
+Both use queries. Older programs answer a query that they do not know with a code, and keep the session.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from p2pledger.engine.ledger.finality import Turn
+from p2pledger.engine.ledger.validator_chain import ValidatorChain
+from p2pledger.engine.network.block_exchange import Host, Talk
+from p2pledger.engine.network.session import PeerSession
+from p2pledger.engine.network.sync import credible_height
+from p2pledger.engine.node.effects import Halt, Log, Persist
+from p2pledger.primitives.chain.messages import Answer, Query
+from p2pledger.primitives.chain.records import TurnRecord
+from p2pledger.primitives.codec import Fields
+from p2pledger.primitives.errors import PeerFault
+from p2pledger.primitives.responses.storage import StorageAnswer, TurnsAnswer
+
+__all__ = ["Gaps"]
+
+_LOOK_MS: Final = 1_000
+_LOOKS_TO_STOP: Final = 8
+"""Looks in a row that find the next block pruned everywhere. An archive has that long to connect."""
+_LOOKS_TO_REPEAT: Final = 60
+"""Looks after which a node that does not stop says it again."""
+_STORAGE: Final = 1
+"""The request number of the query ``storage``. That of ``turns`` is the epoch, which is 2 or more."""
+
+
+class Gaps:
+    """Looks once a second while something is missing, and rests otherwise."""
+
+    def __init__(self, host: Host, talk: Talk) -> None:
+        self._host, self._node, self._talk = host, host.node, talk
+        self.due_ms: int | None = None
+        self._height = 0
+        self._hopeless = 0
+        self._asked_for_turns: set[tuple[int, int]] = set()
+        """(session, epoch) of the requests for the missing validator-set proof."""
+
+    def look(self) -> None:
+        host = self._host
+        if not self._node.retention.keeps_turns or (self.due_ms is not None and host.now_ms < self.due_ms):
+            return
+        height = self._talk.own_height
+        ahead = [session for session in host.nodes.values() if session.final_height > height]
+        if ahead and self.due_ms is not None and height == self._height:
+            self._look_for_blocks(ahead, height + 1)
+        else:
+            self._hopeless = 0
+        is_asking = self._ask_for_turns()
+        self.due_ms = host.now_ms + _LOOK_MS if ahead or is_asking or height != self._height else None
+        self._height = height
+
+    def take(self, session: PeerSession, answer: Answer) -> None:
+        """Raises PeerFault for an unrequested answer, and for an invalid validator-set proof."""
+        if answer.request not in session.questions:
+            raise PeerFault("the peer sent an unrequested answer", code="wrong_role")
+        session.questions.remove(answer.request)
+        if answer.code:
+            return
+        if answer.request == _STORAGE:
+            session.first_height = StorageAnswer.read(Fields(answer.result, what="storage", count=3)).first_height
+            return
+        turns = TurnsAnswer.read(Fields(answer.result, what="turns", count=1)).turns
+        node, known = self._node, answer.request - 1
+        chain = ValidatorChain(node.genesis, [node.epochs.validators(node.final_version, known)], known)
+        for data in turns:
+            chain.add(Turn.decode(data))
+            self._host.put(Persist((TurnRecord(chain.epoch, data),)))
+
+    def _ask(self, session: PeerSession, query: Query) -> None:
+        if query.request not in session.questions:
+            session.questions.add(query.request)
+            self._host.send(session, query)
+
+    def _ask_for_turns(self) -> bool:
+        """Ask each session once for a validator-set proof. Return whether one was left to ask."""
+        epoch = self._node.retention.proved_epoch + 1
+        if epoch > self._node.final_block.header.epoch:
+            return False
+        questions = {(session.number, epoch): session for session in self._host.nodes.values()}
+        self._asked_for_turns.intersection_update(questions)
+        for question, session in questions.items():
+            if question not in self._asked_for_turns:
+                self._asked_for_turns.add(question)
+                self._ask(session, Query(epoch, "turns", (epoch, 0)))
+                return True
+        return False
+
+    def _look_for_blocks(self, ahead: list[PeerSession], wanted: int) -> None:
+        host, node = self._host, self._node
+        hopeful = [session for session in ahead if session.first_height <= wanted]
+        for session in hopeful:
+            self._ask(session, Query(_STORAGE, "storage", ()))
+        self._hopeless = 0 if hopeful else self._hopeless + 1
+        if hopeful:
+            return
+        kept = ", ".join(f"{each.identity.name} from height {each.first_height}" for each in ahead[:8])
+        sentence = (
+            f"this node needs block {wanted}, and its peers keep only later ones: {kept}. Add an archive as a peer"
+        )
+        if node.genesis.engine == "simplex":
+            sentence += ", or move chain.db away (never votes.db) and set from_snapshot in config.json"
+        if self._hopeless % _LOOKS_TO_REPEAT == 1:
+            host.put(Log("error", "blocks_pruned", (("height", wanted), ("sentence", sentence))))
+        is_new = wanted == 1 and len(ahead) == len(host.nodes) and not node.is_validator(node.keypair.public_key)
+        is_credible = credible_height(node.validators, host.nodes, is_relaying=False) >= wanted
+        if self._hopeless >= _LOOKS_TO_STOP and (is_new or is_credible):
+            host.put(Halt("blocks_pruned", sentence))

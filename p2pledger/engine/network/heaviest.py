@@ -1,0 +1,239 @@
+"""Nodes that follow the heaviest chain: blocks are shown around, and nothing proves a height but the blocks themselves.
+
+* A block is **announced** by its producer, and by everybody whose head it becomes, to those who may not know it. Its
+  engine validates it, even if it was received and dropped before.
+* A block whose ancestors are not known is fetched with them, as a **branch** from above, from whoever has shown it
+  (``branches.py``). What others follow is looked at once, when the session opens.
+* **How far the others are**: where authorities have seats, as far as more than f of them claim; elsewhere as far as
+  anybody claims, until its author was asked for the blocks and did not have them.
+* A node that is far behind asks one peer for a **piece of the chain** after the other, from below (``sync.py``); each
+  block is validated as if it had been announced.
+* A node that starts **looks around** before it makes blocks, or it might make a chain alone.
+
+Clocks differ and memories are short, so a single bad block is no reason to part; who goes on is sent away
+(``peer_scores.py``).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from p2pledger.engine.consensus import engine as consensus
+from p2pledger.engine.network.block_exchange import Host, Talk
+from p2pledger.engine.network.branches import BRANCH_BLOCKS, Branches
+from p2pledger.engine.network.effects import Send
+from p2pledger.engine.network.session import PeerSession
+from p2pledger.engine.network.sync import FAR_BEHIND, PIECE_BYTES, SYNC_BLOCKS, Sync, credible_height, require_linked
+from p2pledger.engine.node.effects import Effect, Stage, marks_of
+from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.messages import BlockMessage, Branch, Chain, Message, WantBranch, WantChain
+from p2pledger.primitives.errors import PeerFault
+from p2pledger.primitives.hashing import ZERO_HASH
+
+__all__ = ["HeaviestTalk"]
+
+_LOOK_AROUND_SLOTS: Final = 10
+"""Most slots for which a node that starts looks around before it makes blocks."""
+
+
+class HeaviestTalk(Talk):
+    """One node's side of it."""
+
+    is_lenient = True
+
+    def __init__(self, host: Host) -> None:
+        self._host = host
+        self._node = host.node
+        self._has_seats = host.genesis.engine == "poa"
+        self._genesis_id = host.genesis.block.id
+        self._branches = Branches()
+        self._sync = Sync(is_proved=False)
+        self._produce_at_ms: int | None = None
+        """When this node begins to make blocks in any case."""
+
+    # --- messages -------------------------------------------------------------------------------------------------
+
+    def take(self, session: PeerSession, message: Message, sender: bytes) -> None:
+        match message:
+            case WantBranch(block_id, limit):
+                self._serve_branch(session, block_id, limit)
+            case Branch(datas):
+                self._receive_branch(session, datas)
+            case WantChain(from_height, limit):
+                self._serve_chain(session, from_height, limit)
+            case Chain(datas, certificate):
+                self._receive_chain(session, datas, certificate)
+            case _:
+                raise PeerFault(f"a node may not send {type(message).__name__} here", code="wrong_role")
+
+    def show(self, session: PeerSession, block: Block) -> None:
+        session.learns(block.id)
+        if block.height > self.own_height + FAR_BEHIND:
+            self._sync.believe_again(session)
+        if not self._node.has_judged(block.id):
+            self._tell(consensus.BlockArrived(block, session.key))
+
+    def _tell(self, event: consensus.Input) -> None:
+        self._host.obey(self._node.engine_input(event, self._host.now_ms))
+
+    # --- how far the others are -----------------------------------------------------------------------------------
+
+    @property
+    def own_height(self) -> int:
+        return self._node.head.entry.block.height
+
+    def believed_height(self) -> int:
+        nodes = self._host.nodes
+        if self._has_seats:
+            return credible_height(self._node.validators, nodes, is_relaying=self._host.is_relaying)
+        return max((session.final_height for session in nodes.values()), default=0)
+
+    # --- branches, from above -------------------------------------------------------------------------------------
+
+    def _serve_branch(self, session: PeerSession, block_id: bytes, limit: int) -> None:
+        """A block and its ancestors, newest first, as far as they are held and fit a message."""
+        limit = min(limit, BRANCH_BLOCKS)
+        if not self._host.may_ask(session, limit):
+            return
+        blocks: list[bytes] = []
+        size_bytes = 0
+        while len(blocks) < limit:
+            data = self._node.block(block_id)
+            if data is None or size_bytes + len(data) > PIECE_BYTES:
+                break
+            blocks.append(data)
+            size_bytes += len(data)
+            session.learns(block_id)
+            block_id = Block.decode(data).header.parent
+        self._host.send(session, Branch(tuple(blocks)))
+
+    def _receive_branch(self, session: PeerSession, datas: tuple[bytes, ...]) -> None:
+        blocks, more = self._branches.came(session.key, datas, self._host.now_ms, self._is_known)
+        if more is not None:
+            self._host.send(session, WantBranch(more, BRANCH_BLOCKS))
+        if blocks:
+            for block in blocks:
+                session.learns(block.id)
+            self._tell(consensus.BranchArrived(tuple(blocks), session.key))
+
+    def _is_known(self, block_id: bytes) -> bool:
+        """No archive holds the genesis block, but a rival chain may begin on it."""
+        return self._node.knows(block_id) or block_id == self._genesis_id
+
+    def _want_branch(self, session: PeerSession, block_id: bytes) -> None:
+        asked = self._branches.want(session.key, block_id, self._host.now_ms)
+        if asked is not None:
+            self._host.send(session, WantBranch(asked, BRANCH_BLOCKS))
+
+    def _is_far_ahead(self, session: PeerSession) -> bool:
+        """Whether a branch of this peer would be too long: the chain comes in pieces from below first."""
+        return session.final_height > self.own_height + FAR_BEHIND
+
+    # --- pieces of the chain, from below --------------------------------------------------------------------------
+
+    def _serve_chain(self, session: PeerSession, from_height: int, limit: int) -> None:
+        """Final blocks from a height on, at least one if there is one."""
+        limit = min(limit, SYNC_BLOCKS)
+        if not self._host.may_ask(session, limit):
+            return
+        blocks: list[bytes] = []
+        size_bytes = 0
+        for height in range(max(1, from_height), self._node.final_height + 1):
+            block = self._node.archive.final_block(height)
+            if block is None or size_bytes + len(block) > PIECE_BYTES or (blocks and len(blocks) >= limit):
+                break
+            blocks.append(block)
+            size_bytes += len(block)
+        if blocks:
+            self._host.send(session, Chain(tuple(blocks), b""))
+        self._host.send(session, self._host.standing())
+
+    def _receive_chain(self, session: PeerSession, datas: tuple[bytes, ...], certificate: bytes) -> None:
+        blocks = [Block.decode(data) for data in datas]
+        require_linked(blocks)
+        if certificate:
+            raise PeerFault("there are no certificates in this network", code="bad_chain")
+        newest, node = blocks[-1], self._node
+        is_news = self._sync.is_long(zip(blocks, datas, strict=True))
+        connects = self._is_known(blocks[0].header.parent)
+        if self._sync.came(
+            session.key, newest.id, newest.height, self._host.now_ms, is_news=is_news, connects=connects
+        ):
+            new = tuple(block for block in blocks if not node.has_judged(block.id))
+            if new:
+                self._tell(consensus.BranchArrived(new, session.key))
+
+    # --- what to ask for next -------------------------------------------------------------------------------------
+
+    def ask(self) -> None:
+        host, node = self._host, self._node
+        self._branches.late(host.now_ms)
+        asked = self._sync.request(host.nodes, self.own_height, node.final_height, host.now_ms, node.is_executed)
+        if asked is not None:
+            host.send(asked[0], WantChain(asked[1], SYNC_BLOCKS))
+        self._fetch_heads()
+        if not node.may_produce:
+            self._begin_to_produce()
+
+    def _fetch_heads(self) -> None:
+        """What others follow and this node does not know: it was told when the session opened. Asked for once."""
+        for session in self._host.nodes.values():
+            if session.head != ZERO_HASH and not self._is_far_ahead(session):
+                head, session.head = session.head, ZERO_HASH
+                if not self._node.knows(head):
+                    self._want_branch(session, head)
+
+    def _begin_to_produce(self) -> None:
+        """When this node has heard of enough validators of the genesis where they are, and has caught up with them.
+
+        Or after some slots in any case, for they may be gone.
+        """
+        host, node, genesis = self._host, self._node, self._host.genesis
+        if self._produce_at_ms is None:
+            self._produce_at_ms = host.now_ms + _LOOK_AROUND_SLOTS * genesis.parameters.slot_ms
+        validators = genesis.validator_set
+        heard = {key for key, session in host.nodes.items() if session.has_spoken} | {node.keypair.public_key}
+        weight = sum(seat.weight for seat in validators.members if seat.key in heard)
+        has_caught_up = weight >= validators.quorum and self.own_height >= self.believed_height()
+        if host.now_ms >= self._produce_at_ms or has_caught_up:
+            host.obey(node.begin_to_produce(host.now_ms))
+            host.obey(node.proceed(host.now_ms))
+
+    def timers_ms(self) -> Iterator[int | None]:
+        yield self._branches.next_due_ms
+        yield self._sync.retry_ms
+        if not self._node.may_produce:
+            yield self._produce_at_ms
+        if self._sync.is_waiting:
+            yield self._sync.due_ms
+
+    def lost(self, key: bytes) -> None:
+        self._branches.lost(key)
+        self._sync.forget(key)
+
+    @property
+    def given_up(self) -> int:
+        return self._branches.given_up
+
+    # --- what the engine wants ------------------------------------------------------------------------------------
+
+    def obey(self, effect: consensus.Effect | Effect) -> None:
+        match effect:
+            case consensus.Announce(block):
+                if self._node.out.traces and block.header.proposer == self._node.keypair.public_key:
+                    self._host.put(*marks_of(Stage.MADE, block))
+                self._announce(block)
+            case consensus.WantBranch(block_id, sender):
+                session = self._host.nodes.get(sender)
+                if session is not None and not self._is_far_ahead(session):
+                    self._want_branch(session, block_id)
+            case _:
+                raise AssertionError(f"nobody obeys {effect!r}")
+
+    def _announce(self, block: Block) -> None:
+        """To those who do not have it yet, as far as is known."""
+        payload = BlockMessage(block.encode()).encode()
+        for session in self._host.nodes.values():
+            if session.learns(block.id):
+                self._host.put(Send(session.number, payload))

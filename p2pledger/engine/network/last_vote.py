@@ -1,0 +1,115 @@
+"""At its start, a validator asks its peers for its last vote, and only observes if its vote log lacks that vote.
+
+Such a log was overwritten with an older one, and the validator could contradict itself. A peer answers with the signed
+vote, so nobody can silence a validator whose log is whole: each vote is durable before it is sent.
+
+The validator withholds its votes until all other validators have answered, or for a short time after some have. It
+never waits for one in particular, so a network starts from cold. Later answers are ignored, since they may show votes
+of this run. A peer knows the last vote that it got directly and those in its newest certificates. So this catches most
+cases, and a new key remains the safe way.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from p2pledger.engine.network.block_exchange import Host
+from p2pledger.engine.network.session import PeerSession
+from p2pledger.engine.node.archive import Recovery
+from p2pledger.engine.node.effects import Log
+from p2pledger.primitives.chain.messages import Answer, Query
+from p2pledger.primitives.chain.votes import Vote
+from p2pledger.primitives.codec import Fields
+from p2pledger.primitives.errors import PeerFault
+from p2pledger.primitives.keys import verify
+
+LAST_VOTE: Final = "last_vote"
+"""The query. It has no arguments: a node is told only of its own votes."""
+REQUEST: Final = 0
+"""Its request number, which ``gaps.py`` does not use."""
+LATER_VOTE_KNOWN: Final = "later_vote_known"
+_WAIT_AFTER_QUORUM_MS: Final = 300
+_WAIT_AFTER_ANY_MS: Final = 3_000
+"""Votes may reach a quorum through others, so sessions with a whole quorum are not required."""
+_MAX_REMEMBERED: Final = 2_048
+_MAX_VOTES: Final = 8
+
+
+class LastVotes:
+    """Answers the query, and asks it if ``voted_view`` is given: the highest view in the node's vote log."""
+
+    def __init__(self, host: Host, recovery: Recovery, voted_view: int | None) -> None:
+        self._host, self._node = host, host.node
+        self._departed: dict[bytes, Vote] = {}
+        self._voted_view = voted_view or 0
+        self._final_view = self._node.final_block.header.view
+        self._logged = {(vote.epoch, vote.view, vote.kind, vote.block) for vote in map(Vote.decode, recovery.votes)}
+        self._answered: set[bytes] = set()
+        self.due_ms: int | None = None
+        self.is_asking = voted_view is not None and recovery.may_vote
+        if self.is_asking:
+            self._node.withhold_votes()
+
+    def opened(self, session: PeerSession) -> None:
+        if self.is_asking:
+            session.questions.add(REQUEST)
+            self._host.send(session, Query(REQUEST, LAST_VOTE, ()))
+
+    def closed(self, session: PeerSession) -> None:
+        if self._node.is_validator(session.key) and (votes := self._votes_of(session)):
+            self._departed.pop(session.key, None)
+            self._departed[session.key] = max(votes, key=lambda vote: (vote.view, vote.kind))
+            if len(self._departed) > _MAX_REMEMBERED:
+                del self._departed[next(iter(self._departed))]
+
+    def answer(self, session: PeerSession, query: Query) -> Answer:
+        return Answer(query.request, "", (tuple(vote.encode() for vote in self._votes_of(session)[:_MAX_VOTES]),))
+
+    def _votes_of(self, session: PeerSession) -> list[Vote]:
+        """The newest known votes of a session's key. The asker checks the signatures."""
+        votes = [vote for vote in (session.last_vote, self._departed.get(session.key)) if vote is not None]
+        validators = self._node.validators
+        signer = validators.signer_of(session.key)
+        for each in self._node.newest_certificates():
+            if signer is not None and each.epoch == validators.epoch and signer in each.signers:
+                votes.append(Vote(each.epoch, each.view, each.kind, each.block, signer, dict(each.signatures)[signer]))
+        return votes
+
+    def take(self, session: PeerSession, answer: Answer) -> None:
+        """Raises PeerFault for an answer that is malformed or was not asked for. An older program sends a code."""
+        if REQUEST not in session.questions:
+            raise PeerFault("the peer sent an unrequested answer", code="wrong_role")
+        session.questions.remove(REQUEST)
+        if not self.is_asking:
+            return
+        self._answered.add(session.key)
+        told = () if answer.code else Fields(answer.result, what=LAST_VOTE, count=1).binaries("votes", most=_MAX_VOTES)
+        for vote in map(Vote.decode, told):
+            message = vote.message(self._host.genesis.network_id)
+            if self._is_missing(vote) and verify(self._node.keypair.public_key, vote.signature, message):
+                self.is_asking, self.due_ms = False, None
+                sentence = (
+                    f"{session.identity.name} has a vote of this key in view {vote.view} that the vote log lacks: this "
+                    "node only observes. Give it a new key with: p2pledger node rekey"
+                )
+                self._host.put(Log("error", LATER_VOTE_KNOWN, (("vote", vote.encode().hex()), ("sentence", sentence))))
+                return
+
+    def _is_missing(self, vote: Vote) -> bool:
+        """Votes below the final block's view are not loaded, and are known only by the highest view."""
+        is_logged = (vote.epoch, vote.view, vote.kind, vote.block) in self._logged
+        return not is_logged and (vote.view > self._voted_view or vote.view > self._final_view)
+
+    def look(self) -> None:
+        """Let the node vote once it has waited long enough."""
+        if not self.is_asking:
+            return
+        validators, now_ms = self._node.validators, self._host.now_ms
+        heard = self._answered | {self._node.keypair.public_key}
+        weight = sum(seat.weight for seat in validators.members if seat.key in heard)
+        if self._answered or weight >= validators.quorum:
+            due_ms = now_ms + (_WAIT_AFTER_QUORUM_MS if weight >= validators.quorum else _WAIT_AFTER_ANY_MS)
+            self.due_ms = due_ms if self.due_ms is None else min(due_ms, self.due_ms)
+        if weight == validators.total_weight or (self.due_ms is not None and now_ms >= self.due_ms):
+            self.is_asking, self.due_ms = False, None
+            self._host.obey(self._node.release_votes(now_ms))

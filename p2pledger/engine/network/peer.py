@@ -1,0 +1,819 @@
+"""A peer: a node and its sessions. ``step(event, now_ms) -> effects`` is the whole of it.
+
+Around the node it keeps
+
+* **sessions** with other nodes, one for each key at most, and any number of clients. Who is let in depends on the
+  profile (``admission.py``);
+* **gossip**: batches, votes, proposals and certificates go to all nodes, directly or through a leader (``routes.py``).
+  In a small network everybody is connected with everybody. Where nodes have fewer sessions (``degree``) all this is
+  relayed along a mesh (``relay.py``), and a node may find its peers by itself (``discovery.py``);
+* **batches** that a block names and that did not come: they are fetched (``fetch.py``);
+* **clients**: submissions, notifications, and questions (``queries.py``), whose answers are marked if the node is not
+  current (``freshness.py``, ``reads.py``).
+
+What nodes say to each other about blocks, and how one that is behind catches up, depends on the family of consensus:
+``voting.py`` and ``heaviest.py`` answer the same questions (``block_exchange.py``).
+
+Whoever sends what no honest node sends (malformed bytes, bad signatures) is disconnected; who sends blocks that are
+refused, when it does so repeatedly (``peer_scores.py``). The reason is logged. Nobody gets answers without bound
+(``rate_limits.py``).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from functools import partial
+from hashlib import sha256
+from typing import Final
+
+from p2pledger import core
+from p2pledger.engine.consensus import engine as consensus
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.tables import Table
+from p2pledger.engine.network.admission import Admission
+from p2pledger.engine.network.block_exchange import Talk
+from p2pledger.engine.network.discovery import Discovery
+from p2pledger.engine.network.effects import (
+    OBSERVER,
+    Computed,
+    DialFailed,
+    Disconnect,
+    Event,
+    Identity,
+    IndexListens,
+    ProbeWanted,
+    Received,
+    RulesRead,
+    Send,
+    SessionClosed,
+    SessionOpened,
+    SetTimer,
+    Started,
+    TimerFired,
+)
+from p2pledger.engine.network.fetch import Fetcher
+from p2pledger.engine.network.freshness import Freshness
+from p2pledger.engine.network.gaps import Gaps
+from p2pledger.engine.network.heaviest import HeaviestTalk
+from p2pledger.engine.network.last_vote import LAST_VOTE, REQUEST, LastVotes
+from p2pledger.engine.network.peer_scores import LIMIT_POINTS, Conduct
+from p2pledger.engine.network.queries import (
+    CHECK,
+    FAILED,
+    HEAVY,
+    NodeStatus,
+    answer,
+    answer_check,
+    heavy_answer,
+    or_failed,
+    reader_of,
+    runs_programs,
+)
+from p2pledger.engine.network.reads import Finish, Reads
+from p2pledger.engine.network.relay import HEARTBEAT_MS, Relay
+from p2pledger.engine.network.routes import Routes, Routing
+from p2pledger.engine.network.session import PeerSession
+from p2pledger.engine.network.voting import VotingTalk
+from p2pledger.engine.node.archive import Archive, Recovery
+from p2pledger.engine.node.batches import likely_digest
+from p2pledger.engine.node.effects import (
+    Admitted,
+    Compute,
+    Effect,
+    Halt,
+    Log,
+    Mark,
+    Persist,
+    Stage,
+    StreamBatch,
+    Tell,
+    TellFinal,
+    WantBatches,
+)
+from p2pledger.engine.node.node import Node
+from p2pledger.engine.node.outbox import NodeEffect
+from p2pledger.market.reading.readers import is_closed
+from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.messages import (
+    MAX_MESSAGE_BYTES,
+    Addresses,
+    Answer,
+    BatchForLeader,
+    BatchMessage,
+    BlockMessage,
+    CertificateMessage,
+    Confirmation,
+    Follow,
+    HavePayloads,
+    MarkedAnswer,
+    MeshLink,
+    Message,
+    MissingBatches,
+    Payload,
+    PayloadHead,
+    Piece,
+    Probe,
+    Progress,
+    ProposalMessage,
+    Query,
+    Rules,
+    Settled,
+    Status,
+    Submit,
+    Submitted,
+    VoteMessage,
+    WantAddresses,
+    WantBlocks,
+    WantPayload,
+    decode_message,
+)
+from p2pledger.primitives.chain.messages import (
+    WantBatches as WantBatchesMessage,
+)
+from p2pledger.primitives.errors import PeerFault
+from p2pledger.primitives.faults import NO_FAULTS, Faults
+from p2pledger.primitives.keys import Keypair
+
+__all__ = ["Peer"]
+
+INLINE_US: Final = 1_000
+"""The server's ``inline_us``."""
+_TOLD_PER_MESSAGE: Final = 4_096
+"""Most transactions of which a client is told in one message."""
+_READING_RIGHTS: Final = (Table.CLAIMS, Table.PARTIES, Table.ACCOUNTS)
+"""The tables that close a network, and that hold the roles and keys of supervisors."""
+_CLIENT_MESSAGES: Final = (Submit, Query, Follow)
+_FOR_THE_NODE: Final = (VoteMessage, BatchMessage, BatchForLeader, Submit, Query)
+"""Messages that change nothing here, but perhaps in the node, which knows that itself."""
+_SPREAD: Final = (BatchMessage, ProposalMessage, VoteMessage, CertificateMessage)
+"""Messages that are relayed where not every two nodes have a session. Announced blocks spread by themselves."""
+_SOMEBODY: Final = bytes(32)
+"""The sender of a relayed payload. A node that relays one vouches only for its encoding."""
+_RELAYED: Final = 0
+"""The topic of what is said for the first time."""
+_REPEATS: Final = 255
+"""Topics above that one: what is said again has to be another payload, or who has heard it would not pass it on."""
+_MOST_TOLD: Final = 1_024
+"""Most payloads of which it is remembered that they were relayed from here."""
+
+
+class Peer:
+    """One node with its sessions. The shell calls ``step`` with one event at a time; ``now_ms`` never decreases."""
+
+    def __init__(
+        self,
+        genesis: Genesis,
+        keypair: Keypair,
+        *,
+        name: str,
+        archive: Archive,
+        recovery: Recovery | None = None,
+        quorum: int | None = None,
+        faults: Faults = NO_FAULTS,
+        traces: bool = False,
+        degree: int = 0,
+        discovery: Discovery | None = None,
+        routing: Routing | None = None,
+        inline_us: int = 0,
+        voted_view: int | None = None,
+        serves_parties: bool = False,
+    ) -> None:
+        """NodeStopped if the stored chain cannot be replayed. ``quorum`` and ``faults`` are for tests only.
+
+        ``degree``: to how many neighbours things are pushed that all others relay; 0: everybody is connected with
+        everybody. ``discovery``: finds whom to call; without it the shell knows. ``traces``: mark what
+        happens to batches and blocks (``tracing.py``). ``routing``: where votes go; None: by the
+        distance and number of the validators (``routes.py``). ``inline_us``: see ``Node.inline_us``.
+        ``voted_view``: how far the vote log reaches; with it, the node asks for its last vote (``last_vote.py``).
+        """
+        self.name = name
+        self.genesis = genesis
+        self.node = Node(genesis, keypair, archive=archive, recovery=recovery, quorum=quorum, faults=faults)
+        self.node.traces = traces
+        self.node.inline_us = inline_us
+        self.nodes: dict[bytes, PeerSession] = {}
+        """The sessions with other nodes, by node key."""
+        self._sessions: dict[int, PeerSession] = {}
+        self._batches = Fetcher(self.node.chain.names)
+        self._conduct = Conduct()
+        self._relay = Relay(keypair.public_key, relays=True, degree=degree) if degree else None
+        self._told: dict[bytes, None] = {}
+        self._discovery = discovery
+        self._beat_at_ms: int | None = None
+        self._admission = Admission(
+            genesis,
+            keypair.public_key,
+            self.node.is_validator,
+            lambda: self.final_version,
+            serves_parties=serves_parties,
+        )
+        self._reviewed: tuple[int, bytes, int] = (-1, b"", 0)
+        """The final height, the root of table GOVERNANCE and the epoch, when the sessions were last looked at."""
+        self._reading_rights: tuple[int | bytes, ...] = ()
+        """The epoch and the roots of ``_READING_RIGHTS``, when the sessions of nodes were last looked at."""
+        self._refused_questions = 0
+        self.is_introduced: Callable[[bytes], bool] = lambda key: False
+        """Whether the shell knows a key as that of a validator, while the state here is too old to know it."""
+        self._introduced: set[bytes] = set()
+        """Keys that got a session through ``is_introduced``. They are checked once the state has caught up."""
+        self.shell_queries: dict[str, Callable[[Query], Answer]] = {}
+        """Queries about the machine, not the ledger, by kind: the shell answers them."""
+        self.now_ms = 0
+        self._timer_ms: int | None = None
+        self._out: list[Effect] = []
+        self._asking: set[int] = set()
+        self._trials: list[tuple[PeerSession, Query, Finish]] = []
+        """The queries that run programs. Only the first is computed, so that the other workers serve consensus."""
+        self.has_news = False
+        """Something has happened since it looked around that may have to do with more than the node."""
+        self._routes = Routes(self, routing=routing) if genesis.engine == "simplex" else None
+        self._talk: Talk = HeaviestTalk(self) if self._routes is None else VotingTalk(self, faults, self._routes)
+        self._gaps = Gaps(self, self._talk)
+        self.freshness = Freshness(self)
+        self._last_votes = None if self._routes is None else LastVotes(self, recovery or Recovery(), voted_view)
+        self._reads = Reads(self, self.freshness, self._respond, self._answer)
+
+    # --- what the shell reads -------------------------------------------------------------------------------------
+
+    @property
+    def final_height(self) -> int:
+        return self.node.final_height
+
+    @property
+    def at_rest(self) -> bool:
+        """Whether everything that the node knows of is final."""
+        return self.node.at_rest
+
+    def skip_time(self, start_ms: int, end_ms: int) -> None:
+        """See ``Node.skip_time``."""
+        self.node.skip_time(start_ms, end_ms)
+
+    @property
+    def final_version(self) -> core.Version:
+        """The state after the newest final block: frozen, safe to read from any thread."""
+        return self.node.final_version
+
+    @property
+    def catching_up(self) -> bool:
+        """Whether connected nodes have told, credibly, of a greater final height than this node's."""
+        return self._talk.own_height < self._talk.believed_height()
+
+    @property
+    def believed_height(self) -> int:
+        """The final height of which connected nodes have told, credibly."""
+        return self._talk.believed_height()
+
+    @property
+    def connected_nodes(self) -> frozenset[bytes]:
+        """The keys of the nodes with which there are sessions."""
+        return frozenset(self.nodes)
+
+    def has_called(self, key: bytes) -> bool:
+        """Return whether the node of this key is connected, or was among the last ones refused."""
+        return key in self.nodes or self._admission.has_refused(key)
+
+    def admit(self, identity: Identity) -> tuple[str, str] | None:
+        """None if this identity is welcome, else a code and a sentence for *refuse*."""
+        if identity.role == OBSERVER and self.is_introduced(identity.node_key):
+            return None
+        refusal = self._admission.judge(identity)
+        if refusal is None and identity.role == OBSERVER and not self.node.is_validator(identity.node_key):
+            # An observer gets every block, and keeps it. Validators that the genesis does not name call as observers.
+            reader = reader_of(self.node, identity.node_key, identity.name)
+            if not reader.reads_all:
+                return "not_entitled", str(reader.refusal("all blocks"))
+        if refusal is not None or not self._admission.is_open:
+            return refusal
+        if self._conduct.is_shunned(identity.node_key, self.now_ms):
+            return "shunned", "this key is temporarily banned for repeated protocol violations"
+        return None
+
+    def status(self) -> NodeStatus:
+        node, head = self.node, self.node.head
+        clients = sum(session.is_client for session in self._sessions.values())
+        return NodeStatus(
+            name=self.name,
+            final_height=node.final_height,
+            final_block=node.final_block.id,
+            view=node.view,
+            state_root=node.final_outcome.state_root,
+            mempool_bytes=node.mempool.size_bytes,
+            held_batches=len(node.pool.open),
+            validators_connected=len(self.nodes),
+            clients_connected=clients,
+            catching_up=self.catching_up,
+            transactions_final=node.transactions_final,
+            batches_dropped=node.dropped_lane_batches,
+            engine=self.genesis.engine,
+            profile=self.genesis.profile,
+            head_height=head.entry.block.height,
+            head=head.entry.block.id,
+            head_weight=node.head_weight,
+            forks=head.forks_count,
+            given_up=self._batches.given_up + self._talk.given_up,
+            questions_refused=self._refused_questions,
+            offences=self._conduct.offences,
+        )
+
+    # --- the entry point ------------------------------------------------------------------------------------------
+
+    def step(self, event: Event, now_ms: int, *, more: bool = False) -> list[Effect]:
+        """One event, at one time. The effects are to be obeyed in order.
+
+        ``more``: another event follows at once, or ``look_around``. What does not answer this one event, but follows
+        from the state, is left to that: a node in a crowd looks around once for all that came together.
+        """
+        self.now_ms = now_ms
+        if type(event) is not Received and type(event) is not Computed:
+            self.has_news = True
+        match event:
+            case Received(session, payload):
+                self._receive(session, payload)
+            case Computed(job, result):
+                self.obey(self.node.computed(job, result, now_ms))
+            case TimerFired():
+                self._timer_ms = None
+                self.obey(self.node.tick(now_ms))
+            case SessionOpened():
+                self._meet(event)
+            case DialFailed(host, port, code, key):
+                if self._discovery is not None:
+                    self._discovery.failed((host, port), code, key, now_ms)
+            case SessionClosed(session):
+                self._close(session)
+            case IndexListens(port):
+                self.node.index_port = port
+            case RulesRead(signed):
+                self.obey(self.node.rules_read(signed, now_ms))
+            case ProbeWanted():
+                self.freshness.probe()
+            case Started():
+                self.obey(self.node.start(now_ms))
+        if more:
+            effects, self._out = self._out, []
+            return effects
+        return self.look_around(now_ms)
+
+    def look_around(self, now_ms: int) -> list[Effect]:
+        """What follows from the state, after the last of the events that came together."""
+        self.now_ms = now_ms
+        if self.node.has_news or self.has_news:
+            self.has_news = False
+            if self._last_votes is not None:
+                self._last_votes.look()
+            self.obey(self.node.proceed(now_ms))
+            self.freshness.look()
+            self._reads.look()
+            self._review_sessions()
+            self._fetch_batches()
+            self._talk.ask()
+            self._gaps.look()
+            self._tend_relay()
+            self._discover()
+            self._set_timer()
+        effects, self._out = self._out, []
+        return effects
+
+    settle = look_around  # its earlier name
+
+    # --- sessions -------------------------------------------------------------------------------------------------
+
+    def _review_sessions(self) -> None:
+        """Ends the sessions of those whom a vote, a recovery or the closing of the network has shut out."""
+        if self._reviewed[0] == self.final_height:
+            return
+        for key in sorted(key for key in self._introduced if not self.is_introduced(key)):
+            self._introduced.remove(key)
+            if key in self.nodes and (refusal := self.admit(self.nodes[key].identity)):
+                self._disconnect(self.nodes[key], *refusal)
+        before, state = self._reviewed[1:], self.final_version
+        if not self.catching_up:
+            self._review_nodes(state)
+        if not state.scan(Table.GOVERNANCE, limit=1) or self.catching_up:  # An old state does not know newer members.
+            self._reviewed = self.final_height, *before
+            return
+        self._reviewed = self.final_height, state.table_root(Table.GOVERNANCE), self.node.validators.epoch
+        if self._reviewed[1:] != before:
+            for session in list(self._sessions.values()):
+                if refusal := self.admit(session.identity):
+                    self._disconnect(session, *refusal)
+
+    def _review_nodes(self, state: core.Version) -> None:
+        """In a closed network, end the sessions of nodes that may no longer have all blocks."""
+        if not state.count(Table.CLAIMS):  # The network is open.
+            return
+        before = self._reading_rights
+        self._reading_rights = self.node.validators.epoch, *map(state.table_root, _READING_RIGHTS)
+        if self._reading_rights != before and is_closed(Books(state)):
+            for session in list(self.nodes.values()):
+                if refusal := self.admit(session.identity):
+                    self._disconnect(session, *refusal)
+
+    def _meet(self, event: SessionOpened) -> None:
+        """Somebody is there: to stay, or, if this node only wanted to know whether it is, to be left again."""
+        session = PeerSession(event.session, event.identity)
+        if self._discovery is not None and not session.is_client:
+            code = self._discovery.opened(session.key, (event.host, event.port), event.called, self.now_ms)
+            if code:
+                self._out.append(Disconnect(session.number, code, "this node was only probing the address"))
+                return
+        self._open(session, is_dialled=event.is_dialled)
+
+    def _open(self, session: PeerSession, *, is_dialled: bool) -> None:
+        self._sessions[session.number] = session
+        if session.is_client:
+            return
+        self.nodes[session.key] = session
+        if self.is_introduced(session.key):
+            self._introduced.add(session.key)
+        if self._relay is not None:
+            self._relay.opened(session.key, is_dialled=is_dialled)
+        node = self.node
+        self.send(session, self.standing())
+        if self._last_votes is not None:
+            self._last_votes.opened(session)
+        for certificate in node.newest_certificates():
+            self.send(session, CertificateMessage(certificate.encode()))
+        for held in node.pool.open.values():
+            if held.columns.maker == node.keypair.public_key:
+                self.send(session, BatchMessage(held.data), bulk=True)
+        if self._routes is not None:
+            self._routes.opened(session)
+
+    @property
+    def is_relaying(self) -> bool:
+        """Whether there are not sessions with all nodes, so that the others are reached through the neighbours."""
+        return self._relay is not None
+
+    def standing(self) -> Status:
+        """Where this node is, for others."""
+        node, head = self.node, self.node.head.entry.block
+        return Status(node.final_height, node.final_block.id, node.view, head.height, head.id)
+
+    def _close(self, number: int) -> None:
+        session = self._sessions.pop(number, None)
+        if session is None:
+            return
+        self.has_news = True
+        key = session.key
+        if session.is_client:
+            self.node.close_client(number)
+        elif self.nodes.get(key) is session:
+            del self.nodes[key]
+            if self._relay is not None:
+                self._relay.closed(key)
+            if self._discovery is not None:
+                self._discovery.closed(key, self.now_ms)
+            self._batches.lost(key)
+            self._talk.lost(key)
+            self.freshness.lost(key)
+            if self._last_votes is not None:
+                self._last_votes.closed(session)
+
+    def put(self, *effects: Effect) -> None:
+        """For the shell."""
+        self._out += effects
+
+    def send(self, session: PeerSession, message: Message, *, bulk: bool = False) -> None:
+        self._out.append(Send(session.number, message.encode(), bulk))
+
+    def send_all(self, message: Message, *, bulk: bool = False, but: bytes = b"") -> None:
+        payload = message.encode()
+        self._out += [Send(session.number, payload, bulk) for key, session in self.nodes.items() if key != but]
+
+    def spread(self, message: Message, *, bulk: bool = False) -> None:
+        """To all nodes of the network, whether there are sessions with them or not.
+
+        What this node has said before it says again because somebody may not have heard it: on the other side of a
+        partition, say, that is over. Its neighbours have, so it goes out under the topic of the second.
+        """
+        if self._relay is None:
+            self.send_all(message, bulk=bulk)
+            return
+        data = message.encode()
+        digest = sha256(data).digest()
+        topic = 1 + self.now_ms // 1_000 % _REPEATS if digest in self._told else _RELAYED
+        if topic == _RELAYED:
+            if len(self._told) >= _MOST_TOLD:
+                del self._told[next(iter(self._told))]
+            self._told[digest] = None
+        self._relay.publish(topic, data, self.now_ms)
+
+    def _from_relay(self, session: PeerSession, message: Message) -> None:
+        """Handle a relayed message as if its author had sent it, except for assigning blame.
+
+        A malformed payload or an unsigned batch is not forwarded, and its sender loses score. A relaying node cannot
+        check everything, such as an epoch's validators or a batch's transactions, so nobody is disconnected for it.
+        """
+        if self._relay is None:
+            raise PeerFault("nothing is relayed in this network", code="wrong_role")
+        for delivery in self._relay.receive(session.key, message, self.now_ms):
+            try:
+                inner = decode_message(delivery.data)
+                if not isinstance(inner, _SPREAD):
+                    raise PeerFault(f"{type(inner).__name__} is not relayed", code="wrong_role")
+                may_pass = self.node.may_pass_on(inner.data) if isinstance(inner, BatchMessage) else True
+                if may_pass is False:
+                    raise PeerFault("a relayed batch is malformed or unsigned", code="malformed_batch")
+                self._from_node(session, inner, _SOMEBODY)
+            except PeerFault:
+                self._relay.reject(delivery)
+            else:
+                if may_pass:
+                    self._relay.accept(delivery)
+
+    def _tend_relay(self) -> None:
+        """Its heartbeat, where it has something to do; and what it wants to say."""
+        relay = self._relay
+        if relay is None:
+            return
+        if self._beat_at_ms is not None and self.now_ms >= self._beat_at_ms:
+            relay.heartbeat(self.now_ms)
+            self._beat_at_ms = None
+        if self._beat_at_ms is None and relay.is_restless:
+            self._beat_at_ms = self.now_ms + HEARTBEAT_MS
+        encoded: dict[int, bytes] = {}
+        for outgoing in relay.out:
+            session = self.nodes.get(outgoing.key)
+            if session is not None:
+                payload = encoded.get(id(outgoing.message))
+                if payload is None:
+                    payload = encoded[id(outgoing.message)] = outgoing.message.encode()
+                self._out.append(Send(session.number, payload, outgoing.bulk))
+        relay.out.clear()
+
+    def _discover(self) -> None:
+        """When it is time: call, ask for addresses, leave seeds in peace."""
+        discovery = self._discovery
+        if discovery is None or self.now_ms < discovery.due_ms:
+            return
+        dials, asks, introduced = discovery.look(self.now_ms)
+        self._out += dials
+        for key, message in asks:
+            self.send(self.nodes[key], message)
+        for key in introduced:
+            self._disconnect(self.nodes[key], "introduced", "this node has enough peers")
+
+    def _tell_addresses(self, session: PeerSession, port: int) -> None:
+        if not self.may_ask(session, 1):
+            return
+        known = Addresses(()) if self._discovery is None else self._discovery.asked(session.key, port, self.now_ms)
+        if known is not None:
+            self.send(session, known)
+
+    def _hear_addresses(self, session: PeerSession, message: Addresses) -> None:
+        if self._discovery is None:
+            raise PeerFault("the peer sent unrequested addresses", code="unasked")
+        self._discovery.answered(session.key, message, self.now_ms)
+
+    def _disconnect(self, session: PeerSession, code: str, sentence: str) -> None:
+        self._out.append(Disconnect(session.number, code, sentence))
+        self._close(session.number)
+
+    # --- what comes in --------------------------------------------------------------------------------------------
+
+    def _receive(self, number: int, payload: bytes) -> None:
+        session = self._sessions.get(number)
+        if session is None:
+            return  # it was disconnected in the meantime
+        try:
+            message = decode_message(payload)
+            if not isinstance(message, _FOR_THE_NODE):
+                self.has_news = True
+            if isinstance(message, _CLIENT_MESSAGES):
+                self._from_client(session, message, len(payload))
+            elif not session.is_client:
+                self._from_node(session, message, session.key)
+            else:
+                raise PeerFault(f"a client may not send {type(message).__name__}", code="wrong_role")
+        except PeerFault as fault:
+            self.has_news = True
+            if not session.is_client:
+                self._conduct.offend(session.key, fault.code, self.now_ms, is_grave=True)
+                if self._discovery is not None:
+                    self._discovery.offended(session.key, self.now_ms)
+            self._disconnect(session, fault.code, str(fault))
+
+    def _from_client(self, session: PeerSession, message: Message, size_bytes: int) -> None:
+        match message:
+            case Submit(request, transactions):
+                self.obey(self.node.submit(session.number, request, transactions, self.now_ms))
+            case Follow(wanted):
+                self.node.follow(session.number, wanted=wanted)
+            case Query() if message.kind == LAST_VOTE and self._last_votes is not None and not session.is_client:
+                self._answer(session, self._last_votes.answer(session, message))
+            case Query():
+                self._reads.take(session, message, size_bytes)
+
+    def _respond(self, session: PeerSession, query: Query, finish: Finish) -> None:
+        if session.number not in self._sessions:
+            return  # It has left while its query waited.
+        if query.kind == CHECK:
+            work = partial(answer_check, query, self.node, session.key, session.identity.name)
+            self._answer(session, finish(or_failed(query, work)), overtakes=True)
+        elif query.kind in self.shell_queries:
+            self._answer(session, or_failed(query, partial(self.shell_queries[query.kind], query)))
+        elif query.kind in HEAVY or runs_programs(query, self.node):
+            self._work_out_answer(session, query, finish)
+        else:
+            work = partial(answer, query, self.node, self.status(), session.key, session.identity.name)
+            self._answer(session, finish(or_failed(query, work)))
+
+    def _answer(self, session: PeerSession, reply: Answer | MarkedAnswer, *, overtakes: bool = False) -> None:
+        if reply.code == FAILED:
+            fields = (("name", session.identity.name), ("sentence", reply.result[0]))
+            self._out.append(Log("error", "question_failed", fields))
+        payload = reply.encode()
+        if len(payload) > MAX_MESSAGE_BYTES:
+            sentence = "the answer does not fit into a message; request less at a time"
+            payload = Answer(reply.request, "too_large", (sentence,)).encode()
+        self._out.append(Send(session.number, payload, overtakes=overtakes))
+
+    def _work_out_answer(self, session: PeerSession, query: Query, finish: Finish) -> None:
+        """A question over the whole state is answered in a ``Compute``, one at a time for each client."""
+        if session.number in self._asking:
+            self._answer(session, Answer(query.request, "busy", ("your previous query of this kind is still running",)))
+            return
+        self._asking.add(session.number)
+        if is_trial := runs_programs(query, self.node):
+            self._drop_orphaned_trials()
+            self._trials.append((session, query, finish))
+        if not is_trial or len(self._trials) == 1:
+            self._compute_answer(session, query, finish, is_trial=is_trial)
+
+    def _drop_orphaned_trials(self) -> None:
+        self._trials[1:] = [each for each in self._trials[1:] if each[0].number in self._sessions]
+        self._asking.intersection_update(self._sessions)
+
+    def _compute_answer(self, session: PeerSession, query: Query, finish: Finish, *, is_trial: bool) -> None:
+        run, cost_us = heavy_answer(query, self.node, session.key, session.identity.name)
+
+        def done(result: Answer) -> None:
+            self._asking.discard(session.number)
+            if session.number in self._sessions:
+                self._answer(session, finish(result))
+            if is_trial:
+                self._drop_orphaned_trials()
+                del self._trials[0]
+                if self._trials:
+                    self._compute_answer(*self._trials[0], is_trial=True)
+
+        self.obey(self.node.work_out(partial(or_failed, query, run), done, cost_us=cost_us))
+
+    def _from_node(self, session: PeerSession, message: Message, sender: bytes) -> None:
+        node, now_ms = self.node, self.now_ms
+        match message:
+            case BatchMessage(data) | BatchForLeader(data):
+                digest = likely_digest(data)
+                if digest is not None:
+                    self._mark_arrival(digest, data)
+                    if self._routes is not None and isinstance(message, BatchForLeader):
+                        self._routes.expect(digest)
+                wanted = digest is not None and self._batches.got(digest)
+                self.has_news |= wanted
+                self.obey(node.receive_batch(data, sender, wanted=wanted, now_ms=now_ms, digest=digest))
+            case BlockMessage(data):
+                arrived = Block.decode(data)
+                self._mark_arrival(arrived.id, data, is_block=True)
+                self._talk.show(session, arrived)
+            case WantBatchesMessage(digests):
+                self._serve_batches(session, digests)
+            case MissingBatches(digests):
+                self._batches.missing_at(sender, digests)
+            case WantBlocks(ids):
+                self._serve_blocks(session, ids)
+            case Status():
+                session.final_height = max(session.final_height, message.final_height)
+                session.head_height, session.head = message.head_height, message.head
+                session.has_spoken = True
+            case Answer() if message.request == REQUEST and self._last_votes is not None:
+                self._last_votes.take(session, message)
+            case Answer():
+                if not self.freshness.takes(session, message):
+                    self._gaps.take(session, message)
+            case Probe():
+                self.freshness.probed(session, message)
+            case Confirmation():
+                self.freshness.confirmed(session, message)
+            case WantAddresses(port):
+                self._tell_addresses(session, port)
+            case Addresses():
+                self._hear_addresses(session, message)
+            case Payload() | PayloadHead() | Piece() | HavePayloads() | WantPayload() | MeshLink():
+                self._from_relay(session, message)
+            case _:
+                self._talk.take(session, message, sender)
+
+    def may_ask(self, session: PeerSession, items: int) -> bool:
+        """Whether this session's question is answered; who asks for more than its share is not."""
+        if session.allowance.take(items, self.now_ms):
+            return True
+        self._refused_questions += 1
+        refused = session.allowance.refused
+        if refused & (refused - 1) == 0:
+            fields = (("peer", session.key.hex()[:16]), ("name", session.identity.name), ("refused", refused))
+            self._out.append(Log("warning", "asks_too_much", fields))
+        return False
+
+    def _serve_blocks(self, session: PeerSession, ids: tuple[bytes, ...]) -> None:
+        if not self.may_ask(session, len(ids)):
+            return
+        for block_id in ids:
+            found = self.node.block(block_id)
+            if found is not None:
+                session.learns(block_id)
+                self.send(session, BlockMessage(found))
+
+    def _serve_batches(self, session: PeerSession, digests: tuple[bytes, ...]) -> None:
+        if not self.may_ask(session, len(digests)):
+            return
+        missing = []
+        for digest in digests:
+            data = self.node.batch(digest)
+            if data is None:
+                missing.append(digest)
+            else:
+                self.send(session, BatchMessage(data), bulk=True)
+        if missing:
+            self.send(session, MissingBatches(tuple(missing)))
+
+    def _fetch_batches(self) -> None:
+        if self._batches:
+            # A node in doubt stops unless it gains on the clock, so one slow peer must not set its pace.
+            max_wait_ms = self.genesis.parameters.slot_ms // 4 + 1 if self.node.is_in_doubt else None
+            for request in self._batches.requests(sorted(self.nodes), self.now_ms, max_wait_ms):
+                self.send(self.nodes[request.peer], WantBatchesMessage(request.items))
+
+    # --- what the node asks for -----------------------------------------------------------------------------------
+
+    def obey(self, effects: list[NodeEffect]) -> None:
+        for effect in effects:
+            match effect:
+                case Persist() | Compute() | Log() | Halt() | Mark():
+                    self._out.append(effect)
+                case StreamBatch(digest, data, is_new):
+                    if is_new and self._routes is not None and self._routes.takes(digest, len(data)):
+                        self.has_news = True
+                    else:
+                        self.spread(BatchMessage(data), bulk=True)
+                case WantBatches(digests, hints):
+                    self._batches.want(digests, hints)
+                case Admitted(client, request, codes, retry_after_ms):
+                    if client in self._sessions:
+                        # A refusal may rest on the final state, so it keeps its place.
+                        payload = Submitted(request, codes, retry_after_ms).encode()
+                        self._out.append(Send(client, payload, overtakes=not any(codes)))
+                case TellFinal(client, height, time_ms):
+                    if client in self._sessions:
+                        for part in _parts(effect):
+                            self.send(self._sessions[client], Settled(height, time_ms, *part))
+                case Tell(client, status, height, time_ms):
+                    if client in self._sessions:
+                        for part in _parts(effect):
+                            self.send(self._sessions[client], Progress(status, height, time_ms, *part))
+                case consensus.Evidence(kind, first, second):
+                    fields = (("kind", int(kind)), ("first", first.hex()), ("second", second.hex()))
+                    self._out.append(Log("error", "equivocation", fields))
+                case consensus.Offence(sender, reason):
+                    self._punish(sender, reason)
+                case _:
+                    self._talk.obey(effect)
+
+    def _mark_arrival(self, item: bytes, data: bytes, *, is_block: bool = False) -> None:
+        if self.node.traces:
+            self._out.append(Mark(Stage.ARRIVED, item, len(data), is_block))
+
+    def _punish(self, sender: bytes, code: str) -> None:
+        """Score an offence. It ends the session, at once or when there were others."""
+        points = self._conduct.offend(sender, code, self.now_ms, is_grave=not self._talk.is_lenient)
+        offender = self.nodes.get(sender)
+        if offender is None:
+            return
+        if self._talk.is_lenient:
+            fields = (("peer", sender.hex()[:16]), ("name", offender.identity.name), ("points", points))
+            self._out.append(Log("warning", "offence", (*fields, ("code", code))))
+        if points >= LIMIT_POINTS:
+            if self._discovery is not None:
+                self._discovery.offended(sender, self.now_ms)
+            self._disconnect(offender, code, "it violated the protocol")
+
+    def _set_timer(self) -> None:
+        times = [self.node.next_timer_ms, self._beat_at_ms, self._batches.next_due_ms, *self._talk.timers_ms()]
+        times += self._gaps.due_ms, self.freshness.due_ms, self._reads.due_ms
+        if self._last_votes is not None:
+            times.append(self._last_votes.due_ms)
+        if self._discovery is not None:
+            times.append(self._discovery.due_ms)
+        at_ms = min((time_ms for time_ms in times if time_ms is not None), default=None)
+        if at_ms != self._timer_ms:
+            self._timer_ms = at_ms
+            self._out.append(SetTimer(at_ms))
+
+
+def _parts(told: TellFinal | Tell) -> Iterator[tuple[bytes, bytes, Rules]]:
+    """Ids, codes and rules, cut to what fits a message."""
+    for at in range(0, len(told.codes) // 4, _TOLD_PER_MESSAGE):
+        end = at + _TOLD_PER_MESSAGE
+        rules = tuple((index - at, rule) for index, rule in told.rules if at <= index < end)
+        yield told.ids[32 * at : 32 * end], told.codes[4 * at : 4 * end], rules

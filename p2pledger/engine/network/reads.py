@@ -1,0 +1,118 @@
+"""Keeps a node from passing an old state off as the present one.
+
+A query about the present is answered at once while the node is current (``freshness.py``). Otherwise it waits up to
+``WAIT_MS`` for a confirmation, and is then answered with a mark. A client of wire version 1 cannot read a mark, so it
+is refused with the code ``stale``, unless the validators that have not confirmed the node are too few to make a block.
+
+The query ``current`` may name a height. It then waits in the same way until a later block is final, so that a client
+can follow the chain without polling.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Final, TypeAlias
+
+from p2pledger.engine.network.block_exchange import Host
+from p2pledger.engine.network.freshness import MAX_AGE_MS, PROBING_WIRE_VERSION, Freshness
+from p2pledger.engine.network.session import PeerSession
+from p2pledger.primitives.chain.messages import Answer, MarkedAnswer, Query
+from p2pledger.primitives.responses.freshness import OF_THE_PRESENT, STALE, Staleness
+
+WAIT_MS: Final = 2_000
+_MAX_WAITING_BYTES: Final = 4 * 1_048_576
+_QUERY_BYTES: Final = 512
+"""What a waiting query counts beside its frame."""
+
+Finish: TypeAlias = Callable[[Answer], Answer | MarkedAnswer]
+"""Adds the mark to an answer."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Waiting:
+    session: PeerSession
+    query: Query
+    until_ms: int
+    size_bytes: int
+
+
+def _unchanged(answer: Answer) -> Answer:
+    return answer
+
+
+class Reads:
+    """``respond`` answers a query from the present final state; ``refuse`` sends an answer as it is."""
+
+    def __init__(
+        self,
+        host: Host,
+        freshness: Freshness,
+        respond: Callable[[PeerSession, Query, Finish], None],
+        refuse: Callable[[PeerSession, Answer], None],
+    ) -> None:
+        self._host, self._freshness, self._respond, self._refuse = host, freshness, respond, refuse
+        self._waiting: list[_Waiting] = []
+        self._waiting_bytes = 0
+
+    @property
+    def due_ms(self) -> int | None:
+        return self._waiting[0].until_ms if self._waiting else None
+
+    def take(self, session: PeerSession, query: Query, size_bytes: int) -> None:
+        # An index does not know whether its node is current, and only newer clients ask the node.
+        if query.kind not in OF_THE_PRESENT and (query.kind != "index" or _reads_marks(session)):
+            self._respond(session, query, _unchanged)
+            return
+        self._freshness.want()
+        now_ms, size_bytes = self._host.now_ms, size_bytes + _QUERY_BYTES
+        has_room = self._waiting_bytes + size_bytes <= _MAX_WAITING_BYTES
+        if self._is_ready(session, query) or self._freshness.failing_ms(now_ms) >= WAIT_MS or not has_room:
+            self._answer(session, query)
+            return
+        self._waiting.append(_Waiting(session, query, now_ms + WAIT_MS, size_bytes))
+        self._waiting_bytes += size_bytes
+        self._host.has_news = True
+
+    def look(self) -> None:
+        """Answer the queries that need not wait any longer."""
+        if not self._waiting:
+            return
+        waiting, self._waiting = self._waiting, []
+        for each in waiting:
+            if self._is_ready(each.session, each.query) or self._host.now_ms >= each.until_ms:
+                self._waiting_bytes -= each.size_bytes
+                self._answer(each.session, each.query)
+            else:
+                self._waiting.append(each)
+
+    def _is_ready(self, session: PeerSession, query: Query) -> bool:
+        match query.kind, query.arguments:
+            case "current", (int(height),) if self._host.node.final_height <= height:
+                return False
+        return self._is_current(session)
+
+    def _is_current(self, session: PeerSession) -> bool:
+        freshness = self._freshness
+        since_ms = freshness.confirmed_ms if _reads_marks(session) else freshness.unopposed_ms
+        return self._host.now_ms - since_ms <= MAX_AGE_MS
+
+    def _answer(self, session: PeerSession, query: Query) -> None:
+        now_ms, height = self._host.now_ms, self._host.node.final_height
+        reason = "" if self._is_current(session) else self._freshness.reason(now_ms)
+        age_ms = (self._freshness.age_ms(now_ms) or 0) if reason else 0
+
+        def marked(answer: Answer) -> MarkedAnswer:
+            return MarkedAnswer(answer.request, answer.code, answer.result, height, reason, age_ms)
+
+        if _reads_marks(session):
+            self._respond(session, query, marked)
+        elif reason:
+            sentence = f"{Staleness('', reason, height, age_ms or None)}; ask another node"
+            self._refuse(session, Answer(query.request, STALE, (sentence,)))
+        else:
+            self._respond(session, query, _unchanged)
+
+
+def _reads_marks(session: PeerSession) -> bool:
+    return session.identity.wire_version >= PROBING_WIRE_VERSION

@@ -1,0 +1,206 @@
+"""Chooses where a node sends its votes, and sends small batches through the leader (Simplex).
+
+With collected votes a view takes O(n) messages. The price is two more message delays before a block is final. A node
+therefore collects when its peers are near, or when there are many validators (``Routing``). Each node decides alone;
+any mixture of decisions makes progress.
+
+A small batch takes the same way as the votes. Its maker sends it to the next leader, who sends it to everybody just
+before the proposal that names it. A batch that misses the proposal goes to the following leader. After eight leaders,
+or half a view timeout in an idle network, the maker streams it to everybody. Large batches are always streamed, so that
+they use the maker's uplink and not the leader's. Earlier small ones are then streamed first, to keep their order.
+
+Only peers of wire version 2 collect votes and forward batches. Nodes of version 1 send to everybody, and accept the
+results like any other certificate or batch.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from enum import StrEnum
+from typing import Final
+
+from p2pledger.engine.consensus.simplex import Simplex
+from p2pledger.engine.network.block_exchange import Host
+from p2pledger.engine.network.session import PeerSession
+from p2pledger.engine.node.voting import MANY_VALIDATORS
+from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.messages import (
+    MAX_SMALL_PAYLOAD_BYTES,
+    BatchForLeader,
+    BatchMessage,
+    Ping,
+    Pong,
+)
+
+COLLECTING_WIRE_VERSION: Final = 2
+NEAR_MS: Final = 5
+"""The longest round trip to a peer that is near."""
+_PINGS: Final = 8
+"""Pings in one probe. A busy node answers late, so the first quick answer decides."""
+_PROBE_VIEWS: Final = 64
+"""Views between two probes of a peer that seemed to be far."""
+_MAX_LEADERS: Final = 8
+_FORWARDED_BYTES: Final = 4 * 1_048_576
+"""Bytes that a leader sends for one block if all validators use their whole allowance."""
+_MIN_ALLOWANCE_BYTES: Final = 1_024
+_MAX_TO_FORWARD: Final = 4_096
+
+
+class Routing(StrEnum):
+    """Where a node sends its votes."""
+
+    ALL_TO_ALL = "all-to-all"
+    """For few validators that are far apart."""
+    COLLECTED = "collected"
+    """For few validators that are near. Their processors set the latency, so they finish one block before the next."""
+    OVERLAPPING = "overlapping"
+    """For many validators. A block is proposed while its parent is being finalised, and both share their messages."""
+
+
+@dataclass(slots=True)
+class _OwnBatch:
+    """A batch that only leaders have been sent. ``view`` is that of the last one; it is streamed at ``due_ms``."""
+
+    size_bytes: int
+    view: int = -1
+    leaders: int = 0
+    due_ms: int = 0
+
+
+class Routes:
+    """The routing decisions of one node. ``routing`` overrides the choice by distance and number."""
+
+    def __init__(self, host: Host, *, routing: Routing | None = None) -> None:
+        self._host = host
+        self._node = host.node
+        self._routing = routing
+        self._leaders_ahead = 1
+        self._engine: Simplex | None = None
+        """The engine that knows the collectors; None after a change of the sessions."""
+        self._probe_view = 0
+        self._allowance_bytes = 0
+        """The bytes of own batches that may be on their way through leaders."""
+        self._own: dict[bytes, _OwnBatch] = {}
+        self._to_forward: dict[bytes, None] = {}
+        self.due_ms: int | None = None
+
+    def look(self) -> None:
+        """Bring the collectors up to date, and send own batches to the next leader."""
+        if self._engine is not self._node.simplex:
+            self._choose_collectors()
+        if self._node.view >= self._probe_view:
+            self._probe_view = self._node.view + _PROBE_VIEWS
+            for session in self._host.nodes.values():
+                self._probe(session)
+        self.due_ms = None
+        if self._own:
+            self._send_own_batches()
+
+    # --- collectors -------------------------------------------------------------------------------------------------
+
+    def opened(self, session: PeerSession) -> None:
+        self._engine = None
+        self._probe(session)
+
+    def lost(self) -> None:
+        self._engine = None
+
+    def _can_collect(self, session: PeerSession) -> bool:
+        return session.identity.wire_version >= COLLECTING_WIRE_VERSION and not self._host.is_relaying
+
+    def _choose_collectors(self) -> None:
+        validators = self._node.validators
+        self._engine = self._node.simplex
+        able = [session for session in self._host.nodes.values() if self._can_collect(session)]
+        seated = [session for session in able if validators.signer_of(session.key) is not None]
+        routing = self._routing
+        if routing is None and len(validators) >= MANY_VALIDATORS:
+            routing = Routing.OVERLAPPING
+        elif routing is None:
+            routing = Routing.COLLECTED if all(session.is_near for session in seated) else Routing.ALL_TO_ALL
+        collects, overlaps = bool(seated) and routing is not Routing.ALL_TO_ALL, routing is Routing.OVERLAPPING
+        keys = {self._node.keypair.public_key, *(session.key for session in seated)} if collects else ()
+        self._node.simplex.set_collectors(frozenset(keys), announces=bool(able), overlaps=overlaps)
+        # A leader waits for a quorum only, so the most distant of many validators would miss every proposal.
+        self._leaders_ahead = 2 if overlaps else 1
+        allowance_bytes = max(_MIN_ALLOWANCE_BYTES, _FORWARDED_BYTES // len(validators) ** 2)
+        self._allowance_bytes = min(allowance_bytes, MAX_SMALL_PAYLOAD_BYTES) if keys else 0
+
+    def _probe(self, session: PeerSession) -> None:
+        validators = self._node.validators
+        matters = self._routing is None and len(validators) < MANY_VALIDATORS and self._can_collect(session)
+        if matters and not session.is_near and not session.pings_left and validators.signer_of(session.key) is not None:
+            session.pings_left = _PINGS
+            self._host.send(session, Ping(self._host.now_ms))
+
+    def pinged(self, session: PeerSession, ping: Ping) -> None:
+        if self._host.may_ask(session, 1):
+            self._host.send(session, Pong(ping.sent_ms))
+
+    def ponged(self, session: PeerSession, pong: Pong) -> None:
+        """A peer that lies about its distance only changes the route of votes, which is safe either way."""
+        if not session.pings_left:
+            return
+        session.pings_left -= 1
+        if self._host.now_ms - pong.sent_ms <= NEAR_MS:
+            session.is_near, session.pings_left, self._engine = True, 0, None
+        elif session.pings_left:
+            self._host.send(session, Ping(self._host.now_ms))
+
+    # --- small batches ----------------------------------------------------------------------------------------------
+
+    def takes(self, digest: bytes, size_bytes: int) -> bool:
+        """Return whether a new batch of this node goes through a leader. ``look`` then sends it."""
+        if size_bytes + sum(batch.size_bytes for batch in self._own.values()) > self._allowance_bytes:
+            self._send_own_batches(to_all=True)  # The streamed batch would overtake them.
+            return False
+        self._own[digest] = _OwnBatch(size_bytes)
+        self.expect(digest)  # This node may be the leader.
+        return True
+
+    def expect(self, digest: bytes) -> None:
+        """Note a batch that the other nodes do not have, unless this node forwards it."""
+        if len(self._to_forward) >= _MAX_TO_FORWARD:
+            del self._to_forward[next(iter(self._to_forward))]
+        self._to_forward[digest] = None
+
+    def forward(self, block: Block) -> None:
+        """Send the batches of a proposal that came to this node only."""
+        host = self._host
+        for digest in block.digests:
+            held = self._node.pool.open.get(digest)
+            if digest in self._to_forward and held is not None:
+                del self._to_forward[digest]
+                host.send_all(BatchMessage(held.data), bulk=True, but=held.columns.maker)
+
+    def _send_own_batches(self, *, to_all: bool = False) -> None:
+        node = self._node
+        proposed, notarised = node.simplex.proposed, node.chain.ordered(node.tip)
+        next_view = node.view + (proposed is not None)
+        for digest, batch in list(self._own.items()):
+            held = node.pool.open.get(digest)
+            if held is not None and digest not in notarised:
+                if proposed is not None and digest in proposed.digests:
+                    continue
+                if not to_all and self._send_to_leaders(batch, held.data, next_view):
+                    if batch.due_ms > self._host.now_ms:
+                        self.due_ms = min(self.due_ms or batch.due_ms, batch.due_ms)
+                    continue
+                self._host.send_all(BatchMessage(held.data), bulk=True)
+            del self._own[digest]
+            self._to_forward.pop(digest, None)
+
+    def _send_to_leaders(self, batch: _OwnBatch, data: bytes, next_view: int) -> bool:
+        """Send a batch to the coming leaders that do not have it. Return False if it has to be streamed instead.
+
+        An idle network replaces a dead leader only if everybody has the batch. A busy one does so by itself.
+        """
+        host, engine = self._host, self._node.simplex
+        for view in range(max(next_view, batch.view + 1), next_view + self._leaders_ahead):
+            if (leader := engine.collector(view)) is not None and leader in host.nodes:
+                host.send(host.nodes[leader], BatchForLeader(data), bulk=True)
+            batch.view, batch.leaders = view, batch.leaders + 1
+            batch.due_ms = host.now_ms + self._node.parameters.view_timeout_ms // 2
+        if batch.leaders > _MAX_LEADERS:
+            return False
+        return engine.is_ordering or (engine.collector(next_view) is not None and host.now_ms < batch.due_ms)

@@ -1,0 +1,58 @@
+"""What a peer remembers of one session."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from typing import Final
+
+from p2pledger.engine.network.effects import CLIENT, Identity
+from p2pledger.engine.network.rate_limits import Allowance
+from p2pledger.primitives.chain.votes import Vote
+from p2pledger.primitives.hashing import ZERO_HASH
+
+__all__ = ["PeerSession"]
+
+_KNOWN_BLOCKS: Final = 512
+
+
+@dataclass(slots=True)
+class PeerSession:
+    """``final_height``, ``head_height`` and ``head`` are what the other end claims; a client claims nothing."""
+
+    number: int
+    identity: Identity
+    final_height: int = 0
+    head_height: int = 0
+    head: bytes = ZERO_HASH
+    has_spoken: bool = False
+    """Whether it has claimed anything yet."""
+    allowance: Allowance = field(default_factory=Allowance)
+    _known: dict[bytes, None] = field(default_factory=dict)
+    first_height: int = 1
+    """The oldest block that it keeps, as far as it has said."""
+    questions: set[int] = field(default_factory=set)
+    """The request numbers of queries that it has not answered yet."""
+    is_near: bool = False
+    """Whether it has answered a ping quickly (``routes.py``)."""
+    pings_left: int = 0
+    probe_due_ms: int = 0
+    """When it may be probed again, if it has not answered the last probe (``freshness.py``)."""
+    last_vote: Vote | None = None
+    """The last vote that it has sent, unchecked (``last_vote.py``)."""
+
+    @property
+    def key(self) -> bytes:
+        return self.identity.node_key
+
+    @property
+    def is_client(self) -> bool:
+        return self.identity.role == CLIENT
+
+    def learns(self, block_id: bytes) -> bool:
+        """The other end has this block now, from us or from elsewhere. False if that was known before."""
+        if block_id in self._known:
+            return False
+        if len(self._known) >= _KNOWN_BLOCKS:
+            del self._known[next(iter(self._known))]
+        self._known[block_id] = None
+        return True

@@ -1,0 +1,195 @@
+"""Catching up: which peer to ask for the next piece of the chain of final blocks.
+
+There is one outstanding request at a time, and the next one waits for the execution of the answer. Whoever claims a
+greater final height may be asked; a claim is only words, so:
+
+* Under simplex a piece carries its proof. Who does not answer within two seconds is passed over for the next one.
+* In the chain family nothing proves a height but the blocks themselves, each of which is validated as if it had been
+  announced. Who was asked and did not bring the node forward within two seconds is not believed any more, until it
+  claims something anew. A peer that was only silent, as when the node has used up its allowance, renews its claim by
+  announcing a block far ahead, or after half a minute, since an idle network announces none. A piece may overlap what
+  is known: the next one then begins after it.
+
+A peer keeps its turn only while its pieces are long, and each is executed within two seconds. One that sends a block
+now and then would otherwise keep the node behind for as long as it likes, and under pow and pos a minority's chain
+could then stop the node. The execution of a piece goes on after its sender's turn.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass, field
+from itertools import pairwise
+from typing import Final
+
+from p2pledger.engine.network.session import PeerSession
+from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.validators import Validators, faulty_of
+from p2pledger.primitives.errors import PeerFault
+
+__all__ = ["FAR_BEHIND", "PIECE_BYTES", "SYNC_BLOCKS", "Sync", "credible_height", "require_linked"]
+
+SYNC_BLOCKS: Final = 256
+"""Most blocks in one piece."""
+PIECE_BYTES: Final = 768 * 1024
+"""Most bytes of blocks in one piece, so that it fits a message."""
+FAR_BEHIND: Final = 64
+"""Heights beyond which blocks are fetched from below, in pieces, and not one by one or as a branch from above."""
+_PATIENCE_MS: Final = 2_000
+"""Longest time until an answer comes, or brings the node forward."""
+_RETRY_MS: Final = 30_000
+"""Longest time until a silent peer is believed again."""
+
+
+def credible_height(validators: Validators, sessions: Mapping[bytes, PeerSession], *, is_relaying: bool) -> int:
+    """The greatest final height that more than f of the validators, by weight, claim to have reached.
+
+    Where there are not sessions with all (``is_relaying``), the neighbours stand for them: what they claim has to be
+    proved anyway.
+    """
+    claims = sorted(((other.final_height, key) for key, other in sessions.items()), reverse=True)
+    seats = [
+        (height, validators.members[signer].weight)
+        for height, key in claims
+        if (signer := validators.signer_of(key)) is not None
+    ]
+    heard = sum(each for _, each in seats) if is_relaying else validators.total_weight
+    weight = 0
+    for height, each in seats:
+        weight += each
+        if weight > faulty_of(heard):
+            return height
+    return 0
+
+
+def require_linked(blocks: list[Block]) -> None:
+    """PeerFault ``bad_chain`` unless each block is the parent of the next one, and there is one."""
+    if not blocks or any(later.header.parent != earlier.id for earlier, later in pairwise(blocks)):
+        raise PeerFault("the blocks of a chain segment are not linked", code="bad_chain")
+
+
+@dataclass(slots=True)
+class Sync:
+    """``is_proved``: pieces carry certificates (simplex). All else is the state of the one wish."""
+
+    is_proved: bool
+    due_ms: int = 0
+    _peer: bytes | None = None
+    _tried: set[bytes] = field(default_factory=set)
+    _from_height: int | None = None
+    """Where the next piece begins, once one has come; else above the own final block. (Chain family.)"""
+    _awaited: bytes | None = None
+    """The last block of a piece that has come and is not executed yet. (Chain family.)"""
+    _own_height: int = 0
+    _brought_news: bool = False
+    """Whether the last piece was long enough for its sender to keep its turn. (Chain family.)"""
+    _connects: bool = True
+    """Whether the last piece stands on a known block. A rival's does not, however the own chain grows meanwhile."""
+    _asked_height: int = 0
+    _silent: dict[bytes, int] = field(default_factory=dict)
+    """The heights that peers had claimed before they failed to send a piece or its batches. (Chain family.)"""
+    retry_ms: int | None = None
+    """When the silent peers are believed again. (Chain family.)"""
+
+    @property
+    def is_waiting(self) -> bool:
+        return self._peer is not None
+
+    def forget(self, key: bytes) -> None:
+        """The session with this peer has ended."""
+        self._silent.pop(key, None)
+        if self._peer == key:
+            self.due_ms = 0
+
+    def believe_again(self, session: PeerSession) -> None:
+        """Restore the claim of a peer that was silent."""
+        session.final_height = max(session.final_height, self._silent.pop(session.key, 0))
+
+    def is_long(self, piece: Iterable[tuple[Block, bytes]]) -> bool:
+        """Return whether a piece, as blocks with their encodings, has much of the range that was requested."""
+        sizes = [len(data) for block, data in piece if block.height >= self._asked_height]
+        return len(sizes) >= FAR_BEHIND or 2 * sum(sizes) >= PIECE_BYTES
+
+    def came(
+        self,
+        key: bytes,
+        last_block: bytes,
+        last_height: int,
+        now_ms: int,
+        *,
+        is_news: bool = True,
+        connects: bool = True,
+    ) -> bool:
+        """Note a piece, or return False if it was not requested. With ``is_news`` the peer keeps its turn."""
+        if self._peer != key or self._awaited is not None:
+            return False
+        if self.is_proved:
+            self._peer = None
+            self._tried.clear()
+        else:
+            self._awaited, self._from_height, self._brought_news = last_block, last_height + 1, is_news
+            self.due_ms, self._connects = now_ms + _PATIENCE_MS, connects
+        return True
+
+    def request(
+        self,
+        sessions: Mapping[bytes, PeerSession],
+        own_height: int,
+        final_height: int,
+        now_ms: int,
+        is_executed: Callable[[bytes], bool],
+    ) -> tuple[PeerSession, int] | None:
+        """Whom to ask now, and from which height on. ``own_height`` is the executed head's in the chain family."""
+        if self.retry_ms is not None and now_ms >= self.retry_ms:
+            self.retry_ms = None
+            for session in sessions.values():
+                self.believe_again(session)
+        ahead = sorted(
+            key for key, other in sessions.items() if other.first_height <= own_height + 1 <= other.final_height
+        )
+        if not ahead:
+            self._stop()
+            return None
+        if self._peer is not None and not self._is_over(sessions, own_height, now_ms, is_executed):
+            return None
+        candidates = [key for key in ahead if key not in self._tried and sessions[key].final_height > own_height]
+        if not candidates:
+            self._tried.clear()
+            candidates = [key for key in ahead if sessions[key].final_height > own_height]
+            if not candidates:
+                self._stop()
+                return None
+        key = self._peer
+        if key is None or key not in (ahead if self._brought_news else candidates):
+            self._peer = key = candidates[0]
+            self._from_height = None
+        self._tried.add(key)
+        self.due_ms, self._own_height = now_ms + _PATIENCE_MS, own_height
+        self._asked_height = self._from_height or final_height + 1
+        return sessions[key], self._asked_height
+
+    def _is_over(
+        self,
+        sessions: Mapping[bytes, PeerSession],
+        own_height: int,
+        now_ms: int,
+        is_executed: Callable[[bytes], bool],
+    ) -> bool:
+        """Whether the outstanding wish is fulfilled or given up."""
+        if self._awaited is not None and is_executed(self._awaited):
+            self._awaited = None
+            return True
+        if now_ms < self.due_ms:
+            return False
+        has_helped = self._awaited is not None and self._connects and own_height > self._own_height
+        if not self.is_proved and not has_helped and self._peer is not None and self._peer in sessions:
+            if self._awaited is None or self._connects:
+                self._silent[self._peer] = sessions[self._peer].final_height
+                self.retry_ms = self.retry_ms or now_ms + _RETRY_MS
+            sessions[self._peer].final_height = 0
+        self._peer = self._awaited = self._from_height = None
+        return True
+
+    def _stop(self) -> None:
+        self._peer = self._awaited = self._from_height = None
+        self._tried.clear()

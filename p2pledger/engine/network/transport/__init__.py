@@ -1,0 +1,32 @@
+"""Moves frames: sockets, TLS, handshakes, queues. This is the only part of the layer that does I/O.
+
+sessions.py    all sessions of one node: listens, dials, writes for many
+opening.py     from an address to an open session
+session.py     one session: its queue, its reader and its writer
+poller.py      one epoll descriptor, through which a node reads all its sessions
+tls.py         TLS over a socket that does not block
+"""
+
+from p2pledger.engine.network.effects import CLIENT, OBSERVER, VALIDATOR, Identity
+from p2pledger.engine.network.handshake import LocalEnd, Refused
+from p2pledger.engine.network.transport.opening import Address, CannotConnect, connect, open_session
+from p2pledger.engine.network.transport.session import Counters, Ending, Session
+from p2pledger.engine.network.transport.sessions import LinkOf, Sessions
+
+__all__ = [
+    "CLIENT",
+    "OBSERVER",
+    "VALIDATOR",
+    "Address",
+    "CannotConnect",
+    "Counters",
+    "Ending",
+    "Identity",
+    "LinkOf",
+    "LocalEnd",
+    "Refused",
+    "Session",
+    "Sessions",
+    "connect",
+    "open_session",
+]

@@ -1,0 +1,171 @@
+"""From an address to an open session: the connection, TLS, and the handshake (``handshake.py``) over it.
+
+Until the handshake is done the other end is nobody: frames are small, and time is short. Handshakes are not shaped.
+"""
+
+from __future__ import annotations
+
+import os
+import socket
+import ssl
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Final
+
+import trio
+
+from p2pledger.engine.network.certificates import NodeCertificate
+from p2pledger.engine.network.frames import HANDSHAKE_LIMIT_BYTES, MESSAGE_LIMIT_BYTES, FrameReader, frame
+from p2pledger.engine.network.handshake import Admission, Handshake, LocalEnd, Refused
+from p2pledger.engine.network.transport.liveness import keep_alive
+from p2pledger.engine.network.transport.session import CLOSE_TIMEOUT_S, QUEUE_LIMIT_BYTES, Session, reason_of
+from p2pledger.engine.network.transport.tls import GONE, TlsStream
+from p2pledger.primitives.errors import P2PLedgerError, PeerFault, SignerFailed, leaves
+
+__all__ = ["Address", "CannotConnect", "LogLine", "connect", "open_session"]
+
+Address = tuple[str, int]
+"""Host and port."""
+LogLine = Callable[[str, str, tuple[tuple[str, str | int], ...]], None]
+"""level, event, fields: as in the effect ``Log``."""
+
+HANDSHAKE_TIMEOUT_S: Final = 5.0
+"""Longest time from a connection to the end of its handshake."""
+CONNECT_TIMEOUT_S: Final = 5.0
+"""Longest time until somebody answers at an address."""
+
+
+class CannotConnect(P2PLedgerError):
+    """Nobody answers at an address, or the connection broke before the handshake was done."""
+
+    code = "cannot_connect"
+    exit_code = 4
+
+
+def _fields_of(handshake: Handshake | None) -> tuple[tuple[str, str | int], ...]:
+    claimed = None if handshake is None else handshake.claimed
+    return () if claimed is None else (("name", claimed.name), ("key", claimed.node_key.hex()))
+
+
+async def open_session(
+    raw: trio.SocketStream,
+    local: LocalEnd,
+    certificate: NodeCertificate,
+    *,
+    is_server: bool,
+    admit: Admission,
+    expected_key: bytes | None = None,
+    log: LogLine | None = None,
+    queue_limit_bytes: int = QUEUE_LIMIT_BYTES,
+    frame_limit_bytes: int = MESSAGE_LIMIT_BYTES,
+    greets_second: bool | None = None,
+) -> Session:
+    """TLS and the handshake over a fresh connection, within 5 s and frames of 4 KiB. The connection is closed on error.
+
+    PeerFault: the other end was refused, and was told why. Refused: it refused us. CannotConnect: it went away.
+    Each of them is written to the log. With ``greets_second`` this end names itself only to an admitted one, which
+    must greet first.
+    """
+    context = certificate.server_context if is_server else certificate.client_context
+    stream = TlsStream(raw, context, server_side=is_server)
+    address = _address_of(stream.socket)
+    handshake: Handshake | None = None
+
+    def tell(event: str, error: P2PLedgerError) -> None:
+        if log is not None:
+            sentence = error.what + (f": {error.why}" if error.why else "")
+            fields = (("address", address), ("code", error.code), ("sentence", sentence), *_fields_of(handshake))
+            log("warning", event, fields)
+
+    try:
+        keep_alive(stream.socket)
+        with trio.fail_after(HANDSHAKE_TIMEOUT_S):
+            await stream.do_handshake()
+            peer_certificate = stream.peer_certificate
+            assert peer_certificate, "TLS let somebody in without a certificate"
+            handshake = Handshake(
+                local,
+                certificate=certificate.der,
+                peer_certificate=peer_certificate,
+                admit=admit,
+                expected_key=expected_key,
+            )
+            reader = FrameReader(HANDSHAKE_LIMIT_BYTES)
+            if greets_second is None:
+                # The whole node waits for an external signer, so only an admitted caller may cause a signature.
+                greets_second = is_server and local.keypair.is_external
+            if not greets_second:
+                await stream.send_all(frame(handshake.hello()))
+            while handshake.identity is None:
+                while (payload := reader.next_payload()) is None:
+                    data = await stream.receive_some()
+                    if not data:
+                        raise CannotConnect("the other end closed the connection during the handshake", where=address)
+                    reader.feed(data)
+                answer = handshake.receive(payload)
+                if answer is not None:
+                    if greets_second:
+                        await stream.send_all(frame(handshake.hello()))
+                    await stream.send_all(frame(answer))
+        reader.limit_bytes = frame_limit_bytes
+        return Session(stream, reader, handshake.identity, address, queue_limit_bytes=queue_limit_bytes)
+    except PeerFault as fault:
+        tell("session_refused", fault)
+        try:
+            with trio.move_on_after(CLOSE_TIMEOUT_S), suppress(*GONE):
+                await stream.send_all(frame(Handshake.refusal(fault)))
+            await stream.close_politely(CLOSE_TIMEOUT_S)
+        finally:
+            stream.close()  # Also when this is cancelled while the refusal waits to be sent.
+        raise
+    except Refused as refused:
+        tell("session_refused_by_peer", refused)
+        stream.close()
+        raise
+    except trio.TooSlowError:
+        slow = PeerFault(f"the handshake took longer than {HANDSHAKE_TIMEOUT_S:g} s", code="handshake_timeout")
+        tell("session_refused", slow)
+        stream.close()
+        raise slow from None
+    except (CannotConnect, SignerFailed) as gone:
+        tell("handshake_failed", gone)
+        stream.close()
+        raise
+    except (*GONE, OSError) as broken:
+        code = "tls_failed" if isinstance(broken.__cause__, ssl.SSLError) else None
+        error = CannotConnect("the handshake was interrupted", where=address, why=reason_of(broken), code=code)
+        tell("handshake_failed", error)
+        stream.close()
+        raise error from None
+    except BaseException:
+        stream.close()
+        raise
+
+
+def _address_of(sock: socket.socket) -> str:
+    try:
+        host, port = sock.getpeername()[:2]
+    except OSError:
+        return "unknown"
+    return f"{host}:{port}"
+
+
+def _system_reason(error: OSError) -> str:
+    """The system's own words: Trio wraps them, and puts the attempts at several addresses into a group."""
+    inner = leaves(error.__cause__ or error)[0]
+    if isinstance(inner, OSError) and not isinstance(inner, socket.gaierror) and inner.errno:
+        return os.strerror(inner.errno)
+    return str(inner)
+
+
+async def connect(address: Address) -> trio.SocketStream:
+    """A TCP connection. CannotConnect with the reason of the system."""
+    host, port = address
+    try:
+        with trio.fail_after(CONNECT_TIMEOUT_S):
+            return await trio.open_tcp_stream(host, port)
+    except trio.TooSlowError:
+        why = f"no answer within {CONNECT_TIMEOUT_S:g} s"
+    except OSError as error:
+        why = _system_reason(error)
+    raise CannotConnect("nobody answers", where=f"{host}:{port}", why=why, hint="Is the node running?")

@@ -1,0 +1,433 @@
+"""One session: a finished handshake, a queue of frames, one task that reads and one that writes. Nothing is locked.
+
+* The reader takes what the socket has, up to 64 KiB at a time, and hands over all frames of one read at once. While
+  its receiver does not take them it reads nothing more, so TCP slows the peer down. With ``run_polled`` the owner of a
+  ``Poller`` does this reading for all its sessions, and no task of the session wakes for a frame.
+* ``send`` never waits: it puts a frame into the queue. What has gathered there is joined into one write, since a
+  write costs about the same whatever its size. The queue holds at most 16 MiB. *Bulk* frames (batches) find it full a
+  quarter earlier, are dropped, and counted: whoever needs them asks again. The last quarter is for all others; if even
+  they do not fit, the peer has stopped reading, and the session ends.
+* Whoever speaks to many sessions may write for them (``write_at_once``); a session's own writer is woken only for what
+  is left then. A write that has begun is finished before another one begins, whichever of the two does it.
+
+A session may be *shaped* (``shaping.py``): then its writer puts the frames on a modelled link, in turns of 64 KiB, and
+gives each piece to the socket when it would have arrived. That is the same task with other waits: a session that is not
+shaped has nothing of it but one look whether it is.
+
+Nothing here sends anything for its own sake. Dead machines are noticed with the kernel's help (``liveness.py``).
+
+A key may not encipher without end (RFC 8446, section 5.5), and OpenSSL changes it only when asked, which Python cannot
+do. So a session ends in good order before its key has carried too much, and whoever dialled calls again.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+from functools import partial
+from math import inf
+from typing import Final
+
+import trio
+
+from p2pledger.engine.network.effects import (
+    Identity,
+)
+from p2pledger.engine.network.frames import HEADER_BYTES, FrameReader, frame
+from p2pledger.engine.network.shaping import TURN_BYTES, Link
+from p2pledger.engine.network.transport import tls
+from p2pledger.engine.network.transport.liveness import LOOK_EVERY_S, silent_ms
+from p2pledger.engine.network.transport.poller import Poller
+from p2pledger.engine.network.transport.tls import GONE, TlsStream
+from p2pledger.primitives.errors import PeerFault
+
+__all__ = ["CLOSE_TIMEOUT_S", "QUEUE_LIMIT_BYTES", "Counters", "Ending", "Session", "reason_of"]
+
+CLOSE_TIMEOUT_S: Final = 1.0
+"""How long an ending session may take to send what is queued, and to see that the other end got it."""
+QUEUE_LIMIT_BYTES: Final = 16 * 1_048_576
+"""Most bytes that wait in the queue of a session."""
+_WRITE_BYTES: Final = 262_144
+"""Bytes after which a write takes no more frames."""
+_EARLY_US: Final = 500
+"""How much too early a frame may arrive over a modelled link. Sleeping ends up to a millisecond late: so it is on time
+on average."""
+_HUNG_UP: Final = "the other end closed the session"
+
+
+@dataclass(slots=True)
+class Counters:
+    """What went over sessions, in bytes of frames (TLS adds about 1 %)."""
+
+    bytes_in: int = 0
+    bytes_out: int = 0
+    frames_in: int = 0
+    frames_out: int = 0
+    dropped_frames: int = 0
+    dropped_bytes: int = 0
+
+    def add(self, other: Counters) -> None:
+        self.bytes_in += other.bytes_in
+        self.bytes_out += other.bytes_out
+        self.frames_in += other.frames_in
+        self.frames_out += other.frames_out
+        self.dropped_frames += other.dropped_frames
+        self.dropped_bytes += other.dropped_bytes
+
+
+@dataclass(frozen=True, slots=True)
+class Ending:
+    """Why a session ended: a stable code and a sentence. ``closed``: the other end hung up."""
+
+    code: str
+    sentence: str
+
+
+class Session:
+    """One open session. ``run`` it once; ``send`` and ``end`` from any task of the same Trio run."""
+
+    def __init__(
+        self,
+        stream: TlsStream,
+        reader: FrameReader,
+        identity: Identity,
+        address: str,
+        *,
+        queue_limit_bytes: int = QUEUE_LIMIT_BYTES,
+    ) -> None:
+        """Use ``open_session``."""
+        self._stream = stream
+        self._reader = reader
+        self._queue: deque[bytes | memoryview] = deque()
+        self._queued_bytes = 0
+        self._queue_limit_bytes = queue_limit_bytes
+        self._bulk_limit_bytes = queue_limit_bytes * 3 // 4
+        self._asleep = trio.lowlevel.ParkingLot()
+        """The writer, while it has nothing to do."""
+        self._writes: tuple[int, int] | None = None
+        """Frames and bytes of the write that has begun and that the socket has not taken as a whole."""
+        self._sent: trio.Event | None = None
+        """Set when the queue has become shorter; there while somebody waits for that."""
+        self._reading = trio.CancelScope()
+        self._writing = trio.CancelScope()
+        self._watching = trio.CancelScope()
+        self._link: Link | None = None
+        self._under_way: deque[tuple[int, bytes | memoryview, int]] = deque()
+        """On the modelled link: (when it arrives, bytes, frames that end in them), in order."""
+        self._departed_us = 0
+        """When what was last put on the link has left: then it is the next one's turn."""
+        self.has_work: Callable[[Session], None] = Session._wake
+        """Told when the first frame comes into an empty queue; it sees to it that ``write_at_once`` is called soon."""
+        self.clock_us: Callable[[], int] | None = None
+        """Where the times of arrivals come from, for whoever traces."""
+        self.begun_us: list[int] = []
+        """When the first bytes of each payload came that is now being delivered; empty without a clock."""
+        self._first_us = 0
+        """When the first bytes of the incomplete frame came."""
+        self._poller: Poller | None = None
+        """Set while a poller watches the socket."""
+        self.identity = identity
+        self.address = address
+        self.counters = Counters()
+        self.ending: Ending | None = None
+
+    @property
+    def queued_bytes(self) -> int:
+        return self._queued_bytes
+
+    def send(self, payload: bytes, *, bulk: bool = False) -> bool:
+        """Queue one frame. False if it was dropped: bulk and no room, or the session is ending."""
+        size_bytes = HEADER_BYTES + len(payload)
+        if self.ending is not None:
+            return False
+        if self._queued_bytes + size_bytes > (self._bulk_limit_bytes if bulk else self._queue_limit_bytes):
+            self.counters.dropped_frames += 1
+            self.counters.dropped_bytes += size_bytes
+            if not bulk:
+                self.end(
+                    "queue_overflow", f"{self._queued_bytes} bytes wait to be sent and the peer does not read them"
+                )
+                self._writing.cancel()
+            return False
+        self._queue.append(frame(payload))
+        self._queued_bytes += size_bytes
+        if len(self._queue) == 1:
+            self.has_work(self)
+        return True
+
+    def shape(self, link: Link | None) -> None:
+        """From now on what is sent goes over a modelled link, or over none; what is under way goes on as it is."""
+        self._link = link
+        self._departed_us = _now_us()
+        self._wake()
+
+    def end(self, code: str, sentence: str) -> None:
+        """End the session: nothing is read any more, what is queued is still sent if that takes no longer than 1 s.
+
+        The first reason counts.
+        """
+        if self.ending is None:
+            self.ending = Ending(code, sentence)
+            self._reading.cancel()
+            self._leave_poller()
+            self._writing.deadline = min(self._writing.deadline, trio.current_time() + CLOSE_TIMEOUT_S)
+            self._wake()
+            self._is_shorter()
+
+    async def wait_queued_below(self, limit_bytes: int) -> None:
+        """For senders who would rather wait than lose the session. Returns also when the session is ending."""
+        while self._queued_bytes >= limit_bytes and self.ending is None:
+            if self._sent is None:
+                self._sent = trio.Event()
+            await self._sent.wait()
+
+    async def run(self, deliver: Callable[[list[bytes]], Awaitable[None]]) -> Ending:
+        """Move frames until the session ends; says why it ended. ``deliver`` gets the payloads of each read."""
+        return await self._run(partial(self._read, deliver))
+
+    async def run_polled(self, poller: Poller, take: Callable[[list[bytes]], None]) -> Ending:
+        """Like ``run``, but the socket is read by ``poller.poll``, which passes the payloads to ``take``."""
+        return await self._run(partial(self._read_by_poller, poller, take))
+
+    async def _run(self, read: Callable[[], Awaitable[None]]) -> Ending:
+        self._first_us = 0 if self.clock_us is None else self.clock_us()
+        try:
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(self._write)
+                nursery.start_soon(self._watch)
+                with self._reading:
+                    await read()
+                self._watching.cancel()
+            if not self._writing.cancel_called:  # Else nobody is there, or nobody who reads.
+                await self._stream.close_politely(CLOSE_TIMEOUT_S)
+        finally:
+            self._stream.close()
+        assert self.ending is not None
+        return self.ending
+
+    def close(self) -> None:
+        """Close the connection of a session that was never run, at once. ``run`` itself leaves nothing to close."""
+        self._leave_poller()
+        self._stream.close()
+
+    async def _read(self, deliver: Callable[[list[bytes]], Awaitable[None]]) -> None:
+        try:
+            data = b""  # The first frames may have come in the last read of the handshake.
+            while True:
+                if payloads := self._split(data):
+                    await deliver(payloads)
+                data = await self._stream.receive_some()
+                if not data:
+                    self._hung_up(_HUNG_UP)
+                    return
+        except PeerFault as fault:
+            self.end(fault.code, str(fault))
+        except GONE as error:
+            self._hung_up(reason_of(error))
+
+    async def _read_by_poller(self, poller: Poller, take: Callable[[list[bytes]], None]) -> None:
+        stream = self._stream
+
+        def read() -> None:
+            try:
+                if payloads := self._split(stream.receive_now()):
+                    take(payloads)
+                if stream.has_ended():
+                    self._hung_up(_HUNG_UP)
+            except PeerFault as fault:
+                self.end(fault.code, str(fault))
+            except GONE as error:
+                self._hung_up(reason_of(error))
+
+        if self.ending is not None:
+            return
+        poller.watch(stream.socket.fileno(), read)
+        self._poller = poller
+        try:
+            read()  # The first frames may have come in the last read of the handshake.
+            poller.wake()
+            await trio.sleep_forever()
+        finally:
+            self._leave_poller()
+
+    def _leave_poller(self) -> None:
+        if self._poller is not None:
+            self._poller.forget(self._stream.socket.fileno())
+            self._poller = None
+
+    def _split(self, data: bytes) -> list[bytes]:
+        """Return the payloads of the frames that these bytes complete, and count and time them."""
+        came_us = 0
+        if self.clock_us is not None:
+            came_us = self.clock_us()
+            if not self._reader.buffered_bytes:
+                self._first_us = came_us
+        payloads = self._reader.payloads(data)
+        if payloads:
+            self.counters.frames_in += len(payloads)
+            self.counters.bytes_in += HEADER_BYTES * len(payloads) + sum(map(len, payloads))
+            if self.clock_us is not None:
+                # The first may have begun with an earlier read; what is left in the reader began with this one.
+                self.begun_us = [self._first_us, *(came_us for _ in payloads[1:])]
+                self._first_us = came_us
+        return payloads
+
+    async def _watch(self) -> None:
+        """End the session when the machine at the other end is gone."""
+        with self._watching:
+            while True:
+                # All sessions of a process look at the same moments, which costs one wake-up.
+                await trio.sleep_until((trio.current_time() // LOOK_EVERY_S + 1) * LOOK_EVERY_S)
+                if silence_ms := silent_ms(self._stream.socket):
+                    self._hung_up(f"the other machine has not responded for {silence_ms // 1_000} s")
+
+    def _hung_up(self, sentence: str) -> None:
+        self.end("closed", sentence)
+        self._writing.cancel()
+
+    async def _write(self) -> None:
+        try:
+            with self._writing:
+                while not self._is_all_sent:
+                    if self._link is None and not self._under_way:
+                        await self._write_freely()
+                    else:
+                        await self._write_as_it_arrives()
+        except GONE as error:
+            self._hung_up(reason_of(error))
+
+    @property
+    def _is_all_sent(self) -> bool:
+        return self.ending is not None and not self._queue and not self._under_way and self._writes is None
+
+    def _wake(self) -> None:
+        self._asleep.unpark_all()
+
+    def write_at_once(self) -> None:
+        """What is queued, up to one write, as far as the socket takes it now; the writer's task does all else."""
+        if self._link is None and not self._under_way and self._writes is None and self._queue:
+            try:
+                self._write_queued()
+            except GONE as error:
+                self._hung_up(reason_of(error))
+                return
+        if self._queue or self._writes is not None:
+            self._wake()
+
+    async def _write_freely(self) -> None:
+        """Until the session has ended or is shaped."""
+        while self._link is None:
+            if self._writes is not None:
+                await self._finish_write()
+            elif self._queue:
+                if self._write_queued():
+                    await trio.lowlevel.checkpoint()
+            elif self.ending is not None:
+                return
+            else:
+                await self._asleep.park()
+
+    def _write_queued(self) -> bool:
+        """As ``_begin_write``."""
+        queue = self._queue
+        frames: list[bytes | memoryview] = []
+        size_bytes = 0
+        while queue and size_bytes < _WRITE_BYTES:
+            part = queue.popleft()
+            frames.append(part)
+            size_bytes += len(part)
+        return self._begin_write(frames, len(frames), size_bytes)
+
+    async def _write_as_it_arrives(self) -> None:
+        """Until the session has ended, or is shaped no more and what was under way has arrived.
+
+        Two things fall due: the front of what is under way arrives, or the link is free and it is the queue's turn.
+        """
+        queue, under_way = self._queue, self._under_way
+        was_waiting = False
+        while under_way or self._writes is not None or (self._link is not None and not self._is_all_sent):
+            now_us = _now_us() + _EARLY_US
+            if self._writes is not None:
+                await self._finish_write()
+            elif under_way and under_way[0][0] <= now_us:
+                frames: list[bytes | memoryview] = []
+                count = size_bytes = 0
+                while under_way and under_way[0][0] <= now_us and size_bytes < _WRITE_BYTES:
+                    _, part, ends = under_way.popleft()
+                    frames.append(part)
+                    count += ends
+                    size_bytes += len(part)
+                if self._begin_write(frames, count, size_bytes):
+                    await trio.lowlevel.checkpoint()
+            elif queue and self._link is not None and self._departed_us <= now_us:
+                # Whoever had to wait for its turn takes it when it came, however late this task woke up.
+                start_us = self._departed_us if was_waiting else now_us - _EARLY_US
+                part, ends = self._take_turn()
+                self._departed_us, arrival_us = self._link.send(start_us, len(part))
+                under_way.append((arrival_us, part, ends))
+                was_waiting = bool(queue)
+            else:
+                was_waiting = bool(queue)
+                due_us = [under_way[0][0]] if under_way else []
+                if queue and self._link is not None:
+                    due_us.append(self._departed_us)
+                with trio.move_on_at((min(due_us) - _EARLY_US) / 1_000_000 if due_us else inf):
+                    await self._asleep.park()
+
+    def _take_turn(self) -> tuple[bytes | memoryview, int]:
+        """Frames from the front of the queue up to the size of a turn, or so much of a large one; how many end."""
+        queue = self._queue
+        part = queue.popleft()
+        if len(part) > TURN_BYTES:
+            whole = memoryview(part)
+            queue.appendleft(whole[TURN_BYTES:])
+            return whole[:TURN_BYTES], 0
+        parts, size_bytes = [part], len(part)
+        while queue and size_bytes + len(queue[0]) <= TURN_BYTES:
+            parts.append(queue.popleft())
+            size_bytes += len(parts[-1])
+        return b"".join(parts), len(parts)
+
+    def _begin_write(self, parts: list[bytes | memoryview], frames: int, size_bytes: int) -> bool:
+        """Hand bytes to the kernel. False if it has not taken all: then nothing is written before ``_finish_write``.
+
+        Till it has, all of them count as queued: a peer that reads nothing keeps its share full.
+        """
+        assert self._writes is None, "one write at a time"
+        self._writes = frames, size_bytes
+        is_done = self._stream.write(b"".join(parts))
+        if is_done:
+            self._count_write()
+        return is_done
+
+    async def _finish_write(self) -> None:
+        await self._stream.flush()
+        self._count_write()
+
+    def _count_write(self) -> None:
+        assert self._writes is not None
+        frames, size_bytes = self._writes
+        self._writes = None
+        self._queued_bytes -= size_bytes
+        self.counters.frames_out += frames
+        self.counters.bytes_out += size_bytes
+        self._is_shorter()
+        if self._stream.enciphered_bytes > tls.KEY_LIMIT_BYTES:
+            self.end("renewed", "the session key has reached its usage limit; the next session gets a new one")
+
+    def _is_shorter(self) -> None:
+        if self._sent is not None:
+            self._sent.set()
+            self._sent = None
+
+
+def _now_us() -> int:
+    """Rounded: a deadline in these units that has come must not look as if it were a microsecond away."""
+    return round(trio.current_time() * 1_000_000)
+
+
+def reason_of(error: BaseException) -> str:
+    """Why a connection broke, in the words of whoever noticed it."""
+    cause = error.__cause__ or error
+    return str(cause) or type(cause).__name__

@@ -1,0 +1,447 @@
+"""All sessions of one node: it listens, dials the peers it was told of, and tells one receiver what happens.
+
+What happens are the events of ``effects.py``. Of two nodes the one with the smaller key dials, so that no two calls
+cross; if there is no session after a second, for perhaps it does not know where to call, the other one dials as well.
+Where a session with a key is open, another one is refused (``duplicate_session``). A call that fails is tried again
+after 0.1 s, doubling up to 3 s, and at once when a new address is told. ``dial`` calls an address once, whoever listens
+there: that is for addresses that were found (``discovery.py``), of which no key is known. At most 1,024 sessions
+are open; the last 64 places are for those that this node dials, so that callers in masses do not keep it from that.
+One address gets only a share of the sessions and of the handshakes (``callers.py``).
+
+What is sent to many is written by one task: the first frame that comes into an empty queue wakes it, it runs when the
+task that sends has come to its end, and then writes for each such session, without waiting, what the socket takes, up
+to one write. A session's own writer is woken only for what is left then: to wait for a socket that is full, for the
+rest of a long queue, for a link. So a turn that speaks to every peer costs one change of tasks, not one for each.
+
+A node saves that task and the readers too (``poll_with``): its driver reads all sockets through one ``Poller``, and
+calls ``flush`` for each session that it has sent to.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from contextlib import ExitStack, suppress
+from dataclasses import dataclass, field
+from itertools import count
+from typing import Final
+
+import trio
+
+from p2pledger.engine.network.certificates import NodeCertificate
+from p2pledger.engine.network.effects import (
+    CLIENT,
+    DialFailed,
+    Event,
+    Identity,
+    Received,
+    SessionClosed,
+    SessionOpened,
+    TimedReceived,
+)
+from p2pledger.engine.network.handshake import Admission, LocalEnd
+from p2pledger.engine.network.shaping import Link
+from p2pledger.engine.network.transport.callers import MAX_SESSIONS_PER_ADDRESS, Caller, Callers
+from p2pledger.engine.network.transport.opening import Address, CannotConnect, LogLine, connect, open_session
+from p2pledger.engine.network.transport.poller import Poller
+from p2pledger.engine.network.transport.session import CLOSE_TIMEOUT_S, QUEUE_LIMIT_BYTES, Counters, Ending, Session
+from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
+
+__all__ = ["MAX_HANDSHAKES", "MAX_SESSIONS", "LinkOf", "Sessions"]
+
+LinkOf = Callable[[Identity], Link | None]
+"""The link to whoever is at the other end, or None where nothing is shaped."""
+
+_COURTESY_S: Final = 1.0
+"""How long the one with the greater key waits for the other's call."""
+_FIRST_RETRY_S: Final = 0.1
+"""Pause after the first call that failed; each one is twice as long as the one before."""
+_LAST_RETRY_S: Final = 3.0
+"""Longest pause between two calls."""
+_SHUNNED: Final = ("shunned", "this node is configured to block that peer")
+"""Code and sentence for nodes with which there is to be no session."""
+MAX_HANDSHAKES: Final = 64
+"""Most handshakes with callers at the same time; the others wait."""
+_TURN_WITHIN_S: Final = 10.0
+"""Longest wait of a caller for its handshake to begin. A node or client has given up by then."""
+MAX_SESSIONS: Final = 1_024
+"""Most open sessions."""
+_KEPT_FOR_DIALLED: Final = 64
+"""Sessions, of these, that only calls of this node may take."""
+
+
+@dataclass(slots=True)
+class _Called:
+    """A peer that this node dials. ``changed`` is set, and replaced, when the address changes."""
+
+    address: Address | None = None
+    changed: trio.Event = field(default_factory=trio.Event)
+
+
+class Sessions:
+    """Listens, dials, and tells ``deliver`` what happens; see above.
+
+    ``deliver`` takes events in order and may wait: then nothing more is read from that peer. For each session it gets
+    SessionOpened, any number of Received, SessionClosed; when the node stops, the rest may be missing.
+    """
+
+    def __init__(
+        self,
+        local: LocalEnd,
+        certificate: NodeCertificate,
+        *,
+        admit: Admission,
+        deliver: Callable[[Sequence[Event]], Awaitable[None]],
+        log: LogLine,
+        queue_limit_bytes: int = QUEUE_LIMIT_BYTES,
+        clock_us: Callable[[], int] | None = None,
+        max_sessions: int = MAX_SESSIONS,
+        max_sessions_per_address: int = MAX_SESSIONS_PER_ADDRESS,
+    ) -> None:
+        """``clock_us``: hand out ``TimedReceived``, with the times of a frame's first and last bytes by this clock."""
+        self._local = local
+        self._certificate = certificate
+        self._admit = admit
+        self._deliver = deliver
+        self._log = log
+        self._queue_limit_bytes = queue_limit_bytes
+        self._clock_us = clock_us
+        self._max_sessions = max_sessions
+        self._link_of: LinkOf | None = None
+        self._numbers = count(1)
+        self._sessions: dict[int, Session] = {}
+        self._taken: set[bytes] = set()
+        self._shunned: frozenset[bytes] = frozenset()
+        self._called: dict[bytes, _Called] = {}
+        self._listeners: list[trio.SocketListener] = []
+        self._callers = Callers(max_sessions_per_address, MAX_HANDSHAKES)
+        self._pending = 0
+        self._room = trio.lowlevel.ParkingLot()
+        self._nursery: trio.Nursery | None = None
+        self._polled: tuple[Poller, Callable[[Sequence[Received]], None]] | None = None
+        self._with_work: list[Session] = []
+        self._asleep = trio.lowlevel.ParkingLot()
+        self._one_ended = trio.Event()
+        self._is_stopping = False
+        self._ended = Counters()
+
+    @property
+    def open_count(self) -> int:
+        return len(self._sessions)
+
+    @property
+    def counters(self) -> Counters:
+        """Sums over all sessions, also those that have ended."""
+        total = Counters()
+        total.add(self._ended)
+        for session in self._sessions.values():
+            total.add(session.counters)
+        return total
+
+    def poll_with(self, poller: Poller, take: Callable[[Sequence[Received]], None]) -> None:
+        """Leave reading and writing to the owner of a poller. Call it before ``run``.
+
+        Frames then go to ``take`` instead of ``deliver``, and queued frames wait for ``flush``.
+        """
+        self._polled = poller, take
+
+    async def listen(self, host: str, port: int) -> int:
+        """Bind and say the port; 0 takes a free one. InvalidInput ``cannot_listen``. Nobody is answered before run."""
+        try:
+            listeners = await trio.open_tcp_listeners(port, host=host)
+        except OSError as error:
+            raise InvalidInput(
+                f"cannot listen on {host}:{port}",
+                why=error.strerror or str(error),
+                hint="Choose another port, or 0 for a free one",
+                code="cannot_listen",
+            ) from None
+        # A name may stand for several addresses; with port 0 each would get another port.
+        for extra in listeners[1:] if port == 0 else []:
+            await extra.aclose()
+        self._listeners += listeners[:1] if port == 0 else listeners
+        return int(listeners[0].socket.getsockname()[1])
+
+    def set_peers(self, addresses: Mapping[bytes, Address]) -> None:
+        """Where the other nodes are, by node key. Replaces what was told before; unchanged ones are left in peace."""
+        own_key = self._local.keypair.public_key
+        for key in {*addresses, *self._called}:
+            if key == own_key:
+                continue
+            called = self._called.get(key)
+            if called is None:
+                called = self._called[key] = _Called()
+                if self._nursery is not None and not self._is_stopping:
+                    self._nursery.start_soon(self._dial, key, called)
+            if called.address != addresses.get(key):
+                called.address = addresses.get(key)
+                called.changed.set()
+                called.changed = trio.Event()
+
+    def shun(self, keys: Iterable[bytes]) -> None:
+        """Refuse these node keys, and end the sessions with them, until other ones are named: a cut cable, by command.
+
+        Nodes that are no longer shunned are called at once.
+        """
+        before, self._shunned = self._shunned, frozenset(keys)
+        for session in self._sessions.values():
+            if session.identity.node_key in self._shunned:
+                session.end(*_SHUNNED)
+        for key, called in self._called.items():
+            if (key in before) != (key in self._shunned):
+                called.changed.set()
+                called.changed = trio.Event()
+
+    def shape(self, link_of: LinkOf | None) -> None:
+        """From now on all sessions, open and new, go over links as they are told; None: over none."""
+        self._link_of = link_of
+        for session in self._sessions.values():
+            self._shape(session)
+
+    def _shape(self, session: Session) -> None:
+        session.shape(None if self._link_of is None else self._link_of(session.identity))
+
+    def send(self, number: int, payload: bytes, *, bulk: bool = False) -> bool:
+        """Queue a frame; see Session.send. False also for a session that is no more."""
+        session = self._sessions.get(number)
+        if session is None:
+            return False
+        is_queued = session.send(payload, bulk=bulk)
+        if bulk and not is_queued and session.ending is None:
+            dropped = session.counters.dropped_frames
+            if dropped & (dropped - 1) == 0:  # 1, 2, 4, 8, ...: said, but not a million times.
+                fields = (("session", number), ("name", session.identity.name), ("dropped_frames", dropped))
+                self._log("warning", "frames_dropped", (*fields, ("dropped_bytes", session.counters.dropped_bytes)))
+        return is_queued
+
+    def flush(self, number: int) -> None:
+        """Write the queued frames of a session, as far as its socket takes them now; its writer sends the rest."""
+        session = self._sessions.get(number)
+        if session is not None:
+            session.write_at_once()
+
+    def end(self, number: int, code: str, sentence: str) -> None:
+        """End a session; nothing happens if it is no more."""
+        session = self._sessions.get(number)
+        if session is not None:
+            session.end(code, sentence)
+
+    async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
+        """Answer and dial until ``stop``."""
+        try:
+            async with trio.open_nursery() as nursery:
+                self._nursery = nursery
+                for listener in self._listeners:
+                    nursery.start_soon(self._accept, listener)
+                for key, called in self._called.items():
+                    nursery.start_soon(self._dial, key, called)
+                nursery.start_soon(self._write)
+                task_status.started()
+        finally:
+            self._nursery = None
+            for listener in self._listeners:
+                listener.socket.close()
+
+    async def stop(self) -> None:
+        """Send what is queued, as far as that takes no longer than a second, hang up, and let ``run`` return."""
+        self._is_stopping = True
+        for session in self._sessions.values():
+            session.end("stopped", "this node stops")
+        with trio.move_on_after(2 * CLOSE_TIMEOUT_S + 0.5):
+            while self._sessions:
+                await self._one_ended.wait()
+        if self._nursery is not None:
+            self._nursery.cancel_scope.cancel()
+
+    def _has_work(self, session: Session) -> None:
+        if self._polled is not None:
+            return
+        if not self._with_work:
+            self._asleep.unpark_all()
+        self._with_work.append(session)
+
+    async def _write(self) -> None:
+        """For all sessions in whose queues a turn has put something: see above."""
+        while True:
+            for session in self._with_work:
+                session.write_at_once()
+            self._with_work.clear()
+            await self._asleep.park()
+
+    async def _accept(self, listener: trio.SocketListener) -> None:
+        assert self._nursery is not None
+        while True:
+            # Waiting callers use the file descriptors that sessions leave. Further ones wait in the kernel's queue.
+            while self._pending >= max(MAX_HANDSHAKES, MAX_SESSIONS - len(self._sessions)):
+                await self._room.park()
+            try:
+                raw = await listener.accept()
+            except OSError as error:  # No file descriptor left, most likely: those that close will give some back.
+                self._log("error", "accept_failed", (("sentence", str(error)),))
+                await trio.sleep(_FIRST_RETRY_S)
+                continue
+            self._pending += 1
+            self._nursery.start_soon(self._answer, raw)
+
+    async def _answer(self, raw: trio.SocketStream) -> None:
+        # The errors of a handshake are in the log.
+        with raw.socket, self._callers.connection(raw) as caller, ExitStack() as pending, suppress(P2PLedgerError):
+            pending.callback(self._leave_pending)
+            if caller.pending >= caller.limit:
+                caller.refused += 1
+                if caller.refused.bit_count() == 1:  # 1, 2, 4, 8, ...: a flood fills no log.
+                    self._log("warning", "too_many_connections", (("address", caller.group), ("count", caller.refused)))
+                return
+            with trio.move_on_after(_TURN_WITHIN_S) as waiting:
+                await self._callers.begin_handshake(caller, pending)
+            if not waiting.cancelled_caught:
+                await self._converse(raw, is_server=True, expected_key=None, caller=caller, opened=pending.close)
+
+    def _leave_pending(self) -> None:
+        self._pending -= 1
+        self._room.unpark_all()
+
+    async def _dial(self, key: bytes, called: _Called) -> None:
+        retry_s, last_code = _FIRST_RETRY_S, ""
+        while not self._is_stopping:
+            changed, address = called.changed, called.address
+            if address is None or key in self._shunned:
+                await changed.wait()
+                continue
+            if key < self._local.keypair.public_key:
+                # That one dials, if it knows this node's address.
+                await trio.sleep(_COURTESY_S)
+            if key in self._taken:
+                with trio.move_on_after(_COURTESY_S):
+                    await self._one_ended.wait()
+                continue
+            try:
+                raw = await connect(address)
+                await self._converse(raw, is_server=False, expected_key=key, called=address)
+                retry_s, last_code = _FIRST_RETRY_S, ""
+            except CannotConnect as error:
+                # Once for each row of failures: a peer that is down for a day fills no log.
+                if last_code != error.code:
+                    self._log("warning", "dial_failed", (("key", key.hex()), ("sentence", str(error))))
+                last_code = error.code
+            except P2PLedgerError as error:
+                last_code = error.code
+            with trio.move_on_after(retry_s):
+                await changed.wait()
+            retry_s = _FIRST_RETRY_S if changed.is_set() else min(2 * retry_s, _LAST_RETRY_S)
+
+    def dial(self, host: str, port: int) -> None:
+        """Call whoever listens there, once. ``deliver`` gets SessionOpened, with ``called``, or DialFailed."""
+        if self._nursery is not None and not self._is_stopping:
+            self._nursery.start_soon(self._dial_once, (host, port))
+
+    async def _dial_once(self, address: Address) -> None:
+        met: list[bytes] = []
+        try:
+            raw = await connect(address)
+            await self._converse(raw, is_server=False, expected_key=None, called=address, met=met)
+        except P2PLedgerError as error:
+            if not self._is_stopping:
+                await self._deliver([DialFailed(*address, error.code, met[0] if met else b"")])
+
+    async def _converse(
+        self,
+        raw: trio.SocketStream,
+        *,
+        is_server: bool,
+        expected_key: bytes | None,
+        called: Address | None = None,
+        met: list[bytes] | None = None,
+        caller: Caller | None = None,
+        opened: Callable[[], None] | None = None,
+    ) -> None:
+        """One session from its handshake to its end. Errors are those of open_session.
+
+        ``met`` gets the node key of the other end as soon as it is proved, whether there will be a session or not.
+        ``opened`` is called when the handshake has succeeded.
+        """
+        held: list[bytes] = []
+        counted: list[Caller] = []
+
+        def admit(identity: Identity) -> tuple[str, str] | None:
+            if met is not None:
+                met.append(identity.node_key)
+            kept = min(_KEPT_FOR_DIALLED, self._max_sessions // 4) if is_server else 0
+            if len(self._sessions) >= self._max_sessions - kept:
+                return "too_many_sessions", f"{len(self._sessions)} sessions are open here"
+            if caller is not None and caller.sessions >= caller.limit:
+                return "too_many_sessions", f"{caller.sessions} sessions from {caller.group} are open here"
+            if identity.node_key in self._shunned:
+                return _SHUNNED
+            is_node = identity.role != CLIENT
+            if is_node and identity.node_key in self._taken:
+                return "duplicate_session", "a session with this node key is open"
+            refusal = self._admit(identity)
+            if refusal is None and is_node:
+                self._taken.add(identity.node_key)
+                held.append(identity.node_key)
+            if refusal is None and caller is not None:
+                caller.sessions += 1
+                counted.append(caller)
+            return refusal
+
+        try:
+            session = await open_session(
+                raw,
+                self._local,
+                self._certificate,
+                is_server=is_server,
+                admit=admit,
+                expected_key=expected_key,
+                log=self._log,
+                queue_limit_bytes=self._queue_limit_bytes,
+            )
+            if opened is not None:
+                opened()
+            number = next(self._numbers)
+            self._sessions[number] = session
+            session.clock_us = self._clock_us
+            session.has_work = self._has_work
+            if self._link_of is not None:
+                self._shape(session)
+            try:
+                if self._is_stopping:
+                    session.end("stopped", "this node stops")
+                elif session.identity.node_key in self._shunned:
+                    session.end(*_SHUNNED)
+                who = (("session", number), ("name", session.identity.name), ("key", session.identity.node_key.hex()))
+                self._log("info", "session_opened", (*who, ("address", session.address)))
+                host, _, port = session.address.rpartition(":")
+                numbers = (host, int(port)) if port.isdecimal() else ("", 0)
+                await self._deliver([SessionOpened(number, session.identity, not is_server, *numbers, called)])
+                ending = await self._run_session(number, session)
+            finally:
+                session.close()
+                del self._sessions[number]
+                self._ended.add(session.counters)
+                self._one_ended.set()
+                self._one_ended = trio.Event()
+            counters = session.counters
+            is_fault = ending.code not in ("closed", "stopped", "tested", "introduced", "renewed")
+            fields: list[tuple[str, str | int]] = [*who, ("code", ending.code), ("sentence", ending.sentence)]
+            fields += [("bytes_in", counters.bytes_in), ("bytes_out", counters.bytes_out)]
+            fields += [("dropped_frames", counters.dropped_frames), ("dropped_bytes", counters.dropped_bytes)]
+            self._log("warning" if is_fault else "info", "session_closed", tuple(fields))
+            await self._deliver([SessionClosed(number)])
+        finally:
+            self._taken.difference_update(held)
+            for one in counted:
+                one.sessions -= 1
+
+    async def _run_session(self, number: int, session: Session) -> Ending:
+        clock_us = self._clock_us
+
+        def events_of(payloads: list[bytes]) -> Sequence[Received]:
+            if clock_us is None:
+                return [Received(number, payload) for payload in payloads]
+            now_us, begun = clock_us(), zip(payloads, session.begun_us, strict=True)
+            return [TimedReceived(number, payload, begun_us, now_us) for payload, begun_us in begun]
+
+        if self._polled is None:
+            return await session.run(lambda payloads: self._deliver(events_of(payloads)))
+        poller, take = self._polled
+        return await session.run_polled(poller, lambda payloads: take(events_of(payloads)))

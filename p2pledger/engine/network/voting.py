@@ -1,0 +1,277 @@
+"""Nodes that vote (simplex): proposals and certificates go to everybody, and every height can be proved.
+
+* A block comes as its leader's proposal. One that a certificate names and that did not come is **fetched** from those
+  who have signed (``fetch.py``).
+* **How far the others are**: as far as more than f of the validators claim. Whoever speaks of an epoch says as well
+  that the one before is over.
+* A node that is behind asks one peer for a **piece of the chain** after the other (``sync.py``). A piece ends with a
+  block for which there is a finalisation, so it does not matter who sends it. It goes no further than into the next
+  epoch: who is that far knows the validators of both, and no others. Nothing more is asked for while final blocks wait
+  for their batches or their execution.
+
+Everything here is signed, so whoever sends what is not in order is sent away at once.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from p2pledger.engine.consensus import engine as consensus
+from p2pledger.engine.network.block_exchange import Host, Talk
+from p2pledger.engine.network.fetch import Fetcher
+from p2pledger.engine.network.routes import Routes
+from p2pledger.engine.network.session import PeerSession
+from p2pledger.engine.network.sync import FAR_BEHIND, PIECE_BYTES, SYNC_BLOCKS, Sync, credible_height, require_linked
+from p2pledger.engine.node.effects import Effect, Mark, Stage
+from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.messages import (
+    CertificateMessage,
+    Chain,
+    Message,
+    Ping,
+    Pong,
+    ProposalMessage,
+    VoteMessage,
+    WantBlocks,
+    WantCertificates,
+    WantChain,
+)
+from p2pledger.primitives.chain.restarts import VIEWS_PER_RESTART
+from p2pledger.primitives.chain.votes import Certificate, Vote, VoteKind
+from p2pledger.primitives.errors import PeerFault
+from p2pledger.primitives.faults import Faults
+
+__all__ = ["VotingTalk"]
+
+_CERTIFICATES_COST: Final = 64
+"""What an answer with certificates counts, in items."""
+
+
+class VotingTalk(Talk):
+    """One voter's, or observer's, side of it."""
+
+    is_lenient = False
+
+    def __init__(self, host: Host, faults: Faults, routes: Routes | None = None) -> None:
+        self._host = host
+        self._routes = routes or Routes(host)
+        self._node = host.node
+        self._faults = faults
+        self._blocks = Fetcher()
+        self._sync = Sync(is_proved=True)
+
+    # --- messages -------------------------------------------------------------------------------------------------
+
+    def take(self, session: PeerSession, message: Message, sender: bytes) -> None:
+        match message:
+            case VoteMessage(data):
+                ballot = Vote.decode(data)
+                if sender == session.key:
+                    session.last_vote = ballot
+                self._heed_epoch(session, ballot.epoch)
+                self._tell(consensus.VoteArrived(sender, ballot))
+            case ProposalMessage(block, vote):
+                proposal = consensus.Proposal(Block.decode(block), Vote.decode(vote))
+                if sender == session.key == proposal.block.header.proposer:
+                    session.last_vote = proposal.vote
+                self._node.out.mark(Stage.ARRIVED, proposal.block.id, len(block), is_block=True)
+                self.show(session, proposal.block)  # Its certificate may have overtaken it.
+                self._tell(consensus.ProposalArrived(sender, proposal))
+            case CertificateMessage(data):
+                certificate = self._certificate(data)
+                self._heed_epoch(session, certificate.epoch)
+                self._tell(consensus.CertificateArrived(sender, certificate))
+            case WantCertificates(from_view, to_view):
+                if self._host.may_ask(session, _CERTIFICATES_COST):
+                    self._tell(consensus.CertificateWanted(sender, from_view, to_view))
+            case WantChain(from_height, limit):
+                self._serve_chain(session, from_height, limit)
+            case Chain(blocks, data):
+                self._receive_chain(session, blocks, data)
+            case Ping():
+                self._routes.pinged(session, message)
+            case Pong():
+                self._routes.ponged(session, message)
+            case _:
+                raise PeerFault(f"a node may not send {type(message).__name__} here", code="wrong_role")
+
+    def show(self, session: PeerSession, block: Block) -> None:
+        """Nobody announces blocks here: only what was asked for is of use."""
+        if self._blocks.got(block.id):
+            self._tell(consensus.BlockArrived(block))
+
+    def _tell(self, event: consensus.Input) -> None:
+        self._host.obey(self._node.engine_input(event, self._host.now_ms))
+
+    def _certificate(self, data: bytes) -> Certificate:
+        return Certificate.decode(data, repeats=self._faults.double_counted_signer)
+
+    def _heed_epoch(self, session: PeerSession, epoch: int) -> None:
+        """Who speaks of an epoch says that the one before is over: its last block is final there."""
+        begins_above = self._node.epochs.last_height(epoch - 1) if epoch else None
+        if begins_above is not None and begins_above > session.final_height:
+            session.final_height = begins_above
+            self._host.has_news = True
+
+    # --- how far the others are -----------------------------------------------------------------------------------
+
+    @property
+    def own_height(self) -> int:
+        return self._node.final_height
+
+    def believed_height(self) -> int:
+        return credible_height(self._node.validators, self._host.nodes, is_relaying=self._host.is_relaying)
+
+    # --- pieces of the chain --------------------------------------------------------------------------------------
+
+    def _serve_chain(self, session: PeerSession, from_height: int, limit: int) -> None:
+        """Final blocks from a height on, up to the last one of the piece that has a finalisation."""
+        node = self._node
+        first = max(1, from_height)
+        known = node.epochs.last_height(node.epochs.after(first - 1) + 1)
+        last = node.final_height if known is None else min(known, node.final_height)
+        if (restart := node.genesis.restart_above(first - 1)) is not None:
+            last = min(last, restart.base_height)  # The asker has the blocks above it in its genesis.
+        limit = min(limit, SYNC_BLOCKS)
+        if not self._host.may_ask(session, limit):
+            return
+        blocks: list[bytes] = []
+        proved, certificate, size_bytes = 0, b"", 0
+        for height in range(first, last + 1):
+            block = node.archive.final_block(height)
+            if block is None or size_bytes + len(block) > PIECE_BYTES or (proved and len(blocks) >= limit):
+                break
+            blocks.append(block)
+            size_bytes += len(block)
+            own = node.archive.finalisation(height)
+            if own is not None:
+                proved, certificate = len(blocks), own
+            elif not proved and (closed := node.closing(height)) is not None:
+                blocks.extend(closed[0])
+                proved, certificate = len(blocks), closed[1]
+            if proved and node.retention.keeps_turns and node.epochs.after(height) > node.epochs.after(height - 1):
+                break  # With a finalisation of each epoch the other node can record its validator-set proofs, too.
+        for count in range(len(blocks), 0, -1) if not proved else ():
+            # No block of a whole epoch has a finalisation of its own: only the blocks that closed it prove them.
+            height = first + count - 1
+            is_boundary = height == node.epochs.last_height(node.epochs.after(height - 1))
+            if is_boundary and (closed := node.retention.closing(height)) is not None:
+                blocks = blocks[:count] + closed[0]
+                proved, certificate = len(blocks), closed[1]
+                break
+        if not proved and restart is not None and first + len(blocks) - 1 == restart.base_height:
+            proved = len(blocks)  # The restart names its base, so that needs no certificate.
+        if proved:
+            self._host.send(session, Chain(tuple(blocks[:proved]), certificate))
+        self._host.send(session, self._host.standing())
+
+    def _receive_chain(self, session: PeerSession, datas: tuple[bytes, ...], data: bytes) -> None:
+        """Linked blocks, of which the last must be proved final, or be the base of a restart."""
+        blocks = [Block.decode(block) for block in datas]
+        certificate = self._certificate(data) if data else None
+        require_linked(blocks)
+        restart = self._node.pending_restart
+        if certificate is None:
+            if not any(blocks[-1].id == each.blocks[0].header.parent for each in self._host.genesis.restarts):
+                raise PeerFault("a chain segment has no certificate", code="bad_chain")
+            if restart is not None and blocks[-1].height == restart.base_height:
+                self._take_piece(session, blocks, None)
+            return
+        if certificate.kind is not VoteKind.FINALISE or certificate.block != blocks[-1].id:
+            raise PeerFault("a chain segment is not proved by its certificate", code="bad_chain")
+        if any(self._host.genesis.excludes(block.header) for block in blocks):
+            raise PeerFault("a chain segment was abandoned by a restart", code="abandoned_block")
+        if certificate.view // VIEWS_PER_RESTART != self._node.final_block.header.view // VIEWS_PER_RESTART:
+            return  # A restart lies between, so the validators known here cannot verify it.
+        validators = self._node.validators_of(certificate.epoch)
+        if validators is None:
+            return  # Of an epoch whose validators are not known here yet: it may be right.
+        if not certificate.is_valid(self._host.genesis.network_id, validators):
+            raise PeerFault("the certificate of a chain segment is not valid", code="bad_certificate")
+        # Blocks that close an epoch prove the one below them final, and are no part of the chain themselves.
+        blocks = [block for block in blocks if not self._closes(block)]
+        if blocks:
+            self._take_piece(session, blocks, certificate)
+
+    def _take_piece(self, session: PeerSession, blocks: list[Block], certificate: Certificate | None) -> None:
+        newest, now_ms = blocks[-1], self._host.now_ms
+        session.final_height = max(session.final_height, newest.height)
+        self._sync.came(session.key, newest.id, newest.height, now_ms)
+        self._host.obey(self._node.chain_arrived(blocks, certificate, session.key, now_ms))
+
+    def _closes(self, block: Block) -> bool:
+        last_height = self._node.epochs.last_height(block.header.epoch)
+        return last_height is not None and block.height > last_height
+
+    # --- what to ask for next -------------------------------------------------------------------------------------
+
+    def ask(self) -> None:
+        host, node = self._host, self._node
+        self._routes.look()
+        if self._blocks:
+            for request in self._blocks.requests(sorted(host.nodes), host.now_ms):
+                host.send(host.nodes[request.peer], WantBlocks(request.items))
+        if node.has_unexecuted_finals:
+            return
+        asked = self._sync.request(host.nodes, self.own_height, node.final_height, host.now_ms, node.is_executed)
+        if asked is not None:
+            host.send(asked[0], WantChain(asked[1], SYNC_BLOCKS))
+
+    def timers_ms(self) -> Iterator[int | None]:
+        yield self._routes.due_ms
+        if self._blocks:
+            yield self._blocks.next_due_ms
+        if self._sync.is_waiting and not self._node.has_unexecuted_finals:
+            # Else nobody would be asked at that time, and it would come again at once.
+            yield self._sync.due_ms
+
+    def lost(self, key: bytes) -> None:
+        self._blocks.lost(key)
+        self._sync.forget(key)
+        self._routes.lost()
+
+    @property
+    def given_up(self) -> int:
+        return self._blocks.given_up
+
+    # --- what the engine wants ------------------------------------------------------------------------------------
+
+    def obey(self, effect: consensus.Effect | Effect) -> None:
+        host = self._host
+        match effect:
+            case consensus.Broadcast(message):
+                if isinstance(message, consensus.Proposal):
+                    self._routes.forward(message.block)
+                host.spread(_wire(message))
+                if self._node.out.traces:
+                    self._mark_vote(message)
+            case consensus.Send(to, message):
+                if to in host.nodes:
+                    host.send(host.nodes[to], _wire(message))
+                elif host.is_relaying:
+                    host.spread(_wire(message))
+                if self._node.out.traces:
+                    self._mark_vote(message)
+            case consensus.WantBlock(block_id, signers):
+                # Far behind, the chain comes in pieces from below; fetching it one by one from above is no help.
+                if self.believed_height() - self._node.final_height <= FAR_BEHIND:
+                    self._blocks.want((block_id,), signers)
+            case consensus.WantCertificates(from_view, to_view):
+                host.send_all(WantCertificates(from_view, to_view))
+            case _:
+                raise AssertionError(f"nobody obeys {effect!r}")
+
+    def _mark_vote(self, message: consensus.Proposal | Vote | Certificate) -> None:
+        """A proposal is its proposer's vote."""
+        vote = message.vote if isinstance(message, consensus.Proposal) else message
+        if isinstance(vote, Vote) and vote.kind is VoteKind.NOTARISE:
+            self._host.put(Mark(Stage.VOTED, vote.block, is_block=True))
+
+
+def _wire(message: consensus.Proposal | Vote | Certificate) -> Message:
+    if isinstance(message, Vote):
+        return VoteMessage(message.encode())
+    if isinstance(message, Certificate):
+        return CertificateMessage(message.encode())
+    return ProposalMessage(message.block.encode(), message.vote.encode())

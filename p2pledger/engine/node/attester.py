@@ -1,0 +1,76 @@
+"""A validator measures how long blocks take, and attests it to the ledger (``features/validators/elastic.py``).
+
+A block's latency runs on this node's own clock, from when it first saw the block until it has executed it, and under
+simplex until it is final, too. The wait of transactions for a block is left out: it grows when capacity is too small,
+and would make it smaller still. The median is attested, which a minority of slow leaders cannot drive up.
+
+Only a block with somebody's business is measured, and only such a block sets off an attestation. So attestations never
+keep a network awake.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from statistics import median_high
+from typing import Final
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.node.chain import Entry
+from p2pledger.engine.node.mempool import Candidate
+from p2pledger.market.execution.transition import Outcome
+from p2pledger.market.features.validators.elastic import PERIOD_MS, Attested, period_of
+from p2pledger.primitives.chain.capacity import MOST_LATENCY_MS, AttestLatency
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.transactions import Transaction
+from p2pledger.primitives.keys import Keypair
+from p2pledger.primitives.names import account_of_key
+
+__all__ = ["Attester"]
+
+_EVERY_MS: Final = 60_000
+_GROWTH: Final = 8
+"""An attestation is renewed sooner when so many times as many blocks are measured: a short burst counts, too."""
+_MOST_SAMPLES: Final = 32_768
+
+
+class Attester:
+    """The measurements of one validator in the present period."""
+
+    def __init__(self, genesis: Genesis, keypair: Keypair) -> None:
+        self._genesis = genesis
+        self._keypair = keypair
+        self._period = 0
+        self._samples_ms: deque[int] = deque(maxlen=_MOST_SAMPLES)
+        self._attested_count = self._attested_ms = 0
+
+    def finalised(self, entry: Entry, now_ms: int) -> Candidate | None:
+        """Measures a block that is final and executed. Returns an attestation if one is due."""
+        assert entry.outcome is not None
+        period, height = period_of(Books(entry.outcome.version)), entry.block.height
+        if period.height != self._period:
+            self._period, self._attested_count = period.height, 0
+            self._samples_ms.clear()
+        is_over = now_ms >= period.time_ms + PERIOD_MS  # as most are that a node meets while it catches up
+        if is_over or height == period.height or not _has_business(entry.outcome):
+            return None
+        done_ms = now_ms if self._genesis.engine == "simplex" else entry.executed_ms
+        self._samples_ms.append(min(max(1, done_ms - entry.seen_ms), MOST_LATENCY_MS))
+        if len(self._samples_ms) < _GROWTH * self._attested_count and now_ms < self._attested_ms + _EVERY_MS:
+            return None
+        self._attested_count, self._attested_ms = len(self._samples_ms), now_ms
+        key = self._keypair.public_key
+        body = Transaction(
+            self._genesis.network_id,
+            height + self._genesis.parameters.replay_window,
+            bytes(16),
+            account_of_key(key),
+            (AttestLatency(key, period.height, median_high(self._samples_ms)),),
+        )
+        return Candidate(body.sign([self._keypair]), body.id, body.valid_until, 1)
+
+
+def _has_business(outcome: Outcome) -> bool:
+    """Whether a block has any transaction but attestations that were accepted."""
+    if len(outcome) > len(outcome.told):
+        return True
+    return not all(told and isinstance(told[0], Attested) for told in outcome.told.values())

@@ -1,0 +1,39 @@
+"""Sizes batches so that they pack well into blocks with a work limit.
+
+A block takes whole batches. If none is above a fifth of its limits, a block that has no room for the next one is four
+fifths full, which is what elastic capacity asks of a full block. This is a maker's own choice, and no rule of validity.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from collections.abc import Iterator, Sequence
+from itertools import accumulate
+from typing import Final
+
+from p2pledger.engine.ledger.capacity import BlockLimits
+from p2pledger.engine.node.batches import Segment
+from p2pledger.primitives.chain.parameters import BATCH_OVERHEAD_BYTES
+
+__all__ = ["cut"]
+
+_PIECES: Final = 5
+
+
+def cut(
+    transactions: list[bytes], segments: Sequence[Segment], works: Sequence[int], limits: BlockLimits
+) -> Iterator[tuple[list[bytes], tuple[Segment, ...]]]:
+    """The transactions in their order, in pieces of at least one, each with the clients that they came from."""
+    sizes, sums = [0, *accumulate(map(len, transactions))], [0, *accumulate(works)]
+    start = 0
+    while start < len(transactions):
+        by_bytes = bisect_right(sizes, sizes[start] + limits.size_bytes // _PIECES - BATCH_OVERHEAD_BYTES)
+        by_work = bisect_right(sums, sums[start] + limits.work // _PIECES)
+        end = max(start + 1, min(by_bytes, by_work) - 1)
+        inside = [
+            Segment(each.client, max(each.start, start) - start, min(each.end, end) - start)
+            for each in segments
+            if each.start < end and each.end > start
+        ]
+        yield transactions[start:end], tuple(inside)
+        start = end

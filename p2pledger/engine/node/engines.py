@@ -1,0 +1,112 @@
+"""The engine that a network's genesis names, made from what the disk remembers."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from p2pledger.engine.consensus import simplex
+from p2pledger.engine.consensus.chain import ChainEngine, Recovered
+from p2pledger.engine.consensus.dpos import DposRule
+from p2pledger.engine.consensus.eligibility import Ask
+from p2pledger.engine.consensus.engine import BlockRef
+from p2pledger.engine.consensus.poa import PoaRule
+from p2pledger.engine.consensus.pos import PosRule
+from p2pledger.engine.consensus.pow import PowRule
+from p2pledger.engine.consensus.promise import Promise
+from p2pledger.engine.consensus.rule import Clock, Rule
+from p2pledger.engine.node.archive import Archive, Recovery
+from p2pledger.engine.node.epochs import Epochs
+from p2pledger.primitives.chain.blocks import Block, Header
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.validators import Validators
+from p2pledger.primitives.chain.votes import Certificate, Vote
+from p2pledger.primitives.faults import Faults
+from p2pledger.primitives.keys import Keypair
+
+__all__ = ["PAST_BLOCKS", "make_chain_engine", "make_simplex", "rule_of"]
+
+PAST_BLOCKS: Final = 256
+"""Final blocks that a chain engine is reminded of at a start."""
+
+
+def make_simplex(
+    genesis: Genesis,
+    keypair: Keypair,
+    recovery: Recovery,
+    *,
+    final: Header,
+    validators: Validators,
+    quorum: int | None,
+    faults: Faults,
+) -> simplex.Simplex:
+    """The engine of the epoch above the final block, whose ``validators`` are given."""
+    return simplex.Simplex(
+        network_id=genesis.network_id,
+        validators=validators,
+        keypair=keypair,
+        recovered=simplex.Recovered(
+            final=BlockRef.of(final),
+            votes=tuple(Vote.decode(data) for data in recovery.votes),
+            certificates=tuple(Certificate.decode(data) for data in recovery.certificates),
+            blocks=tuple(Block.decode(data) for data in recovery.blocks),
+        ),
+        view_timeout_ms=genesis.parameters.view_timeout_ms,
+        view_timeout_cap_ms=genesis.parameters.view_timeout_cap_ms,
+        last_height=Epochs(genesis).last_height(validators.epoch),
+        may_vote=recovery.may_vote,
+        quorum=quorum,
+        faults=faults,
+    )
+
+
+def make_chain_engine(
+    genesis: Genesis, keypair: Keypair, recovery: Recovery, archive: Archive, *, final: Header, ask: Ask
+) -> ChainEngine:
+    """``ask`` gives the standing after an executed block."""
+    parameters = genesis.parameters
+    # The engine checks slots and stakes. Outside public networks only validators may mine.
+    may_search = (
+        genesis.engine != "pow"
+        or genesis.profile == "public"
+        or genesis.validator_set.signer_of(keypair.public_key) is not None
+    )
+    # No archive holds the genesis block, but a rival chain may begin on it.
+    past = [BlockRef.of(genesis.block.header)] if 0 < final.height <= PAST_BLOCKS else []
+    for height in range(max(1, final.height - PAST_BLOCKS), final.height):
+        data = archive.final_block(height)
+        if data is not None:
+            past.append(BlockRef.of(Block.decode(data).header))
+    return ChainEngine(
+        rule=rule_of(genesis),
+        network_id=genesis.network_id,
+        genesis_time_ms=genesis.time_ms,
+        slot_ms=parameters.slot_ms,
+        keypair=keypair if may_search else None,
+        recovered=Recovered(
+            final=BlockRef.of(final),
+            promises=tuple(Promise.decode(data) for data in recovery.votes),
+            blocks=tuple(Block.decode(data) for data in recovery.blocks),
+            past=tuple(past),
+        ),
+        ask=ask,
+        finality_depth=parameters.finality_depth,
+        max_drift_ms=parameters.max_drift_ms,
+        may_produce=recovery.may_vote,
+        validators_hash=genesis.validator_set.hash,
+    )
+
+
+def rule_of(genesis: Genesis) -> Rule:
+    """How slots are won in this network of the chain family."""
+    clock = Clock(genesis.time_ms, genesis.parameters.slot_ms)
+    match genesis.engine:
+        case "pow":
+            return PowRule(genesis.parameters.finality_depth)
+        case "pos":
+            return PosRule(clock, genesis.parameters.modifier_depth)
+        case "dpos":
+            return DposRule(clock, genesis.network_id)
+        case "poa":
+            return PoaRule(clock, genesis.validator_set)
+        case _:
+            raise AssertionError(f"{genesis.engine} is not an engine of the chain family")

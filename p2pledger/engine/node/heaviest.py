@@ -1,0 +1,208 @@
+"""The heaviest chain, as a node follows it: proof of work, proof of stake, delegates, authorities.
+
+A block is executed as soon as its engine has found producer, proof and content right, each on a version of the state of
+its own. Among executed blocks the engine chooses the chain to follow; its last block is the node's head, and its tip.
+When another branch wins the node moves over to it, and nothing is undone. A block is final when enough stand above it.
+
+What follows from that:
+
+* **Pace.** Slots are the engine's business. When it asks for a block there is no more to wait for; and since nobody
+  knows who has the next slot, batches leave as soon as there are any.
+* **Batches.** Nobody certifies a block, so nobody is known to hold what it names, except whoever has shown it. Several
+  blocks get final together, or none, and for each its producer had a slot: so what they name is kept while there is
+  memory, whatever the lane of its maker.
+* **Blame.** A block that turns out not to be executable, although its producer and its content were right, stays as it
+  is: nobody can build on it.
+* **Start.** A node makes no blocks before it has looked around, or it might make a chain alone.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence, Set
+from typing import Final
+
+from p2pledger import core
+from p2pledger.engine.consensus import engine as consensus
+from p2pledger.engine.consensus.chain import ChainEngine
+from p2pledger.engine.node.archive import Recovery
+from p2pledger.engine.node.chain import Entry
+from p2pledger.engine.node.effects import Effect, Log
+from p2pledger.engine.node.eligibility import Standings
+from p2pledger.engine.node.engines import make_chain_engine
+from p2pledger.engine.node.family import Family, Home
+from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.parameters import Parameters
+from p2pledger.primitives.chain.votes import Certificate
+from p2pledger.primitives.errors import PeerFault
+
+__all__ = ["Heaviest"]
+
+_SENDERS: Final = 4_096
+"""Blocks of which it is remembered who has shown them first."""
+_MOST_OPEN_BYTES: Final = 512 * 1_048_576
+"""Most bytes of open batches up to which those are held that blocks name which are not accepted yet."""
+_HASHES_PER_US: Final = 4
+"""Hashes that a search is taken to make in a microsecond."""
+_STORED_BRANCH: Final = 2_048
+"""Most blocks that are read from the disk for the engine at once."""
+
+
+class Heaviest(Family):
+    """A node's part in the chain family."""
+
+    named_bytes = _MOST_OPEN_BYTES
+    voted_view = None
+    batch_wanted_ms = None
+    batch_slot = 0
+    is_ordering = False
+
+    def __init__(self, home: Home, recovery: Recovery) -> None:
+        self._home = home
+        self._chain = home.chain
+        self.tip = home.chain.root
+        self.validators = home.genesis.validator_set
+        self.pending_restart = None
+        self.may_produce = False
+        self.newest_finalisation: Certificate | None = None
+        self.engine: ChainEngine = make_chain_engine(
+            home.genesis,
+            home.keypair,
+            recovery,
+            home.archive,
+            final=home.final_block.header,
+            ask=Standings(home.genesis, home.chain).ask,
+        )
+        self._shown_by: dict[bytes, bytes] = {}
+        """By block, who has shown it first."""
+        self._work: consensus.Work | None = None
+
+    # --- for peers ------------------------------------------------------------------------------------------------
+
+    @property
+    def head_weight(self) -> int:
+        return self.engine.head.weight
+
+    def newest_certificates(self) -> tuple[Certificate, ...]:
+        return ()
+
+    def has_judged(self, block_id: bytes) -> bool:
+        return self.engine.knows(block_id)
+
+    def closing(self, height: int) -> None:
+        return None
+
+    # --- pace -----------------------------------------------------------------------------------------------------
+
+    def batch_delay_ms(self, parameters: Parameters) -> int:
+        return parameters.batch_delay_ms
+
+    def build_due_ms(self, parent: Entry, asked_ms: int, *, is_empty: bool = False) -> int:
+        return asked_ms
+
+    def adopt(self, parameters: Parameters) -> None:
+        """Slots never change."""
+
+    def change_waits(self, entry: Entry) -> bool:
+        return False
+
+    def roots_wait(self) -> bool:
+        return self.tip.due_height >= self._home.final_height
+
+    def begin_epoch(self) -> bool:
+        return False
+
+    # --- batches --------------------------------------------------------------------------------------------------
+
+    def under_way(self) -> Set[bytes]:
+        """What is ordered is on its way, and takes its time."""
+        return self._chain.ordered(self.tip)
+
+    # --- blocks ---------------------------------------------------------------------------------------------------
+
+    def came(self, blocks: Sequence[Block], sender: bytes) -> None:
+        for block in blocks:
+            if len(self._shown_by) >= _SENDERS:
+                del self._shown_by[next(iter(self._shown_by))]
+            self._shown_by.setdefault(block.id, sender)
+
+    def shown_by(self, block_id: bytes) -> bytes:
+        return self._shown_by.get(block_id, b"")
+
+    def builders(self, block_id: bytes) -> Iterator[bytes]:
+        return self.engine.builders(block_id)
+
+    def built(self, block: Block) -> None:
+        """Not a block yet: the engine has to seal it, or to find its nonce."""
+
+    def accepted(self, entry: Entry) -> None:
+        """It may win once it is executed, and not before."""
+
+    def executed(self, entry: Entry) -> None:
+        self._home.tell_engine(consensus.Executed(entry.id))
+
+    def cannot_execute(self, fault: PeerFault, sentence: str) -> Effect:
+        return Log("error", "block_not_executable", (("code", fault.code), ("sentence", sentence)))
+
+    def finalised(self, entry: Entry) -> None:
+        self._shown_by.pop(entry.id, None)
+        if self._chain.get(self.tip.id) is not self.tip:
+            self.tip = entry
+
+    # --- the engine -----------------------------------------------------------------------------------------------
+
+    def obey(self, effect: consensus.Effect) -> None:
+        match effect:
+            case consensus.HeadMoved(ref, _, reason):
+                entry = self._chain.get(ref.id)
+                assert entry is not None, "the head is not above the final block"
+                self.tip = entry
+                self._home.move_head(entry, reason)
+                self._home.rules.stops(entry)
+            case consensus.LetGo(names):
+                for name in names:
+                    self._chain.let_go(name)
+            case consensus.RivalSeen(fork_height, tip):
+                fields = (("fork_height", fork_height), ("height", tip.height), ("block", tip.id.hex()))
+                self._home.out.log("warning", "rival_chain", *fields)
+            case consensus.Work():
+                self._search(effect)
+            case consensus.WantBranch(block_id, sender) if branch := self._stored_branch(block_id):
+                self._home.tell_engine(consensus.BranchArrived(branch, sender))
+            case _:
+                self._home.out.put(effect)
+
+    def _stored_branch(self, block_id: bytes) -> tuple[Block, ...]:
+        """A block that the engine has let go, and its ancestors down to what it still has, oldest first.
+
+        It lost to a final one, or there were too many. The disk may have it still; others are not asked for what is
+        here.
+        """
+        branch: list[Block] = []
+        while len(branch) < _STORED_BRANCH and not self.has_judged(block_id):
+            data = self._home.block(block_id)
+            if data is None:
+                break
+            block = Block.decode(data)
+            if self._home.archive.final_block(block.height) == data:
+                break
+            branch.append(block)
+            block_id = block.header.parent
+        return tuple(reversed(branch))
+
+    def _search(self, work: consensus.Work) -> None:
+        """A slice of search for a nonce; what one finds that was replaced meanwhile, nobody wants. (Proof of work.)"""
+        self._work = work
+        prefix, start, count, target = work.prefix, work.start, work.count, work.target
+
+        def run() -> int | None:
+            return core.pow_search(prefix, start, count, target)
+
+        def done(nonce: int | None) -> None:
+            if self._work is work:
+                self._work = None
+                self._home.tell_engine(consensus.WorkDone(work.view, nonce))
+
+        def hashes(nonce: int | None) -> int:
+            return count if nonce is None else nonce - start + 1
+
+        self._home.out.compute(run, done, cost_us=count // _HASHES_PER_US, hashes=hashes)

@@ -1,0 +1,555 @@
+"""What comes into a node: transactions from its clients, and batches, its own and those of others.
+
+Both ways end in the pool of held batches, from which blocks are made:
+
+1. A submission waits until its encoding and signatures are checked, and then in the mempool. One check at a time goes
+   over everything that waits: under load the checks grow and their overhead does not.
+2. The mempool is cut into batches, as late as they can still get into the next block. An own batch is sent off at once,
+   ahead of any ordering, and made durable.
+3. A batch of another maker is checked whole, held, and made durable. Each maker has a lane; what exceeds it is dropped,
+   unless a block needs it.
+
+When a batch is final its clients are told. When nobody orders it for long it is dropped, and they are told that too.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Iterable, Iterator, Set
+from dataclasses import dataclass
+from itertools import islice
+from typing import Final
+
+from p2pledger import core
+from p2pledger.engine.ledger.capacity import BlockLimits, block_limits
+from p2pledger.engine.ledger.queries import remembered
+from p2pledger.engine.node.archive import Recovery
+from p2pledger.engine.node.batch_makers import Makers
+from p2pledger.engine.node.batch_packing import cut
+from p2pledger.engine.node.batches import (
+    BadBatch,
+    BatchPool,
+    HeldBatch,
+    Segment,
+    check_batches,
+    likely_digest,
+    limits_of,
+    make_batch,
+    signed_columns,
+)
+from p2pledger.engine.node.chain import Entry
+from p2pledger.engine.node.effects import Admitted, Persist, Stage, StreamBatch, WantBatches
+from p2pledger.engine.node.family import Family, Home
+from p2pledger.engine.node.flow_control import Backlog
+from p2pledger.engine.node.mempool import Candidate, Checked, check_transactions
+from p2pledger.engine.node.priority import FastLane
+from p2pledger.engine.node.retention import retention_of
+from p2pledger.engine.node.submissions import Desk
+from p2pledger.primitives.chain.parameters import BATCH_OVERHEAD_BYTES, Parameters
+from p2pledger.primitives.chain.records import BatchRecord, ForgetRecord
+from p2pledger.primitives.chain.work import costs_in
+from p2pledger.primitives.reasons import Reason
+
+__all__ = ["Intake"]
+
+_SIGNATURE_US: Final = 10
+"""What the check of a signature is taken to cost, in microseconds."""
+_STALL_MS: Final = 1_000
+"""Time without a final block after which held batches are streamed again: perhaps the others do not hold them."""
+_STALL_CAP_MS: Final = 30_000
+"""Longest such time; it doubles while nothing gets final."""
+_STREAMED_AGAIN: Final = 16
+_STREAMED_BY_ALL: Final = 64
+"""Batches that one node streams again at once, and that all validators together do."""
+_CHECKED_AT_ONCE: Final = 32
+"""Transactions that wait for no others to be checked with them."""
+_CHECKED_BYTES: Final = 1_048_576
+"""Bytes of batches after which a check takes no more: its answer would come late."""
+_ANSWER_MS: Final = 20
+"""Longest time for which a client's answer waits so that others are checked together with what it handed in."""
+_RETRY_MS: Final = 1_000
+"""When a client may try again if the node is behind."""
+_NOBODY: Final = -1
+"""The client of what the node itself hands in."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Arrived:
+    """A batch of another maker, who brought it, and whether it was asked for."""
+
+    digest: bytes
+    data: bytes
+    sender: bytes
+    wanted: bool
+
+
+class Intake:
+    """The batches of one node, from their makers into the pool and out of it."""
+
+    def __init__(self, home: Home, family: Family, recovery: Recovery) -> None:
+        self._home = home
+        self._family = family
+        self._out = home.out
+        self._chain = home.chain
+        self._parameters = home.genesis.parameters
+        self._limits = block_limits(home.final_version)
+        self._network_id = home.genesis.network_id
+        self._own_key = home.keypair.public_key
+        self._makers = Makers(home.genesis, home.epochs)
+        self.pool = BatchPool(self._parameters, self._makers.is_stranger)
+        self.desk = Desk(self._parameters, home.archive)
+        self._retention = retention_of(home.archive)
+        self._backlog = Backlog()
+        self._fast_lane = FastLane(self._network_id, self._parameters)
+        self.dropped = 0
+        """Batches that were not kept because their maker's lane was full."""
+        self._sequence = 0
+        self._slot = -1
+        """The family's ``batch_slot`` when the last own batch was made."""
+        self._own_open: set[bytes] = set()
+        """Own batches that are not final."""
+        self._arrived: deque[_Arrived] = deque()
+        """Batches of others that wait to be checked."""
+        self._is_checking = False
+        """Some of them are being checked."""
+        self._checking: set[bytes] = set()
+        """Those of both kinds."""
+        self._checking_bytes: dict[bytes, int] = {}
+        """By sender, the size of what is being checked."""
+        self._moved_ms = 0
+        """When a block last got final, or something came into the empty pool."""
+        self._stall_ms = _STALL_MS
+        for data in recovery.batches:  # They were checked before they were written.
+            columns = core.scan_batch(data, self._network_id, limits_of(self._parameters))
+            if columns.digest not in self.pool.open:
+                self.pool.add(HeldBatch(data, columns, 0, home.final_height))
+                self._doubt(columns)
+
+    def start(self) -> None:
+        """Sequences only name batches of one maker; the clock makes them grow over restarts without a disk."""
+        self._sequence = self._out.now_ms
+        if self._family.pending_restart is not None:
+            # The makers of the other batches may lose their seats. Clients send those transactions again.
+            ordered = {each for one in self._home.genesis.restarts for block in one.blocks for each in block.digests}
+            abandoned = tuple(digest for digest in self.pool.open if digest not in ordered)
+            for digest in abandoned:
+                self.pool.drop(digest)
+            self._out.put(Persist((ForgetRecord(abandoned, 0),)))
+
+    def adopt(self, parameters: Parameters, limits: BlockLimits) -> None:
+        """Adopt the final state's parameters. Those that validate batches are the same in every state."""
+        self._parameters = self.pool.parameters = parameters
+        self._limits = limits
+
+    # --- clocks ---------------------------------------------------------------------------------------------------
+
+    def timers_ms(self) -> Iterator[int | None]:
+        """When there may be something to do."""
+        yield self._check_due_ms
+        oldest_ms = self.desk.mempool.oldest_ms
+        if oldest_ms is not None and self._lane_has_room():
+            delayed_ms = oldest_ms + self._family.batch_delay_ms(self._parameters)
+            yield delayed_ms
+            wanted_ms = self._family.batch_wanted_ms
+            if wanted_ms is not None and self._out.now_ms < wanted_ms < delayed_ms:
+                yield wanted_ms
+        if self._may_stall():
+            yield self._moved_ms + self._stall_ms
+
+    def tick(self) -> None:
+        """Stream the oldest batches again, whoever made them, when nothing got final for long.
+
+        Their maker may be gone, and the leader may not hold them.
+        """
+        if not self._may_stall() or self._out.now_ms < self._moved_ms + self._stall_ms:
+            return
+        self._moved_ms = self._out.now_ms
+        self._stall_ms = min(2 * self._stall_ms, _STALL_CAP_MS)
+        if self._family.is_ordering:
+            return
+        passed_over = self._family.under_way() | self._early()
+        waiting = (held for held in self.pool.open.values() if held.digest not in passed_over)
+        for held in islice(waiting, max(1, min(_STREAMED_AGAIN, _STREAMED_BY_ALL // len(self._family.validators)))):
+            self._out.put(StreamBatch(held.digest, held.data))
+
+    def _may_stall(self) -> bool:
+        """Whether a held batch could get into a block."""
+        return len(self.pool.open) > len(self._early())
+
+    # --- 1: from clients into the mempool -------------------------------------------------------------------------
+
+    def submit(self, client: int, request: int, transactions: tuple[bytes, ...]) -> bool:
+        """Keep a submission until it is checked. True if that changed when the next check is due."""
+        if not self.makes_batches:
+            # Nobody would take this node's batches: what it promised would never be.
+            self._out.put(Admitted(client, request, (int(Reason.NOT_READY),) * len(transactions), 0))
+            return False
+        if self._fast_lane.takes(client, transactions, self._out.now_ms) and self._skip_queue(
+            client, request, transactions
+        ):
+            return True
+        if self._is_behind():
+            self._out.put(self.desk.refuse(client, request, len(transactions), retry_after_ms=_RETRY_MS))
+            return False
+        # The first that waits sets the timer, and the one that makes them many has them checked.
+        was_due_ms = self._check_due_ms
+        self._out.extend(self.desk.hand_in(client, request, transactions, self._out.now_ms))
+        return self._check_due_ms != was_due_ms
+
+    def _skip_queue(self, client: int, request: int, transactions: tuple[bytes, ...]) -> bool:
+        """Check an urgent submission at once and make a batch of it, unless the lane has no room for that."""
+        if not self._has_room_for(transactions):
+            return False
+        checked = check_transactions(
+            transactions, self._network_id, self._parameters, self._rules_version, self._limits.batch_work
+        )
+        answers, admitted = self.desk.admit_ahead(client, request, checked, self._chain.root, self._out.now_ms)
+        self._out.extend(answers)
+        if admitted:
+            self._make_batches(admitted, (Segment(client, 0, len(admitted)),))
+        return True
+
+    def _has_room_for(self, transactions: tuple[bytes, ...]) -> bool:
+        return self.pool.has_room(self._own_key, BATCH_OVERHEAD_BYTES + sum(map(len, transactions)))
+
+    def _is_behind(self) -> bool:
+        """Whether what clients handed in waits for so long that more of it would only wait longer.
+
+        Where blocks are final only after others, what is ordered does not wait any more: it is on its way.
+        """
+        if self._backlog.is_small(self.desk.size_bytes + self.pool.lane_bytes(self._own_key)):
+            return False
+        under_way = self._family.under_way()
+        own = [held for held in self.pool.open.values() if held.segments and held.digest not in under_way]
+        waiting_bytes = self.desk.size_bytes + sum(held.size_bytes for held in own)
+        oldest_ms = own[0].received_ms if own else self._out.now_ms
+        return self._backlog.is_too_long(waiting_bytes, oldest_ms, self._out.now_ms)
+
+    def hand_in(self, own: Candidate) -> None:
+        """A transaction of the node itself, already checked."""
+        if self._fast_lane.takes(_NOBODY, (own.data,), self._out.now_ms) and self._has_room_for((own.data,)):
+            self._make_batch([own.data], (Segment(_NOBODY, 0, 1),))
+        else:
+            self.desk.mempool.add(_NOBODY, own, self._out.now_ms)
+
+    def check_submissions(self) -> None:
+        """Begin the next check, if it is due.
+
+        While blocks come nothing is checked before a batch may leave: it could not leave earlier anyway, and to check
+        eight signatures costs little more than to check two. But the client does not wait long for its answer.
+        """
+        due_ms = self._check_due_ms
+        if due_ms is None or self._out.now_ms < due_ms:
+            return
+        handed_in = self.desk.take()
+        if handed_in is None:
+            return
+        network_id, parameters, transactions = self._network_id, self._parameters, handed_in.transactions
+        rules_version, most_work = self._rules_version, self._limits.batch_work
+
+        def run() -> Checked:
+            return check_transactions(transactions, network_id, parameters, rules_version, most_work)
+
+        def done(checked: Checked) -> None:
+            self._out.extend(self.desk.admit(handed_in, checked, self._chain.root, self._out.now_ms))
+            self.close_batches()  # Before the next check begins, for which a batch would wait.
+
+        self._out.compute_soon(run, done, cost_us=2 * _SIGNATURE_US * len(transactions))
+
+    @property
+    def _check_due_ms(self) -> int | None:
+        """When to check what clients handed in; None while nothing waits for that."""
+        since_ms = self.desk.waiting_since_ms
+        if since_ms is None or self.desk.waiting_count >= _CHECKED_AT_ONCE:
+            return since_ms
+        wanted_ms = self._family.batch_wanted_ms
+        if wanted_ms is None:
+            return since_ms
+        if self._own_batch_waits():
+            return since_ms + _ANSWER_MS
+        return min(max(since_ms, wanted_ms), since_ms + _ANSWER_MS)
+
+    # --- 2: from the mempool into batches -------------------------------------------------------------------------
+
+    @property
+    def may_make(self) -> Callable[[bytes, int], bool]:
+        """Whether a key may make batches in an epoch."""
+        return self._makers.judge(self._home.final_version, self._family.validators)
+
+    @property
+    def makes_batches(self) -> bool:
+        """Whether others take the batches of this node."""
+        return self._family.pending_restart is None and self.may_make(self._own_key, self._family.validators.epoch)
+
+    @property
+    def _rules_version(self) -> int:
+        """That of the block that comes next, as far as this node knows."""
+        tip = self._family.tip
+        return self._home.rules.after(self._chain.root if tip.outcome is None else tip)
+
+    def _early(self) -> Set[bytes]:
+        """Held batches that the next block may not order, for it does not know their operations.
+
+        A block that was refused has named them, or they are from a chain that was left. They are no unfinished work.
+        """
+        if not self.pool.later:
+            return self.pool.doubtful
+        version, held = self._rules_version, self.pool.open
+        return self.pool.doubtful | {
+            digest for digest in self.pool.later if held[digest].columns.rules_version > version
+        }
+
+    def _lane_has_room(self) -> bool:
+        return self.pool.has_room(self._own_key, self._parameters.max_batch_bytes)
+
+    def close_batches(self) -> bool:
+        """Cut the mempool into batches. True if one was made.
+
+        While no own batch waits to be ordered: as soon as the next block could take it, so a lone trade loses no time,
+        and what comes while the last block is being agreed upon travels together, and as late as it may. Otherwise in
+        the next view, when a whole batch is waiting, or after ``batch_delay_ms``: under load batches grow and their
+        number does not. What is being checked comes along.
+        """
+        now_ms, mempool = self._out.now_ms, self.desk.mempool
+        oldest_ms = mempool.oldest_ms
+        closed = False
+        while oldest_ms is not None and self._lane_has_room():
+            due = mempool.fills_batch or now_ms >= oldest_ms + self._family.batch_delay_ms(self._parameters)
+            if not due and (self.desk.is_checking or self._is_too_early() or self._own_batch_waits()):
+                break
+            self._make_batches(*mempool.take_batch(now_ms))
+            oldest_ms = mempool.oldest_ms
+            closed = True
+        return closed
+
+    def _make_batches(self, transactions: list[bytes], segments: tuple[Segment, ...]) -> None:
+        """Make one batch, or several where work is counted: one above ``block_work`` would never be executed."""
+        if not self._limits.work:
+            self._make_batch(transactions, segments)
+            return
+        columns, _ = core.scan_transactions(transactions, self._network_id, limits_of(self._parameters))
+        for piece in cut(transactions, segments, columns.work(costs_in(self._rules_version)), self._limits):
+            self._make_batch(*piece)
+
+    def _make_batch(self, transactions: list[bytes], segments: tuple[Segment, ...]) -> None:
+        self._sequence += 1
+        self._slot = self._family.batch_slot
+        epoch = self._family.validators.epoch
+        columns = make_batch(
+            transactions, self._network_id, self._parameters, self._home.keypair, epoch, self._sequence
+        )
+        data = columns.data
+        held = HeldBatch(data, columns, self._out.now_ms, self._home.final_height, segments)
+        self._out.mark(Stage.MADE, held.digest, len(data))
+        self._out.put(StreamBatch(held.digest, data, is_new=True))
+        self._hold(held)
+        self._own_open.add(held.digest)
+
+    def _is_too_early(self) -> bool:
+        wanted_ms = self._family.batch_wanted_ms
+        return wanted_ms is not None and self._out.now_ms < wanted_ms
+
+    def _own_batch_waits(self) -> bool:
+        if self._slot != self._family.batch_slot:
+            return False
+        return self.has_own_unordered()
+
+    def has_own_unordered(self) -> bool:
+        """Whether a batch of this node waits for a block."""
+        return not self._own_open - self._early() <= self._chain.ordered(self._family.tip)
+
+    def holds_unordered(self, entry: Entry) -> bool:
+        """Whether a held batch that may be ordered is not in the ancestry of this block."""
+        early, ordered = self._early(), self._chain.ordered(entry)
+        return not (self.pool.open.keys() - early if early else self.pool.open.keys()) <= ordered
+
+    # --- 3: batches from peers ------------------------------------------------------------------------------------
+
+    def may_pass_on(self, batch: bytes) -> bool | None:
+        """Whether others should get a batch from here (``Node.may_pass_on``)."""
+        if likely_digest(batch) in self.pool.open:
+            return True
+        signed = signed_columns(batch, self._network_id, self._parameters)
+        if signed is None:
+            return False
+        # A neighbour with an older program takes operations to come for a bad batch, and blames who passed it on.
+        return (signed.rules_version <= self._rules_version and self.may_make(signed.maker, signed.epoch)) or None
+
+    def receive(self, data: bytes, sender: bytes, *, wanted: bool, digest: bytes | None = None) -> None:
+        """A batch from a peer. ``wanted``: it was asked for, because a block names it, so the lane does not matter."""
+        digest = digest or likely_digest(data)
+        if digest is None:
+            self._out.offend(sender, "malformed_batch", "a batch is malformed")
+        elif self._family.pending_restart is not None and not wanted:
+            pass  # The state here does not know the makers yet.
+        elif not self._is_held(digest) and digest not in self._checking and self._is_new(digest, wanted=wanted):
+            self._check(digest, data, sender, wanted=wanted)
+
+    def want(self, digests: Iterable[bytes], hints: tuple[bytes, ...]) -> None:
+        """Have batches fetched that a block names. ``hints``: node keys that should have them."""
+        wanted = tuple(digest for digest in digests if digest not in self._checking)
+        if wanted:
+            self._out.put(WantBatches(wanted, hints))
+
+    def _is_new(self, digest: bytes, *, wanted: bool) -> bool:
+        """Whether no final block has ordered a batch, or a quorum has accepted it again all the same.
+
+        Validators that started from a snapshot can be led to do that. The transactions then count as copies.
+        """
+        if self._home.archive.batch(digest) is None and not self._retention.is_pruned(digest):
+            return True
+        return wanted and self._chain.needs(digest)
+
+    def hold_again(self, digest: bytes) -> bool:
+        """Hold a batch that a recent block has ordered, and that a quorum has accepted again. False if it is none.
+
+        No peer could supply it: a copy of a recent batch is ignored.
+        """
+        data = self.pool.recent.get(digest)
+        if data is not None:
+            self._hold_copy(data, core.scan_batch(data, self._network_id, limits_of(self._parameters)))
+        return data is not None
+
+    def _hold_copy(self, data: bytes, columns: core.Columns) -> None:
+        self._hold(HeldBatch(data, columns, self._out.now_ms, self._home.final_height))
+        self.pool.doubtful.add(columns.digest)
+
+    def _doubt(self, batch: core.Columns) -> None:
+        """A node knows no digests from before its snapshot. The state shows whether such a batch looks used."""
+        home, joined = self._home, self._retention.joined_height
+        if joined and batch.count and batch.epoch <= home.epochs.after(joined):
+            for at in (0, batch.count - 1):
+                until, identifier = batch.valid_until(at), batch.ids[32 * at : 32 * at + 32]
+                if until <= home.final_height or remembered(home.final_version, until, identifier) is not None:
+                    self.pool.doubtful.add(batch.digest)
+
+    def lacks(self, digest: bytes) -> bool:
+        """Whether a batch is neither held nor being checked."""
+        return not self._is_held(digest) and digest not in self._checking
+
+    def _is_held(self, digest: bytes) -> bool:
+        return digest in self.pool.open or digest in self.pool.recent
+
+    def _check(self, digest: bytes, data: bytes, sender: bytes, *, wanted: bool) -> None:
+        """The lane is charged to whoever sent it until the check has said who made it."""
+        in_check = self._checking_bytes.get(sender, 0)
+        if not wanted and not self.pool.has_room(sender, in_check + len(data)):
+            self._drop(sender)
+            return
+        self._checking.add(digest)
+        self._checking_bytes[sender] = in_check + len(data)
+        if wanted:  # A block waits for it.
+            self._arrived.appendleft(_Arrived(digest, data, sender, wanted))
+        else:
+            self._arrived.append(_Arrived(digest, data, sender, wanted))
+        self._check_next()
+
+    def _check_next(self) -> None:
+        """Check what has arrived, all at once; what comes meanwhile is checked together when that is done."""
+        if self._is_checking or not self._arrived:
+            return
+        arrived: list[_Arrived] = []
+        size_bytes = 0
+        while self._arrived and size_bytes < _CHECKED_BYTES:
+            arrived.append(self._arrived.popleft())
+            size_bytes += len(arrived[-1].data)
+        self._is_checking = True
+        network_id, parameters, may_make = self._network_id, self._parameters, self.may_make
+
+        def run() -> list[core.Columns | BadBatch]:
+            datas, digests = [batch.data for batch in arrived], [batch.digest for batch in arrived]
+            return check_batches(datas, network_id, parameters, may_make, digests)
+
+        def done(results: list[core.Columns | BadBatch]) -> None:
+            self._is_checking = False
+            for batch, result in zip(arrived, results, strict=True):
+                self._checked(batch, result)
+            self._check_next()
+
+        # A transaction of two signatures takes some 500 bytes.
+        self._out.compute_soon(run, done, cost_us=size_bytes // 250 * _SIGNATURE_US)
+
+    def _checked(self, batch: _Arrived, result: core.Columns | BadBatch) -> None:
+        self._checking.remove(batch.digest)
+        self._checking_bytes[batch.sender] -= len(batch.data)
+        if isinstance(result, BadBatch):
+            self._out.offend(batch.sender, result.code, result.sentence)
+        elif not batch.wanted and result.rules_version > self._rules_version and not self._chain.needs(result.digest):
+            pass  # No block could order it yet. If it was only early, a block will name it.
+        elif not self._may_hold(result, len(batch.data), wanted=batch.wanted):
+            self._drop(result.maker)
+        elif not self._is_held(result.digest):
+            self._out.mark(Stage.CHECKED, batch.digest, len(batch.data))
+            self._hold(HeldBatch(batch.data, result, self._out.now_ms, self._home.final_height))
+
+    def _may_hold(self, columns: core.Columns, size_bytes: int, *, wanted: bool) -> bool:
+        """What an accepted block names is kept whatever the lane.
+
+        What only a proposal names may exceed it by as much as one block may hold: a leader could name batches that it
+        made for nothing else. Where nobody votes it is kept while there is memory (``heaviest.py``).
+        """
+        if self._chain.needs(columns.digest):
+            return True
+        named_bytes = self._family.named_bytes
+        if wanted and named_bytes is not None and self._chain.names(columns.digest):
+            return self.pool.open_bytes + size_bytes <= named_bytes
+        if not wanted and not self._makers.is_present(columns.epoch, self._family.validators.epoch):
+            return False
+        beyond_bytes = self._parameters.block_bytes if wanted else 0
+        return self.pool.has_room(columns.maker, size_bytes, beyond_bytes=beyond_bytes)
+
+    def _drop(self, maker: bytes) -> None:
+        self.dropped += 1
+        if self.dropped & (self.dropped - 1) == 0:
+            self._out.log("warning", "lane_full", ("maker", maker.hex()[:16]), ("dropped", self.dropped))
+
+    def _hold(self, held: HeldBatch) -> None:
+        if not self.pool.open:
+            self._moved_ms = self._out.now_ms
+        self.pool.add(held)
+        if not held.segments:
+            self._doubt(held.columns)
+        self._out.put(Persist((BatchRecord(held.digest, held.columns.maker, held.columns.sequence, held.data),)))
+
+    # --- the end of a batch ---------------------------------------------------------------------------------------
+
+    def finalised(self, entry: Entry) -> None:
+        """The batches of the newest final block leave the pool, and the clients of own ones are told."""
+        block, outcome = entry.block, entry.outcome
+        assert outcome is not None
+        self._moved_ms = self._out.now_ms
+        self._stall_ms = _STALL_MS
+        self._own_open -= entry.digests
+        at, again = 0, self._chain.executed_again(entry.digests)
+        for held in self.pool.finalise(block.height, block.digests):
+            count = held.columns.count
+            if held.digest in again:
+                self._hold_copy(held.data, held.columns)
+            if held.segments:
+                self._backlog.final(held.size_bytes, self._out.now_ms)
+                codes = outcome.codes[4 * at : 4 * (at + count)]
+                self._out.extend(self.desk.tell(held, codes, entry, outcome.rules_of(at, count)))
+            at += count
+
+    def forget(self) -> None:
+        """Drop batches that nobody ordered for long, in memory and on disk, and old blocks and certificates there."""
+        # A block above the final one may order a batch at last: then it is needed.
+        stale = tuple(
+            digest
+            for digest in self.pool.stale(self._home.final_height, self._out.now_ms)
+            if not self._chain.names(digest) and not self._is_promised(digest)
+        )
+        self._own_open.difference_update(stale)
+        for digest in stale:
+            held = self.pool.drop(digest)
+            if held.segments:
+                self._out.extend(self.desk.expire(held, self._chain.root))
+        if stale:
+            self._out.log("warning", "batches_dropped", ("count", len(stale)))
+        self._out.put(Persist((ForgetRecord(stale, self._home.final_block.header.view),)))
+
+    def _is_promised(self, digest: bytes) -> bool:
+        """Whether clients wait for a batch of this node that holds a transaction which is still valid."""
+        held = self.pool.open[digest]
+        valid_until = (held.columns.valid_until(index) for index in range(held.columns.count))
+        return bool(held.segments) and any(height > self._home.final_height for height in valid_until)

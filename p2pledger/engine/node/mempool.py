@@ -1,0 +1,218 @@
+"""Transactions that clients gave this node and that are not in a batch yet.
+
+Bounded by bytes, for all and for each client: what it cannot keep it refuses with *busy*, before it promises anything.
+Every transaction in here has been scanned and its signatures checked, for a batch with one bad signature would be
+refused whole by everybody.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left, bisect_right
+from collections import deque
+from collections.abc import Mapping, Sequence
+from dataclasses import field
+from itertools import accumulate
+from typing import Final, NamedTuple, overload
+
+from p2pledger import core
+from p2pledger.engine.node.batches import Segment, limits_of
+from p2pledger.primitives.chain.activation import NEWEST_RULES
+from p2pledger.primitives.chain.parameters import BATCH_OVERHEAD_BYTES, Parameters
+from p2pledger.primitives.chain.work import costs_in
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.reasons import Reason
+
+__all__ = ["CAPACITY_BYTES", "Candidate", "Checked", "Mempool", "check_transactions"]
+
+CAPACITY_BYTES: Final = 16 * 1024 * 1024
+CLIENT_SHARE: Final = 2
+"""One client may fill at most this part (a half) of the mempool."""
+
+_CODES: Final = {"wrong_network": Reason.WRONG_NETWORK, "too_large": Reason.TOO_LARGE, "too_many": Reason.TOO_LARGE}
+
+
+@dataclass(frozen=True, slots=True)
+class Candidate:
+    """A submitted transaction: its bytes, id, how long it is valid, and its number of signatures."""
+
+    data: bytes
+    id: bytes
+    valid_until: int
+    signatures: int
+
+
+class Checked(Sequence[Candidate | Reason]):
+    """What came of transactions that were checked together: for each a candidate, or why it is refused.
+
+    Where none is refused (``reasons`` is empty) nobody has to look at one alone: ids, heights and numbers of signatures
+    are there for all.
+    """
+
+    __slots__ = ("_columns", "_rows", "reasons", "transactions")
+
+    def __init__(
+        self, transactions: tuple[bytes, ...], columns: core.Columns, rows: Sequence[int], reasons: Mapping[int, Reason]
+    ) -> None:
+        """``rows``: which transactions the columns are over."""
+        self.transactions = transactions
+        self.reasons = reasons
+        self._columns = columns
+        self._rows = rows
+
+    def __len__(self) -> int:
+        return len(self.transactions)
+
+    @overload
+    def __getitem__(self, index: int) -> Candidate | Reason: ...
+    @overload
+    def __getitem__(self, index: slice) -> list[Candidate | Reason]: ...
+    def __getitem__(self, index: int | slice) -> Candidate | Reason | list[Candidate | Reason]:
+        if isinstance(index, slice):
+            return [self[at] for at in range(*index.indices(len(self)))]
+        at = range(len(self))[index]
+        if at in self.reasons:
+            return self.reasons[at]
+        row, columns = bisect_left(self._rows, at), self._columns
+        return Candidate(
+            self.transactions[at],
+            columns.ids[32 * row : 32 * row + 32],
+            columns.valid_until(row),
+            len(columns.signers(row)) // 32,
+        )
+
+    def ids(self) -> list[bytes]:
+        """Of all, where none is refused."""
+        ids = self._columns.ids
+        return [ids[at : at + 32] for at in range(0, len(ids), 32)]
+
+    def heights(self) -> list[int]:
+        """Until which all are valid, where none is refused."""
+        return list(map(self._columns.valid_until, range(len(self))))
+
+    def signatures(self) -> list[int]:
+        """How many all have, where none is refused."""
+        return self._columns.signature_counts()
+
+    def replay_keys(self) -> list[bytes]:
+        """Return the keys of all in the replay table, where none is refused."""
+        return self._columns.replay_keys()
+
+
+def check_transactions(
+    transactions: tuple[bytes, ...],
+    network_id: bytes,
+    parameters: Parameters,
+    rules_version: int = NEWEST_RULES,
+    most_work: int = 0,
+) -> Checked:
+    """Each transaction alone: a candidate, or why it is refused. Pure; microseconds a signature when compiled.
+
+    ``rules_version``: that of the block that comes next. ``most_work``: what a block executes; 0 for no limit."""
+    columns, refused = core.scan_transactions(transactions, network_id, limits_of(parameters))
+    verdict = core.verify_columns(columns)
+    reasons = {index: _CODES.get(code, Reason.MALFORMED) for index, code in refused}
+    rows: Sequence[int] = range(len(transactions))
+    if reasons:
+        rows = [index for index in rows if index not in reasons]
+    if columns.rules_version > rules_version:
+        early = [row for row in range(columns.count) if columns.rules_version_of(row) > rules_version]
+        reasons.update((rows[row], Reason.NOT_IN_FORCE) for row in early)
+    if most_work and max(works := columns.work(costs_in(rules_version)), default=0) > most_work:
+        reasons.update((rows[row], Reason.TOO_LARGE) for row, work in enumerate(works) if work > most_work)
+    if not verdict.valid:
+        bad = [rows[row] for row, flag in enumerate(verdict.flags) if not flag]
+        reasons.update((index, Reason.BAD_SIGNATURE) for index in bad if index not in reasons)
+    return Checked(transactions, columns, rows, reasons)
+
+
+class _Group(NamedTuple):
+    """Transactions that one client handed in together, and how many signatures each has."""
+
+    client: int
+    transactions: Sequence[bytes]
+    signatures: Sequence[int]
+
+
+@dataclass(slots=True)
+class Mempool:
+    """A queue of transactions by client, in order of arrival."""
+
+    parameters: Parameters
+    size_bytes: int = 0
+    oldest_ms: int | None = None
+    _queue: deque[_Group] = field(default_factory=deque)
+    _by_client: dict[int, int] = field(default_factory=dict)
+    _count: int = 0
+    capacity_bytes: int = 0
+    """0: ``CAPACITY_BYTES``."""
+
+    def __len__(self) -> int:
+        return self._count
+
+    def has_room(self, client: int, size_bytes: int) -> bool:
+        share = self._by_client.get(client, 0) + size_bytes
+        most = self.capacity_bytes or CAPACITY_BYTES
+        return self.size_bytes + size_bytes <= most and share * CLIENT_SHARE <= most
+
+    def add(self, client: int, candidate: Candidate, now_ms: int) -> None:
+        self.add_all(client, (candidate.data,), (candidate.signatures,), now_ms)
+
+    def add_all(self, client: int, transactions: Sequence[bytes], signatures: Sequence[int], now_ms: int) -> None:
+        """``signatures``: how many each transaction has."""
+        if not transactions:
+            return
+        size_bytes = sum(map(len, transactions))
+        self._queue.append(_Group(client, transactions, signatures))
+        self._count += len(transactions)
+        self.size_bytes += size_bytes
+        self._by_client[client] = self._by_client.get(client, 0) + size_bytes
+        if self.oldest_ms is None:
+            self.oldest_ms = now_ms
+
+    @property
+    def fills_batch(self) -> bool:
+        """Whether a whole batch is waiting."""
+        return self.size_bytes + BATCH_OVERHEAD_BYTES >= self.parameters.max_batch_bytes
+
+    def take_batch(self, now_ms: int) -> tuple[list[bytes], tuple[Segment, ...]]:
+        """The transactions of the next batch, within its limits, and which client each came from."""
+        room = self.parameters.max_batch_bytes - BATCH_OVERHEAD_BYTES
+        signatures_left = self.parameters.max_batch_signatures
+        transactions: list[bytes] = []
+        segments: list[Segment] = []
+        is_full = False
+        while self._queue and not is_full:
+            group = self._queue.popleft()
+            size_bytes, signatures = sum(map(len, group.transactions)), sum(group.signatures)
+            if size_bytes > room or signatures > signatures_left:
+                group, rest = _divided(group, room, signatures_left)
+                self._queue.appendleft(rest)
+                size_bytes, is_full = sum(map(len, group.transactions)), True
+            room -= size_bytes
+            signatures_left -= signatures
+            self._left(group.client, len(group.transactions), size_bytes)
+            start = len(transactions)
+            transactions += group.transactions
+            if segments and segments[-1].client == group.client:
+                segments[-1] = Segment(group.client, segments[-1].start, len(transactions))
+            elif group.transactions:
+                segments.append(Segment(group.client, start, len(transactions)))
+        self.oldest_ms = now_ms if self._queue else None
+        return transactions, tuple(segments)
+
+    def _left(self, client: int, count: int, size_bytes: int) -> None:
+        self._count -= count
+        self.size_bytes -= size_bytes
+        self._by_client[client] -= size_bytes
+        if not self._by_client[client]:
+            del self._by_client[client]
+
+
+def _divided(group: _Group, room: int, signatures_left: int) -> tuple[_Group, _Group]:
+    """A group that is too large: what of it, from its first, is within these bytes and signatures, and the rest."""
+    by_bytes = bisect_right(list(accumulate(map(len, group.transactions))), room)
+    at = min(by_bytes, bisect_right(list(accumulate(group.signatures)), signatures_left))
+    return (
+        _Group(group.client, group.transactions[:at], group.signatures[:at]),
+        _Group(group.client, group.transactions[at:], group.signatures[at:]),
+    )

@@ -1,0 +1,789 @@
+"""A node: ledger, consensus, mempool, batches and chain behind one entry point.
+
+What happens to a transaction here:
+
+1. A client submits it. It is checked, waits in the mempool, and leaves in a batch, which all validators get at once.
+   Batches of others are checked and held likewise (``intake.py``).
+2. When the engine asks for a block (``_try_build``) the leader names the digests of batches that it holds and that the
+   parent's ancestry does not order yet. When it asks for a verdict (``_try_checks``) the node waits until it holds
+   every batch and has executed the parent, and then compares (``proposals.py``).
+3. A block that the engine has accepted is executed on a branch (``_execute``), when its parent is.
+4. A block that is final and executed becomes the new root (``_finalise``); its clients are told.
+
+How the nodes of a network agree on a block, and what follows from that for pace, tip and verdicts, its *family* knows:
+``voting.py`` or ``heaviest.py``, which answer the same questions (``family.py``).
+
+A node never waits: what cannot go on yet is kept in the proposals, in ``_build`` or in the chain, and every event that
+could help ends in ``proceed``, which tries all of them again until nothing moves.
+
+Promises. Nobody proposes or votes on a parent that is not executed. A notarise vote comes after the records of its
+block and batches in the order of effects. A node whose root differs from that of an accepted block stops and says so.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Sequence
+from operator import attrgetter
+from typing import Any, Final
+
+from p2pledger import core
+from p2pledger.engine.consensus import engine as consensus
+from p2pledger.engine.consensus.simplex import Simplex
+from p2pledger.engine.ledger.capacity import block_limits
+from p2pledger.engine.ledger.chainspec import Chainspec
+from p2pledger.engine.ledger.parameters_in_force import parameters_in_force
+from p2pledger.engine.node.archive import Archive, Recovery
+from p2pledger.engine.node.attester import Attester
+from p2pledger.engine.node.chain import Entry
+from p2pledger.engine.node.effects import Admitted, Halt, Persist, Stage
+from p2pledger.engine.node.epochs import Epochs
+from p2pledger.engine.node.evidence_reports import Reports
+from p2pledger.engine.node.family import Family
+from p2pledger.engine.node.followers import Followers
+from p2pledger.engine.node.heaviest import Heaviest
+from p2pledger.engine.node.intake import Intake
+from p2pledger.engine.node.mempool import Mempool
+from p2pledger.engine.node.outbox import NodeEffect, Outbox
+from p2pledger.engine.node.proposal_counts import ProposalCounts
+from p2pledger.engine.node.proposals import Proposals
+from p2pledger.engine.node.reorganisation import Head
+from p2pledger.engine.node.replay import replay
+from p2pledger.engine.node.retention import retention_of
+from p2pledger.engine.node.rules import Rules
+from p2pledger.engine.node.skipped_time import SkippedTime
+from p2pledger.engine.node.validator_proofs import TurnRecorder
+from p2pledger.engine.node.voting import Voting
+from p2pledger.market.execution.transition import Outcome, execute_block
+from p2pledger.market.features.confidential.legs import count_legs
+from p2pledger.market.sweep import next_work_ms
+from p2pledger.primitives.chain.activation import ActivateRules
+from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.records import BlockRecord, FinalRecord, ReceiptsRecord, Record
+from p2pledger.primitives.chain.restarts import Restart
+from p2pledger.primitives.chain.validators import Validators
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.chain.votes import Certificate
+from p2pledger.primitives.errors import PeerFault
+from p2pledger.primitives.faults import NO_FAULTS, Faults
+from p2pledger.primitives.hashing import ZERO_HASH
+from p2pledger.primitives.keys import Keypair
+from p2pledger.primitives.reasons import Reason
+
+__all__ = ["Node"]
+
+_EXECUTE_US: Final = 8
+_LEG_US: Final = 1_500
+"""What the execution of a transaction is taken to cost, in microseconds."""
+_MAX_LOGGED_FAULTS: Final = 32
+_FORGET_EVERY: Final = 256
+"""Heights between two cleanings of the disk."""
+
+
+class Node:
+    """The state machine of one node. Every public method returns effects, to be obeyed in order."""
+
+    def __init__(
+        self,
+        genesis: Genesis,
+        keypair: Keypair,
+        *,
+        archive: Archive,
+        recovery: Recovery | None = None,
+        quorum: int | None = None,
+        faults: Faults = NO_FAULTS,
+    ) -> None:
+        """``quorum`` and ``faults`` are for tests that must see it fail, and for nothing else."""
+        self._faults = faults
+        self.genesis = genesis
+        self.keypair = keypair
+        self.parameters = genesis.parameters
+        self.network_id = genesis.network_id
+        self.archive = archive
+        self.retention = retention_of(archive)
+        recovery = recovery or Recovery()
+        self.chain, self.certified = replay(genesis, archive, recovery)
+        """``certified``: the newest outcome whose roots a final header carries, and its height."""
+        self.epochs = Epochs(genesis)
+        self.head = Head(self.chain)
+        """The chain that this node follows, and the last reorganisations."""
+        self.out = Outbox()
+        self.has_news = False
+        """Something has happened from which more may follow: ``proceed`` is wanted."""
+        self.inline_us = 0
+        """The cost of the small jobs that one ``proceed`` runs itself. The shell gets all others as ``Compute``."""
+        self.transactions_final = 0
+        self.faults_contained = 0
+        self.is_read_only = False
+        """It takes nothing from clients and reports nothing, even where the others would take its batches."""
+        self.index_port: int | None = None
+        """Where clients find the index that is kept beside this node; 0: it is starting; None: there is none."""
+        self._spec = Chainspec.of(genesis, faults)
+        self.rules = Rules(self._spec, self.out)
+        """By which rules blocks are executed."""
+        self._family: Family = (
+            Voting(self, recovery, quorum=quorum, faults=faults)
+            if genesis.engine == "simplex"
+            else Heaviest(self, recovery)
+        )
+        self._turns = TurnRecorder(archive, self._family)
+        self._intake = Intake(self, self._family, recovery)
+        self.pool = self._intake.pool
+        self._followers = Followers(self.parameters, self._intake.desk, self.pool, self.chain)
+        self._proposals = Proposals(
+            genesis, keypair.public_key, self.chain, self.pool, archive, self.rules, self._family.builders
+        )
+        self.proposal_counts = ProposalCounts(self, self._family, self._intake.lacks, self._intake.has_own_unordered)
+        self._reports = Reports(genesis, keypair)
+        self._attester = Attester(genesis, keypair)
+        self._adopt_parameters()
+        self._due: tuple[core.Version, int | None] | None = None
+        """A state, and the time of its first scheduled task."""
+        self._skipped: SkippedTime | None = None
+        self._build: consensus.Build | None = None
+        """The block that the engine asked for, and when it did so."""
+        self._build_asked_ms = 0
+        self._build_timer_ms: int | None = None
+        self._has_work = False
+        self._engine_inputs: deque[consensus.Input] = deque()
+        self._engine_timer_ms: int | None = None
+        for data in recovery.blocks:
+            self.chain.add(Block.decode(data))
+
+    # --- what the peer reads ------------------------------------------------------------------------------------
+
+    @property
+    def final_height(self) -> int:
+        return self.chain.root.block.height
+
+    @property
+    def final_block(self) -> Block:
+        """The newest block that is final and executed."""
+        return self.chain.root.block
+
+    @property
+    def at_rest(self) -> bool:
+        """Whether everything that it knows of is final, and no block is needed now."""
+        return not self._has_work and not self.mempool.size_bytes and self.head.entry.block.id == self.final_block.id
+
+    @property
+    def final_outcome(self) -> Outcome:
+        assert self.chain.root.outcome is not None
+        return self.chain.root.outcome
+
+    @property
+    def final_version(self) -> core.Version:
+        """The state after the newest final block: frozen, safe to read from any thread."""
+        return self.final_outcome.version
+
+    @property
+    def validators(self) -> Validators:
+        """Those of the present epoch."""
+        return self._family.validators
+
+    @property
+    def view(self) -> int:
+        return self._family.engine.view
+
+    @property
+    def is_in_doubt(self) -> bool:
+        """Whether the verdict on a stronger rival chain is deferred. (Chain family.)"""
+        return isinstance(self._family, Heaviest) and self._family.engine.is_in_doubt
+
+    @property
+    def tip(self) -> Entry:
+        """The block on which the next one will stand."""
+        return self._family.tip
+
+    @property
+    def simplex(self) -> Simplex:
+        """The engine of the present epoch, for routing votes. (Simplex only.)"""
+        assert isinstance(self._family, Voting)
+        return self._family.engine
+
+    @property
+    def may_produce(self) -> bool:
+        """Whether this node makes blocks when its engine asks for one. (Chain family: not before it was told to.)"""
+        return self._family.may_produce
+
+    @property
+    def pending_restart(self) -> Restart | None:
+        """The next restart that this node has accepted and not reached."""
+        return self._family.pending_restart
+
+    @property
+    def takes_submissions(self) -> bool:
+        return not self.is_read_only and self._intake.makes_batches
+
+    @property
+    def newest_finalisation(self) -> Certificate | None:
+        return self._family.newest_finalisation
+
+    @property
+    def has_unexecuted_finals(self) -> bool:
+        """Whether final blocks wait for their batches or their execution."""
+        return any(child.final for child in self.chain.children(self.chain.root))
+
+    def newest_certificates(self) -> tuple[Certificate, ...]:
+        """What brings a peer that connects to the engine's view."""
+        return self._family.newest_certificates()
+
+    @property
+    def dropped_lane_batches(self) -> int:
+        """Batches that were not kept because their maker's lane was full."""
+        return self._intake.dropped
+
+    @property
+    def next_timer_ms(self) -> int | None:
+        """When ``tick`` is due."""
+        times = [self._engine_timer_ms, self._build_timer_ms, *self._intake.timers_ms()]
+        due_ms = self._next_due_ms(self._family.tip)
+        if due_ms is not None and due_ms > self.out.now_ms:
+            times.append(due_ms)  # later it is unfinished work, which has timers of its own
+        return min((time for time in times if time is not None), default=None)
+
+    def may_pass_on(self, batch: bytes) -> bool | None:
+        """Whether others should get a batch from here: one of its makers has signed it. None if this node cannot tell.
+
+        What anybody could have made would be carried to every node before the first one has checked it.
+        """
+        return self._intake.may_pass_on(batch)
+
+    def block(self, block_id: bytes) -> bytes | None:
+        """The bytes of a block that is known, for peers."""
+        entry = self.chain.get(block_id)
+        return entry.block.encode() if entry is not None else self.archive.block(block_id)
+
+    def has_judged(self, block_id: bytes) -> bool:
+        """Whether the engine holds this block or has said no to it: then it learns nothing from it. (Chain family.)"""
+        return self._family.has_judged(block_id)
+
+    def knows(self, block_id: bytes) -> bool:
+        """Whether this block is in the chain or was stored: it needs not come again."""
+        return self.chain.get(block_id) is not None or self.archive.block(block_id) is not None
+
+    def is_executed(self, block_id: bytes) -> bool:
+        """Whether this block has been executed, now or long ago."""
+        entry = self.chain.get(block_id)
+        return entry.outcome is not None if entry is not None else self.archive.block(block_id) is not None
+
+    def is_validator(self, key: bytes) -> bool:
+        """Whether this key belongs to a validator, now or in the epochs around."""
+        return self.epochs.has_seat(self.final_version, self.validators.epoch, key)
+
+    def validators_of(self, epoch: int) -> Validators | None:
+        """The validators of an epoch; None if they are not fixed yet."""
+        if epoch > self.epochs.after(self.final_height) + 1:
+            return None
+        return self.epochs.validators(self.final_version, epoch)
+
+    @property
+    def head_weight(self) -> int:
+        """The fork-choice weight of the chain that is followed; under simplex, where nothing is weighed, 0."""
+        return self._family.head_weight
+
+    def closing(self, height: int) -> tuple[list[bytes], bytes] | None:
+        """What proves the last block of an epoch that is final by a block above it, which is no part of the chain.
+
+        The blocks that close the epoch, oldest first, and the finalisation of the last; None if there is no such.
+        """
+        return self._family.closing(height)
+
+    def batch(self, digest: bytes) -> bytes | None:
+        """The bytes of a batch that is held or final, for peers."""
+        return self.pool.data(digest) or self.archive.batch(digest)
+
+    @property
+    def mempool(self) -> Mempool:
+        """What clients handed in and is in no batch yet."""
+        return self._intake.desk.mempool
+
+    # --- inputs ---------------------------------------------------------------------------------------------------
+    #
+    # Each says what it brought about at once; what follows from the new state comes from ``proceed``.
+
+    def start(self, now_ms: int) -> list[NodeEffect]:
+        """Once, before all else."""
+        self._begin(now_ms)
+        self.proposal_counts.since_ms = now_ms
+        if not self.rules.stops(self.chain.root):
+            self._intake.start()
+            self._engine_did(self._family.engine.start(now_ms))
+        return self.out.take()
+
+    def rules_read(self, signed: ActivateRules, now_ms: int) -> list[NodeEffect]:
+        """The node's file says how the first rules version is left."""
+        self._begin(now_ms)
+        self.rules.read(signed)
+        return self.out.take()
+
+    def begin_to_produce(self, now_ms: int) -> list[NodeEffect]:
+        """The node knows enough of the others to make blocks of its own. (Chain family.)"""
+        self._begin(now_ms)
+        self._family.may_produce = True
+        return self.out.take()
+
+    def withhold_votes(self) -> None:
+        """Sign no vote until ``release_votes``. (Simplex only.)"""
+        assert isinstance(self._family, Voting)
+        self._family.withhold_votes(withholds=True)
+
+    def release_votes(self, now_ms: int) -> list[NodeEffect]:
+        assert isinstance(self._family, Voting)
+        self._begin(now_ms)
+        self._family.withhold_votes(withholds=False)
+        self.tell_engine(consensus.WorkChanged(self._has_work))
+        return self.out.take()
+
+    def tick(self, now_ms: int) -> list[NodeEffect]:
+        """The time of ``next_timer_ms`` has come, or some other."""
+        self._begin(now_ms)
+        if self._engine_timer_ms is not None and now_ms >= self._engine_timer_ms:
+            self._engine_timer_ms = None
+            self.tell_engine(consensus.TimerFired())
+        if self._build_timer_ms is not None and now_ms >= self._build_timer_ms:
+            self._build_timer_ms = None
+        self._intake.tick()
+        return self.out.take()
+
+    def engine_input(self, event: consensus.Input, now_ms: int) -> list[NodeEffect]:
+        """Something for the engine from a peer: a proposal, vote, certificate, block, or a wish for certificates."""
+        self.out.now_ms = now_ms
+        if self._family.pending_restart is not None:
+            return []
+        match event:
+            case consensus.BlockArrived(block, sender):
+                self._family.came((block,), sender)
+            case consensus.BranchArrived(blocks, sender):
+                self._family.came(blocks, sender)
+            case _:
+                self.proposal_counts.heard(event)
+        self.tell_engine(event)
+        return self.out.take()
+
+    def chain_arrived(
+        self, blocks: list[Block], certificate: Certificate | None, sender: bytes, now_ms: int
+    ) -> list[NodeEffect]:
+        """Final blocks from a peer: linked to our root, up to one that the finalisation proves. The peer checked that.
+
+        They are final at once; the engine, which may know of a much later finalisation already, follows.
+        """
+        self._begin(now_ms)
+        self._turns.fetched = certificate
+        self._take_as_final(blocks)
+        if certificate is not None:  # Else the blocks end with the base of a restart.
+            self.tell_engine(consensus.CertificateArrived(sender, certificate))
+        return self.out.take()
+
+    def _take_as_final(self, blocks: Sequence[Block]) -> None:
+        records: list[Record] = []
+        for block in blocks:
+            entry = self.chain.add(block)
+            if entry is not None:
+                if not entry.final:
+                    self.out.mark(Stage.FINAL, block.id, is_block=True)
+                entry.accepted = entry.final = True
+                header = block.header
+                records.append(BlockRecord(block.id, header.height, header.view, header.parent, block.encode()))
+        if records:
+            # The engine stores what comes to it; these may be final before it has seen them.
+            self.out.put(Persist(tuple(records)))
+
+    def submit(self, client: int, request: int, transactions: tuple[bytes, ...], now_ms: int) -> list[NodeEffect]:
+        """Signed transactions from a client's session. The answer, ``Admitted``, comes after they were checked."""
+        self.out.now_ms = now_ms
+        if self.is_read_only:
+            return [Admitted(client, request, (int(Reason.NOT_READY),) * len(transactions), 0)]
+        self.has_news |= self._intake.submit(client, request, transactions)
+        return self.out.take()
+
+    def receive_batch(
+        self, data: bytes, sender: bytes, *, wanted: bool, now_ms: int, digest: bytes | None = None
+    ) -> list[NodeEffect]:
+        """A batch from a peer. ``wanted``: it was asked for, because a block names it, so the lane does not matter.
+
+        ``digest``: its ``likely_digest``, if the caller has computed that.
+        """
+        self.out.now_ms = now_ms
+        self._intake.receive(data, sender, wanted=wanted, digest=digest)
+        self.has_news |= bool(self.out.inline_jobs)
+        return self.out.take()
+
+    def computed(self, job: int, result: Any, now_ms: int) -> list[NodeEffect]:
+        """The result of a ``Compute``."""
+        self._begin(now_ms)
+        self.out.computed(job, result)
+        return self.out.take()
+
+    def work_out(self, run: Callable[[], Any], done: Callable[[Any], None], *, cost_us: int) -> list[NodeEffect]:
+        """Let something heavy and pure be computed for the peer; ``done`` gets its value."""
+        self.out.compute(run, done, cost_us=cost_us)
+        return self.out.take()
+
+    def proceed(self, now_ms: int) -> list[NodeEffect]:
+        """Let everything move that can, after one input or after several that came together."""
+        self.out.now_ms = now_ms
+        self._intake.check_submissions()
+        moving = self.has_news or bool(self.out.inline_jobs)
+        while moving:
+            self.out.run_inline_jobs()
+            moving = self._intake.close_batches()
+            self._try_restart()
+            self._try_execute()
+            moving |= self.out.run_inline_jobs()
+            moving |= self._try_finalise()
+            moving |= self._try_next_epoch()
+            moving |= self._try_checks()
+            moving |= self._try_build()
+            moving |= self._update_work()
+        self.has_news = False
+        self.out.inline_left_us = self.inline_us
+        return self.out.take()
+
+    settle = proceed  # its earlier name, and that of ``has_news``
+    is_unsettled = property(attrgetter("has_news"))
+
+    @property
+    def traces(self) -> bool:
+        """Whether it is marked what happens to batches and blocks."""
+        return self.out.traces
+
+    @traces.setter
+    def traces(self, wanted: bool) -> None:
+        self.out.traces = wanted
+
+    def follow(self, client: int, *, wanted: bool) -> None:
+        """Whether this client is to be told of its transactions before these are final."""
+        self._followers.follow(client, wanted=wanted)
+
+    def close_client(self, client: int) -> None:
+        """A client's session has ended; nobody is left to be told."""
+        self._intake.desk.close(client)
+        self._followers.close(client)
+
+    def _begin(self, now_ms: int) -> None:
+        self.out.now_ms = now_ms
+        self.has_news = True
+
+    # --- verdicts and proposals for the engine --------------------------------------------------------------------
+
+    def _try_checks(self) -> bool:
+        """Answer the engine about proposed blocks, as far as it is possible by now. True if something was answered."""
+        answered = False
+        for verdict in self._proposals.verdicts(self.out.now_ms, self._family.voted_view):
+            block, reason = verdict.block, verdict.reason
+            self.proposal_counts.judged(block, reason, verdict.missing)
+            if reason is None:
+                self._intake.want(verdict.missing, verdict.holders)
+                continue
+            if reason:
+                fields = (("height", block.height), ("view", block.header.view), ("reason", reason))
+                self.out.log("warning", "block_refused", *fields)
+            else:
+                self.out.mark_whole(Stage.CHECKED, block)
+            self.tell_engine(consensus.Checked(block.header.view, block.id, not reason))
+            answered = True
+        return answered
+
+    def _try_build(self) -> bool:
+        """Build the block that the engine asked for, once the parent is executed and its time has come."""
+        build = self._build
+        if build is None or not self.may_produce:
+            return False
+        parent = self.chain.get(build.parent.id)
+        if parent is None or parent.outcome is None:
+            return False
+        is_needed = build.needed or self._change_waits(parent) or self._is_due(parent)
+        is_empty = not is_needed and not self._intake.holds_unordered(parent)
+        due_ms = self._family.build_due_ms(parent, self._build_asked_ms, is_empty=is_empty)
+        if self.out.now_ms < due_ms:
+            self._build_timer_ms = due_ms
+            return False
+        self._build = None
+        self._build_timer_ms = None
+        past_ms = None if build.time_ms else self._skipped_time_ms(parent)  # A slot fixes its block's time.
+        time_ms = self.out.now_ms if past_ms is None else past_ms
+        block = self._proposals.build(
+            build, parent, self.validators, time_ms, is_needed=is_needed, is_empty=past_ms is not None
+        )
+        if block is not None:
+            self._family.built(block)
+            self.proposal_counts.judged(block, "")
+            self._see(self.chain.get(block.id))
+        self.tell_engine(consensus.Built(build.view, block))
+        return True
+
+    # --- execution ------------------------------------------------------------------------------------------------
+
+    def _try_execute(self) -> None:
+        for entry in self.chain.ready():
+            self._execute(entry)
+
+    def _execute(self, entry: Entry) -> None:
+        self._see(entry)
+        block, header = entry.block, entry.block.header
+        parent = self.chain.parent(entry)
+        assert parent is not None
+        assert parent.outcome is not None
+        if (header.parent_state_root, header.parent_receipts_root) != parent.outcome.roots:
+            here, there = parent.outcome.state_root.hex(), header.parent_state_root.hex()
+            sentence = (
+                f"the state after height {parent.block.height} has root {here} here and {there} in a certified block"
+            )
+            self.out.put(Halt("foreign_state_root", sentence))
+            entry.executing = True
+            return
+        if self.rules.stops_at(header.protocol_version, block.height):
+            entry.executing = True
+            return
+        unheld = (digest for digest in block.digests if digest not in self.pool.open)
+        missing = [digest for digest in unheld if not self._intake.hold_again(digest)]
+        if missing:
+            # Who has accepted a block holds its batches; the proposer surely did.
+            self._intake.want(missing, (header.proposer,))
+            return
+        entry.executing = True
+        batches = [self.pool.open[digest] for digest in block.digests]
+        columns, size_bytes = [held.columns for held in batches], sum(held.size_bytes for held in batches)
+        begun_ms = self.out.now_ms
+        version, spec = parent.outcome.version, self._spec
+        if self._faults.forget_undo:
+            version = self._without_undoing(parent) or version
+
+        def run() -> Outcome | PeerFault:
+            try:
+                return execute_block(version, columns, header=header, spec=spec)
+            except PeerFault as fault:
+                return fault
+
+        def done(outcome: Outcome | PeerFault) -> None:
+            if isinstance(outcome, PeerFault):
+                sentence = f"block {block.id.hex()[:16]} at height {block.height} cannot be executed: {outcome}"
+                self.out.put(self._family.cannot_execute(outcome, sentence))
+                return
+            self.chain.executed(entry, outcome)
+            entry.executed_ms = self.out.now_ms
+            self._proposals.room.executed(size_bytes, self.out.now_ms - begun_ms)
+            for item in outcome.due.dropped:
+                named = (("kind", item.kind.name.lower()), ("reference", item.reference.hex()))
+                self.out.log("error", "due_work_refused", ("height", block.height), *named)
+            for fault in outcome.faults[:_MAX_LOGGED_FAULTS]:
+                where = (("height", block.height), ("in_block", len(outcome.faults)), ("item", fault.item))
+                details = (("reference", fault.reference.hex()), ("traceback", fault.traceback))
+                self.out.log("error", "fault_contained", *where, *details)
+            self.faults_contained += len(outcome.faults)
+            self.out.mark(Stage.EXECUTED, block.id, is_block=True)
+            self._family.executed(entry)
+
+        count = sum(item.count for item in columns)
+        self.out.compute_soon(run, done, cost_us=100 + count * _EXECUTE_US + sum(map(count_legs, columns)) * _LEG_US)
+
+    def _without_undoing(self, parent: Entry) -> core.Version | None:
+        """A planted fault: the state of a head whose batches this branch does not have, instead of the parent's."""
+        head = self.head.entry
+        kept = list(self.chain.ancestry(parent))
+        left = [entry for entry in self.chain.ancestry(head) if entry not in kept]
+        if head.outcome is None or not any(entry.digests for entry in left):
+            return None
+        return head.outcome.version
+
+    # --- the chain that is followed, and what is final of it ------------------------------------------------------
+
+    def move_head(self, entry: Entry, reason: str) -> None:
+        """Follow the chain of an executed block, and tell those who follow their transactions."""
+        left, joined = self.head.move(entry, reason)
+        if left:
+            fork = self.head.forks[-1]
+            fields = (("height", fork.height), ("depth", fork.depth), ("reverted", len(fork.reverted)))
+            self.out.log("warning", "reorganisation", *fields, ("reason", reason))
+        self.out.extend(self._followers.moved(left, joined, entry))
+
+    def _try_restart(self) -> None:
+        """Take the blocks of an accepted restart as final, once the chain has reached its base."""
+        restart = self._family.pending_restart
+        if restart is None or self.final_height < restart.base_height:
+            return
+        entry = self.chain.get(restart.header.id)
+        if entry is None or not entry.final:
+            self._take_as_final(restart.blocks)
+
+    def _try_finalise(self) -> bool:
+        entry = self.chain.next_final()
+        if entry is None:
+            return False
+        self._finalise(entry)
+        return True
+
+    def _finalise(self, entry: Entry) -> None:
+        block, outcome = entry.block, entry.outcome
+        assert outcome is not None
+        self.certified = (self.final_outcome, self.final_height)
+        if not any(ancestor is entry for ancestor in self.chain.ancestry(self.head.entry)):
+            self.move_head(entry, "the block is final")
+        self.proposal_counts.finalised(self.chain.root, entry)
+        self.chain.advance(entry)
+        self._followers.final(entry)
+        self._family.finalised(entry)
+        turns = self._turns.records(block.header, self.certified[0].version)
+        turns += self._turns.restart_records(self.genesis, block.height)
+        ref = consensus.BlockRef.of(block.header)
+        if ref.height > self._family.engine.final.height:
+            self.tell_engine(consensus.FinalReached(ref))
+        records = (FinalRecord(block.height, block.id), ReceiptsRecord(block.height, block.id, outcome.codes))
+        self.out.put(Persist((*records, *turns)))
+        self.transactions_final += len(outcome)
+        self._intake.finalised(entry)
+        self._adopt_parameters()
+        if self._has_seat and (attestation := self._attester.finalised(entry, self.out.now_ms)):
+            self._intake.hand_in(attestation)
+        if block.height % _FORGET_EVERY == 0:
+            self._intake.forget()
+
+    def _adopt_parameters(self) -> None:
+        """Pace and pools go by the final state. Each block is built, validated and executed by that of its parent."""
+        self.parameters = parameters_in_force(self.final_version)
+        self._family.adopt(self.parameters)
+        self._intake.adopt(self.parameters, block_limits(self.final_version))
+
+    def _see(self, entry: Entry | None) -> None:
+        if entry is not None and not entry.seen_ms:
+            entry.seen_ms = self.out.now_ms
+
+    @property
+    def _has_seat(self) -> bool:
+        return self.pending_restart is None and self.validators.signer_of(self.keypair.public_key) is not None
+
+    # --- the engine -----------------------------------------------------------------------------------------------
+
+    def _try_next_epoch(self) -> bool:
+        if not self._family.begin_epoch():
+            return False
+        self._engine_timer_ms = None
+        self._build = None
+        if self.genesis.restart_at(self.final_height):  # This engine has no predecessor to inherit from.
+            self._has_work = False
+            self._adopt_parameters()
+        self._engine_did(self._family.engine.start(self.out.now_ms))
+        return True
+
+    def tell_engine(self, event: consensus.Input) -> None:
+        """One input after the other: what the engine's effects make of it waits until they are all obeyed."""
+        self._engine_inputs.append(event)
+        if len(self._engine_inputs) > 1:
+            return
+        while self._engine_inputs:
+            self._engine_did(self._family.engine.step(self._engine_inputs[0], self.out.now_ms))
+            self._engine_inputs.popleft()
+
+    def _engine_did(self, effects: Sequence[consensus.Effect]) -> None:
+        if effects:
+            self.has_news = True
+        for effect in effects:
+            match effect:
+                case consensus.Persist(records):
+                    self._know_blocks(records)
+                    self.proposal_counts.persisted(records, self.parameters.view_timeout_ms)
+                    self.out.put(Persist(records))
+                case consensus.SetTimer(at_ms):
+                    self._engine_timer_ms = at_ms
+                case consensus.Check(block):
+                    self._see(self.chain.add(block))
+                    self._proposals.ask(block, self._family.shown_by(block.id))
+                case consensus.Build():
+                    self._build, self._build_asked_ms = effect, self.out.now_ms
+                case consensus.Notarised(ref, _) | consensus.Accepted(ref):
+                    self._accept(ref, final=False)
+                case consensus.Finalised(ref, certificate):
+                    self._family.newest_finalisation = certificate
+                    self._accept(ref, final=True)
+                case consensus.Evidence():
+                    self._report(effect)
+                case consensus.Contradiction(first, second, fork_height):
+                    fork = "" if fork_height is None else f"; their last common block is at height {fork_height}"
+                    self.out.put(Halt("finality_violated", f"{_said(first)} and {_said(second)} conflict{fork}"))
+                case _:
+                    self._family.obey(effect)
+
+    def _know_blocks(self, records: Sequence[Record]) -> None:
+        """What the engine stores it has voted for or is about to hand over."""
+        for record in records:
+            if isinstance(record, BlockRecord) and self.chain.get(record.id) is None:
+                self.chain.add(Block.decode(record.data))
+
+    def _accept(self, ref: consensus.BlockRef, *, final: bool) -> None:
+        entry = self.chain.get(ref.id)
+        if entry is None:
+            return  # at or below the root
+        entry.accepted = True
+        if final:
+            for ancestor in self.chain.ancestry(entry):
+                if not ancestor.final:
+                    self.out.mark(Stage.FINAL, ancestor.id, is_block=True)
+                ancestor.accepted = ancestor.final = True
+        self._family.accepted(entry)
+
+    def _report(self, evidence: consensus.Evidence) -> None:
+        """Let the ledger know who has contradicted itself."""
+        if self.takes_submissions:
+            is_free = self._has_seat and Gate.FREE_VALIDATOR_REPORTS.applies(self.final_block.header.protocol_version)
+            fee = 0 if is_free else self.parameters.least_fee
+            report = self._reports.report(evidence.first, evidence.second, self.final_height, fee)
+            if report is not None:
+                self._intake.hand_in(report)
+        self.out.put(evidence)
+
+    # --- unfinished work ------------------------------------------------------------------------------------------
+
+    def _next_due_ms(self, tip: Entry) -> int | None:
+        """When the ledger has to do something by itself; None if never."""
+        version = (tip.outcome or self.final_outcome).version
+        if self._due is None or self._due[0] is not version:
+            self._due = version, next_work_ms(version)
+        due_ms, skipped = self._due[1], self._skipped
+        if skipped is None or self.final_block.header.time_ms >= skipped.end_ms:
+            return due_ms
+        return skipped.end_ms if due_ms is None else min(due_ms, skipped.end_ms)  # A final block records the new time.
+
+    def skip_time(self, start_ms: int, end_ms: int) -> None:
+        """Run the tasks of this period at their due times, when the clock has jumped over it (``skipped_time.py``)."""
+        self._skipped = SkippedTime(start_ms, end_ms, self.final_height)
+
+    def _skipped_time_ms(self, parent: Entry) -> int | None:
+        """Return the past time of the next block, if it has one. Earlier rules versions know no outages."""
+        header = parent.block.header
+        if self._skipped is None or parent.outcome is None or header.time_ms >= self._skipped.end_ms:
+            return None
+        if not Gate.NO_FAULT_NO_PENALTY.applies(header.protocol_version):
+            return None
+        time_ms = self._skipped.block_time_ms(parent.outcome.version, header.height, header.time_ms)
+        return time_ms if time_ms is not None and time_ms <= self.out.now_ms else None
+
+    def _is_due(self, tip: Entry) -> bool:
+        """Whether a child of this block has scheduled tasks to run, so that it is needed even without batches."""
+        due_ms = self._next_due_ms(tip)
+        return due_ms is not None and due_ms <= self.out.now_ms
+
+    def _change_waits(self, entry: Entry) -> bool:
+        """Whether other validators or other rules are to come with a later epoch: then it has to be reached."""
+        return self._family.change_waits(entry) or self.rules.change_waits(entry)
+
+    def _update_work(self) -> bool:
+        """Tell the engine when there begins, or ceases, to be work that it cannot see. True if it was told."""
+        family, tip = self._family, self._family.tip
+        ordering = bool(tip.digests) or self._intake.holds_unordered(tip)
+        has_work = ordering or self._change_waits(tip) or family.roots_wait() or self._is_due(tip)
+        if has_work == self._has_work:
+            return False
+        self._has_work = has_work
+        self.tell_engine(consensus.WorkChanged(has_work))
+        return True
+
+
+def _said(thing: Certificate | consensus.BlockRef | None) -> str:
+    if thing is None:
+        return "the final block"
+    if isinstance(thing, consensus.BlockRef):
+        return f"the chain with block {thing.id.hex()[:16]} at height {thing.height}"
+    what = f"block {thing.block.hex()[:16]}" if thing.block != ZERO_HASH else "no block"
+    return f"view {thing.view} {thing.kind.name.lower()}d {what}"

@@ -1,0 +1,95 @@
+"""The ordered effects that a node produces for one input, and the jobs that it has handed out.
+
+The node and its components add their effects here, and the entry point that received the input returns them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from typing import Any
+
+from p2pledger.engine.consensus import engine as consensus
+from p2pledger.engine.node.effects import Compute, Effect, Log, Mark, Stage, marks_of
+from p2pledger.primitives.chain.blocks import Block
+
+__all__ = ["NodeEffect", "Outbox"]
+
+NodeEffect = Effect | consensus.Effect
+
+
+class Outbox:
+    """The effects of one node. ``now_ms`` is the time of the input that is worked on."""
+
+    def __init__(self) -> None:
+        self.now_ms = 0
+        self.traces = False
+        """Whether it marks what happens to batches and blocks."""
+        self._effects: list[NodeEffect] = []
+        self._jobs: dict[int, Callable[[Any], None]] = {}
+        self._job_count = 0
+        self.inline_left_us = 0
+        """The cost of the jobs that the node may still run itself in this turn."""
+        self.inline_jobs: list[tuple[Callable[[], Any], Callable[[Any], None]]] = []
+
+    def put(self, *effects: NodeEffect) -> None:
+        self._effects += effects
+
+    def extend(self, effects: Iterable[NodeEffect]) -> None:
+        self._effects += effects
+
+    def take(self) -> list[NodeEffect]:
+        """Everything since the last time."""
+        effects, self._effects = self._effects, []
+        return effects
+
+    def compute(
+        self,
+        run: Callable[[], Any],
+        done: Callable[[Any], None],
+        *,
+        cost_us: int,
+        hashes: Callable[[Any], int] | None = None,
+    ) -> None:
+        """Let something heavy and pure be worked out; ``done`` gets its value."""
+        self._job_count += 1
+        self._jobs[self._job_count] = done
+        self.put(Compute(self._job_count, run, cost_us, hashes))
+
+    def compute_soon(self, run: Callable[[], Any], done: Callable[[Any], None], *, cost_us: int) -> None:
+        """As ``compute``, but keep a small job for ``run_inline_jobs``. That saves the node a second look around."""
+        if cost_us < self.inline_left_us:
+            self.inline_left_us -= cost_us
+            self.inline_jobs.append((run, done))
+        else:
+            self.compute(run, done, cost_us=cost_us)
+
+    def run_inline_jobs(self) -> bool:
+        """Return whether there were any."""
+        if not self.inline_jobs:
+            return False
+        while self.inline_jobs:
+            run, done = self.inline_jobs.pop(0)
+            done(run())
+        return True
+
+    def computed(self, job: int, result: Any) -> None:
+        """The value of a ``Compute`` is here."""
+        self._jobs.pop(job)(result)
+
+    def log(self, level: str, event: str, *fields: tuple[str, str | int]) -> None:
+        self.put(Log(level, event, fields))
+
+    def offend(self, sender: bytes, code: str, sentence: str) -> None:
+        """A peer sent what no honest node sends."""
+        self.log("warning", code, ("peer", sender.hex()[:16]), ("sentence", sentence))
+        self.put(consensus.Offence(sender, code))
+
+    def mark(self, stage: Stage, item: bytes, size_bytes: int = 0, *, is_block: bool = False) -> None:
+        """A batch or block has come so far."""
+        if self.traces:
+            self.put(Mark(stage, item, size_bytes, is_block))
+
+    def mark_whole(self, stage: Stage, block: Block) -> None:
+        """A block that is held whole has come so far."""
+        if self.traces:
+            self.extend(marks_of(stage, block))

@@ -1,0 +1,100 @@
+"""Lets governance overtake queued trades, within bounds.
+
+A submission of a few proposals, votes, attestations or reports skips the node's queues, even while the node is busy,
+and becomes a batch of its own. A leader with more batches than fit a block takes such batches early. Beyond the bounds
+they wait in line like everything else. All of this is a node's own choice, and no rule of validity.
+"""
+
+from __future__ import annotations
+
+import struct
+from collections import Counter
+from collections.abc import Iterable, Sequence
+from typing import Final
+
+from p2pledger import core
+from p2pledger.engine.ledger.capacity import BlockLimits
+from p2pledger.engine.node.batches import HeldBatch
+from p2pledger.primitives.chain.activation import ActivateRules
+from p2pledger.primitives.chain.capacity import AttestLatency
+from p2pledger.primitives.chain.parameters import BATCH_OVERHEAD_BYTES, Parameters, limits_of
+from p2pledger.primitives.chain.transactions import Report
+from p2pledger.primitives.market.governance import CastVote, Decree, Propose, WithdrawProposal
+
+_URGENT: Final = (Propose, CastVote, WithdrawProposal, Decree, ActivateRules, AttestLatency, Report)
+_FREE_CODES: Final = frozenset({0, *(kind.code for kind in _URGENT)})
+_OTHERS: Final = b"".join(struct.pack(">II", code not in _FREE_CODES, 0) for code in range(256))
+"""A table of costs by which the work of a transaction is its number of other operations."""
+_MAX_TRANSACTIONS: Final = 4
+_PER_SECOND: Final = 64
+"""Submissions that may skip a node's queues. One client may use half."""
+
+
+def is_urgent(columns: core.Columns) -> bool:
+    """Return whether these are a few transactions, and all their operations have priority."""
+    return 0 < columns.count <= _MAX_TRANSACTIONS and not any(columns.work(_OTHERS))
+
+
+class FastLane:
+    """Decides which submissions skip the queues of one node."""
+
+    def __init__(self, network_id: bytes, parameters: Parameters) -> None:
+        self._network_id, self._limits = network_id, limits_of(parameters)
+        self._max_bytes = parameters.max_batch_bytes - BATCH_OVERHEAD_BYTES
+        self._second = 0
+        self._taken = Counter[int]()
+
+    def takes(self, client: int, transactions: Sequence[bytes], now_ms: int) -> bool:
+        """Return whether a submission may skip, and count it if so. Its signatures are not checked yet."""
+        if len(transactions) > _MAX_TRANSACTIONS:
+            return False
+        columns, refused = core.scan_transactions(transactions, self._network_id, self._limits)
+        if refused or not is_urgent(columns):
+            return False
+        if len(columns.data) > self._max_bytes or columns.signature_count > self._limits.max_batch_signatures:
+            return False
+        if self._second != now_ms // 1_000:
+            self._second, self._taken = now_ms // 1_000, Counter()
+        if self._taken.total() >= _PER_SECOND or 2 * self._taken[client] >= _PER_SECOND:
+            return False
+        self._taken[client] += 1
+        return True
+
+
+def choose(waiting: Sequence[HeldBatch], limits: BlockLimits, size_bytes: int, rules_version: int) -> list[bytes]:
+    """Return the digests for a block of at most ``size_bytes``, from batches in their order of arrival.
+
+    If not all fit, the oldest comes first, so the line moves with every block. Urgent batches follow, in up to a
+    quarter of the bytes and batches, and half of the work because a proposal is expensive. The rest is oldest first.
+    """
+
+    def fitting(batches: Iterable[HeldBatch]) -> list[bytes]:
+        digests: list[bytes] = []
+        room, work = size_bytes, 0
+        for held in batches:
+            work += held.work_in(rules_version) if limits.work else 0
+            if held.size_bytes > room or len(digests) == limits.batches or (digests and work > limits.work):
+                break
+            room -= held.size_bytes
+            digests.append(held.digest)
+        return digests
+
+    oldest = fitting(waiting)
+    if len(oldest) in (0, len(waiting)):
+        return oldest
+    first, *others = waiting
+    room = min(size_bytes // 4, size_bytes - first.size_bytes)
+    work_left = min(limits.work // 2, limits.work - first.work_in(rules_version)) if limits.work else 0
+    ahead: list[HeldBatch] = []
+    rest: list[HeldBatch] = []
+    passed_over: set[bytes] = set()  # A vote must not overtake its proposal from the same node.
+    for held in others:
+        if is_urgent(held.columns) and held.columns.maker not in passed_over:
+            work = held.work_in(rules_version) if limits.work else 0
+            if held.size_bytes <= room and work <= work_left and len(ahead) < limits.batches // 4:
+                room, work_left = room - held.size_bytes, work_left - work
+                ahead.append(held)
+                continue
+            passed_over.add(held.columns.maker)
+        rest.append(held)
+    return fitting([first, *ahead, *rest])

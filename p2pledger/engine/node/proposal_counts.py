@@ -1,0 +1,227 @@
+"""Counts the proposals that each validator made, missed or left without their batches, since this node started.
+
+The final chain shows which turns gave no block: the views or slots between a block and its parent, and under proof of
+authority the slot of a block that is out of turn. It does not show whose fault that was. So the node takes notes while
+a turn lasts, and reads them when the next block becomes final.
+
+    proposed    the validator's block is final
+    withheld    it signed a block, and nobody supplied that block's batches on request
+    missed      it owed a block, and no valid one arrived in time
+    excused     its turn gave no block, and this node has no reason to blame it
+
+A leader *owes* a block only for work that it must know of. Where the network rests between transactions (Simplex, proof
+of authority) that is an unfinished block, or under Simplex a batch that this node has sent itself. The batch of a third
+party does not count: its maker may have sent it to everybody but the leader. Likewise an earlier leader may have kept
+its block from it. So under Simplex a leader is excused unless it voted for the parent, or is silent. Proof of work and
+of stake have no turns, so nothing is missed there.
+
+The counts are observations of one node. They have no effect on consensus or on the state.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from typing import Final
+
+from p2pledger.engine.consensus.eligibility import DposStanding, PoaStanding
+from p2pledger.engine.consensus.engine import CertificateArrived, Input, VoteArrived
+from p2pledger.engine.consensus.rule import Clock
+from p2pledger.engine.consensus.simplex import Simplex
+from p2pledger.engine.node.chain import Entry
+from p2pledger.engine.node.eligibility import standing_of
+from p2pledger.engine.node.family import Family, Home
+from p2pledger.primitives.chain.blocks import Block, Header
+from p2pledger.primitives.chain.records import CertificateRecord, Record, VoteRecord
+from p2pledger.primitives.chain.votes import Certificate, Vote, VoteKind
+
+OUTCOMES: Final = ("proposed", "missed", "withheld", "excused")
+_PROPOSED, _MISSED, _WITHHELD, _EXCUSED = OUTCOMES
+_MISSED_IF_SILENT: Final = "missed if silent"
+_NEAR_VIEWS: Final = 64
+_MAX_NOTES: Final = 4_096
+_MAX_KEYS: Final = 1_024
+"""In a public network anybody may produce. The key that was counted longest ago is forgotten."""
+_FETCH_MS: Final = 1_000
+"""Chain family: how long batches must have been requested in vain before they count as withheld."""
+
+
+@dataclass(slots=True)
+class _Note:
+    """What this node saw of one validator's blocks for one view or slot."""
+
+    seen_ms: int
+    is_owed: bool
+    """Chain family: whether everybody knew that a block was needed on this one's parent."""
+    is_valid: bool = False
+    missing: tuple[bytes, ...] = ()
+    missing_ms: int = 0
+    """When the batches in ``missing`` were last found to be missing."""
+
+
+class ProposalCounts:
+    """``by_key`` has the count of each of ``OUTCOMES`` by node key. ``lacks``: whether a batch has not arrived."""
+
+    def __init__(self, home: Home, family: Family, lacks: Callable[[bytes], bool], has_own: Callable[[], bool]) -> None:
+        """``has_own``: whether a batch of this node waits to be ordered."""
+        self._home, self._family, self._lacks, self._has_own = home, family, lacks, has_own
+        self._engine = home.genesis.engine
+        self._clock = Clock(home.genesis.time_ms, home.genesis.parameters.slot_ms)
+        self.by_key: dict[bytes, Counter[str]] = {}
+        self.since_ms = 0
+        """When the node started. Older blocks are not counted."""
+        self._notes: dict[tuple[int, bytes], _Note] = {}
+        self._timeouts: dict[tuple[int, int], str] = {}
+        """Simplex: by epoch and view, the outcome if that view stays without a final block."""
+        self._alive: set[tuple[int, int]] = set()
+        """Simplex: the epochs and views whose leaders helped to nullify them."""
+        self._notarisation: CertificateRecord | None = None
+        self._view = family.engine.view
+
+    # --- notes ------------------------------------------------------------------------------------------------------
+
+    def judged(self, block: Block, reason: str | None, missing: tuple[bytes, ...] = ()) -> None:
+        """Note a verdict on a signed block (``proposals.Verdict``), or a block of this node."""
+        header, now_ms = block.header, self._home.out.now_ms
+        note = self._notes.get((header.view, header.proposer))
+        if note is None:
+            if len(self._notes) >= _MAX_NOTES:
+                del self._notes[next(iter(self._notes))]
+            note = self._notes[header.view, header.proposer] = _Note(now_ms, self._is_owed(header))
+        note.is_valid |= reason == ""
+        note.missing, note.missing_ms = missing, now_ms
+
+    def _is_owed(self, header: Header) -> bool:
+        if self._engine != "poa":
+            return True
+        chain = self._home.chain
+        parent = chain.get(header.parent)
+        return parent is not None and any(entry.is_loaded for entry in chain.ancestry(parent))
+
+    def heard(self, event: Input) -> None:
+        """Simplex: note who takes part in giving up a view. An honest leader does, with a vote or the certificate."""
+        if isinstance(event, VoteArrived) and event.vote.kind is VoteKind.NULLIFY:
+            self._note_alive(event.sender, event.vote)
+        elif isinstance(event, CertificateArrived) and event.certificate.kind is VoteKind.NULLIFY:
+            self._note_alive(event.sender, event.certificate)
+
+    def _note_alive(self, sender: bytes, nullify: Vote | Certificate) -> None:
+        validators = self._family.validators
+        if validators.signer_of(sender) is None and isinstance(nullify, Vote):  # It was relayed.
+            is_leader = nullify.signer == validators.leader(nullify.view)
+        else:
+            is_leader = sender == validators.members[validators.leader(nullify.view)].key
+        if is_leader and nullify.epoch == validators.epoch and abs(nullify.view - self._view) <= _NEAR_VIEWS:
+            self._alive.add((nullify.epoch, nullify.view))
+
+    def persisted(self, records: Sequence[Record], view_timeout_ms: int) -> None:
+        """Simplex: classify a view when this node or a quorum gives it up, whichever comes first."""
+        engine = self._family.engine
+        if not isinstance(engine, Simplex) or not engine.votes:  # Only voters check proposals.
+            return
+        for record in records:
+            if isinstance(record, CertificateRecord) and record.kind == VoteKind.NOTARISE:
+                self._notarisation = record
+            elif isinstance(record, VoteRecord | CertificateRecord) and record.kind == VoteKind.NULLIFY:
+                was_present = isinstance(record, VoteRecord) or record.view == self._view
+                if was_present and (record.epoch, record.view) not in self._timeouts:
+                    if len(self._timeouts) < _MAX_NOTES:
+                        self._timeouts[record.epoch, record.view] = self._judge_view(record.view, view_timeout_ms)
+        self._view = engine.view
+
+    def _judge_view(self, view: int, view_timeout_ms: int) -> str:
+        home, validators, tip = self._home, self._family.validators, self._family.tip
+        leader, own_key = validators.leader(view), home.keypair.public_key
+        note = self._notes.get((view, validators.members[leader].key))
+        if note is not None:
+            if note.is_valid or (note.missing and not any(map(self._lacks, note.missing))):
+                return _EXCUSED
+            if not note.missing:
+                return _MISSED  # Its block was refused.
+            if 2 * (home.out.now_ms - note.seen_ms) >= view_timeout_ms:
+                return _WITHHELD
+        if not tip.is_loaded and not self._has_own():
+            return _EXCUSED
+        notarisation = self._notarisation
+        if notarisation is not None and notarisation.block == tip.id:
+            if leader in Certificate.decode(notarisation.data).signers:
+                return _MISSED
+        return _EXCUSED if validators.members[leader].key == own_key else _MISSED_IF_SILENT
+
+    # --- counts -----------------------------------------------------------------------------------------------------
+
+    def finalised(self, parent: Entry, entry: Entry) -> None:
+        """Count the turns from the one after ``parent`` up to that of the newest final block."""
+        header = entry.block.header
+        if header.time_ms >= self.since_ms:
+            self._count(header.proposer, _PROPOSED)
+            if self._engine != "simplex":
+                self._count_slots(parent, header)
+            elif header.view > parent.block.header.view + 1 and self._family.pending_restart is None:
+                self._count_views(parent.block.header.view + 1, header)
+        self._notes = {key: note for key, note in self._notes.items() if key[0] > header.view}
+        if self._timeouts or self._alive:
+            self._alive = {key for key in self._alive if key > (header.epoch, header.view)}
+            self._timeouts = {key: one for key, one in self._timeouts.items() if key > (header.epoch, header.view)}
+
+    def _count_views(self, first: int, header: Header) -> None:
+        validators = self._home.epochs.validators(self._home.final_version, header.epoch)
+        for view in range(max(first, header.view - _MAX_NOTES), header.view):
+            leader = validators.members[validators.leader(view)].key
+            outcome = self._timeouts.get((header.epoch, view), _EXCUSED)
+            if outcome == _MISSED_IF_SILENT:
+                outcome = _EXCUSED if (header.epoch, view) in self._alive else _MISSED
+            self._count(leader, outcome)
+
+    def _count_slots(self, parent: Entry, header: Header) -> None:
+        withheld = {
+            turn
+            for turn, note in self._notes.items()
+            if turn[0] <= header.view and not note.is_valid and note.missing_ms - note.seen_ms >= _FETCH_MS
+            if any(map(self._lacks, note.missing))
+        }
+        for _, key in withheld:
+            self._count(key, _WITHHELD)
+        final = self._notes.get((header.view, header.proposer))
+        if self._engine not in ("poa", "dpos") or final is None or not final.is_owed:
+            return
+        turns, count = self._empty_turns(parent, header)
+        # More silent validators than may be faulty are a fault of the network.
+        is_outage = len({key for _, key in turns}) > max(1, (count - 1) // 3)
+        was_present = final.seen_ms < self._clock.start_ms(header.view + 2)
+        for slot, key in turns:
+            if (slot, key) not in withheld:
+                note = self._notes.get((slot, key))
+                was_made = note is not None and note.seen_ms < self._clock.start_ms(slot + 1)
+                had_time = parent.executed_ms <= self._clock.start_ms(slot) + self._clock.slot_ms // 4
+                is_missed = was_present and had_time and not was_made and not is_outage
+                self._count(key, _MISSED if is_missed else _EXCUSED)
+
+    def _empty_turns(self, parent: Entry, header: Header) -> tuple[list[tuple[int, bytes]], int]:
+        """Return the slots since ``parent`` that their owners did not fill, and the number of validators.
+
+        A gap of more than a round is a halt, and no turns are returned for it.
+        """
+        assert parent.outcome is not None
+        last = parent.block.header.view
+        if self._engine == "dpos" and header.view == last + 1:
+            return [], 0
+        standing = standing_of(self._home.genesis, parent.outcome.version, last)
+        owner: Callable[[int], bytes]
+        if isinstance(standing, PoaStanding):
+            seats = standing.validators
+            count, owner = len(seats), lambda slot: seats.members[seats.leader(slot)].key
+        else:
+            assert isinstance(standing, DposStanding)
+            count, owner = len(standing.delegates), standing.producer
+        slots = range(last + 1, header.view + 1) if header.view - last <= count + 1 else ()
+        turns = [(slot, owner(slot)) for slot in slots]
+        return [turn for turn in turns if turn != (header.view, header.proposer)], count
+
+    def _count(self, key: bytes, outcome: str) -> None:
+        counts = self.by_key.pop(key, None) or Counter[str]()
+        counts[outcome] += 1
+        self.by_key[key] = counts
+        if len(self.by_key) > _MAX_KEYS:
+            del self.by_key[next(iter(self.by_key))]

@@ -1,0 +1,264 @@
+"""Blocks before anybody relies on them: verdicts on those of others, and blocks of one's own.
+
+The engine knows who may propose; whether what is proposed makes sense is said here. A verdict can be open for a while:
+the parent may still be executing, batches may still be on their way. Each block gets exactly one in the end, unless
+nobody wants it any more.
+
+    not_admitted            who found the work has no seat in a network that is not public
+    old_height              at or below the final block (where nobody votes the chain has let it go then)
+    time_ahead              further in the future than clocks may differ
+    time_not_after_parent
+    foreign_state_root      the roots are not those of the parent's execution here
+    foreign_rules           its rules version is not the one in force there (``rules.py``)
+    batch_already_ordered   a batch stands in the ancestry already
+    rules_not_in_force      a batch has an operation that its rules version does not know
+    too_many_batches, too_large, too_much_work
+                            it exceeds the capacity that the state after its parent allows
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass, field, replace
+from itertools import chain
+from typing import Final
+
+from p2pledger import core
+from p2pledger.engine.consensus import engine as consensus
+from p2pledger.engine.ledger.capacity import BlockLimits, block_limits
+from p2pledger.engine.ledger.chainspec import Chainspec
+from p2pledger.engine.ledger.parameters_in_force import parameters_in_force
+from p2pledger.engine.node.archive import Archive
+from p2pledger.engine.node.batches import BatchPool
+from p2pledger.engine.node.chain import Chain, Entry
+from p2pledger.engine.node.epochs import Epochs
+from p2pledger.engine.node.flow_control import BlockRoom
+from p2pledger.engine.node.outbox import Outbox
+from p2pledger.engine.node.priority import choose
+from p2pledger.engine.node.retention import retention_of
+from p2pledger.engine.node.rules import Rules
+from p2pledger.primitives.chain.blocks import Block, Header
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.validators import Validators
+
+__all__ = ["Proposals", "Verdict"]
+
+_MOST_OPEN: Final = 1_024
+"""Most blocks that may wait for a verdict where it is for a vote; the oldest one is refused when there are more.
+
+Elsewhere the engine bounds what it asks about, and a refusal is for ever, and falls back on whoever has shown the
+block: so it is never given for want of room."""
+_WANTED_AT_ONCE: Final = 64
+"""Most batches of one block that are wanted at once; the others when these are there."""
+_WANTING_OF_ONE: Final = 16
+"""Most blocks of one sender whose batches are wanted at once."""
+_MOST_ABSENT: Final = 65_536
+"""Most batches of which it is remembered that they are not on the disk."""
+
+
+@dataclass(frozen=True, slots=True)
+class Verdict:
+    """On one block. ``reason`` is why not, "" for yes, None as long as that is open: perhaps because of ``missing``
+    batches, which ``holders`` (node keys) should have."""
+
+    block: Block
+    reason: str | None
+    missing: tuple[bytes, ...] = ()
+    holders: tuple[bytes, ...] = ()
+
+
+@dataclass(slots=True)
+class _Question:
+    """``missing`` are the batches that were not held when the block was looked at; the last one is awaited first."""
+
+    block: Block
+    sender: bytes
+    missing: list[bytes] = field(default_factory=list)
+
+
+class Proposals:
+    """What the engine has asked about blocks, and what it takes to answer."""
+
+    def __init__(
+        self,
+        genesis: Genesis,
+        key: bytes,
+        chain: Chain,
+        pool: BatchPool,
+        archive: Archive,
+        rules: Rules | None = None,
+        builders: Callable[[bytes], Iterable[bytes]] = lambda block_id: (),
+    ) -> None:
+        """``key`` is the own node key (32 bytes), the proposer of what is built here. ``builders``: who has built on a
+        block that is not accepted yet."""
+        self._genesis = genesis
+        self._parameters = genesis.parameters
+        is_open = genesis.engine != "pow" or genesis.profile == "public"
+        self._miners = None if is_open else genesis.validator_set
+        """Who may search for work; None where anybody may, or where the engine checks proposers."""
+        self._key = key
+        self._chain = chain
+        self._pool = pool
+        self._archive = archive
+        self._retention = retention_of(archive)
+        self._rules = rules or Rules(Chainspec.of(genesis), Outbox())
+        self._builders = builders
+        self._has_epochs = not Epochs(genesis).is_endless
+        """Whether headers name epochs, or only heights do."""
+        parameters = genesis.parameters
+        self.room = BlockRoom(parameters.block_bytes, parameters.max_batch_bytes, parameters.view_timeout_ms // 4)
+        self._questions: dict[bytes, _Question] = {}
+        self._absent: set[bytes] = set()
+        """Batches that open questions name and that were not on the disk when it was asked."""
+
+    # --- verdicts -------------------------------------------------------------------------------------------------
+
+    def ask(self, block: Block, sender: bytes) -> None:
+        """The engine wants a verdict; ``sender`` has shown the block, and so holds its batches."""
+        self._questions[block.id] = _Question(block, sender)
+
+    def verdicts(self, now_ms: int, view: int | None) -> list[Verdict]:
+        """What can be said by now. Questions that are answered are gone, as are those that nobody asks any more.
+
+        ``view``: the one that is voted in, so that blocks of earlier ones do not matter. None where nobody votes: there
+        a block matters as long as the chain has it.
+        """
+        if not self._questions:
+            if self._absent:
+                self._absent.clear()
+            return []
+        answers: list[Verdict] = []
+        wanting: Counter[bytes] = Counter()
+        while len(self._questions) > _MOST_OPEN and view is not None:
+            oldest = self._questions.pop(next(iter(self._questions)))
+            answers.append(Verdict(oldest.block, "too_many_open"))
+        for block_id, question in list(self._questions.items()):
+            block = question.block
+            is_past = self._chain.get(block_id) is None if view is None else block.header.view < view
+            if is_past:
+                del self._questions[block_id]  # nobody follows it, or votes for it, any more
+                continue
+            verdict = self._judge_again(question, now_ms)
+            if verdict.reason is not None:
+                del self._questions[block_id]
+                answers.append(verdict)
+            elif verdict.missing:
+                wanting[question.sender] += 1
+                if wanting[question.sender] <= _WANTING_OF_ONE:
+                    holders = tuple(key for key in (question.sender, block.header.proposer) if key)
+                    answers.append(replace(verdict, holders=holders))
+        if not self._questions or len(self._absent) > _MOST_ABSENT:
+            self._absent.clear()
+        return answers
+
+    def _judge_again(self, question: _Question, now_ms: int) -> Verdict:
+        """What costs as little as can be while the batch that is awaited is not there: this is asked in every step."""
+        missing = question.missing
+        while missing and missing[-1] in self._pool.open:
+            missing.pop()
+        if not missing or missing[-1] in self._pool.recent:
+            verdict = self._judge(question.block, now_ms)
+            question.missing = missing = list(reversed(verdict.missing))
+            if verdict.reason is not None or not missing:
+                return verdict
+        return Verdict(question.block, None, tuple(reversed(missing[-_WANTED_AT_ONCE:])))
+
+    def _judge(self, block: Block, now_ms: int) -> Verdict:
+        header = block.header
+        if self._miners is not None and self._miners.signer_of(header.proposer) is None:
+            return Verdict(block, "not_admitted")
+        if block.height <= self._chain.root.block.height:
+            return Verdict(block, "old_height")
+        if header.time_ms > now_ms + self._parameters.max_drift_ms:
+            return Verdict(block, "time_ahead")
+        parent = self._chain.get(header.parent)
+        if parent is None or parent.outcome is None:
+            return Verdict(block, None)
+        if header.time_ms <= parent.block.header.time_ms:
+            return Verdict(block, "time_not_after_parent")
+        if (header.parent_state_root, header.parent_receipts_root) != parent.outcome.roots:
+            return Verdict(block, "foreign_state_root")
+        builders = chain((header.proposer,), self._builders(block.id))
+        fits = self._rules.fits(header, parent, builders, header.epoch if self._has_epochs else None)
+        if not fits:
+            return Verdict(block, None if fits is None else "foreign_rules")
+        return self._judge_batches(block, parent)
+
+    def _judge_batches(self, block: Block, parent: Entry) -> Verdict:
+        assert parent.outcome is not None
+        missing, batches = [], []
+        for digest in block.digests:
+            held = self._pool.open.get(digest)
+            if digest in self._pool.recent:
+                return Verdict(block, "batch_already_ordered")
+            if held is None:
+                if digest not in self._absent:
+                    # The disk is asked once: what gets there later comes through the pool.
+                    if self._archive.batch(digest) is not None or self._retention.is_pruned(digest):
+                        return Verdict(block, "batch_already_ordered")
+                    self._absent.add(digest)
+                missing.append(digest)
+            else:
+                batches.append(held)
+                if self._chain.orders(parent, digest):
+                    return Verdict(block, "batch_already_ordered")
+                if held.columns.rules_version > block.header.protocol_version:
+                    return Verdict(block, "rules_not_in_force")
+        size_bytes = sum(held.size_bytes for held in batches)
+        works = (held.work_in(block.header.protocol_version) for held in batches)
+        if why := block_limits(parent.outcome.version).exceeded_by(len(block.digests), size_bytes, works):
+            return Verdict(block, why)
+        return Verdict(block, None, tuple(missing)) if missing else Verdict(block, "")
+
+    # --- own blocks -----------------------------------------------------------------------------------------------
+
+    def build(
+        self,
+        build: consensus.Build,
+        parent: Entry,
+        validators: Validators,
+        now_ms: int,
+        *,
+        is_needed: bool,
+        is_empty: bool = False,
+    ) -> Block | None:
+        """A block on an executed parent; None if there is nothing to put into one that is not needed."""
+        assert parent.outcome is not None
+        # What closes an epoch stands above it, and still belongs to it.
+        version = self._rules.after(parent, validators.epoch if self._has_epochs else None)
+        limits = block_limits(parent.outcome.version)
+        self.room.resize(limits.size_bytes, parameters_in_force(parent.outcome.version).view_timeout_ms // 4)
+        digests = [] if build.closing or is_empty else self._digests_for(parent, version, limits)
+        if not digests and not parent.is_loaded and not is_needed:
+            return None
+        state_root, receipts_root = parent.outcome.roots
+        header = Header(
+            network_id=self._genesis.network_id,
+            epoch=validators.epoch,
+            view=build.view,
+            height=parent.block.height + 1,
+            parent=parent.block.id,
+            time_ms=build.time_ms or max(now_ms, parent.block.header.time_ms + 1),
+            proposer=self._key,
+            batches_root=core.merkle_root(digests),
+            parent_state_root=state_root,
+            parent_receipts_root=receipts_root,
+            validators_hash=validators.hash,
+            protocol_version=version,
+            proof=build.proof,
+        )
+        return Block(header, tuple(digests))
+
+    def _digests_for(self, parent: Entry, version: int, limits: BlockLimits) -> list[bytes]:
+        """Held batches that the parent's ancestry does not order, within the capacity of a block.
+
+        Not those with an operation that the rules of the block do not know.
+        """
+        ordered = self._chain.ordered(parent)
+        waiting = [
+            held
+            for digest, held in self._pool.open.items()
+            if digest not in ordered and digest not in self._pool.doubtful and held.columns.rules_version <= version
+        ]
+        return choose(waiting, limits, self.room.size_bytes, version)

@@ -1,0 +1,59 @@
+"""What a node knows about how much of the past its disk keeps (docs/operating/storage.md)."""
+
+from __future__ import annotations
+
+from p2pledger.engine.node.archive import Archive
+
+__all__ = ["Retention", "retention_of"]
+
+
+class Retention:
+    """This base is a disk that keeps every block, and neither snapshots nor validator-set proofs. The server's archive
+    extends it.
+    """
+
+    keeps_turns = False
+
+    @property
+    def first_height(self) -> int:
+        """The oldest block that is kept."""
+        return 1
+
+    @property
+    def joined_height(self) -> int:
+        """The snapshot that the node started from; 0 if it has seen every block."""
+        return 0
+
+    @property
+    def proved_epoch(self) -> int:
+        """The last epoch up to which no validator-set proof is missing."""
+        return 1
+
+    def is_pruned(self, digest: bytes) -> bool:
+        """Whether a pruned block has ordered this batch."""
+        return False
+
+    def turn(self, epoch: int) -> bytes | None:
+        """The encoded proof of the validators of an epoch."""
+        return None
+
+    def closing(self, height: int) -> tuple[list[bytes], bytes] | None:
+        """As ``Node.closing``, for an earlier epoch. Those of epoch 0, which has no validator-set proof, are kept only
+        for a while.
+        """
+        return None
+
+    def want_turns(self) -> None:
+        """A peer needs missing validator-set proofs, so replaying old blocks for them is worthwhile."""
+
+    def snapshots(self) -> list[tuple[int, int]]:
+        """(height, bytes) of each snapshot, newest first."""
+        return []
+
+    def chunk(self, height: int, cursor: int) -> tuple[bytes, int] | None:
+        """A chunk of a snapshot and the next cursor; None if there is no such chunk. Any thread may ask."""
+        return None
+
+
+def retention_of(archive: Archive) -> Retention:
+    return archive if isinstance(archive, Retention) else Retention()

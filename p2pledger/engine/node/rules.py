@@ -1,0 +1,162 @@
+"""How a node determines the rules version: when it builds or checks a block, and when a client submits transactions.
+
+The ledger says how a version comes into force (``ledger/rules_in_force.py``). Here it is remembered what the node's
+file says, and for which state an answer holds, since every step asks.
+
+**The file may come late.** Nodes read it at different times, and one that starts again reads it a moment later. So the
+first block of an epoch may always stay with the first version: those who have the file and those who have not could
+otherwise refuse each other's blocks, and nothing would get final. One that leaves it gets no vote from who has no file.
+Where nobody votes a refusal is for ever, so there it waits until there is a file here too, or until a quorum of the
+validators has built on it: none of them would do that without the file. So who joins later needs none.
+
+A node whose program cannot execute a version that is activated logs that as soon as it knows, and stops before the
+first block that has it: ``unknown_rules``.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from itertools import islice
+from typing import Final
+
+from p2pledger import core
+from p2pledger.engine.ledger.books import validators_in_force
+from p2pledger.engine.ledger.chainspec import Chainspec
+from p2pledger.engine.ledger.rules_in_force import is_approved, may_follow, next_activation, require_known, rules_after
+from p2pledger.engine.node.chain import Entry
+from p2pledger.engine.node.effects import Halt
+from p2pledger.engine.node.outbox import Outbox
+from p2pledger.market.features.validators.seats import EPOCHS_AHEAD
+from p2pledger.primitives.chain.activation import NEWEST_RULES, RULES_VERSIONS, ActivateRules
+from p2pledger.primitives.chain.blocks import Header
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.errors import NodeStopped
+
+__all__ = ["Rules"]
+
+_MOST_BUILDERS: Final = 1_024
+"""Most blocks above one that leaves the first version whose makers are counted."""
+
+
+class Rules:
+    """The versions of one network."""
+
+    def __init__(self, spec: Chainspec, out: Outbox) -> None:
+        self._spec = spec
+        self._out = out
+        self._signed: ActivateRules | None = None
+        """What the file of this node says."""
+        self._after: tuple[bytes, int] | None = None
+        """By a block's identifier: its entry would keep a whole state in memory."""
+        self._ahead: tuple[core.Version, tuple[int, int] | None] | None = None
+        """For which state it was found which version comes next."""
+        self._approved: tuple[int, bool] | None = None
+        """The epoch against whose validators the file was checked, and the result."""
+        self._warned_of = 0
+        self._missed = 0
+        """The version that a block had for which this node misses the file."""
+
+    def read(self, signed: ActivateRules) -> None:
+        """The file of this node says how the first version is left."""
+        self._signed = signed
+        self._after = self._ahead = self._approved = None
+        self._out.log("info", "rules_file", ("version", signed.version), ("epoch", signed.epoch))
+
+    def after(self, parent: Entry, epoch: int | None = None) -> int:
+        """The version of a block on an executed one. ``epoch``: of that block, where its height does not say it."""
+        if epoch is None and self._after is not None and self._after[0] == parent.id:
+            return self._after[1]
+        assert parent.outcome is not None
+        header, state = parent.block.header, parent.outcome.version
+        version = rules_after(header, state, self._spec, epoch=epoch, signed=self._signed)
+        if epoch is None:
+            self._after = parent.id, version
+        return version
+
+    def fits(self, header: Header, parent: Entry, builders: Iterable[bytes], epoch: int | None = None) -> bool | None:
+        """Whether a block on an executed one has the right version; None as long as that hangs on a missing file.
+
+        ``builders``: the keys of those who have made it, or blocks on it.
+        """
+        version = header.protocol_version
+        if version == self.after(parent, epoch):
+            return True
+        assert parent.outcome is not None
+        if not may_follow(header, parent.block.header, parent.outcome.version, self._spec):
+            return False
+        if not Gate.ACTIVATION_BY_OPERATION.applies(version):
+            return True
+        if self._spec.engine == "simplex":
+            return False
+        if self._is_backed(parent, builders):
+            return True
+        if version != self._missed:
+            self._missed = version
+            hint = "this node needs the rules.json of the others"
+            fields = (("height", header.height), ("version", version), ("hint", hint))
+            self._out.log("warning", "rules_file_missing", *fields)
+        return None
+
+    def _is_backed(self, parent: Entry, builders: Iterable[bytes]) -> bool:
+        """Whether a quorum of the validators is among them."""
+        assert parent.outcome is not None
+        validators = validators_in_force(parent.outcome.version, self._spec.epoch_of(parent.block.height))
+        signers: set[int] = set()
+        for key in islice(builders, _MOST_BUILDERS):
+            signer = validators.signer_of(key)
+            if signer is not None and signer not in signers:
+                signers.add(signer)
+                if validators.weight_of(signers) >= validators.quorum:
+                    return True
+        return False
+
+    def change_waits(self, tip: Entry) -> bool:
+        """Whether another version is to come soon: blocks are made until its epoch is there.
+
+        As soon as other validators could come, and not earlier: one that is activated for next year keeps nobody busy.
+        """
+        ahead = self._next(tip)
+        return ahead is not None and ahead[1] <= self._spec.epoch_of(tip.block.height + 1) + EPOCHS_AHEAD
+
+    def stops(self, parent: Entry) -> bool:
+        """Whether this program cannot go on above an executed block. It has said so then, and the node is to halt."""
+        self._next(parent)
+        return self.stops_at(self.after(parent), parent.block.height + 1)
+
+    def stops_at(self, version: int, height: int) -> bool:
+        """The same for a block that a quorum, or the ledger, has given this version."""
+        try:
+            require_known(version, height)
+        except NodeStopped as unknown:
+            self._out.put(Halt(unknown.code, str(unknown)))
+            return True
+        return False
+
+    def _next(self, entry: Entry) -> tuple[int, int] | None:
+        """(version, epoch) of what is activated and not in force in this block."""
+        if entry.outcome is None:
+            return self._ahead[1] if self._ahead is not None else None  # as it was, until this is executed too
+        state, header = entry.outcome.version, entry.block.header
+        if self._ahead is None or self._ahead[0] is not state:
+            signed = self._signed if self._is_approved(entry) else None
+            self._ahead = state, next_activation(state, header.protocol_version, signed)
+            if self._ahead[1] is not None:
+                self._warn(*self._ahead[1])
+        return self._ahead[1]
+
+    def _warn(self, version: int, epoch: int) -> None:
+        """While there is time to do something about it."""
+        if version not in RULES_VERSIONS and version != self._warned_of:
+            self._warned_of, height = version, epoch * self._spec.parameters.epoch_blocks + 1
+            hint = "install a newer program before that height"
+            fields = (("version", version), ("known", NEWEST_RULES), ("from_height", height), ("hint", hint))
+            self._out.log("error", "unknown_rules_ahead", *fields)
+
+    def _is_approved(self, entry: Entry) -> bool:
+        """Whether the file counts, by the validators of this block's epoch."""
+        if self._signed is None or entry.outcome is None:
+            return False
+        epoch = self._spec.epoch_of(entry.block.height)
+        if self._approved is None or self._approved[0] != epoch:
+            self._approved = epoch, is_approved(self._signed, entry.outcome.version, epoch, self._spec)
+        return self._approved[1]

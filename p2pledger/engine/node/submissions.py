@@ -1,0 +1,303 @@
+"""Tracks client submissions, and reports their outcomes.
+
+A submission waits until its schema and signatures are checked. Then each of its transactions is admitted to the mempool
+or refused with a reason. An admitted transaction gets a second response when it is final, in every session that
+submitted the same bytes while it was pending.
+
+A submission is identified by all its bytes, including signatures. The same transaction with fewer signatures is a
+different submission, so nobody can block another client's by submitting it first. If a transaction reaches the ledger
+twice, clients get the first outcome.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence, Set
+from dataclasses import dataclass
+from itertools import chain
+from types import MappingProxyType
+from typing import Final
+
+from p2pledger import core
+from p2pledger.engine.ledger.tables import ReplayRow, Table, replay_key
+from p2pledger.engine.node.archive import Archive
+from p2pledger.engine.node.batches import HeldBatch, Segment
+from p2pledger.engine.node.chain import Entry
+from p2pledger.engine.node.effects import Admitted, TellFinal
+from p2pledger.engine.node.mempool import Candidate, Checked, Mempool
+from p2pledger.engine.node.retention import retention_of
+from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.messages import Rules
+from p2pledger.primitives.chain.parameters import Parameters
+from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason
+
+__all__ = ["NO_RULES", "Desk", "HandedIn", "executed_earlier", "rules_among"]
+
+NO_RULES: Final[Mapping[int, str]] = MappingProxyType({})
+_SUBMISSION_BYTES: Final = 64
+"""The bytes charged for each submission and transaction beyond its size, since even empty ones are checked."""
+_OF_COPIES: Final = (Reason.DUPLICATE.to_bytes(2, "big"), Reason.BLOCK_FULL.to_bytes(2, "big"))
+"""The codes that a copy of an executed transaction can get. A full block does not look for replays."""
+
+
+@dataclass(frozen=True, slots=True)
+class HandedIn:
+    """Submissions that are checked together: (client, request, number of transactions), and all the transactions."""
+
+    submissions: tuple[tuple[int, int, int], ...]
+    transactions: tuple[bytes, ...]
+
+
+class Desk:
+    """Clients of one node. ``root`` in the methods is the newest block that is final and executed."""
+
+    def __init__(self, parameters: Parameters, archive: Archive) -> None:
+        self.mempool = Mempool(parameters)
+        self._parameters = parameters
+        self._archive = archive
+        self._waiting: list[tuple[int, int, tuple[bytes, ...]]] = []
+        self._waiting_bytes = self._waiting_count = 0
+        self._checking_bytes = 0
+        self._waiting_since_ms = 0
+        self.is_checking = False
+        """What was taken has not come back yet."""
+        self._pending: set[bytes] = set()
+        """The signed transactions in the mempool, and in batches of this node that are not final."""
+        self._watchers: dict[bytes, list[int]] = {}
+
+    # --- what comes in --------------------------------------------------------------------------------------------
+
+    @property
+    def waiting_since_ms(self) -> int | None:
+        """Since when the first waits that is to be checked next; None while there is none, or a check is under way."""
+        return self._waiting_since_ms if self._waiting and not self.is_checking else None
+
+    @property
+    def waiting_count(self) -> int:
+        """How many transactions wait to be checked."""
+        return self._waiting_count
+
+    def hand_in(self, client: int, request: int, transactions: tuple[bytes, ...], now_ms: int) -> list[Admitted]:
+        """Keep a submission until it is checked, or say *busy* at once."""
+        size_bytes = _SUBMISSION_BYTES * (1 + len(transactions)) + sum(map(len, transactions))
+        if not self.mempool.has_room(client, size_bytes + self._waiting_bytes):
+            return [self.refuse(client, request, len(transactions))]
+        if not self._waiting:
+            self._waiting_since_ms = now_ms
+        self._waiting_bytes += size_bytes
+        self._waiting_count += len(transactions)
+        self._waiting.append((client, request, transactions))
+        return []
+
+    def admit_ahead(
+        self, client: int, request: int, checked: Checked, root: Entry, now_ms: int
+    ) -> tuple[list[Admitted | TellFinal], list[bytes]]:
+        """Answer a submission that skips the queues. The caller makes a batch of the returned transactions."""
+        queues = self.mempool, self.is_checking, self._checking_bytes
+        self.mempool = ahead = Mempool(self._parameters)
+        answers = self.admit(HandedIn(((client, request, len(checked)),), checked.transactions), checked, root, now_ms)
+        self.mempool, self.is_checking, self._checking_bytes = queues
+        return answers, ahead.take_batch(now_ms)[0]
+
+    def refuse(self, client: int, request: int, count: int, *, retry_after_ms: int = 0) -> Admitted:
+        """*Busy*, before anything is checked."""
+        return Admitted(client, request, (int(Reason.BUSY),) * count, retry_after_ms or self._retry_after_ms)
+
+    @property
+    def size_bytes(self) -> int:
+        """Of all that was handed in and is in no batch yet."""
+        return self._waiting_bytes + self._checking_bytes + self.mempool.size_bytes
+
+    def take(self) -> HandedIn | None:
+        """Everything that waits to be checked, unless a check is under way."""
+        if self.is_checking or not self._waiting:
+            return None
+        waiting, self._waiting = self._waiting, []
+        self._checking_bytes = self._waiting_bytes
+        self._waiting_bytes = self._waiting_count = 0
+        self.is_checking = True
+        return HandedIn(
+            tuple([(client, request, len(transactions)) for client, request, transactions in waiting]),
+            tuple(chain.from_iterable([transactions for _, _, transactions in waiting])),
+        )
+
+    def admit(self, handed_in: HandedIn, results: Checked, root: Entry, now_ms: int) -> list[Admitted | TellFinal]:
+        """What was checked goes into the mempool, or is refused; each submission gets its answer."""
+        self.is_checking = False
+        self._checking_bytes = 0
+        answers: list[Admitted | TellFinal] = []
+        signatures = results.signatures() if self._are_new(results, root) else None
+        at = 0
+        for client, request, count in handed_in.submissions:
+            end = at + count
+            transactions = results.transactions[at:end]
+            if signatures is not None and self.mempool.has_room(client, sum(map(len, transactions))):
+                self.mempool.add_all(client, transactions, signatures[at:end], now_ms)
+                self._pending.update(transactions)
+                answers.append(Admitted(client, request, (0,) * count, 0))
+            else:
+                answers += self._admit_each(client, request, results[at:end], root, now_ms)
+            at = end
+        return answers
+
+    def _are_new(self, checked: Checked, root: Entry) -> bool:
+        """Whether all may be ordered, and none was seen before: then nobody has to look at one alone."""
+        transactions = checked.transactions
+        if checked.reasons or not self._pending.isdisjoint(transactions) or len(set(transactions)) < len(transactions):
+            return False
+        height, heights = root.block.height, checked.heights()
+        if heights and not height < min(heights) <= max(heights) <= self._last_height(height):
+            return False
+        assert root.outcome is not None
+        return not root.outcome.version.has_any(Table.REPLAY, checked.replay_keys())
+
+    def _admit_each(
+        self, client: int, request: int, results: Sequence[Candidate | Reason], root: Entry, now_ms: int
+    ) -> list[Admitted | TellFinal]:
+        """One submission, of which each transaction is looked at alone."""
+        codes: list[int] = []
+        executed: list[TellFinal] = []
+        for result in results:
+            reason = result if isinstance(result, Reason) else self._judge(client, result, root, executed)
+            if reason is Reason.OK:
+                assert isinstance(result, Candidate)
+                self.mempool.add(client, result, now_ms)
+                self._pending.add(result.data)
+            codes.append(int(reason))
+        retry_after_ms = self._retry_after_ms if Reason.BUSY in codes else 0
+        return [Admitted(client, request, tuple(codes), retry_after_ms), *executed]
+
+    def _judge(self, client: int, candidate: Candidate, root: Entry, executed: list[TellFinal]) -> Reason:
+        """What can be said of a checked transaction before it is ordered."""
+        if candidate.data in self._pending:
+            watchers = self._watchers.setdefault(candidate.data, [])
+            if client not in watchers:
+                watchers.append(client)
+            return Reason.ALREADY_PENDING
+        height = root.block.height
+        if candidate.valid_until <= height:
+            return Reason.EXPIRED
+        if candidate.valid_until > self._last_height(height):
+            return Reason.TOO_FAR_AHEAD
+        row = _remembered(root, candidate.valid_until, candidate.id)
+        if row is not None:
+            executed.append(self._executed(client, candidate.id, row, root))
+            return Reason.DUPLICATE
+        return Reason.OK if self.mempool.has_room(client, len(candidate.data)) else Reason.BUSY
+
+    def _last_height(self, height: int) -> int:
+        """Up to which a transaction may be valid. One more than there: the node may be a little behind others."""
+        return height + 1 + self._parameters.replay_window
+
+    @property
+    def _retry_after_ms(self) -> int:
+        return max(100, 4 * self._parameters.block_interval_ms)
+
+    # --- what goes out --------------------------------------------------------------------------------------------
+
+    def tell(self, held: HeldBatch, codes: bytes, root: Entry, rules: Mapping[int, str] = NO_RULES) -> list[TellFinal]:
+        """Tell the clients of an own batch what became of it.
+
+        ``codes`` are its receipts' in the block ``root``, ``rules`` the names of what refused some, by index in it.
+        """
+        ids, earlier = held.columns.ids, executed_earlier(held.columns, codes, root)
+        height, time_ms = root.block.height, root.block.header.time_ms
+        told: list[TellFinal] = []
+        for client, segments in _by_client(held.segments):
+            if earlier or rules:
+                indexes = [index for segment in segments for index in range(segment.start, segment.end)]
+                fresh = [index for index in indexes if index not in earlier]
+                cut_ids = b"".join([ids[32 * index : 32 * index + 32] for index in fresh])
+                cut_codes = b"".join([codes[4 * index : 4 * index + 4] for index in fresh])
+                cut_rules = rules_among(rules, fresh)
+                for index in sorted(earlier.keys() & set(indexes)):
+                    told.append(self._executed(client, ids[32 * index :][:32], earlier[index], root))
+            else:
+                cut_ids = b"".join([ids[32 * segment.start : 32 * segment.end] for segment in segments])
+                cut_codes = b"".join([codes[4 * segment.start : 4 * segment.end] for segment in segments])
+                cut_rules = ()
+            if cut_codes:
+                told.append(TellFinal(client, height, time_ms, cut_ids, cut_codes, cut_rules))
+        transactions = _transactions_in(held.columns)
+        self._pending.difference_update(transactions)
+        if self._watchers:
+            for index, data in enumerate(transactions):
+                identifier = ids[32 * index : 32 * index + 32]
+                for client in self._watchers.pop(data, ()):
+                    if index in earlier:
+                        told.append(self._executed(client, identifier, earlier[index], root))
+                    else:
+                        code = codes[4 * index : 4 * index + 4]
+                        named = rules_among(rules, (index,))
+                        told.append(TellFinal(client, height, time_ms, identifier, code, named))
+        return told
+
+    settle = tell  # its earlier name
+
+    def expire(self, held: HeldBatch, root: Entry) -> list[TellFinal]:
+        """Tell the clients of an own batch that nobody ordered, and that cannot be executed any more."""
+        expired = Reason.EXPIRED.to_bytes(2, "big") + WHOLE_TRANSACTION.to_bytes(2, "big")
+        return self.tell(held, expired * held.columns.count, root)
+
+    def interested(self, held: HeldBatch, clients: Set[int]) -> list[tuple[int, int]]:
+        """Which of these clients wait for which transactions of a batch: (client, index)."""
+        found = [
+            (segment.client, index)
+            for segment in held.segments
+            if segment.client in clients
+            for index in range(segment.start, segment.end)
+        ]
+        if self._watchers:
+            for index, data in enumerate(_transactions_in(held.columns)):
+                found += [(client, index) for client in self._watchers.get(data, ()) if client in clients]
+        return found
+
+    def close(self, client: int) -> None:
+        """A client's session has ended; nobody is left to be told."""
+        for watchers in self._watchers.values():
+            if client in watchers:
+                watchers.remove(client)
+
+    def _executed(self, client: int, identifier: bytes, row: ReplayRow, root: Entry) -> TellFinal:
+        """What became of a transaction, and where: in a block that may be long past."""
+        data = self._archive.final_block(row.height)
+        header = root.block.header if data is None else Block.decode(data).header
+        time_ms = 0 if row.height < retention_of(self._archive).first_height else header.time_ms
+        code = row.code.to_bytes(2, "big") + row.operation.to_bytes(2, "big")
+        return TellFinal(client, row.height, time_ms, identifier, code, ((0, row.rule),) if row.rule else ())
+
+
+def rules_among(rules: Mapping[int, str], indexes: Sequence[int]) -> Rules:
+    """The names of rules for transactions that are told in this order: by their index in what is told."""
+    if not rules:
+        return ()
+    return tuple((at, rules[index]) for at, index in enumerate(indexes) if index in rules)
+
+
+def executed_earlier(columns: core.Columns, codes: bytes, root: Entry) -> dict[int, ReplayRow]:
+    """By index, the first outcome of those transactions of a batch that had been executed before."""
+    rows: dict[int, ReplayRow] = {}
+    if any(code[1] in codes[1::4] for code in _OF_COPIES):
+        for index in range(columns.count):
+            if codes[4 * index : 4 * index + 2] in _OF_COPIES:
+                row = _remembered(root, columns.valid_until(index), columns.ids[32 * index : 32 * index + 32])
+                if row is not None:
+                    rows[index] = row
+    return rows
+
+
+def _remembered(root: Entry, valid_until: int, identifier: bytes) -> ReplayRow | None:
+    assert root.outcome is not None
+    row = root.outcome.version.get(Table.REPLAY, replay_key(valid_until, identifier))
+    return None if row is None else ReplayRow.decode(row)
+
+
+def _by_client(segments: Sequence[Segment]) -> list[tuple[int, list[Segment]]]:
+    """For each client what came from it, in its order."""
+    found: dict[int, list[Segment]] = {}
+    for segment in segments:
+        found.setdefault(segment.client, []).append(segment)
+    return list(found.items())
+
+
+def _transactions_in(columns: core.Columns) -> list[bytes]:
+    return list(map(columns.transaction, range(columns.count)))

@@ -1,0 +1,57 @@
+"""Records, once in each epoch, the proof of the next validator set (``ledger/finality.py``).
+
+The proof needs the state of its time, which is gone one block later. With all these proofs a node can prove its newest
+state from the genesis on, even after it has pruned the blocks in between.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from p2pledger import core
+from p2pledger.engine.ledger.finality import NO_TURN, restarted_epochs, turn_of
+from p2pledger.engine.node.archive import Archive
+from p2pledger.engine.node.family import Family
+from p2pledger.engine.node.retention import retention_of
+from p2pledger.primitives.chain.blocks import Block, Header
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.records import TurnRecord
+from p2pledger.primitives.chain.votes import Certificate
+
+__all__ = ["TurnRecorder"]
+
+
+class TurnRecorder:
+    """Records validator-set proofs, each from the epoch's first block whose finalisation the node holds.
+
+    Peers supply the missing ones.
+    """
+
+    def __init__(self, archive: Archive, family: Family) -> None:
+        self._is_wanted = retention_of(archive).keeps_turns
+        self._family = family
+        self._epoch = 0
+        self.fetched: Certificate | None = None
+        """The finalisation of the last piece of the chain that a peer has sent."""
+
+    def restart_records(self, genesis: Genesis, height: int) -> tuple[TurnRecord, ...]:
+        """Return the placeholders to store with a restart block. A stored validator-set proof stays."""
+        restart = genesis.restart_at(height) if self._is_wanted and genesis.restarts else None
+        epochs = () if restart is None else restarted_epochs(restart, genesis)
+        return tuple(TurnRecord(epoch, NO_TURN.encode()) for epoch in epochs if epoch > 1)
+
+    def records(self, header: Header, before: core.Version) -> tuple[TurnRecord, ...]:
+        """What to store with a block that has just become final. ``before`` is the state after its parent."""
+        if not self._is_wanted or header.epoch <= self._epoch:
+            return ()
+        for certificate in (self._family.newest_finalisation, self.fetched):
+            if certificate is not None and certificate.block == header.id:
+                return self._record([header], certificate, before)
+        newest = self._family.newest_finalisation
+        if newest is not None and newest.epoch == header.epoch and (above := self._family.closing(header.height)):
+            return self._record([header, *(Block.decode(block).header for block in above[0])], newest, before)
+        return ()
+
+    def _record(self, headers: Sequence[Header], certificate: Certificate, before: core.Version) -> tuple[TurnRecord]:
+        self._epoch = certificate.epoch
+        return (TurnRecord(self._epoch + 1, turn_of(before, headers, certificate).encode()),)

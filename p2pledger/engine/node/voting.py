@@ -1,0 +1,289 @@
+"""Votes, as a node follows them (Simplex).
+
+A quorum notarises a block; then it is executed, and the next one may stand on it; a second round of votes makes it
+final. So the tip is the newest notarised block, and hardly anything that was executed is ever left again.
+
+What follows from that:
+
+* **Pace.** A leader builds when the interval since the last block has passed. Batches leave just before, so that they
+  are checked by then, and travel together with all that came meanwhile. Under steady load a block that would only carry
+  its parent's roots waits a little longer: the next batch is near, and would otherwise queue for a whole view.
+* **Verdicts** are for the present view: who answers later has nothing to vote for any more.
+* **A certified block binds everybody.** Voters hold its batches, so they are kept and fetched whatever their maker's
+  lane. Who cannot execute it, or gets another root, is not of one mind with a quorum, and stops.
+* **Epochs.** Each has validators and an engine of its own. The next engine begins when the last block of the epoch is
+  final and executed here. Blocks may be needed above that one to get it final; they only carry votes, are no part of
+  the chain, and vanish. While a change of the validators waits, blocks are made until its epoch is there.
+* **Restarts** (``primitives/chain/restarts.py``). Below an accepted restart the engine signs nothing and hears no peer.
+  The restart block starts a new engine, which gets only the votes and certificates of its own views from the disk.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence, Set
+from dataclasses import replace
+from typing import Final
+
+from p2pledger import core
+from p2pledger.engine.consensus import engine as consensus
+from p2pledger.engine.consensus.simplex import Simplex
+from p2pledger.engine.node.archive import Recovery
+from p2pledger.engine.node.chain import Entry
+from p2pledger.engine.node.effects import Effect, Halt, Stage
+from p2pledger.engine.node.engines import make_simplex
+from p2pledger.engine.node.family import Family, Home
+from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.parameters import Parameters
+from p2pledger.primitives.chain.votes import Certificate, Vote, VoteKind
+from p2pledger.primitives.errors import NodeStopped, PeerFault
+from p2pledger.primitives.faults import Faults
+
+__all__ = ["Voting"]
+
+MANY_VALIDATORS: Final = 16
+"""From this many validators on, a node avoids messages to everybody even at the price of latency."""
+_UNDER_WAY_MS: Final = 6
+"""What a batch may take until the next leader has checked it. (Half of the block interval where that is less.)"""
+_STEADY_MS: Final = 25
+"""The longest time between blocks with batches that counts as steady load, and the pause before an empty block then."""
+_MOST_CLOSING: Final = 64
+"""Most blocks above the last one of an epoch that are shown to prove it final."""
+
+
+class Voting(Family):
+    """A node's part in a network that votes. ``quorum`` and ``faults`` are for tests only."""
+
+    head_weight = 0
+    named_bytes = None
+
+    def __init__(self, home: Home, recovery: Recovery, *, quorum: int | None, faults: Faults) -> None:
+        self._home = home
+        self._chain = home.chain
+        self._interval_ms = home.genesis.parameters.block_interval_ms
+        self._empty_pause_ms = 0
+        self.tip = home.chain.root
+        self._tip_ms = 0
+        """When it became so."""
+        self._loaded_ms = 0, 0
+        """The times of the last two blocks with batches."""
+        self.may_produce = True
+        self._quorum, self._faults = quorum, faults
+        self._recovery = _since_last_restart(replace(recovery, state=None, batches=()), home.genesis)
+        self._withholds = False
+        self._ended: consensus.EpochEnded | None = None
+        """The epoch is over, and the next engine cannot start yet."""
+        if home.genesis.excludes(home.final_block.header):
+            raise NodeStopped(
+                f"the final block of height {home.final_height} is on a chain that a restart has abandoned",
+                hint="Move chain.db, snapshots and index away (never votes.db), and start the node again",
+                code="abandoned_block",
+            )
+        self._make_engine()
+        self._waits: tuple[core.Version, int, bool] | None = None
+        """For which state and epoch it was found whether a change of the validators waits."""
+
+    def _make_engine(self) -> None:
+        """Make the engine above the final block: at the start, and after each restart block."""
+        home = self._home
+        self.pending_restart = home.genesis.restart_above(home.final_height)
+        recovery = Recovery(may_vote=False)
+        if self.pending_restart is None:
+            recovery, self._recovery = self._recovery, recovery
+        self.newest_finalisation = _newest_finalisation(recovery, home.final_block)
+        self.validators = home.epochs.validators(home.final_version, home.epochs.after(home.final_height))
+        self.engine: Simplex = make_simplex(
+            home.genesis,
+            home.keypair,
+            recovery,
+            final=home.final_block.header,
+            validators=self.validators,
+            quorum=self._quorum,
+            faults=self._faults,
+        )
+        if self._withholds:
+            self.engine.withhold_votes()
+
+    def withhold_votes(self, *, withholds: bool) -> None:
+        self._withholds = withholds
+        if withholds:
+            self.engine.withhold_votes()
+        else:
+            self.engine.release_votes()
+
+    # --- for peers ------------------------------------------------------------------------------------------------
+
+    def newest_certificates(self) -> tuple[Certificate, ...]:
+        return self.engine.newest_certificates()
+
+    def has_judged(self, block_id: bytes) -> bool:
+        return False
+
+    def closing(self, height: int) -> tuple[list[bytes], bytes] | None:
+        certificate, boundary = self.newest_finalisation, self._home.final_block
+        if certificate is None or height != boundary.height or certificate.block == boundary.id:
+            return None
+        blocks: list[bytes] = []
+        wanted = certificate.block
+        while wanted != boundary.id:
+            data = self._home.block(wanted)
+            if data is None or len(blocks) == _MOST_CLOSING:
+                return None
+            blocks.append(data)
+            wanted = Block.decode(data).header.parent
+        return blocks[::-1], certificate.encode()
+
+    # --- pace -----------------------------------------------------------------------------------------------------
+
+    @property
+    def batch_wanted_ms(self) -> int:
+        """No leader builds the next block before the interval has passed."""
+        begun_ms = min(self.tip.block.header.time_ms, self._tip_ms)
+        if (proposed := self.engine.proposed) is not None and (entry := self._chain.get(proposed.id)) is not None:
+            begun_ms = max(begun_ms, min(proposed.header.time_ms, entry.seen_ms))
+        return begun_ms + self._interval_ms - min(_UNDER_WAY_MS, self._interval_ms // 2)
+
+    @property
+    def batch_slot(self) -> int:
+        """A node that enters a view writes to the next leader anyway."""
+        return self.engine.view
+
+    def batch_delay_ms(self, parameters: Parameters) -> int:
+        """Every node handles every batch. So each of many validators makes one in a view, or it would slow them all."""
+        if len(self.validators) < MANY_VALIDATORS:
+            return parameters.batch_delay_ms
+        return max(parameters.batch_delay_ms, parameters.view_timeout_cap_ms)
+
+    @property
+    def is_ordering(self) -> bool:
+        return self.engine.is_ordering or self.tip.outcome is None
+
+    def build_due_ms(self, parent: Entry, asked_ms: int, *, is_empty: bool = False) -> int:
+        """Never later than a pause after ``asked_ms``: the parent's proposer may have a clock that is ahead."""
+        parent_ms, pause_ms = parent.block.header.time_ms, self._interval_ms
+        if is_empty and parent_ms - self._loaded_ms[0] <= _STEADY_MS:
+            pause_ms = max(pause_ms, self._empty_pause_ms)
+        return min(parent_ms, asked_ms) + pause_ms
+
+    def adopt(self, parameters: Parameters) -> None:
+        self._interval_ms = parameters.block_interval_ms
+        self._empty_pause_ms = min(_STEADY_MS, parameters.view_timeout_ms // 8)
+        self.engine.set_timeouts(parameters.view_timeout_ms, parameters.view_timeout_cap_ms)
+
+    def roots_wait(self) -> bool:
+        return self.tip.due_height >= self.tip.block.height
+
+    # --- batches --------------------------------------------------------------------------------------------------
+
+    def under_way(self) -> Set[bytes]:
+        """Nothing takes that long: perhaps the others do not hold them."""
+        return frozenset()
+
+    # --- blocks ---------------------------------------------------------------------------------------------------
+
+    def came(self, blocks: Sequence[Block], sender: bytes) -> None:
+        """Requested blocks have arrived. A proposal is added after the engine has validated it."""
+        self._home.has_news = True
+        for block in blocks:
+            self._chain.add(block)
+
+    def shown_by(self, block_id: bytes) -> bytes:
+        return b""
+
+    def builders(self, block_id: bytes) -> Iterator[bytes]:
+        return iter(())
+
+    @property
+    def voted_view(self) -> int:
+        return self.engine.view
+
+    def built(self, block: Block) -> None:
+        self._chain.add(block)
+        self._home.out.mark_whole(Stage.MADE, block)
+
+    def accepted(self, entry: Entry) -> None:
+        if entry.block.header.view > self.tip.block.header.view and not self._is_closing(entry.block.height):
+            self.tip, self._tip_ms = entry, self._home.out.now_ms
+            if entry.digests:
+                self._loaded_ms = self._loaded_ms[1], entry.block.header.time_ms
+
+    def executed(self, entry: Entry) -> None:
+        header, head = entry.block.header, self._home.head.entry.block.header
+        if header.view > head.view and not self._is_closing(header.height):
+            self._home.move_head(entry, "the newest notarised block that is executed")
+
+    def cannot_execute(self, fault: PeerFault, sentence: str) -> Effect:
+        return Halt("block_not_executable", sentence)
+
+    def finalised(self, entry: Entry) -> None:
+        if self._chain.get(self.tip.id) is not self.tip:
+            self.tip = entry
+
+    # --- epochs ---------------------------------------------------------------------------------------------------
+
+    def begin_epoch(self) -> bool:
+        home, ended = self._home, self._ended
+        if self.pending_restart is not None and home.final_height == self.pending_restart.header.height:
+            self._ended, self.tip = None, self._chain.root
+            self._make_engine()
+            home.out.log("info", "restarted", ("height", home.final_height), ("validators", len(self.validators)))
+            return True
+        if ended is None or home.final_height < ended.block.height or home.rules.stops(self._chain.root):
+            return False
+        self._ended = None
+        epoch = home.epochs.after(ended.block.height)
+        self.validators = home.epochs.validators(home.final_version, epoch)
+        self.engine = self.engine.succeed(self.validators, home.epochs.last_height(epoch))
+        seat = self.validators.signer_of(home.keypair.public_key) is not None
+        fields = (("epoch", epoch), ("height", ended.block.height), ("validators", len(self.validators)))
+        home.out.log("info", "epoch", *fields, ("votes", str(seat).lower()))
+        return True
+
+    def _is_closing(self, height: int) -> bool:
+        """Whether blocks of this height only serve to get the last block of the epoch final: they will vanish."""
+        last_height = self._home.epochs.last_height(self.validators.epoch)
+        return last_height is not None and height > last_height
+
+    def change_waits(self, entry: Entry) -> bool:
+        if self._home.genesis.restarts and self._home.genesis.restart_at(entry.block.height):
+            return True  # Proofs need a finalisation above the restart block.
+        version = self._home.final_version if entry.outcome is None else entry.outcome.version
+        epoch = self.validators.epoch
+        if self._waits is None or self._waits[:2] != (version, epoch):
+            self._waits = version, epoch, self._home.epochs.change_waits(version, epoch)
+        return self._waits[2]
+
+    # --- the engine -----------------------------------------------------------------------------------------------
+
+    def obey(self, effect: consensus.Effect) -> None:
+        match effect:
+            case consensus.EpochEnded():
+                self._ended = effect
+            case consensus.WantBlock(block_id, _) if (data := self._home.block(block_id)) is not None:
+                self._home.tell_engine(consensus.BlockArrived(Block.decode(data)))
+            case _:
+                self._home.out.put(effect)
+
+
+def _since_last_restart(recovery: Recovery, genesis: Genesis) -> Recovery:
+    if not genesis.restarts:
+        return recovery
+    view = genesis.restarts[-1].header.view
+    return replace(
+        recovery,
+        votes=tuple(data for data in recovery.votes if Vote.decode(data).view > view),
+        certificates=tuple(data for data in recovery.certificates if Certificate.decode(data).view > view),
+        blocks=tuple(data for data in recovery.blocks if Block.decode(data).header.view > view),
+    )
+
+
+def _newest_finalisation(recovery: Recovery, final: Block) -> Certificate | None:
+    """That of the final block; or of the block that closed its epoch, which is the newest one then."""
+    finalisations = [
+        certificate
+        for certificate in map(Certificate.decode, recovery.certificates)
+        if certificate.kind is VoteKind.FINALISE and certificate.epoch == final.header.epoch
+    ]
+    own = [certificate for certificate in finalisations if certificate.block == final.id]
+    newest = max(finalisations, key=lambda certificate: certificate.view, default=None)
+    return own[0] if own else newest

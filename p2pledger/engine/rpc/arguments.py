@@ -1,0 +1,107 @@
+"""Checks a client's arguments against their annotations before anything is sent.
+
+A node disconnects a client that sends a malformed message, so one wrong value would end a shared session.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Coroutine, Iterable, Mapping, Sequence
+from functools import cache, wraps
+from inspect import signature
+from typing import Annotated, Any, Final, ParamSpec, TypeVar, get_args, get_origin, get_type_hints
+
+from p2pledger.engine.rpc.connection import RequestFailed
+from p2pledger.primitives.chain.transactions import Operation, read_operation
+from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.errors import InvalidInput, PeerFault
+from p2pledger.primitives.keys import Keypair
+
+__all__ = ["checked", "readable", "signers"]
+
+_P = ParamSpec("_P")
+_T = TypeVar("_T")
+_SHOWN: Final = 60
+"""Characters of a wrong value."""
+
+
+def checked(method: Callable[_P, Coroutine[Any, Any, _T]]) -> Callable[_P, Coroutine[Any, Any, _T]]:
+    """Reject a wrong argument by name with RequestFailed ``bad_arguments``, as a node would.
+
+    Schema types such as ``Account`` give the length in bytes. The method checks unions itself.
+    """
+    known = signature(method)
+
+    @cache
+    def hints() -> dict[str, Any]:
+        return get_type_hints(method, include_extras=True)
+
+    @wraps(method)
+    async def call(*given: _P.args, **named: _P.kwargs) -> _T:
+        try:
+            arguments = known.bind(*given, **named).arguments
+        except TypeError:
+            return await method(*given, **named)  # Python says it better.
+        for name, value in arguments.items():
+            wanted = _lacking(hints().get(name), value)
+            if wanted and value != known.parameters[name].default:
+                hint = "p2pledger.Ledger takes names" if wanted.endswith("bytes") and isinstance(value, str) else ""
+                what = f"{name} is {repr(value)[:_SHOWN]}"
+                raise RequestFailed(what, why=f"it must be {wanted}", hint=hint, code="bad_arguments")
+        return await method(*given, **named)
+
+    return call
+
+
+def _lacking(hint: Any, value: Any) -> str:
+    """What a value of this annotation is, in words, where this one is none."""
+    if get_origin(hint) is Annotated:
+        hint, *marks = get_args(hint)
+        for mark in marks:
+            if hint is bytes and hasattr(mark, "width"):
+                return "" if isinstance(value, bytes) and len(value) == mark.width else f"{mark.width} bytes"
+    if get_origin(hint) in (Sequence, tuple):
+        parts = get_args(hint)
+        if not isinstance(value, Iterable) or isinstance(value, str | bytes):
+            return "a list"
+        items = tuple(value) if isinstance(value, Collection) else ()  # An iterator can be read only once.
+        if get_origin(hint) is tuple and len(items) != len(parts):
+            return f"{len(parts)} values"
+        wanted = [_lacking(parts[number % len(parts)], item) for number, item in enumerate(items)]
+        return next((f"a list of {each}" for each in wanted if each), "")
+    if hint in (int, float) and isinstance(value, bool):
+        return "a number"
+    if hint is int:
+        return "" if isinstance(value, int) and 0 <= value <= U64_MAX else "a whole number"
+    if hint is float:
+        return "" if isinstance(value, int | float) and value == value else "a number"
+    words = {bytes: "bytes", str: "a text", bool: "True or False", Mapping: "a dict"}
+    kind = get_origin(hint) or hint
+    if isinstance(kind, type) and kind.__module__.startswith("p2pledger."):
+        words[kind] = f"{kind.__module__}.{kind.__name__}"
+    return "" if kind not in words or isinstance(value, kind) else words[kind]
+
+
+def readable(operations: Iterable[object]) -> None:
+    """Raise InvalidInput, naming the field, if an operation is malformed."""
+    for number, operation in enumerate(operations, start=1):
+        if not isinstance(operation, Operation):
+            hint = "Make one, such as p2pledger.Transfer(...)"
+            raise InvalidInput(f"{repr(operation)[:_SHOWN]} is not an operation", hint=hint, code="bad_field")
+        try:
+            read_operation(operation.values())
+        except (PeerFault, TypeError, ValueError, AttributeError) as fault:
+            hint = "The client takes bytes and smallest units; p2pledger.Ledger takes names and decimal amounts"
+            raise InvalidInput(str(fault), where=f"operation {number}", hint=hint, code="bad_field") from None
+
+
+def signers(keypairs: object) -> tuple[Keypair, ...]:
+    """Return the keypairs as a tuple. Raises InvalidInput for any other value."""
+    found = []
+    for keypair in keypairs if isinstance(keypairs, Iterable) else (keypairs,):
+        if not isinstance(keypair, Keypair):
+            hint = "Give a list of p2pledger.Keypair"
+            raise InvalidInput(
+                f"{type(keypair).__name__} is not a keypair", where="keypairs", hint=hint, code="bad_field"
+            )
+        found.append(keypair)
+    return tuple(found)

@@ -1,0 +1,394 @@
+"""A session with one node. It matches answers to requests, and passes other messages on."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from contextlib import asynccontextmanager
+from dataclasses import dataclass, field, replace
+from itertools import count
+from typing import Any, Final, Self, TypeVar
+
+import trio
+
+from p2pledger.engine.network.certificates import NodeCertificate
+from p2pledger.engine.network.transport import (
+    CLIENT,
+    CannotConnect,
+    Counters,
+    Identity,
+    LocalEnd,
+    Refused,
+    Session,
+    connect,
+    open_session,
+)
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.messages import Answer, MarkedAnswer, Message, Query, Submit, Submitted, decode_message
+from p2pledger.primitives.errors import InvalidInput, P2PLedgerError, PeerFault
+from p2pledger.primitives.keys import Keypair
+from p2pledger.primitives.names import account_named
+
+__all__ = ["Connection", "ConnectionLost", "NodeRefused", "Place", "Question", "RequestFailed", "TimedOut"]
+
+_HINTS: Final = {
+    "wrong_network": "The node and the genesis belong to different networks",
+    "wrong_genesis": "The side that has not accepted it must run: p2pledger network restart accept",
+    "stranger": "Use the key of a member of the network",
+    "unknown_node": "Is this the genesis of the node's network? Name the key of a node that joined later",
+}
+
+
+_MOST_NAME_BYTES: Final = 64
+"""Longest name of a session."""
+_LEAST_PAUSE_S: Final = 0.05
+_MOST_PAUSE_S: Final = 1.0
+"""Between two rounds in which no node could be reached."""
+_WAKE_S: Final = 10.0
+"""For which a call looks for a node, after a ``rest``."""
+
+
+class NodeRefused(P2PLedgerError):
+    """The node refused the session. ``code`` is the node's reason."""
+
+    code = "refused"
+    exit_code = 4
+
+
+class ConnectionLost(P2PLedgerError):
+    """The session ended. Submitted transactions may still become final: reconnect and look them up."""
+
+    code = "connection_lost"
+    exit_code = 4
+
+
+class TimedOut(P2PLedgerError):
+    """No answer came in time, so the outcome is unknown."""
+
+    code = "timeout"
+    exit_code = 5
+
+
+class RequestFailed(InvalidInput):
+    """The node answered with an error code, such as ``unknown_account``, ``bad_arguments`` or ``not_ready``."""
+
+    code = "request_failed"
+
+
+_ConnectionT = TypeVar("_ConnectionT", bound="Connection")
+
+
+@dataclass(frozen=True, slots=True)
+class Place:
+    """A node's address. ``node_key`` pins its key, and ``keypair`` replaces the client's key for this node."""
+
+    host: str
+    port: int
+    node_key: bytes | None = None
+    keypair: Keypair | None = field(default=None, repr=False, compare=False)
+
+
+@dataclass(slots=True)
+class Question:
+    """A request that waits for its answer."""
+
+    done: trio.Event
+    answer: Submitted | Answer | MarkedAnswer | None = None
+
+
+class Connection:
+    """A session with a node. Any number of tasks of one Trio run may use it at the same time."""
+
+    def __init__(self, session: Session, genesis: Genesis) -> None:
+        """Use ``connect``."""
+        self._loop = trio.lowlevel.current_trio_token()
+        self._session = session
+        self._genesis = genesis
+        self._requests = count(1)
+        self._questions: dict[int, Question] = {}
+        self._is_lost = False
+        self._over = trio.Event()
+        """The session has ended, and whatever waited for it knows."""
+        self._opening: Callable[[], Awaitable[Session]] | None = None
+        """Opens another session; None where there is no way to one."""
+        self._nursery: trio.Nursery | None = None
+        self._renewing = trio.Lock()
+        self._is_resting = False
+        self.times_restored = 0
+        """How often the network was put back to an earlier state: what a program knew of it may be void since."""
+        self.seen_height = 0
+        """The greatest final height that any node has shown this client."""
+        self._preferred: Place | None = None
+        """The node to try first for the next session."""
+        self.unreachable = ""
+        """Why no node could be reached the last time that one was looked for."""
+        self._trouble: Callable[[], str] = lambda: ""
+        self._local: LocalEnd | None = None
+        self._beside: list[Connection] = []
+        """Other sessions that end with this client."""
+        self.places: Callable[[], Sequence[Place]] = lambda: ()
+        """Where nodes are now that will do as well."""
+        self.before_submit: Callable[[], Awaitable[None]] | None = None
+        """Called before anything is submitted: a client of a node that takes nothing moves to another one."""
+        self.is_closed = False
+        """The client is done: there will be no other session."""
+
+    @classmethod
+    @asynccontextmanager
+    async def connect(
+        cls,
+        host: str,
+        port: int,
+        genesis: Genesis,
+        keypair: Keypair,
+        *,
+        name: str = "client",
+        node_key: bytes | None = None,
+        places: Callable[[], Sequence[Place]] | None = None,
+        trouble: Callable[[], str] = lambda: "",
+    ) -> AsyncIterator[Self]:
+        """Open a session with the node at an address. ``node_key`` pins the node's key.
+
+        ``name`` is the member's name, by which a closed network recognises regulators and auditors. ``places`` returns
+        other nodes to try when the session is lost; without it the client retries the same address. ``trouble`` returns
+        known faults of the network, for timeout messages.
+
+        Raises CannotConnect, or NodeRefused if either side rejects the other. Exceptions of the body are not wrapped in
+        groups.
+        """
+        if len(name.encode()) > _MOST_NAME_BYTES:  # it is told by the account of who is called so
+            name = account_named(name).hex()
+        keypair.unlock()  # A handshake has no time for a prompt.
+        local, first = LocalEnd(genesis.hash, keypair, CLIENT, name), Place(host, port, node_key)
+        client = cls(await _session_at(first, genesis, local), genesis)
+
+        async def open_again() -> Session:
+            failure: P2PLedgerError | None = None
+            preferred, client._preferred = client._preferred, None
+            for place in (*([preferred] if preferred else []), *client.places()):
+                try:
+                    return await _session_at(place, genesis, client._local or local)
+                except (CannotConnect, NodeRefused) as error:
+                    failure = error
+            raise failure or CannotConnect("no node is running")
+
+        client._opening, client._trouble, client._local = open_again, trouble, local
+        client.places = places or (lambda: (first,))
+        failure: BaseException | None = None
+        async with trio.open_nursery() as nursery:
+            client._nursery = nursery
+            nursery.start_soon(client._run)
+            try:
+                yield client
+            except BaseException as error:  # Raised again below, outside of the nursery, which would wrap it.
+                failure = error
+            client._opening, client.is_closed = None, True
+            client.hang_up()
+            for beside in client._beside:
+                beside.hang_up()
+            client._close()
+        if failure is not None:
+            raise failure
+
+    async def reconnect(self) -> None:
+        """Replace a lost session, waiting without limit for a node to answer.
+
+        Streams that have ended stay closed. Raises ConnectionLost if the client is closed.
+        """
+        pause_s = _LEAST_PAUSE_S
+        while not await self.try_reconnect():
+            await trio.sleep(pause_s)
+            pause_s = min(2 * pause_s, _MOST_PAUSE_S)
+
+    async def try_reconnect(self) -> bool:
+        """Like ``reconnect``, but ask each node only once. Return whether there is a session."""
+        self.check_loop()
+        async with self._renewing:
+            if self._session.ending is not None:
+                await self._over.wait()
+            if self._is_lost:
+                if self._opening is None or self._nursery is None:
+                    raise self.lost()
+                try:
+                    session = await self._opening()
+                except (CannotConnect, NodeRefused) as error:
+                    self.unreachable = str(error)
+                    return False
+                self._session, self._is_lost, self._over, self.unreachable = session, False, trio.Event(), ""
+                self._nursery.start_soon(self._run)
+            self._is_resting = False
+            return True
+
+    async def move(self, places: Callable[[], Sequence[Place]], keypair: Keypair) -> None:
+        """End the session and continue at one of these nodes with this key. It waits like ``reconnect``."""
+        assert self._local is not None
+        keypair.unlock()
+        self.places, self._local = places, replace(self._local, keypair=keypair)
+        self.hang_up()
+        await self.reconnect()
+
+    def rest(self) -> None:
+        """End the session while the nodes are briefly closed. The next call opens a new one."""
+        self._is_resting = True
+        self.hang_up()
+
+    async def _wake(self) -> None:
+        if self._is_resting:
+            with trio.move_on_after(_WAKE_S):  # Then the call fails, as it does where a session is lost.
+                await self.reconnect()
+
+    def check_loop(self) -> None:
+        """Raise InvalidInput ``wrong_loop`` outside the session's Trio run, where a waiting task would never wake."""
+        try:
+            is_own = trio.lowlevel.current_trio_token() is self._loop
+        except RuntimeError:
+            is_own = False
+        if not is_own:
+            hint = "Connect in this loop, or use p2pledger.aio for asyncio and p2pledger.sync for threads"
+            raise InvalidInput("this client belongs to another event loop", hint=hint, code="wrong_loop")
+
+    def hang_up(self) -> None:
+        """End the session. ``reconnect`` opens a new one."""
+        self._session.end("closed", "the client hangs up")
+
+    async def go_back(self, height: int) -> None:
+        """Forget everything above this height, and abandon pending transactions, after a snapshot was restored."""
+        self.times_restored += 1
+        self.seen_height = min(self.seen_height, height)
+
+    async def beside(self, kind: type[_ConnectionT], place: Place) -> _ConnectionT:
+        """Open a second session with the same identity, which ends with this client.
+
+        Raises CannotConnect, NodeRefused, or ConnectionLost if the client is closed.
+        """
+        if self._local is None or self._nursery is None:
+            raise self.lost()
+        other = kind(await _session_at(place, self._genesis, self._local), self._genesis)
+        if self.is_closed:
+            other.hang_up()
+            raise self.lost()
+        self._beside = [one for one in self._beside if not one._is_lost] + [other]
+        other.seen_height = self.seen_height
+        self._nursery.start_soon(other._run)
+        return other
+
+    @property
+    def why_late(self) -> str:
+        """The known reason why nothing becomes final, or ""."""
+        return " | ".join(filter(None, (self.unreachable, self._trouble())))
+
+    @property
+    def genesis(self) -> Genesis:
+        """The network's genesis."""
+        return self._genesis
+
+    @property
+    def node(self) -> Identity:
+        """The node at the other end."""
+        return self._session.identity
+
+    @property
+    def counters(self) -> Counters:
+        return self._session.counters
+
+    def lost(self) -> ConnectionLost:
+        """Return the error that describes how the session ended."""
+        ending = self._session.ending
+        return ConnectionLost(
+            f"the session with node {self.node.name} ended",
+            where=self._session.address,
+            why="" if ending is None else ending.sentence,
+            hint="Connect again",
+        )
+
+    def _broken(self, sentence: str) -> PeerFault:
+        self._session.end("malformed", sentence)
+        return PeerFault(sentence, where=self._session.address, code="malformed")
+
+    def _ask(self, kind: type[Submit] | type[Query], *values: Any) -> Question:
+        self.check_loop()
+        if self._is_lost:
+            raise self.lost()
+        request = next(self._requests)
+        try:
+            payload = kind(request, *values).encode()
+            if kind is Query:
+                decode_message(payload)  # A node leaves whoever sends what is no message, and tasks share the session.
+            is_queued = self._session.send(payload)
+        except (TypeError, ValueError, PeerFault) as error:
+            code = "bad_arguments" if isinstance(error, TypeError) else "too_large"
+            raise InvalidInput("the request does not fit one message", why=str(error), code=code) from None
+        if not is_queued:
+            raise self.lost()
+        question = self._questions[request] = Question(trio.Event())
+        return question
+
+    async def _answer(self, question: Question) -> Submitted | Answer | MarkedAnswer:
+        await question.done.wait()
+        if question.answer is None:
+            raise self.lost()
+        return question.answer
+
+    def _hear(self, message: Message) -> bool:
+        """Something came that answers no request. Whether a client may get such a message."""
+        return False
+
+    def _close(self) -> None:
+        """The client is done."""
+
+    def _end(self) -> None:
+        """The session is over: nobody may go on waiting."""
+        self._is_lost = True
+        for question in self._questions.values():
+            question.done.set()
+        self._questions.clear()
+        self._over.set()
+
+    async def _run(self) -> None:
+        try:
+            await self._session.run(self._receive)
+        finally:
+            self._end()
+
+    async def _receive(self, payloads: list[bytes]) -> None:
+        for payload in payloads:
+            try:
+                message = decode_message(payload)
+            except PeerFault as fault:
+                self._session.end(fault.code, str(fault))
+                return
+            if isinstance(message, Submitted | Answer | MarkedAnswer):
+                question = self._questions.pop(message.request, None)
+                if question is not None:  # Else the node answers what nobody asked.
+                    question.answer = message
+                    question.done.set()
+            elif not self._hear(message):
+                self._session.end("malformed", f"a node sent {type(message).__name__} to a client")
+                return
+
+
+async def _session_at(place: Place, genesis: Genesis, local: LocalEnd) -> Session:
+    """CannotConnect if nobody is there, NodeRefused if one side does not want the other."""
+    validators = {seat.key for seat in genesis.validator_set.members} | {stake.key for stake in genesis.stakes}
+    validators |= {seat.key for restart in genesis.restarts for seat in restart.validators.members}
+    is_open = genesis.profile == "public"
+
+    def admit(identity: Identity) -> tuple[str, str] | None:
+        # In a public network any node will do; under simplex validators may have changed since the genesis, and
+        # who wants one in particular names it.
+        known = identity.node_key in validators or is_open or place.node_key == identity.node_key
+        return None if known else ("unknown_node", "the node at this address is not a validator of the genesis")
+
+    if place.keypair is not None:
+        try:
+            place.keypair.unlock()  # A handshake has no time for a prompt.
+        except P2PLedgerError as error:
+            raise CannotConnect(error.what, where=error.where, why=error.why, hint=error.hint) from None
+        local = replace(local, keypair=place.keypair)
+    raw = await connect((place.host, place.port))
+    try:
+        return await open_session(
+            raw, local, NodeCertificate.fresh(), is_server=False, admit=admit, expected_key=place.node_key
+        )
+    except (Refused, PeerFault) as error:
+        hint = _HINTS.get(error.code, "")
+        raise NodeRefused(error.what, where=f"{place.host}:{place.port}", hint=hint, code=error.code) from None

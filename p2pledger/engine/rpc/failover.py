@@ -1,0 +1,247 @@
+"""Keeps a client at a node that is current, and moves it when its node is not.
+
+A client looks for another node when an answer is marked stale, when its node takes no submissions, and when its node
+has been silent for some seconds. It asks the other nodes over sessions of their own, and leaves its node only for one
+that is current, so a network without a quorum costs no session. An answer from below a height that the client has
+already seen counts as stale.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from dataclasses import dataclass
+from math import inf
+from typing import Any, Final, TypeAlias
+
+import trio
+
+from p2pledger.engine.network.transport import Session
+from p2pledger.engine.rpc.background import background_tasks
+from p2pledger.engine.rpc.connection import Connection, ConnectionLost, Place, Question
+from p2pledger.engine.rpc.staleness import accept, is_allowed
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.messages import Answer, MarkedAnswer, Query, Submitted
+from p2pledger.primitives.codec import Value
+from p2pledger.primitives.errors import P2PLedgerError
+from p2pledger.primitives.responses.freshness import OF_THE_PRESENT, Staleness
+
+PATIENCE_S: Final = 6.0
+"""Time for which a read looks for a current node."""
+SILENCE_S: Final = 3.0
+"""Time after which a node that owes an answer is suspected. It is longer than a node waits for a confirmation."""
+_LAG_S: Final = 1.0
+"""Time that a current node gets to reach a height which the client has seen elsewhere."""
+_SEARCH_S: Final = 5.0
+_STAGGER_S: Final = 0.1
+"""Head start of each node over the next one in a search."""
+_SEARCH_PAUSE_S: Final = 1.0
+_MIN_PAUSE_S: Final = 0.01
+_MAX_PAUSE_S: Final = 0.25
+_LEARN_EVERY_S: Final = 60.0
+_Answer: TypeAlias = Answer | MarkedAnswer
+_HEIGHT_FIRST: Final = frozenset({"holdings", "holders", "assets", "party", "rows", "lookup", "supply", "view"})
+"""Queries whose result begins with the node's final height."""
+
+
+@dataclass(frozen=True, slots=True)
+class NodeStanding:
+    """A node's final height, its mark if it is not current, and whether it takes submissions."""
+
+    height: int
+    mark: Staleness | None
+    takes_submissions: bool
+
+
+class Failover(Connection):
+    """A connection that reads from current nodes only."""
+
+    def __init__(self, session: Session, genesis: Genesis) -> None:
+        super().__init__(session, genesis)
+        self.learn_places: Callable[[Failover], Awaitable[None]] | None = None
+        """Asks a node for the others, so that ``places`` knows them."""
+        self._learn_due_s = trio.current_time() + _LEARN_EVERY_S
+        self._searching = trio.Lock()
+        self._search_due_s = -inf
+        self._moves = 0
+        self._unmarked: tuple[Session, int] = session, 0
+        """The height that the node of a session has shown, if it is of wire version 1."""
+
+    async def ask_node(self, kind: str, *arguments: Value) -> _Answer:
+        """Return the answer of this client's node, current or not. The client stays with the node."""
+        await self._wake()
+        return self._checked(await self._answer(self._ask(Query, kind, arguments)))
+
+    async def standing(self) -> NodeStanding:
+        """Ask this client's node whether it is current. A node of an earlier release always counts as current."""
+        await self._wake()
+        name = self.node.name
+        if self.node.wire_version == 1:
+            return NodeStanding(await self._status_height(), None, True)
+        answer = await self.ask_node("current")
+        if not isinstance(answer, MarkedAnswer):
+            raise self._broken("the node does not say whether it is current")
+        return NodeStanding(answer.height, _mark_of(name, answer), answer.result[1:2] == (True,))
+
+    async def _status_height(self) -> int:
+        match (await self.ask_node("status")).result:
+            case (_, int(height), *_):
+                return height
+        raise self._broken("the node's status has no height")
+
+    def _checked(self, answer: Submitted | _Answer) -> _Answer:
+        if not isinstance(answer, Answer | MarkedAnswer):
+            raise self._broken("a query was answered with something else")
+        return answer
+
+    async def _read(self, kind: str, arguments: tuple[Value, ...]) -> _Answer:
+        """Return the answer of a current node. Raises ``StaleAnswer`` outside of ``allow_stale`` if there is none."""
+        began_s, pause_s = trio.current_time(), _MIN_PAUSE_S
+        while True:
+            moves, seen = self._moves, self.seen_height
+            try:
+                answer, mark = await self._read_once(kind, arguments, seen)
+            except ConnectionLost:
+                if moves == self._moves or self.is_closed:
+                    raise
+                continue
+            if mark is None:
+                return answer
+            waited_s = trio.current_time() - began_s
+            is_lagging = mark.height < seen and not getattr(answer, "stale", "") and waited_s < _LAG_S
+            if not is_lagging:
+                if waited_s < 2 * PATIENCE_S and await self._move_on(moves):
+                    continue
+                if is_allowed() or waited_s >= PATIENCE_S:
+                    accept(mark)
+                    return answer
+            await trio.sleep(pause_s)
+            pause_s = min(2 * pause_s, _MAX_PAUSE_S)
+
+    async def _read_once(self, kind: str, arguments: tuple[Value, ...], seen: int) -> tuple[_Answer, Staleness | None]:
+        await self._wake()
+        session, is_present = self._session, kind in OF_THE_PRESENT
+        height = self._unmarked[1] if self._unmarked[0] is session else 0
+        if is_present and session.identity.wire_version == 1 and (height < seen or kind == "current"):
+            height = await self._status_height()
+        if kind == "current" and session.identity.wire_version == 1:
+            answer: _Answer = Answer(0, "", (height, True))
+        else:
+            answer = self._checked(await self._watched(self._ask(Query, kind, arguments)))
+        if not is_present:
+            return answer, None
+        mark = None
+        if isinstance(answer, MarkedAnswer):
+            height, mark = answer.height, _mark_of(session.identity.name, answer)
+        else:
+            if kind in _HEIGHT_FIRST and answer.result and type(answer.result[0]) is int:
+                height = answer.result[0]
+            self._unmarked = session, height
+        self.seen_height = max(self.seen_height, height)
+        if self.learn_places is not None and trio.current_time() >= self._learn_due_s and self._nursery is not None:
+            self._learn_due_s = trio.current_time() + _LEARN_EVERY_S
+            self._nursery.start_soon(self._learn_from, self)
+        return answer, mark or (Staleness(session.identity.name, "behind", height) if height < seen else None)
+
+    async def _watched(self, question: Question) -> Submitted | _Answer:
+        """Wait for an answer. ConnectionLost also if the node hangs and the client has moved to another."""
+        while not question.done.is_set():
+            await self._wait_or_move(question.done.wait)
+        if question.answer is None:
+            raise self.lost()
+        return question.answer
+
+    async def _wait_or_move(self, wait: Callable[[], Awaitable[Any]], *, to_submit: bool = False) -> None:
+        """Wait for something, and meanwhile leave a node that hangs or is not current. The wait is not interrupted."""
+        with trio.move_on_after(SILENCE_S):
+            await wait()
+            return
+
+        async def watch() -> None:
+            while True:
+                await self.leave_if_unfit(to_submit=to_submit)
+                await trio.sleep(SILENCE_S)
+
+        async with background_tasks() as nursery:
+            nursery.start_soon(watch)
+            await wait()
+
+    async def leave_if_unfit(self, *, to_submit: bool = False) -> None:
+        """Move to another node unless this one is current and, with ``to_submit``, takes submissions."""
+        moves = self._moves
+        if self.learn_places is None and not self._others():
+            return
+        with trio.move_on_after(SILENCE_S), suppress(P2PLedgerError):
+            if _is_fit(await self.standing(), to_submit):
+                return
+        await self._move_on(moves, to_submit=to_submit)
+
+    async def _move_on(self, moves: int, *, to_submit: bool = False) -> bool:
+        """Move to a current node, unless another task has moved the client since ``moves``. False if there is none."""
+        async with self._searching:
+            if moves != self._moves:
+                return True
+            if self._opening is None or trio.current_time() < self._search_due_s:
+                return False
+            place = await self._search(to_submit)
+            if place is None:
+                self._search_due_s = trio.current_time() + _SEARCH_PAUSE_S
+                return False
+            self._moves, self._preferred, self._learn_due_s = moves + 1, place, -inf
+            self.rest()
+            return True
+
+    def _others(self) -> list[Place]:
+        places = self.places()
+        if len(places) == 1 and places[0].node_key is None:  # The address at which the client began.
+            return []
+        return [place for place in places if place.node_key != self.node.node_key]
+
+    async def _search(self, to_submit: bool) -> Place | None:
+        """Return the first other node that is fit. Those that are not may know further ones."""
+        found: list[Place] = []
+        asked: set[Place] = set()
+
+        def ask_others() -> None:
+            for number, place in enumerate([place for place in self._others() if place not in asked]):
+                asked.add(place)
+                nursery.start_soon(ask, place, number * _STAGGER_S)
+
+        async def learn_from(node: Failover) -> None:
+            with trio.move_on_after(SILENCE_S):
+                await self._learn_from(node)
+            ask_others()
+
+        async def ask(place: Place, delay_s: float) -> None:
+            await trio.sleep(delay_s)
+            with suppress(P2PLedgerError):
+                other = await self.beside(Failover, place)
+                try:
+                    standing = await other.standing()
+                    # A node of an earlier release does not say whether it is current, so it must not be behind.
+                    is_level = other.node.wire_version > 1 or standing.height >= self.seen_height
+                    if _is_fit(standing, to_submit) and is_level and other.node.node_key != self.node.node_key:
+                        found.append(place)
+                        nursery.cancel_scope.cancel()
+                    await learn_from(other)
+                finally:
+                    other.hang_up()
+
+        with trio.move_on_after(_SEARCH_S):
+            async with trio.open_nursery() as nursery:
+                ask_others()
+                await learn_from(self)
+        return found[0] if found else None
+
+    async def _learn_from(self, node: Failover) -> None:
+        if self.learn_places is not None and not node._is_lost:
+            with suppress(P2PLedgerError):
+                await self.learn_places(node)
+
+
+def _is_fit(standing: NodeStanding, to_submit: bool) -> bool:
+    return standing.mark is None and (standing.takes_submissions or not to_submit)
+
+
+def _mark_of(name: str, answer: MarkedAnswer) -> Staleness | None:
+    return Staleness(name, answer.stale, answer.height, answer.age_ms or None) if answer.stale else None

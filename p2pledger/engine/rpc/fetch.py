@@ -1,0 +1,86 @@
+"""Asks one node for what proves a block final, and checks it. PeerFault means that the node has lied."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from typing import Final, TypeVar
+
+import trio
+
+from p2pledger.client.api.client import Client, RequestFailed, TimedOut
+from p2pledger.engine.ledger.finality import Finality, Turn
+from p2pledger.engine.ledger.validator_chain import ValidatorChain
+from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.errors import PeerFault
+
+__all__ = ["ANSWER_S", "fetch_certified", "fetch_finality", "fetch_turns", "in_time"]
+
+_T = TypeVar("_T")
+
+ANSWER_S: Final = 8.0
+"""Longest wait for one answer."""
+_TURNS_S: Final = 5.0
+"""Time that a node gets to obtain a validator-set proof that it lacks."""
+_PAUSE_S: Final = 0.1
+_MOST_HEADERS: Final = 1_024
+"""Blocks above one among which a finalisation is looked for."""
+_HEADERS_AT_ONCE: Final = 16
+"""Headers that have to come in the time of one answer."""
+
+
+async def in_time(answer: Awaitable[_T]) -> _T:
+    """TimedOut if the node stays silent."""
+    with trio.move_on_after(ANSWER_S):
+        return await answer
+    raise TimedOut(f"the node gave no answer in {ANSWER_S:g} s")
+
+
+async def fetch_turns(
+    client: Client, chain: ValidatorChain, epoch: int, keep: Callable[[Turn], None] = lambda turn: None
+) -> None:
+    """Extend the chain up to an epoch. ``keep`` gets each validator-set proof after its check."""
+    until_s = trio.current_time() + _TURNS_S
+    while chain.epoch < epoch:
+        try:
+            answer = await in_time(client.turns(chain.epoch + 1))
+        except RequestFailed as error:
+            if error.code != "no_turns" or trio.current_time() > until_s:
+                raise
+            await trio.sleep(_PAUSE_S)
+            continue
+        for turn in map(Turn.decode, answer.turns[: epoch - chain.epoch]):
+            chain.add(turn)
+            keep(turn)
+        until_s = trio.current_time() + _TURNS_S
+
+
+async def fetch_finality(
+    client: Client, chain: ValidatorChain, height: int, keep: Callable[[Turn], None] = lambda turn: None
+) -> Finality:
+    """The proved header of a height. RequestFailed ``pruned``, ``unknown_height`` or ``no_turns``."""
+    headers, certificate, epoch = await fetch_certified(client, height)
+    await fetch_turns(client, chain, epoch, keep)
+    return chain.check(headers, certificate)
+
+
+async def fetch_certified(client: Client, height: int) -> tuple[tuple[bytes, ...], bytes, int]:
+    """Return the headers from a height up to the first with a finalisation, that, and its epoch. Nothing is checked."""
+    headers: list[bytes] = []
+
+    async def climb() -> tuple[int, bytes] | None:
+        for _ in range(_HEADERS_AT_ONCE):
+            answer = await client.block(height + len(headers))
+            header = Block.decode(answer.block).header
+            if header.height != height + len(headers):
+                raise PeerFault(
+                    f"the node sent block {header.height} for height {height + len(headers)}", code="other_block"
+                )
+            headers.append(header.encode())
+            if answer.finalisation:
+                return header.epoch, answer.finalisation
+        return None
+
+    while len(headers) < _MOST_HEADERS:
+        if found := await in_time(climb()):
+            return tuple(headers), found[1], found[0]
+    raise RequestFailed(f"the node has no finalisation above height {height}", code="no_certificate")

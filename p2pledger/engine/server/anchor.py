@@ -1,0 +1,130 @@
+"""Proves that a store needs no block below a snapshot, its *anchor*. Pruning and ``verify`` both rest on this.
+
+    the genesis  ->  validator-set proofs  ->  a finalisation  ->  the header above the anchor  ->  the snapshot's root
+
+Every failure is a PeerFault or DamagedStore that says which link is broken.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from itertools import chain, pairwise
+
+from p2pledger import core
+from p2pledger.engine.ledger.finality import Turn
+from p2pledger.engine.ledger.snapshot import import_chunks, verified_chunks
+from p2pledger.engine.ledger.validator_chain import ValidatorChain
+from p2pledger.engine.server.pacing import paced
+from p2pledger.engine.storage.errors import DamagedStore
+from p2pledger.engine.storage.snapshots import Snapshot, Snapshots
+from p2pledger.engine.storage.store import Store
+from p2pledger.primitives.chain.blocks import Block, Header
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.parameters import limits_of
+from p2pledger.primitives.chain.records import CertificateRecord
+from p2pledger.primitives.errors import PeerFault
+
+__all__ = [
+    "check_blocks",
+    "check_receipts",
+    "final_block",
+    "headers_to_certificate",
+    "proved_state",
+    "scanned",
+    "stored_turns",
+]
+
+
+def scanned(genesis: Genesis, digest: bytes, data: bytes | None) -> core.Columns:
+    """The batch of a digest."""
+    try:
+        columns = core.scan_batch(data or b"", genesis.network_id, limits_of(genesis.parameters))
+    except core.MalformedBytes:
+        raise PeerFault(f"batch {digest.hex()} is missing or malformed", code="bad_batch") from None
+    if columns.digest != digest:
+        raise PeerFault(f"a different batch is stored under {digest.hex()}", code="bad_batch")
+    return columns
+
+
+def check_receipts(batches: Sequence[core.Columns], codes: bytes, above: Header) -> None:
+    """That these are the receipts which the next header certifies."""
+    ids = b"".join(batch.ids for batch in batches)
+    if 8 * len(codes) != len(ids) or core.receipts_root(ids, codes) != above.parent_receipts_root:
+        raise PeerFault(f"the receipts of block {above.height - 1} are not the certified ones", code="bad_receipts")
+
+
+def final_block(store: Store, height: int) -> Block:
+    stored = store.block_at(height)
+    if stored is None:
+        raise PeerFault(f"final block {height} is not stored", code="missing_block")
+    return Block.decode(stored.data)
+
+
+def check_blocks(
+    genesis: Genesis, store: Store, first: int, last: int, pause: Callable[[], None] = lambda: None
+) -> None:
+    """That the blocks from ``first`` to ``last`` are linked and have their batches and certified receipts."""
+    blocks = (Block.decode(stored.data) for stored in store.blocks(first, last + 1))
+    for block, above in pairwise(chain(blocks, [None])):
+        if block is None or block.height > last:
+            break
+        batches = [scanned(genesis, digest, store.batch(digest)) for digest in block.digests]
+        if above is not None:
+            if above.header.parent != block.id:
+                raise PeerFault(f"block {above.height} does not follow the block below it", code="broken_chain")
+            receipts = store.receipts(block.height)
+            check_receipts(batches, b"" if receipts is None else receipts.codes, above.header)
+        pause()
+
+
+def stored_turns(store: Store, first: int, last: int) -> Iterator[Turn]:
+    """Those of the epochs from ``first`` to ``last``."""
+    for epoch in range(first, last + 1):
+        data = store.turn(epoch)
+        if data is None:
+            raise PeerFault(f"the proof of the validators of epoch {epoch} is not stored", code="no_turns")
+        yield Turn.decode(data)
+
+
+def headers_to_certificate(store: Store, height: int) -> tuple[tuple[bytes, ...], CertificateRecord]:
+    """The headers from a height up to the first block that has a finalisation, and that finalisation."""
+    headers = []
+    for stored in store.blocks(height, store.final_height):
+        headers.append(Block.decode(stored.data).header.encode())
+        if stored.certificate is not None:
+            return tuple(headers), stored.certificate
+    raise PeerFault(f"no finalisation from height {height} on is stored", code="no_certificate")
+
+
+def _named_snapshot(
+    store: Store, snapshots: Snapshots, height: int, validators: ValidatorChain | None, pause: Callable[[], None]
+) -> Snapshot:
+    """The snapshot of a height, if it is whole and claims the root that the proved header above it names."""
+    above = final_block(store, height + 1).header
+    if validators is not None:
+        headers, certificate = headers_to_certificate(store, height + 1)
+        for turn in paced(stored_turns(store, validators.epoch + 1, certificate.epoch), pause):
+            validators.add(turn)
+        validators.check(headers, certificate.data)
+    try:
+        snapshot = snapshots.check(snapshots.path_of(height), pause)
+    except DamagedStore as error:  # Its advice to delete the file is for archives.
+        raise PeerFault(error.what, why=error.why, code="bad_snapshot") from None
+    if (snapshot.block_id, snapshot.state_root) != (above.parent, above.parent_state_root):
+        raise PeerFault(f"snapshot {height} is not the state that block {above.height} names", code="wrong_root")
+    return snapshot
+
+
+def proved_state(store: Store, snapshots: Snapshots, height: int, validators: ValidatorChain | None) -> core.Version:
+    """The state in the snapshot of a height, read from the disk. ``validators`` is None where nobody certifies."""
+    snapshot = _named_snapshot(store, snapshots, height, validators, lambda: None)
+    return import_chunks(snapshot.rows(), root=snapshot.state_root)
+
+
+def prove_snapshot(
+    store: Store, snapshots: Snapshots, height: int, validators: ValidatorChain | None, pause: Callable[[], None]
+) -> None:
+    """The same proof without the memory for a state. ``pause`` is called between small steps."""
+    snapshot = _named_snapshot(store, snapshots, height, validators, pause)
+    for _ in verified_chunks(snapshot.rows(), root=snapshot.state_root):
+        pause()

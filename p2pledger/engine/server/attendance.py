@@ -1,0 +1,47 @@
+"""A node's counts of proposals (``node/proposal_counts.py``) by name, for its metrics and the query ``attendance``."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Mapping
+from dataclasses import astuple
+from typing import TYPE_CHECKING
+
+from p2pledger.primitives.codec import Fields, Value
+from p2pledger.primitives.deferred import dataclass
+
+if TYPE_CHECKING:
+    from p2pledger.engine.node.node import Node
+
+
+@dataclass(frozen=True, slots=True)
+class Attendance:
+    """The leader slots of one validator, by outcome. ``name`` is the beginning of the key where the node knows none."""
+
+    name: str
+    key: bytes
+    proposed: int
+    missed: int
+    withheld: int
+    excused: int
+
+    def values(self) -> tuple[Value, ...]:
+        return astuple(self)
+
+    @classmethod
+    def decode(cls, values: Value) -> Attendance:
+        """PeerFault if it is malformed."""
+        fields = Fields(values, what="attendance", count=6)
+        return cls(fields.text("name"), fields.binary("key"), *(fields.integer("count") for _ in range(4)))
+
+
+def attendance_of(node: Node, other_names: Mapping[bytes, str]) -> list[Attendance]:
+    """Return the present validators and every key that was counted, by name. A seat's name wins over another."""
+    seats, counted = node.validators.members, node.proposal_counts.by_key
+    names = {**other_names, **{seat.key: seat.name for seat in (*node.genesis.validators, *seats)}}
+    lines = []
+    for key in counted.keys() | {seat.key for seat in seats}:
+        counts = counted.get(key, Counter[str]())
+        numbers = counts["proposed"], counts["missed"], counts["withheld"], counts["excused"]
+        lines.append(Attendance(names.get(key) or key.hex()[:16], key, *numbers))
+    return sorted(lines, key=lambda line: (line.name, line.key))

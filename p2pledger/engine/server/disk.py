@@ -1,0 +1,92 @@
+"""Where commits run: small ones inline while the disk is fast, all others in a thread.
+
+A commit in the thread costs two more wake-ups, each of which waits for a processor and for the GIL, and every vote
+waits for a commit. But a task that waits for the disk does nothing else. So the first commits run in the thread, and
+after a very slow inline commit, or when they are usually slow, twice as many run there as the last time.
+
+Time spent waiting for a processor is not held against the disk. On a crowded machine it is most of a sync's duration,
+and the thread would only add to it.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable
+from contextlib import suppress
+from time import perf_counter
+from types import TracebackType
+from typing import Final
+
+from p2pledger.engine.server.thread import JobThread
+
+__all__ = ["Disk"]
+
+_SMALL_BYTES: Final = 65_536
+"""Most bytes of a commit in the task."""
+_SLOW_S: Final = 0.01
+"""Answers that usually take so long are slow: some fifty a second would leave the task no time for anything else."""
+_LATE_S: Final = 0.05
+"""A single answer that takes so long is one too many."""
+_USUAL: Final = 16
+"""Answers by which it is known what is usual."""
+_FIRST_TRIALS: Final = 8
+"""Commits in the thread before the first one inline."""
+_LEAST_TRIALS: Final = 64
+_MOST_TRIALS: Final = 16_384
+"""Commits in the thread before the task tries again: at least, and at most."""
+
+
+class Disk:
+    """Made inside Trio, left by ``with``. One commit at a time."""
+
+    def __init__(self, now_s: Callable[[], float] = perf_counter) -> None:
+        """With the real clock, time spent waiting for a processor does not count against the disk."""
+        self._now_s = self._unqueued_s if now_s is perf_counter else now_s
+        self._schedstat: int | None = None
+        self.thread = JobThread("disk")
+        """For the commits that ``commit_inline`` declines."""
+        self._trials, self._to_go = _LEAST_TRIALS, _FIRST_TRIALS
+        self._usual_s = 0.0
+        self.at_once = 0
+        """Commits that the task has made itself."""
+
+    def __enter__(self) -> Disk:
+        self.thread.__enter__()
+        with suppress(OSError):  # Not every kernel keeps these statistics.
+            self._schedstat = os.open("/proc/thread-self/schedstat", os.O_RDONLY)
+        return self
+
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        if self._schedstat is not None:
+            os.close(self._schedstat)
+            self._schedstat = None
+        self.thread.__exit__(kind, error, trace)
+
+    def _unqueued_s(self) -> float:
+        """A clock that stands still while this thread waits for a processor."""
+        queued_ns = 0 if self._schedstat is None else int(os.pread(self._schedstat, 128, 0).split()[1])
+        return perf_counter() - queued_ns / 1e9
+
+    async def run(self, commit: Callable[[], object], size_bytes: int) -> None:
+        """Commit so many bytes, and raise what that raises."""
+        if not self.commit_inline(commit, size_bytes):
+            await self.thread.run(commit)
+
+    def commit_inline(self, commit: Callable[[], object], size_bytes: int) -> bool:
+        """Commit now and return True, or return False if this commit belongs in the thread."""
+        if self._to_go > 0 or size_bytes > _SMALL_BYTES:
+            self._to_go = max(0, self._to_go - 1)
+            return False
+        begun_s = self._now_s()
+        commit()
+        self.at_once += 1
+        took_s = self._now_s() - begun_s
+        self._usual_s += (took_s - self._usual_s) / _USUAL
+        if took_s >= _LATE_S or self._usual_s >= _SLOW_S:
+            self._usual_s = 0.0
+            self._trials = self._to_go = min(2 * self._trials, _MOST_TRIALS)
+        elif self.at_once % _LEAST_TRIALS == 0:
+            self._trials = max(self._trials // 2, _LEAST_TRIALS)
+        return True

@@ -1,0 +1,50 @@
+"""What the directory of a node holds, and what that takes of the disk."""
+
+from __future__ import annotations
+
+from collections import Counter
+from contextlib import closing, suppress
+from pathlib import Path
+
+from p2pledger.engine.directory.config import SNAPSHOTS_FOLDER, load_config, load_genesis, load_keypair
+from p2pledger.engine.storage.final_blocks import Finals
+from p2pledger.engine.storage.snapshots import Snapshots
+from p2pledger.engine.storage.tables import CHAIN_FILE
+from p2pledger.primitives.deferred import dataclass
+
+__all__ = ["DiskUsage", "bytes_on_disk", "usage_of"]
+
+
+@dataclass(frozen=True, slots=True)
+class DiskUsage:
+    """``kind`` is archive (all blocks), full (all from some height on) or pruned (the newest ``keep_blocks``)."""
+
+    name: str
+    kind: str
+    keep_blocks: int
+    first_height: int
+    final_height: int
+    snapshots: tuple[int, ...]
+    bytes: dict[str, int]
+
+
+def usage_of(directory: Path) -> DiskUsage:
+    """The node may be running."""
+    config, network_id = load_config(directory), load_genesis(directory).network_id
+    first, final = 1, 0
+    if (directory / CHAIN_FILE).exists():
+        with closing(Finals(directory, network_id, load_keypair(directory).public_key)) as finals:
+            first, final = finals.first(), finals.newest_durable()
+    kind = "pruned" if config.keep_blocks else "full" if first > 1 else "archive"
+    heights = tuple(sorted(Snapshots(directory / SNAPSHOTS_FOLDER, network_id=network_id).heights()))
+    return DiskUsage(config.name, kind, config.keep_blocks, first, final, heights, bytes_on_disk(directory))
+
+
+def bytes_on_disk(directory: Path) -> dict[str, int]:
+    """By file or folder, as the system counts their blocks. A database includes its logs."""
+    sizes: Counter[str] = Counter()
+    for path in sorted(directory.rglob("*")):
+        name = path.relative_to(directory).parts[0].removesuffix("-wal").removesuffix("-shm").removesuffix("-records")
+        with suppress(FileNotFoundError):  # A running node replaces files.
+            sizes[name] += path.stat().st_blocks * 512 if path.is_file() else 0
+    return dict(sizes)

@@ -1,0 +1,525 @@
+"""Drives one ``Peer``: events in, one at a time; effects out, in order.
+
+One task does all the work of a wake-up in one step, a *turn*:
+
+1. It reads every ready socket (``transport/poller.py``) and steps the peer through the frames, until nothing more has
+   arrived. A node that had to wait for a processor therefore handles more in each turn.
+2. The peer looks around, once for all of them (``Peer.look_around``). Small ``Compute`` jobs run inline, and their
+   results are stepped in the same turn. Large ones start in threads (``workers.py``) when the turn ends.
+3. The records of the turn are committed as one group, if one of the node's own votes is among them. Other records wait
+   for the next vote, or for 50 ms, and no send waits for them.
+4. Each session is written once: before the commit if none of its frames waits for it, otherwise after it.
+
+A fast disk gets small groups inline (``disk.py``). While a commit runs in the thread, turns go on and their records
+gather in the next group. What a send waits for:
+
+    a vote waits for the disk                       its group
+    none waits, but one is just being committed     that group
+    otherwise                                       nothing
+
+So no vote leaves before it is durable with all that came before it, and under load a commit carries many steps.
+
+Pre-trade checks are answered as soon as they are read, ahead of the other frames, and their answers overtake waiting
+sends (``Send.overtakes``). While they are being asked, all commits and all but the smallest jobs go to threads, and the
+sockets are also read between the steps of a turn.
+
+No socket is read while more than 8 MiB of frames wait to be stepped, and no frame is stepped while more than 64 MiB of
+records wait to be stored: a slow disk slows the peers down, it does not fill the memory.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Sequence, Set
+from contextlib import closing, nullcontext
+from dataclasses import dataclass, field
+from functools import partial
+from math import inf
+from time import perf_counter, thread_time
+from typing import Final, Protocol
+
+import trio
+
+from p2pledger.engine.network.effects import (
+    Compute,
+    Computed,
+    Dial,
+    Disconnect,
+    Effect,
+    Event,
+    Halt,
+    Log,
+    Mark,
+    Persist,
+    Received,
+    Send,
+    SessionOpened,
+    SetTimer,
+    Stage,
+    Started,
+    TimerFired,
+)
+from p2pledger.engine.network.queries import is_check
+from p2pledger.engine.network.transport.poller import Poller
+from p2pledger.engine.server.clock import Clock
+from p2pledger.engine.server.disk import Disk
+from p2pledger.engine.server.workers import Workers
+from p2pledger.primitives.chain.records import LAZY_MS, Record, must_be_durable
+from p2pledger.primitives.errors import NodeStopped
+
+__all__ = ["Driver", "Steps"]
+
+_INLINE_US: Final = 1_500
+"""Length of a job from which on it goes to a thread. That costs about 200 us, and the answer comes later."""
+_INLINE_WHILE_CHECKING_US: Final = 400
+"""The same while checks are expected. Trades on credit take several times their estimated cost."""
+_WORKERS: Final = 2
+"""Most threads that compute."""
+_INBOX_LIMIT_BYTES: Final = 8 * 1_048_576
+"""Most bytes of events that wait to be stepped through, before readers wait."""
+_EVENT_BYTES: Final = 64
+"""Bytes that an event counts beside its payload."""
+_UNSTORED_LIMIT_BYTES: Final = 64 * 1_048_576
+"""Most bytes of records that wait for the disk, before stepping waits."""
+_HURRY_BYTES: Final = 4 * 1_048_576
+"""Bytes of records that are committed at once, without a vote among them."""
+_LATER: Final = Event()
+"""Event of a mark that had to wait for the disk: what brought it about does not matter any more."""
+_LAZY_S: Final = LAZY_MS / 1_000
+_ABOUT_S: Final = 0.0001
+"""Least change by which the timer is brought forward."""
+_TURN_S: Final = 0.005
+"""Processor time after which a turn ends, so that its votes leave and other tasks run."""
+_MAX_TURN_S: Final = 0.1
+"""Elapsed time after which a turn ends, however little of it was processor time."""
+_CHECKING_S: Final = 5.0
+"""Time after a pre-trade check for which more are expected."""
+_READ_EVERY_S: Final = 0.0005
+"""Time between two reads within a turn, while checks are expected."""
+_MAX_CHECKS_AHEAD: Final = 8
+"""Most calls of checks that one read lets go first. The others queue, so that a flood cannot starve consensus."""
+
+
+class Steps(Protocol):
+    """What is driven: a ``Peer``."""
+
+    def step(self, event: Event, now_ms: int, *, more: bool = False) -> list[Effect]: ...
+    def look_around(self, now_ms: int) -> list[Effect]: ...
+
+    def settle(self, now_ms: int) -> list[Effect]:
+        """The earlier name of ``look_around``."""
+        return self.look_around(now_ms)
+
+
+@dataclass(slots=True)
+class _Group:
+    """Records that become durable together, and what may leave afterwards."""
+
+    records: list[Record] = field(default_factory=list)
+    effects: list[Send | Disconnect | Mark] = field(default_factory=list)
+    sessions: set[int] = field(default_factory=set)
+    """The sessions to which the effects send."""
+    size_bytes: int = 0
+    due_s: float = inf
+    """When the group is committed without a vote, by Trio's clock. Set at the end of its first turn."""
+    is_urgent: bool = False
+    """An own vote is among the records."""
+
+
+def _size_bytes(record: Record) -> int:
+    data = getattr(record, "data", b"") or getattr(record, "codes", b"")
+    return len(data) + _EVENT_BYTES
+
+
+def _do_nothing() -> None:
+    pass
+
+
+class Driver:
+    """``deliver`` from any task; ``run`` in one, until ``stop``, a ``Halt`` or an error.
+
+    ``commit`` is called in a thread or in the stepping task, one call at a time. ``handed_over`` and ``stored`` are
+    told, in the stepping task, which records have been given to the disk and which have got there. ``after_steps`` is
+    called when a turn is over. ``mark`` is told of each ``Mark`` with the event that brought it about, and of a vote
+    when it leaves; ``dial`` is to call somebody.
+
+    With a ``poller`` the driver reads the sockets itself: their readers call ``take``. ``flush`` is called with the
+    number of a session when the frames that ``send`` has queued for it are to be written.
+    """
+
+    def __init__(
+        self,
+        peer: Steps,
+        *,
+        clock: Clock,
+        commit: Callable[[Sequence[Record]], None],
+        send: Callable[[Send], None],
+        disconnect: Callable[[Disconnect], None],
+        log: Callable[[str, str, tuple[tuple[str, str | int], ...]], None],
+        handed_over: Callable[[Sequence[Record]], None] = lambda records: None,
+        stored: Callable[[Sequence[Record]], None] = lambda records: None,
+        saw: Callable[[Event], None] = lambda event: None,
+        mark: Callable[[Mark, Event], None] = lambda mark, event: None,
+        dial: Callable[[Dial], None] = lambda dial: None,
+        after_steps: Callable[[], None] = lambda: None,
+        workers: int = _WORKERS,
+        poller: Poller | None = None,
+        flush: Callable[[int], None] = lambda session: None,
+    ) -> None:
+        self._peer = peer
+        # A peer that somebody has written for an earlier release has the earlier name only.
+        self._look_around: Callable[[int], list[Effect]] = getattr(peer, "look_around", None) or peer.settle
+        self._clock = clock
+        self._commit = commit
+        self._send = send
+        self._disconnect = disconnect
+        self._log = log
+        self._handed_over = handed_over
+        self._stored = stored
+        self._saw = saw
+        self._mark = mark
+        self._dial = dial
+        self._after_steps = after_steps
+        self._given_poller = poller
+        self._flush = flush
+        self._inbox: deque[Event] = deque()
+        self._inbox_bytes = 0
+        self._is_full = False
+        """Somebody waits to deliver."""
+        self._wake: Callable[[], None] = _do_nothing
+        self._room = trio.Event()
+        self._timer_ms: int | None = None
+        self._began_s = self._began_cpu_s = 0.0
+        """When the turn began, in elapsed time and in processor time."""
+        self._checks: list[Received] = []
+        """Calls of pre-trade checks that go ahead of the inbox."""
+        self._checking_until_s = -inf
+        self._next_read_s = inf
+        """When to read again between two steps."""
+        self._unopened: set[int] = set()
+        """Sessions whose ``SessionOpened`` is still in the inbox: nothing of theirs may go ahead of it."""
+        self._unwritten: dict[int, None] = {}
+        """Sessions with queued frames, in the order of their first frames."""
+        self._waiting = _Group()
+        self._running: _Group | None = None
+        """The group that the disk's thread is committing."""
+        self._max_workers = workers
+        self._large_jobs: list[Compute] = []
+        """They start at the end of the turn, with which they would compete for the GIL."""
+        self._halt: Halt | None = None
+        self._is_stopping = False
+        self.steps = 0
+        self.commits = 0
+
+    async def deliver(self, events: Sequence[Event]) -> None:
+        """Queue events in order. Waits while too many are queued."""
+        while self._inbox_bytes > _INBOX_LIMIT_BYTES:
+            self._is_full = True
+            await self._room.wait()
+        self._put(events)
+        self._unopened.update(event.session for event in events if isinstance(event, SessionOpened))
+        self._wake()
+
+    def take(self, events: Sequence[Received]) -> None:
+        """Queue the frames of one read of the poller."""
+        for event in events:
+            if is_check(event.payload):
+                self._checking_until_s = perf_counter() + _CHECKING_S
+                if len(self._checks) < _MAX_CHECKS_AHEAD and event.session not in self._unopened:
+                    self._checks.append(event)
+                    continue
+            self._inbox_bytes += _EVENT_BYTES + len(event.payload)
+            self._inbox.append(event)
+
+    def _put(self, events: Sequence[Event]) -> None:
+        for event in events:
+            self._inbox_bytes += _EVENT_BYTES + (len(event.payload) if isinstance(event, Received) else 0)
+            self._inbox.append(event)
+
+    def _put_first(self, event: Event) -> None:
+        self._inbox_bytes += _EVENT_BYTES
+        self._inbox.appendleft(event)
+
+    def recheck_timer(self) -> None:
+        """Compare the timer with the clock again at the next checkpoint. An idle node would sleep through a jump."""
+        self._wake()
+
+    def fire_timer(self) -> None:
+        """Step the peer with ``TimerFired`` at the next checkpoint, after its deadlines have changed outside a step."""
+        self._timer_ms = 0
+        self._wake()
+
+    def stop(self) -> None:
+        """Step no more; ``run`` returns when everything that was asked for is stored."""
+        self._is_stopping = True
+        self._wake()
+
+    async def run(self) -> None:
+        """NodeStopped after a Halt, with its code; whatever ``step``, ``commit`` or a job raises, in a group."""
+        given = self._given_poller
+        with closing(Poller()) if given is None else nullcontext(given) as self._poller, Disk() as self._disk:
+            self._wake = self._poller.wake
+            self._workers = Workers(self._max_workers, self._poller.wake)
+            try:
+                async with trio.open_nursery():  # It wraps errors in the group that callers expect.
+                    await self._drive()
+            finally:
+                self._wake = _do_nothing  # The poller's descriptors are about to be closed.
+                self._workers.cancel()
+                with trio.CancelScope(shield=True):  # Neither a commit nor a job is abandoned.
+                    await self._wait_for_thread()
+                    while self._workers.is_busy:
+                        await self._poller.wait_for_wake()
+                self._workers.close()
+        if self._halt is not None:
+            raise NodeStopped(self._halt.sentence, code=self._halt.code)
+
+    async def _drive(self) -> None:
+        self._put_first(Started())
+        while not self._is_stopping and self._halt is None:
+            await self._turn_until_deadline()
+            if self._waiting.size_bytes > _UNSTORED_LIMIT_BYTES:
+                await self._wait_for_thread()
+                self._finish_commit()
+                self._begin_commit()
+        while self._running is not None or self._waiting.records:
+            await self._wait_for_thread()
+            self._finish_commit()
+            self._begin_commit()
+        self._write()
+
+    async def _turn_until_deadline(self) -> None:
+        """Take turns until the deadline passes, too many records wait for the disk, or the driver stops.
+
+        One cancel scope serves many turns. The timer and the deadline of lazy records move later in nearly every view,
+        so the scope follows them only when its own deadline has come near: a busy node rarely moves it and does not
+        wake for it, and a node that falls idle wakes once too early.
+        """
+        armed_s = inf
+        with trio.CancelScope() as scope:
+            while not self._is_stopping:
+                self._turn()
+                now_s = trio.current_time()
+                self._end_turn(now_s)
+                if self._halt is not None or self._waiting.size_bytes > _UNSTORED_LIMIT_BYTES:
+                    return
+                due_s = self._waiting.due_s if self._running is None else inf
+                if self._timer_ms is not None:  # Looked at anew each time: the clock may have been set.
+                    due_s = min(due_s, now_s + (self._timer_ms - self._clock.exact_ms()) / 1_000)
+                if due_s < armed_s - _ABOUT_S or armed_s - now_s < min(due_s - now_s, _LAZY_S) / 2:
+                    scope.deadline = armed_s = due_s
+                if self._inbox:
+                    await trio.lowlevel.checkpoint()
+                else:
+                    await self._poller.wait()
+
+    # --- a turn -----------------------------------------------------------------------------------------------------
+
+    def _turn(self) -> None:
+        """Step through everything that has arrived and all that follows from it, unless that takes too long."""
+        inbox, steps = self._inbox, self.steps
+        self._began_s, self._began_cpu_s = perf_counter(), thread_time()
+        self._read()
+        now_ms = self._clock.now_ms()
+        if self._timer_ms is not None and now_ms >= self._timer_ms:
+            self._timer_ms = None
+            self._put_first(TimerFired())
+        if not inbox and self.steps == steps:
+            return
+        has_time = self._step_inbox(now_ms)
+        while has_time and self._read():
+            has_time = self._step_inbox(self._clock.now_ms()) and not self._is_long()
+        while self._halt is None:
+            self._obey(self._look_around(self._clock.now_ms()), _LATER)
+            if not (inbox and has_time) or self._halt is not None:
+                return
+            has_time = self._step_inbox(self._clock.now_ms())
+
+    def _read(self) -> bool:
+        """Read the ready sockets if the inbox has room, answer checks, and accept the work of threads.
+
+        False if no socket was ready.
+        """
+        was_ready = self._inbox_bytes <= _INBOX_LIMIT_BYTES and self._poller.poll()
+        if self._checks:
+            self._answer_checks()
+        if self._disk.thread.is_done:
+            self._finish_commit()
+        while self._workers.ended:
+            self._put([self._workers.collect()])
+        self._next_read_s = perf_counter() + _READ_EVERY_S if self._expects_checks else inf
+        return was_ready
+
+    @property
+    def _expects_checks(self) -> bool:
+        return self._began_s < self._checking_until_s
+
+    def _answer_checks(self) -> None:
+        checks, self._checks = self._checks, []
+        now_ms = self._clock.now_ms()
+        for event in checks:
+            self._step(event, now_ms)
+        for session in {event.session for event in checks}:
+            self._unwritten.pop(session, None)
+            self._flush(session)
+
+    def _step_inbox(self, now_ms: int) -> bool:
+        """Step the peer through the queued events. False if the turn has to end."""
+        inbox = self._inbox
+        while inbox:
+            if perf_counter() >= self._next_read_s:
+                self._read()
+                now_ms = self._clock.now_ms()
+            event = inbox.popleft()
+            self._inbox_bytes -= _EVENT_BYTES
+            if isinstance(event, Received):
+                self._inbox_bytes -= len(event.payload)
+            elif isinstance(event, SessionOpened):
+                self._unopened.discard(event.session)
+            self._step(event, now_ms)
+            if self._halt is not None or self._is_long():
+                return False
+        return True
+
+    def _step(self, event: Event, now_ms: int) -> None:
+        self.steps += 1
+        if effects := self._peer.step(event, now_ms, more=True):
+            self._obey(effects, event)
+        self._saw(event)
+
+    def _is_long(self) -> bool:
+        """Time spent waiting for a processor does not count: it would split the turns of a crowded machine."""
+        elapsed_s = perf_counter() - self._began_s
+        return elapsed_s >= _TURN_S and (elapsed_s >= _MAX_TURN_S or thread_time() - self._began_cpu_s >= _TURN_S)
+
+    def _end_turn(self, now_s: float) -> None:
+        """Write the sessions, start large jobs, commit if that is due, and let waiting tasks deliver."""
+        waiting, running = self._waiting, self._running
+        if self._unwritten:
+            self._write(running.sessions if running is not None and running.is_urgent else waiting.sessions)
+        while self._large_jobs:
+            self._workers.start(self._large_jobs.pop(0))
+        if waiting.records:
+            waiting.due_s = min(waiting.due_s, now_s + _LAZY_S)
+            if running is None and (waiting.is_urgent or waiting.size_bytes >= _HURRY_BYTES or now_s >= waiting.due_s):
+                self._begin_commit()
+        self._after_steps()
+        if self._is_full and self._inbox_bytes <= _INBOX_LIMIT_BYTES:
+            self._is_full = False
+            self._room.set()
+            self._room = trio.Event()
+
+    def _obey(self, effects: Sequence[Effect], event: Event) -> None:
+        for effect in effects:
+            if type(effect) is Send:
+                if effect.overtakes:
+                    self._release(effect)
+                else:
+                    self._leave(effect)
+            elif type(effect) is Persist:
+                self._persist(effect.records)
+            elif type(effect) is SetTimer:
+                self._timer_ms = effect.at_ms
+            elif type(effect) is Compute:
+                self._compute(effect)
+            elif type(effect) is Mark:
+                if effect.stage is Stage.VOTED:
+                    self._leave(effect)
+                else:
+                    self._mark(effect, event)
+            elif type(effect) is Log:
+                self._log(effect.level, effect.event, effect.fields)
+            elif type(effect) is Disconnect:
+                self._leave(effect)
+            elif type(effect) is Dial:
+                self._dial(effect)
+            elif type(effect) is Halt:
+                self._log("critical", "halt", (("code", effect.code), ("sentence", effect.sentence)))
+                self._halt = effect
+                return
+            else:
+                raise AssertionError(f"nobody obeys {effect!r}")
+
+    # --- sending ----------------------------------------------------------------------------------------------------
+
+    def _leave(self, effect: Send | Disconnect | Mark) -> None:
+        group = self._waiting if self._waiting.is_urgent else self._running
+        if group is None or not group.is_urgent:
+            self._release(effect)
+            return
+        group.effects.append(effect)
+        if type(effect) is Send:
+            group.sessions.add(effect.session)
+
+    def _release(self, effect: Send | Disconnect | Mark) -> None:
+        if type(effect) is Send:
+            self._send(effect)
+            self._unwritten[effect.session] = None
+        elif type(effect) is Disconnect:
+            self._disconnect(effect)
+        elif type(effect) is Mark:
+            self._mark(effect, _LATER)
+
+    def _write(self, held: Set[int] = frozenset()) -> None:
+        """Write the sessions with queued frames, except those that get more after the next commit."""
+        unwritten, self._unwritten = self._unwritten, {}
+        for session in unwritten:
+            if session in held:
+                self._unwritten[session] = None
+            else:
+                self._flush(session)
+
+    # --- the disk ---------------------------------------------------------------------------------------------------
+
+    def _persist(self, records: Sequence[Record]) -> None:
+        if records:
+            self._handed_over(records)
+            waiting = self._waiting
+            waiting.records += records
+            waiting.size_bytes += sum(map(_size_bytes, records))
+            waiting.is_urgent = waiting.is_urgent or must_be_durable(records)
+
+    def _begin_commit(self) -> None:
+        """Commit the waiting records inline, or hand them to the thread, which must be free."""
+        group = self._waiting
+        if not group.records:
+            return
+        self._waiting = _Group()
+        commit = partial(self._commit, group.records)
+        if not self._expects_checks and self._disk.commit_inline(commit, group.size_bytes):
+            self._release_group(group)
+        else:
+            self._disk.thread.start(commit, self._poller.wake)
+            self._running = group
+
+    async def _wait_for_thread(self) -> None:
+        while self._running is not None and not self._disk.thread.is_done:
+            await self._poller.wait_for_wake()
+
+    def _finish_commit(self) -> None:
+        """Accept the commit that the thread has ended, if there is one, and raise its error."""
+        group, self._running = self._running, None
+        if group is not None:
+            self._disk.thread.finish()
+            self._release_group(group)
+
+    def _release_group(self, group: _Group) -> None:
+        self._stored(group.records)
+        self.commits += 1
+        for effect in group.effects:
+            self._release(effect)
+        if group.effects:
+            self._write()
+
+    # --- heavy work -------------------------------------------------------------------------------------------------
+
+    @property
+    def inline_us(self) -> int:
+        """The estimated cost from which a job goes to a thread now."""
+        return _INLINE_WHILE_CHECKING_US if self._expects_checks else _INLINE_US
+
+    def _compute(self, job: Compute) -> None:
+        if job.cost_us < self.inline_us:
+            self._put([Computed(job.job, job.run())])
+        else:
+            self._large_jobs.append(job)

@@ -1,0 +1,60 @@
+"""A node in a terminal or under a service manager: signals end it, and it says what an operator should know."""
+
+from __future__ import annotations
+
+import gc
+import signal
+from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
+from typing import Final
+
+import trio
+
+from p2pledger.engine.directory.config import ServerConfig
+from p2pledger.engine.server.process import prepare_process
+from p2pledger.engine.server.running import RunningServer
+from p2pledger.engine.server.serve import serve
+
+__all__ = ["run_in_foreground"]
+
+_SHOWN: Final = ("starting", "listening", "ended", "store_note", "clock_behind", "snapshot_", "state_sync", "rules")
+"""Beginnings of events that are said, beside health and errors. The log has the rest."""
+
+
+def run_in_foreground(config: ServerConfig, say: Callable[[str], None]) -> None:
+    """Until SIGTERM or SIGINT. Errors are those of ``serve``, in a group."""
+    compared: set[object] = set()
+
+    def echo(level: str, event: str, fields: tuple[tuple[str, str | int], ...]) -> None:
+        told = dict(fields)
+        if event == "health":
+            line = f"{told['state']}: {told['sentence']}"
+        elif event == "root_agrees" and told["name"] not in compared:
+            compared.add(told["name"])
+            line = f"{told['name']} has the same state root at height {told['height']}"
+        elif level == "error" or event.startswith(_SHOWN):
+            parts = [str(value) if name == "sentence" else f"{name} {value}" for name, value in fields]
+            line = f"{event}: {', '.join(parts)}" if parts else event
+        else:
+            return
+        with suppress(OSError):  # A node goes on when nobody reads its output.
+            say(line if line.isprintable() else repr(line))
+
+    async def run() -> None:
+        server: RunningServer | None = None
+
+        async def stop_at_signal() -> None:
+            async for _ in signals:
+                nursery.cancel_scope.cancel() if server is None else server.stop()
+
+        with trio.open_signal_receiver(signal.SIGTERM, signal.SIGINT) as signals:
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(stop_at_signal)
+                async with trio.open_nursery() as serving:
+                    server = await serving.start(partial(serve, config, echo=echo))
+                nursery.cancel_scope.cancel()
+
+    prepare_process()
+    gc.freeze()  # Nothing that is imported is garbage.
+    trio.run(run)

@@ -1,0 +1,181 @@
+"""A node's health, in one word and one sentence.
+
+voting        the node is a validator, reaches a quorum and has caught up; or it produces blocks by work or stake
+following     the node has caught up, and is not meant to vote
+waiting       the network has not admitted the node, or has not made it a validator
+connecting    the node reaches too few validators: they are not connected, or have not answered for 15 s
+catching_up   other nodes have final blocks that this node lacks
+observing     the node is a validator, but does not vote: its vote log is lost, or it needs a restart
+stalled       work is pending, and no block has become final for 30 s or more (by default 32 s, chain engines 240 s)
+damaged       the node works, but an old block or a snapshot on its disk is damaged
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Sequence
+from typing import TYPE_CHECKING, Final
+
+import trio
+
+from p2pledger.engine.directory.config import ServerConfig
+from p2pledger.engine.ledger.tables import Table
+from p2pledger.engine.server.heartbeat import Heartbeat, Silence
+from p2pledger.engine.server.readiness import AGREEING, hears_enough
+from p2pledger.primitives.deferred import dataclass
+
+if TYPE_CHECKING:  # Every command that asks a node imports this file, and needs neither the node nor the ledger.
+    from p2pledger.engine.network.peer import Peer
+
+__all__ = ["HEALTHY", "STATES", "Health", "Monitor"]
+
+HEALTHY: Final = ("voting", "following")
+STATES: Final = (*HEALTHY, "waiting", "connecting", "catching_up", "observing", "stalled", "damaged")
+_NOT_ADMITTED: Final = ("stranger", "not_a_validator", "not_entitled", "expelled")
+_REFUSAL_HOLDS_S: Final = 15.0
+_STALLED_S: Final = 30.0
+_WATCH_S: Final = 2.0
+_SLACK_BLOCKS: Final = 8
+"""How far a node that has caught up once may be behind. Under load somebody is always a block ahead."""
+
+
+@dataclass(frozen=True, slots=True)
+class Health:
+    """``state`` is one of ``STATES``. ``unheard``: the names of the validators that are not connected, or silent."""
+
+    state: str
+    sentence: str
+    height: int
+    network_height: int
+    state_root: str
+    epoch: int
+    validators: int
+    unheard: tuple[str, ...]
+    takes_submissions: bool
+
+    @property
+    def is_healthy(self) -> bool:
+        return self.state in HEALTHY
+
+
+class Monitor:
+    """Reports one node's health on request. ``least_height`` is a height that the network is known to have reached."""
+
+    def __init__(
+        self,
+        peer: Peer,
+        config: ServerConfig,
+        *,
+        may_vote: bool,
+        least_height: int,
+        knows_votes: bool = False,
+        damage: Callable[[], Sequence[object]] = tuple,
+    ) -> None:
+        """``damage`` returns the findings of the background check."""
+        self._peer = peer
+        self._damage = damage
+        self.heartbeat = Heartbeat(peer)
+        self._config = config
+        self._may_vote = may_vote
+        self._knows_votes = knows_votes
+        self._least_height = least_height
+        self._refused_s = float("-inf")
+        self._has_caught_up = False
+        self._stuck: tuple[int, float] | None = None
+        """At which height and time it was first seen with unfinished work."""
+        self.logged = Counter[str]()
+        """Lines of the log by level."""
+
+    def heard(self, level: str, event: str, fields: tuple[tuple[str, str | int], ...]) -> None:
+        """A line of the node's log."""
+        self.logged[level] += 1
+        if event == "later_vote_known":
+            self._may_vote = self._knows_votes = False
+        if event == "session_refused_by_peer" and dict(fields)["code"] in _NOT_ADMITTED:
+            self._refused_s = trio.current_time()
+
+    def health(self) -> Health:
+        peer, node = self._peer, self._peer.node
+        silence = self.heartbeat.silence()
+        heard = {key for key, session in peer.nodes.items() if session.has_spoken} - silence.hung
+        present = heard | {node.keypair.public_key}
+        if peer.is_relaying and silence.keys is not None and peer.genesis.engine in AGREEING:
+            present |= {seat.key for seat in node.validators.members} - silence.keys  # Heard through neighbours.
+        unheard = tuple(sorted(seat.name for seat in node.validators.members if seat.key not in present))
+        network_height = max(node.final_height, peer.believed_height, self._least_height)
+        state, sentence = self._judge(heard, unheard, network_height, silence)
+        if state in HEALTHY and (damage := self._damage()):
+            state, sentence = "damaged", f"{damage[0]}{f' (and {len(damage) - 1} more)' if len(damage) > 1 else ''}"
+        return Health(
+            state,
+            sentence,
+            height=node.final_height,
+            network_height=network_height,
+            state_root=node.final_outcome.state_root.hex(),
+            epoch=node.validators.epoch,
+            validators=len(node.validators),
+            unheard=unheard,
+            takes_submissions=node.takes_submissions,
+        )
+
+    def _judge(
+        self, heard: set[bytes], unheard: tuple[str, ...], network_height: int, silence: Silence
+    ) -> tuple[str, str]:
+        genesis, node = self._peer.genesis, self._peer.node
+        key, height = node.keypair.public_key, node.final_height
+        has_seat = node.validators.signer_of(key) is not None
+        stuck_s = self._stuck_s()
+        if heard:
+            self._refused_s = float("-inf")
+        if trio.current_time() - self._refused_s < _REFUSAL_HOLDS_S:
+            return "waiting", "the validators do not admit this node until it is voted in"
+        if heard and network_height - height > (_SLACK_BLOCKS if self._has_caught_up else 0):
+            return "catching_up", f"height {height:,} of {network_height:,} ({100 * height // network_height} %)"
+        is_alone = has_seat and len(node.validators) == 1
+        is_enough = hears_enough(genesis.engine, node.validators, key, heard, self._config.degree)
+        if genesis.engine not in AGREEING or self._config.degree:  # Its neighbours do not stand for a quorum.
+            is_enough = is_enough and silence.reason in ("", "behind")
+        if not is_alone and not (heard and is_enough):
+            return (
+                "connecting",
+                f"it hears from too few validators; missing: {', '.join(unheard) or 'recent producers'}",
+            )
+        self._has_caught_up = True
+        parameters = node.parameters
+        usual_ms = parameters.view_timeout_cap_ms
+        if genesis.engine != "simplex":
+            usual_ms = 4 * parameters.finality_depth * parameters.slot_ms
+        if stuck_s > max(_STALLED_S, 2 * usual_ms / 1_000):
+            return "stalled", f"work is waiting, and no block has become final since height {height:,}"
+        if silence.reason == "behind" and not silence.has_new_session:
+            return "catching_up", f"a quorum knows of blocks above height {height:,} that are not final here"
+        if self._config.read_only:
+            return "following", "it checks every block, accepts no submissions and never votes"
+        if genesis.engine in AGREEING and not has_seat:
+            before = node.validators_of(max(0, node.validators.epoch - 1))
+            if before is not None and before.signer_of(key) is not None:
+                return "waiting", "its seat has ended; only a new vote gives it one"
+            if node.is_validator(key):
+                return "waiting", "it was voted in; its seat begins with a later epoch"
+            return "waiting", "it has no seat until it is voted in"
+        if genesis.engine in ("pos", "dpos") and node.final_version.get(Table.STAKED, key) is None:
+            return "following", "it produces no blocks, since nothing is staked on its key"
+        if not self._may_vote and self._knows_votes:
+            return "observing", "it started below its pruned votes; restart it, and it votes again"
+        if not self._may_vote:
+            return "observing", "its vote log was lost; give it a new key with: p2pledger node rekey"
+        return "voting", "it takes part in consensus"
+
+    async def watch(self) -> None:
+        """Notice when work begins to wait, so that the first query after a stall reports it."""
+        while True:
+            self._stuck_s()
+            await trio.sleep(_WATCH_S)
+
+    def _stuck_s(self) -> float:
+        if self._peer.at_rest:
+            self._stuck = None
+            return 0.0
+        if self._stuck is None or self._stuck[0] != self._peer.final_height:
+            self._stuck = self._peer.final_height, trio.current_time()
+        return trio.current_time() - self._stuck[1]

@@ -1,0 +1,83 @@
+"""Finds peers that hang with their sessions open, which an idle network would not notice.
+
+The node probes its peers every five seconds (``network/freshness.py``). Each beat leaves a mark, and the newest mark
+that is 15 s old is the deadline: a peer that has answered no probe since then is silent. Marks age by the monotonic
+clock, so a jump of the node's clock silences nobody.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Awaitable, Callable
+from typing import TYPE_CHECKING, Final
+
+import trio
+
+from p2pledger.primitives.deferred import dataclass
+
+if TYPE_CHECKING:
+    from p2pledger.engine.network.peer import Peer
+
+BEAT_S: Final = 5.0
+SILENT_S: Final = 15.0
+_RETRY_S: Final = 1.0
+_RECENT_MS: Final = 2_500
+"""A relayed probe makes every node probe. One that was confirmed so recently need not start another wave."""
+_RELAYED_PROBES: Final = 4
+"""News travels one hop with each of them."""
+_HOP_S: Final = 0.2
+
+
+@dataclass(frozen=True, slots=True)
+class Silence:
+    """``keys``: the witnesses that have answered no recent probe; None until the node has run for long enough.
+
+    ``hung``: those of them whose sessions were open all that time. ``reason``: that of ``Freshness.reason``.
+    ``has_new_session``: a session is younger than the deadline, so ``reason`` may be about to change.
+    """
+
+    keys: frozenset[bytes] | None = None
+    hung: frozenset[bytes] = frozenset()
+    reason: str = ""
+    has_new_session: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class _Mark:
+    at_s: float
+    node_ms: int
+    sessions: frozenset[int]
+
+
+class Heartbeat:
+    """For one peer."""
+
+    def __init__(self, peer: Peer) -> None:
+        self._peer = peer
+        self._marks: deque[_Mark] = deque()
+
+    async def run(self, probe: Callable[[], Awaitable[None]], now_ms: Callable[[], int]) -> None:
+        """Until it is cancelled. ``probe`` steps the peer with ``ProbeWanted``; ``now_ms`` is the node's clock."""
+        peer, marks, is_failing = self._peer, self._marks, False
+        while True:
+            await trio.sleep(_RETRY_S if is_failing else BEAT_S)
+            now_s, sessions = trio.current_time(), frozenset(session.number for session in peer.nodes.values())
+            marks.append(_Mark(now_s, now_ms(), sessions))
+            while len(marks) > 1 and marks[1].at_s <= now_s - SILENT_S:
+                marks.popleft()
+            if not peer.is_relaying:
+                await probe()
+            elif peer.freshness.confirmed_ms < marks[-1].node_ms - _RECENT_MS:
+                for _ in range(_RELAYED_PROBES):
+                    await probe()
+                    await trio.sleep(_HOP_S)
+            is_failing = len(marks) > 1 and peer.freshness.confirmed_ms < marks[-2].node_ms - _RECENT_MS
+
+    def silence(self) -> Silence:
+        peer, deadline_s = self._peer, trio.current_time() - SILENT_S
+        mark = next((mark for mark in reversed(self._marks) if mark.at_s <= deadline_s), None)
+        if mark is None:
+            return Silence()
+        keys = peer.freshness.silent(mark.node_ms, 0)
+        old = {key for key, session in peer.nodes.items() if session.number in mark.sessions}
+        return Silence(keys, keys & old, peer.freshness.reason(mark.node_ms, 0), len(old) < len(peer.nodes))

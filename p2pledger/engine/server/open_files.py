@@ -1,0 +1,32 @@
+"""How many files a node may have open: each session is one."""
+
+from __future__ import annotations
+
+import resource
+from typing import Final
+
+from p2pledger.engine.network.transport.sessions import MAX_HANDSHAKES, MAX_SESSIONS
+
+__all__ = ["NEEDED_FILES", "allowed_files", "raise_open_files"]
+
+_OWN_FILES: Final = 128
+"""Stores, logs, snapshots, pipes, listeners, and what the interpreter opens now and then."""
+NEEDED_FILES: Final = MAX_SESSIONS + MAX_HANDSHAKES + _OWN_FILES
+"""With as many sessions as a node takes."""
+
+
+def allowed_files() -> tuple[float, float]:
+    """The limit in force and the one up to which a process may raise it; infinity where there is none."""
+    soft, hard = (
+        float("inf") if limit == resource.RLIM_INFINITY else limit
+        for limit in resource.getrlimit(resource.RLIMIT_NOFILE)
+    )
+    return soft, hard
+
+
+def raise_open_files() -> None:
+    """Raise the limit in force to what a full node needs, as far as this process may."""
+    soft, hard = allowed_files()
+    if soft < NEEDED_FILES:
+        _, kept = resource.getrlimit(resource.RLIMIT_NOFILE)
+        resource.setrlimit(resource.RLIMIT_NOFILE, (int(min(hard, NEEDED_FILES)), kept))

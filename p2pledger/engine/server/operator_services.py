@@ -1,0 +1,145 @@
+"""The services that a node runs for its operator: validator contacts, health, metrics and the check for damage."""
+
+from __future__ import annotations
+
+import json
+from contextlib import closing, suppress
+from dataclasses import asdict
+from typing import Final
+
+import trio
+
+from p2pledger.engine.directory.config import INDEX_FOLDER, ServerConfig
+from p2pledger.engine.ledger.state_size import table_sizes
+from p2pledger.engine.network.peer import Peer
+from p2pledger.engine.server.attendance import Attendance, attendance_of
+from p2pledger.engine.server.health import Monitor
+from p2pledger.engine.server.journal import Journal
+from p2pledger.engine.server.running import RunningServer
+from p2pledger.engine.server.scrubbing import Scrubber
+from p2pledger.engine.server.usage_log import log_usage
+from p2pledger.engine.server.validator_queries import Exchange
+from p2pledger.engine.storage.holds import lowest_hold
+from p2pledger.engine.storage.store import Store
+from p2pledger.market.holdings.due import Parked
+from p2pledger.market.index.reader import IndexReader
+from p2pledger.primitives.chain.messages import Answer, Query
+from p2pledger.primitives.errors import P2PLedgerError
+
+__all__ = ["Attendant"]
+
+_LOOK_S: Final = 1.0
+_FOLLOWERS_S: Final = 10.0
+
+
+class Attendant:
+    """Gives the peer its ceilings, and answers ``contacts``, ``health``, ``has_called`` and ``attendance`` for it."""
+
+    def __init__(self, peer: Peer, config: ServerConfig, journal: Journal, store: Store, *, now_ms: int) -> None:
+        self._peer = peer
+        self._config = config
+        self._journal = journal
+        self._exchange = Exchange(peer, config, journal, now_ms)
+        least_height = self._exchange.contacts.height
+        self._scrubber = Scrubber(peer.genesis, store)
+        self._index_height: int | None = None
+        self._export_height: int | None = None
+        self._monitor = Monitor(
+            peer,
+            config,
+            may_vote=store.may_vote,
+            least_height=least_height,
+            knows_votes=store.knows_votes,
+            damage=lambda: self._scrubber.progress.findings,
+        )
+        journal.listeners.append(self._monitor.heard)
+        peer.node.is_read_only = config.read_only
+        peer.node.mempool.capacity_bytes = config.mempool_bytes
+        peer.is_introduced = self._exchange.is_introduced
+        peer.shell_queries |= {"contacts": self._exchange.answer, "health": self._answer}
+        peer.shell_queries |= {"has_called": self._has_called, "attendance": self._answer_attendance}
+
+    def _attendance(self) -> list[Attendance]:
+        return attendance_of(self._peer.node, {key: one.name for key, one in self._exchange.contacts.by_key.items()})
+
+    def _answer_attendance(self, query: Query) -> Answer:
+        node = self._peer.node
+        checks_proposals = node.genesis.engine != "simplex" or node.simplex.votes
+        lines = tuple(line.values() for line in self._attendance())
+        return Answer(query.request, "", (node.proposal_counts.since_ms, int(checks_proposals), lines))
+
+    def _has_called(self, query: Query) -> Answer:
+        known = [isinstance(key, bytes) and self._peer.has_called(key) for key in query.arguments]
+        return Answer(query.request, "", tuple(map(int, known)))
+
+    def _answer(self, query: Query) -> Answer:
+        return Answer(query.request, "", (json.dumps(asdict(self._monitor.health())),))
+
+    async def start(self, nursery: trio.Nursery, server: RunningServer) -> None:
+        """Start the heartbeat, the check for damage, the log of memory and disk, and what the settings ask for."""
+        nursery.start_soon(self._monitor.heartbeat.run, server.probe, server.now_ms)
+        nursery.start_soon(self._monitor.watch)
+        nursery.start_soon(self._scrubber.run, self._journal)
+        nursery.start_soon(log_usage, self._config.directory, lambda: self._peer.final_version, self._journal)
+        if self._config.metrics:
+            from p2pledger.engine.server.metrics import Sample, serve_metrics  # Other nodes start sooner without HTTP.
+
+            def sample() -> Sample:
+                peer, monitor, directory = self._peer, self._monitor, self._config.directory
+                node = peer.node
+                header, logged = node.final_block.header, monitor.logged
+                faults = node.faults_contained, bool(node.final_version.scan(Parked.table, Parked.prefix(), limit=1))
+                health, tables = monitor.health(), tuple(table_sizes(node.final_version))
+                return Sample(
+                    health,
+                    peer.status(),
+                    server.stats(),
+                    header,
+                    logged,
+                    directory,
+                    *faults,
+                    tables,
+                    attendance=self._attendance(),
+                    scrubbed=self._scrubber.progress,
+                    index_height=self._index_height,
+                    export_height=self._export_height,
+                )
+
+            await nursery.start(self._watch_followers)
+            await nursery.start(serve_metrics, self._config.metrics, sample)
+        if self._exchange.asks:
+            nursery.start_soon(self._exchange.run, server.set_peers)
+            nursery.start_soon(self._log_changes)
+
+    async def _watch_followers(self, task_status: trio.TaskStatus[None]) -> None:
+        """Read how far the index and the exports are. A scrape must not make the node's loop wait for their files."""
+        directory = self._config.directory
+
+        def read() -> tuple[int | None, int | None]:
+            index_height = hold = None
+            if self._config.index:
+                index_height = 0
+                with (
+                    suppress(P2PLedgerError),
+                    closing(IndexReader(directory / INDEX_FOLDER, self._peer.genesis.network_id)) as index,
+                ):
+                    index_height = index.height
+            with suppress(OSError):
+                hold = lowest_hold(directory)
+            return index_height, None if hold is None else hold.height
+
+        self._index_height, self._export_height = await trio.to_thread.run_sync(read)
+        task_status.started()
+        while True:
+            await trio.sleep(_FOLLOWERS_S)
+            self._index_height, self._export_height = await trio.to_thread.run_sync(read)
+
+    async def _log_changes(self) -> None:
+        last = ""
+        while True:
+            health = self._monitor.health()
+            if health.sentence != last:
+                last = health.sentence
+                fields = (("state", health.state), ("sentence", last), ("height", health.height))
+                self._journal.write("info", "health", fields)
+            await trio.sleep(_LOOK_S)

@@ -1,0 +1,115 @@
+"""``python -m p2pledger.engine.server DIRECTORY [--ready-fd N] [--control-fd M] [--index]``: one node as a process.
+
+What it tells on the ready descriptor, and takes on the control descriptor: ``control_pipe.py``.
+
+When the control descriptor ends, whoever started the node is gone, and the node stops: no orphan survives. SIGTERM and
+SIGINT stop it as well. Exit codes: 0 stopped in good order; else that of the error (docs/internals/architecture.md).
+"""
+
+from __future__ import annotations
+
+import argparse
+import ctypes
+import os
+import signal
+import sys
+import threading
+from collections.abc import Sequence
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+from typing import Final
+
+import trio
+
+from p2pledger.engine.directory.config import ServerConfig, load_config, write_config
+from p2pledger.engine.server.control_pipe import Reporter, run_by_orders
+from p2pledger.engine.server.huge_pages import collapse_heap
+from p2pledger.engine.server.open_files import raise_open_files
+from p2pledger.primitives.errors import P2PLedgerError, leaves
+
+__all__ = ["SWITCH_S", "main"]
+
+_PR_SET_PDEATHSIG: Final = 1
+"""Number of the option of prctl(2) that asks for a signal when the parent dies."""
+_M_ARENA_MAX: Final = -8
+"""The option of mallopt(3) that limits the heaps of glibc."""
+SWITCH_S: Final = 0.001
+"""Time for which the stepping task keeps the interpreter while the thread of the disk wants it: votes wait for that
+one."""
+_SETTLED_S: Final = 1.0
+"""By then a node has made most of the objects that it keeps."""
+
+
+def prepare_process() -> None:
+    """Adjust a process that runs one node and nothing else."""
+    signal.signal(signal.SIGHUP, signal.SIG_IGN)  # A closed terminal, or log rotation, which the log notices.
+    raise_open_files()
+    # Long rows come from malloc. With a heap for each thread, the thread that executes could not reuse the memory of
+    # rows that another had imported or written.
+    if mallopt := getattr(ctypes.CDLL(None), "mallopt", None):
+        mallopt(_M_ARENA_MAX, 1)
+    sys.setswitchinterval(SWITCH_S)
+    timer = threading.Timer(_SETTLED_S, collapse_heap)
+    timer.daemon = True
+    timer.start()
+
+
+async def _run(config: ServerConfig, reporter: Reporter, control: int | None) -> None:
+    orders = None if control is None else trio.lowlevel.FdStream(control)
+    async with trio.open_nursery() as nursery:
+        # Before the node starts, so that a signal at any time ends it in good order.
+        stop = trio.Event()
+        await nursery.start(_hear_signals, stop, control is not None)
+        await run_by_orders(config, reporter, orders, stop)
+        nursery.cancel_scope.cancel()
+
+
+async def _hear_signals(stop: trio.Event, has_parent: bool, *, task_status: trio.TaskStatus[None]) -> None:
+    with trio.open_signal_receiver(signal.SIGTERM, signal.SIGINT, signal.SIGUSR1) as signals:
+        if has_parent:
+            _ask_for_death_signal()
+        task_status.started()
+        parent = os.getppid()
+        async for number in signals:
+            # SIGUSR1 comes when the *thread* that started us ends; only a new parent means that the process is gone.
+            if number != signal.SIGUSR1 or os.getppid() != parent:
+                stop.set()
+
+
+def _ask_for_death_signal() -> None:
+    """The second belt, beside the pipe, whose other end a careless sibling may hold open. Linux only."""
+    if sys.platform == "linux":
+        ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, int(signal.SIGUSR1), 0, 0, 0)
+
+
+def main(arguments: Sequence[str] | None = None) -> int:
+    """Run a node; its exit code."""
+    parser = argparse.ArgumentParser(prog="python -m p2pledger.engine.server", description="Run one node.")
+    parser.add_argument("directory", type=Path, help="the node's directory")
+    parser.add_argument("--ready-fd", type=int, help="a descriptor to report to, one JSON object a line")
+    parser.add_argument("--control-fd", type=int, help="a descriptor to read commands from; closing it stops the node")
+    parser.add_argument("--index", action="store_true", help="keep a history index beside the node, from now on")
+    options = parser.parse_args(arguments)
+    reporter = Reporter(options.ready_fd)
+    try:
+        prepare_process()
+        config = load_config(options.directory)
+        if options.index and not config.index:
+            config = replace(config, index=True)
+            write_config(config)
+        trio.run(partial(_run, config, reporter, options.control_fd))
+    except P2PLedgerError as error:
+        return _explain(error, reporter)
+    except BaseExceptionGroup as group:
+        reasons, others = group.split(P2PLedgerError)
+        if reasons is None or others is not None:
+            raise
+        return _explain(next(each for each in leaves(group) if isinstance(each, P2PLedgerError)), reporter)
+    return 0
+
+
+def _explain(error: P2PLedgerError, reporter: Reporter) -> int:
+    reporter.tell(error=str(error), code=error.code)
+    print(f"p2pledger.server: {error}", file=sys.stderr)
+    return error.exit_code

@@ -1,0 +1,170 @@
+"""Pruning: first the proof that the node can do without the old blocks (``anchor.py``), then their deletion.
+
+A node prunes when it starts and after each snapshot. The work runs in a thread and lets go of the disk between slices.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+from contextlib import closing
+from dataclasses import replace
+from pathlib import Path
+from typing import Final
+
+import trio
+
+from p2pledger.engine.directory.config import (
+    INDEX_FOLDER,
+    SNAPSHOTS_FOLDER,
+    ServerConfig,
+    load_config,
+    load_genesis,
+    load_keypair,
+)
+from p2pledger.engine.ledger.chainspec import Chainspec
+from p2pledger.engine.ledger.finality import turn_of
+from p2pledger.engine.ledger.genesis_state import genesis_state
+from p2pledger.engine.ledger.validator_chain import ValidatorChain
+from p2pledger.engine.node.engines import PAST_BLOCKS
+from p2pledger.engine.server.anchor import check_blocks, final_block, prove_snapshot, scanned
+from p2pledger.engine.server.journal import Journal
+from p2pledger.engine.server.pacing import Pacer
+from p2pledger.engine.storage.database import translated
+from p2pledger.engine.storage.errors import DamagedStore, StorageFailed
+from p2pledger.engine.storage.holds import lowest_hold
+from p2pledger.engine.storage.snapshots import Snapshots
+from p2pledger.engine.storage.store import Store
+from p2pledger.market.execution.transition import execute_block
+from p2pledger.market.index.reader import IndexReader
+from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.records import TurnRecord
+from p2pledger.primitives.chain.votes import Certificate
+from p2pledger.primitives.errors import P2PLedgerError, PeerFault
+
+__all__ = ["Pruner", "in_background", "prune_directory"]
+
+_BETWEEN_SLICES_S: Final = 0.005
+
+
+class Pruner:
+    """For one open store. ``pause`` is called between small steps, and may raise to end the work."""
+
+    def __init__(
+        self,
+        config: ServerConfig,
+        genesis: Genesis,
+        store: Store,
+        snapshots: Snapshots,
+        pause: Callable[[], None] = lambda: None,
+    ) -> None:
+        self._config, self._genesis, self._store, self._snapshots = config, genesis, store, snapshots
+        self._pause = pause
+        self._validators = ValidatorChain(genesis) if genesis.engine == "simplex" else None
+        self._has_rebuilt = False
+        self.is_paced = False
+        """Whether a node runs beside it, so that the proof of a snapshot takes its time."""
+
+    def prune(self) -> int:
+        """Delete what ``keep_blocks``, the snapshots and the holds allow, and return the number of deleted blocks.
+
+        P2PLedgerError ``pruning_refused`` or ``pruning_waits`` where the proof fails, or a hold leaves nothing to
+        prune. Then nothing is deleted.
+        """
+        store, keep = self._store, self._config.keep_blocks
+        if not keep:
+            return 0
+        store.transfer()
+        first, final = store.first_height, store.final_height
+        wanted = final + 1 - (keep if self._validators is not None else max(keep, PAST_BLOCKS + 1))
+        highest = min(final - 1, self._indexed_height(final))
+        anchor = max((height for height in self._snapshots.heights() if height <= highest), default=0)
+        below = min(wanted, anchor)
+        if below <= first:
+            return 0
+        if (hold := lowest_hold(self._config.directory)) is not None and hold.height <= first:
+            raise hold.waiting()
+        try:
+            self.rebuild_turns()
+            pause = Pacer(self._pause) if self.is_paced else self._pause
+            prove_snapshot(store, self._snapshots, anchor, self._validators, pause)
+            check_blocks(self._genesis, store, anchor, final, self._pause)
+        except (PeerFault, DamagedStore) as error:
+            raise P2PLedgerError(
+                f"nothing is pruned, since the snapshot of height {anchor} cannot replace the blocks below it",
+                why=str(error),
+                # While a node catches up, the certificate comes after the blocks that it proves.
+                code="pruning_waits" if error.code == "no_certificate" else "pruning_refused",
+            ) from None
+        try:
+            while store.first_height < (below := self._unheld(below)):
+                store.prune(below, anchor)
+                self._pause()
+                time.sleep(_BETWEEN_SLICES_S)  # Locks are not fair: a vote that waits must get its turn.
+        finally:
+            self._snapshots.anchor_height = store.anchor_height
+        with translated(str(self._snapshots.directory)):
+            self._snapshots.remove_old()
+        return store.first_height - first
+
+    def _unheld(self, below: int) -> int:
+        """Asked before each slice, since a follower may start while the node prunes."""
+        hold = lowest_hold(self._config.directory)
+        return below if hold is None else min(below, hold.height)
+
+    def _indexed_height(self, final: int) -> int:
+        """An index executes blocks again from a snapshot at or below its height, so the anchor must not pass that."""
+        if not self._config.index:
+            return final
+        try:
+            with closing(IndexReader(self._config.directory / INDEX_FOLDER, self._genesis.network_id)) as index:
+                return index.height
+        except (StorageFailed, DamagedStore):
+            return 0
+
+    def rebuild_turns(self) -> None:
+        """Replay an archive's blocks for missing validator-set proofs, which older programs did not record."""
+        store, genesis = self._store, self._genesis
+        if self._has_rebuilt or store.first_height > 1 or not store.final_height:
+            return
+        epoch = final_block(store, store.final_height).header.epoch
+        if store.proved_epoch() >= epoch:
+            return
+        self._has_rebuilt = True
+        state, spec = genesis_state(genesis), Chainspec.of(genesis)
+        for stored in store.blocks(1, store.final_height):
+            block = Block.decode(stored.data)
+            header = block.header
+            if header.parent_state_root != state.root():
+                raise PeerFault(f"block {block.height} does not follow from those below it", code="foreign_state_root")
+            if header.epoch and stored.certificate is not None and store.turn(header.epoch + 1) is None:
+                turn = turn_of(state, [header], Certificate.decode(stored.certificate.data))
+                store.commit([TurnRecord(header.epoch + 1, turn.encode())])
+            if store.proved_epoch() > epoch:
+                return
+            batches = [scanned(genesis, digest, store.batch(digest)) for digest in block.digests]
+            state = execute_block(state, batches, header=header, spec=spec).version
+            self._pause()
+
+
+def prune_directory(directory: Path, keep_blocks: int) -> int:
+    """Prune a stopped node once; how many blocks went. Errors are those of ``Store.open`` and ``Pruner.prune``."""
+    config, genesis = replace(load_config(directory), keep_blocks=keep_blocks).check(), load_genesis(directory)
+    snapshots = Snapshots(directory / SNAPSHOTS_FOLDER, network_id=genesis.network_id)
+    key, name = load_keypair(directory).public_key, "p2pledger node storage prune"
+    with Store.open(directory, network_id=genesis.network_id, node_key=key, name=name, fresh=False) as store:
+        blocks = Pruner(config, genesis, store, snapshots).prune()
+        if store.first_height > 1:
+            store.allow_shrinking()
+    return blocks
+
+
+async def in_background(work: Callable[[], int | None], store: Store, journal: Journal) -> None:
+    """Run a job of a ``Pruner`` in a thread and log what came of it. The node goes on in any case."""
+    try:
+        if blocks := await trio.to_thread.run_sync(work):
+            heights = (("first_height", store.first_height), ("anchor_height", store.anchor_height))
+            journal.write("info", "pruned", (("blocks", blocks), *heights))
+    except P2PLedgerError as error:
+        journal.write("info" if error.code == "pruning_waits" else "error", error.code, (("sentence", str(error)),))

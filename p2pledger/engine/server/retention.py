@@ -1,0 +1,107 @@
+"""The server's archive as pruning and state sync need it: its first height, validator-set proofs and snapshots."""
+
+from __future__ import annotations
+
+import threading
+from contextlib import suppress
+from time import monotonic
+from typing import IO, Final
+
+import trio
+
+from p2pledger.engine.ledger.finality import Turn
+from p2pledger.engine.ledger.snapshot import MAX_CHUNK_BYTES
+from p2pledger.engine.node.retention import Retention
+from p2pledger.engine.server.archive import StoreArchive
+from p2pledger.engine.storage.errors import DamagedStore
+from p2pledger.engine.storage.snapshots import Snapshots, chunk_at
+from p2pledger.engine.storage.store import Store
+from p2pledger.primitives.chain.blocks import Block, Header
+from p2pledger.primitives.codec import decode_own
+
+__all__ = ["RetainingArchive"]
+
+_MOST_OPEN: Final = 2
+_IDLE_S: Final = 30.0
+
+
+class RetainingArchive(StoreArchive, Retention):
+    """A snapshot that somebody downloads stays open, so the download survives when a newer one replaces the file."""
+
+    keeps_turns = True
+
+    def __init__(self, store: Store, snapshots: Snapshots) -> None:
+        super().__init__(store)
+        self._snapshots = snapshots
+        self._reading = threading.Lock()
+        self._open: dict[int, tuple[IO[bytes], float]] = {}
+        self.turns_wanted = trio.Event()
+
+    @property
+    def first_height(self) -> int:
+        return self._store.first_height
+
+    @property
+    def joined_height(self) -> int:
+        return self._store.joined_height
+
+    @property
+    def proved_epoch(self) -> int:
+        return self._store.proved_epoch()
+
+    def is_pruned(self, digest: bytes) -> bool:
+        return self._store.is_pruned(digest)
+
+    def turn(self, epoch: int) -> bytes | None:
+        return self._held("turn", epoch) or self._store.turn(epoch)
+
+    def closing(self, height: int) -> tuple[list[bytes], bytes] | None:
+        last = self._store.block_at(height)
+        if last is None:
+            return None
+        header = Block.decode(last.data).header
+        certificate = self._store.finalisation_after(header.epoch, header.view)
+        if certificate is None:
+            return self._closing_in_turn(header)
+        blocks, wanted = list[bytes](), certificate.block
+        while (stored := self._store.block(wanted)) is not None and stored.height > height:
+            blocks.append(stored.data)
+            wanted = Block.decode(stored.data).header.parent
+        return (blocks[::-1], certificate.data) if wanted == last.id else self._closing_in_turn(header)
+
+    def _closing_in_turn(self, last: Header) -> tuple[list[bytes], bytes] | None:
+        """Closing blocks get deleted, but they are empty, and a validator-set proof keeps the headers that it needs."""
+        data = self.turn(last.epoch + 1)
+        if data is None:
+            return None
+        turn = Turn.decode(data)
+        headers = [Header.of(decode_own(one, what="header")) for one in turn.headers]
+        blocks = [Block(header, ()).encode() for header in headers if header.height > last.height]
+        return (blocks, turn.certificate) if blocks else None
+
+    def want_turns(self) -> None:
+        self.turns_wanted.set()
+
+    def snapshots(self) -> list[tuple[int, int]]:
+        found = []
+        for height in self._snapshots.heights():
+            with suppress(OSError):  # A newer one has just replaced it.
+                found.append((height, self._snapshots.path_of(height).stat().st_size))
+        return found
+
+    def chunk(self, height: int, cursor: int) -> tuple[bytes, int] | None:
+        path = self._snapshots.path_of(height)
+        with self._reading, suppress(OSError, DamagedStore):
+            file = self._open.pop(height)[0] if height in self._open else path.open("rb")
+            self._open[height] = file, monotonic()
+            if len(self._open) > _MOST_OPEN:
+                self._open.pop(next(iter(self._open)))[0].close()
+            return chunk_at(file, path, cursor, most_bytes=MAX_CHUNK_BYTES)
+        return None
+
+    def close_snapshots(self, idle_s: float = _IDLE_S) -> None:
+        """Close those that nobody has read for so long."""
+        with self._reading:
+            for height, (_, read_s) in list(self._open.items()):
+                if monotonic() - read_s >= idle_s:
+                    self._open.pop(height)[0].close()

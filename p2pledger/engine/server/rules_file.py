@@ -1,0 +1,106 @@
+"""The file by which a quorum leaves the first rules version: each node reads it beside its configuration.
+
+{"schema": "p2pledger.rules.proposal/1", "network": hex, "version": number, "epoch": number,
+ "approvals": [[key hex, signature hex], ...]}
+
+``p2pledger network rules`` writes it. A node looks for it at startup and then every few seconds, so no
+restart is needed. Later versions are activated on the ledger, by the same proposal as a transaction.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Any, Final, Self
+
+import trio
+
+from p2pledger.engine.directory.signed_files import (
+    approvals_of,
+    approvals_text,
+    approved_by,
+    bytes_of,
+    number_within,
+    read_proposal,
+    write_proposal,
+)
+from p2pledger.primitives.chain.activation import ActivateRules, rules_message
+from p2pledger.primitives.errors import BadConfiguration, InvalidInput
+from p2pledger.primitives.keys import Keypair
+
+__all__ = ["RULES_FILE", "RulesProposal", "watch_rules_file"]
+
+RULES_FILE: Final = "rules.json"
+_SCHEMA: Final = "p2pledger.rules.proposal/1"
+_LOOK_EVERY_S: Final = 2.0
+
+
+@dataclass(frozen=True, slots=True)
+class RulesProposal:
+    """A rules version, the epoch with which it is to begin, and who has approved it: (key, signature)."""
+
+    network_id: bytes
+    version: int
+    epoch: int
+    approvals: tuple[tuple[bytes, bytes], ...] = ()
+
+    def approved_by(self, keypair: Keypair) -> Self:
+        """With this approval, and without those that were given before the proposal was changed."""
+        message = rules_message(self.network_id, self.version, self.epoch)
+        return replace(self, approvals=approved_by(keypair, message, self.approvals))
+
+    def operation(self) -> ActivateRules:
+        """InvalidInput if nobody has approved."""
+        if not self.approvals:
+            raise InvalidInput(
+                "nobody has approved this proposal", hint="p2pledger network rules approve", code="usage"
+            )
+        return ActivateRules(self.version, self.epoch, self.approvals)
+
+    def save(self, path: Path, *, fresh: bool = False) -> None:
+        """Writes the file; InvalidInput if it is there already and must be ``fresh``."""
+        values = {
+            "schema": _SCHEMA,
+            "network": self.network_id.hex(),
+            "version": self.version,
+            "epoch": self.epoch,
+            "approvals": approvals_text(self.approvals),
+        }
+        write_proposal(path, values, fresh=fresh)
+
+    @staticmethod
+    def load(path: Path) -> RulesProposal:
+        """BadConfiguration for a file that is no proposal."""
+
+        def make(values: Any) -> RulesProposal:
+            version = number_within(values["version"], "the rules version", 1, 2**32 - 1)
+            epoch = number_within(values["epoch"], "the epoch", 0, 2**64 - 1)
+            return RulesProposal(bytes_of(values["network"], 8), version, epoch, approvals_of(values["approvals"]))
+
+        return read_proposal(path, _SCHEMA, make)
+
+
+async def watch_rules_file(
+    directory: Path,
+    network_id: bytes,
+    found: Callable[[ActivateRules], Awaitable[None]],
+    log: Callable[[str, str, tuple[tuple[str, str | int], ...]], None],
+) -> None:
+    """Hands on what the file of a node says, now and whenever it has changed. What is wrong with it goes to the log."""
+    path, seen = directory / RULES_FILE, 0
+    while True:
+        try:
+            changed = path.stat().st_mtime_ns
+        except OSError:
+            changed = 0
+        if changed and changed != seen:
+            try:
+                proposal = RulesProposal.load(path)
+                if proposal.network_id != network_id:
+                    raise BadConfiguration("the proposal is for another network", where=str(path), code="wrong_network")
+                await found(proposal.operation())
+            except (BadConfiguration, InvalidInput) as error:
+                log("error", error.code, (("sentence", str(error)),))
+        seen = changed
+        await trio.sleep(_LOOK_EVERY_S)

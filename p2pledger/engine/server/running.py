@@ -1,0 +1,184 @@
+"""A node that runs, for whoever started it: what it can be told, what it can be asked, and how to stop it."""
+
+from __future__ import annotations
+
+import resource
+from collections.abc import Callable, Iterable, Mapping
+from typing import Protocol
+
+import trio
+
+from p2pledger import core
+from p2pledger.engine.network.effects import Effect, Event, Identity, ProbeWanted
+from p2pledger.engine.network.topology import Trouble
+from p2pledger.engine.network.transport import Address, Counters, Sessions
+from p2pledger.engine.node.archive import Archive, Recovery
+from p2pledger.engine.server.clock import Clock
+from p2pledger.engine.server.driver import Driver
+from p2pledger.engine.server.shaper import Shaper
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.keys import Keypair
+
+__all__ = ["MakePeer", "PeerFace", "RunningServer", "Standing", "Stats"]
+
+
+class _StatusFace(Protocol):
+    @property
+    def final_block(self) -> bytes: ...
+    @property
+    def catching_up(self) -> bool: ...
+
+
+class PeerFace(Protocol):
+    """What a server needs of a peer."""
+
+    @property
+    def final_height(self) -> int: ...
+    @property
+    def at_rest(self) -> bool: ...
+    @property
+    def final_version(self) -> core.Version: ...
+    def step(self, event: Event, now_ms: int, *, more: bool = False) -> list[Effect]: ...
+    def look_around(self, now_ms: int) -> list[Effect]: ...
+
+    def settle(self, now_ms: int) -> list[Effect]:
+        """The earlier name of ``look_around``."""
+        return self.look_around(now_ms)
+
+    def admit(self, identity: Identity) -> tuple[str, str] | None: ...
+    def status(self) -> _StatusFace: ...
+    def skip_time(self, start_ms: int, end_ms: int) -> None: ...
+
+
+MakePeer = Callable[[Genesis, Keypair, str, Archive, Recovery], PeerFace]
+
+
+@dataclass(frozen=True, slots=True)
+class Stats:
+    """What this process has used, moved and done so far."""
+
+    height: int
+    sessions: int
+    cpu_s: float
+    rss_mib: float
+    bytes_in: int
+    bytes_out: int
+    frames_in: int
+    frames_out: int
+    dropped_frames: int
+    dropped_bytes: int
+    steps: int
+    commits: int
+    votes: bool
+
+
+@dataclass(frozen=True, slots=True)
+class Standing:
+    """The newest final block of a node, by its height and hash in hexadecimal.
+
+    ``at_rest``: it knows of no transaction that is not final, and of nothing else that would need a block now.
+    """
+
+    height: int
+    block: str
+    at_rest: bool
+
+
+class RunningServer:
+    """A node that listens. ``port`` is the real one; ``wait_ready`` returns when it is connected and caught up.
+
+    ``votes``: it may take part in consensus from the genesis on, and knows what it voted. A node that lost its vote log
+    only observes.
+    """
+
+    def __init__(
+        self,
+        port: int,
+        votes: bool,
+        peer: PeerFace,
+        sessions: Sessions,
+        driver: Driver,
+        ready: trio.Event,
+        clock: Clock,
+        shaper: Shaper,
+    ) -> None:
+        self.port = port
+        self.votes = votes
+        self._clock = clock
+        self._shaper = shaper
+        self._peer = peer
+        self._sessions = sessions
+        self._driver = driver
+        self._ready = ready
+
+    def set_peers(self, addresses: Mapping[bytes, Address]) -> None:
+        """Where the other nodes are now, by node key."""
+        self._sessions.set_peers(addresses)
+
+    def shun(self, keys: Iterable[bytes]) -> None:
+        """Have no sessions with these node keys until other ones are named, nor with whom the manifest cuts off."""
+        self._sessions.shun({*keys, *self._shaper.cut_off})
+
+    def trouble(self, trouble: Trouble) -> None:
+        """These faults of links from now on, and no others."""
+        self._shaper.trouble(trouble)
+        self._sessions.shape(self._shaper.link_of)
+
+    def skew(self, skew_ms: float) -> None:
+        """Let the node's clock be so far ahead of the machine's, or behind it."""
+        self._driver.recheck_timer()
+        self._clock.skew(skew_ms)
+
+    def skip_time(self, start_ms: int, end_ms: int) -> None:
+        """Announce a jump of the clock, so that the tasks of this period run at their due times."""
+        self._peer.skip_time(start_ms, end_ms)
+        self._driver.fire_timer()
+
+    async def probe(self) -> None:
+        """Ask the peers once whether this node is current."""
+        await self._driver.deliver([ProbeWanted()])
+
+    def now_ms(self) -> int:
+        """The time of the node's clock."""
+        return self._clock.now_ms()
+
+    async def wait_ready(self) -> int:
+        """The final height at which it is connected to a quorum and has caught up with it."""
+        await self._ready.wait()
+        return self._peer.final_height
+
+    def stop(self) -> None:
+        """Stop in good order: store what was asked for, send what is queued, hang up. ``serve`` then returns."""
+        self._driver.stop()
+
+    def standing(self) -> Standing:
+        return Standing(self._peer.final_height, self._peer.status().final_block.hex(), self._peer.at_rest)
+
+    def stats(self) -> Stats:
+        counters: Counters = self._sessions.counters
+        usage = resource.getrusage(resource.RUSAGE_SELF)
+        return Stats(
+            height=self._peer.final_height,
+            sessions=self._sessions.open_count,
+            cpu_s=round(usage.ru_utime + usage.ru_stime, 3),
+            rss_mib=round(_resident_mib(), 1),
+            bytes_in=counters.bytes_in,
+            bytes_out=counters.bytes_out,
+            frames_in=counters.frames_in,
+            frames_out=counters.frames_out,
+            dropped_frames=counters.dropped_frames,
+            dropped_bytes=counters.dropped_bytes,
+            steps=self._driver.steps,
+            commits=self._driver.commits,
+            votes=self.votes,
+        )
+
+
+def _resident_mib() -> float:
+    try:
+        with open("/proc/self/statm", encoding="ascii") as file:
+            return int(file.read().split()[1]) * resource.getpagesize() / 1_048_576
+    except OSError:
+        # Not Linux: the largest it has been, in KiB there.
+        return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss / 1_024

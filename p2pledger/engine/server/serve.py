@@ -1,0 +1,502 @@
+"""One node from its directory to its end: store, snapshot, sockets and clock around one ``Peer``.
+
+``serve`` opens the log of the node, then everything else, lets it run, and closes in the opposite order: the log tells
+how it ended. ``_opened`` has the start and the end of all but the sockets, and ``_Node.run`` those of the sockets.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import AsyncIterator, Callable, Sequence
+from contextlib import asynccontextmanager, closing, suppress
+from dataclasses import dataclass, replace
+from functools import partial
+from typing import Final
+
+import trio
+
+from p2pledger import core
+from p2pledger.engine.directory.config import (
+    LOG_FILE,
+    NEVER_VOTED_FILE,
+    SNAPSHOTS_FOLDER,
+    ServerConfig,
+    load_genesis,
+    load_keypair,
+    load_network,
+)
+from p2pledger.engine.directory.contacts import Contacts
+from p2pledger.engine.directory.restore_detection import (
+    ORIGINAL_FILE,
+    has_later_vote,
+    note_later_vote,
+    require_newest_votes,
+    require_original,
+)
+from p2pledger.engine.network.certificates import NodeCertificate
+from p2pledger.engine.network.effects import OBSERVER, VALIDATOR, Dial, Disconnect, Event, IndexListens, RulesRead, Send
+from p2pledger.engine.network.handshake import LocalEnd
+from p2pledger.engine.network.last_vote import LATER_VOTE_KNOWN
+from p2pledger.engine.network.peer import INLINE_US, Peer
+from p2pledger.engine.network.transport import Sessions
+from p2pledger.engine.network.transport.opening import LogLine
+from p2pledger.engine.network.transport.poller import Poller
+from p2pledger.engine.node.archive import Recovery
+from p2pledger.engine.server.addresses import Addresses
+from p2pledger.engine.server.archive import StoreArchive, recovery_of
+from p2pledger.engine.server.clock import Clock
+from p2pledger.engine.server.driver import Driver
+from p2pledger.engine.server.journal import Journal
+from p2pledger.engine.server.operator_services import Attendant
+from p2pledger.engine.server.pruning import Pruner, in_background
+from p2pledger.engine.server.readiness import Readiness
+from p2pledger.engine.server.retention import RetainingArchive
+from p2pledger.engine.server.rules_file import watch_rules_file
+from p2pledger.engine.server.running import MakePeer, PeerFace, RunningServer, Stats
+from p2pledger.engine.server.safety_stop import (
+    STOP_HINT,
+    record_stop,
+    require_no_stop,
+    require_not_ended,
+    stop_in_force,
+)
+from p2pledger.engine.server.shaper import Shaper
+from p2pledger.engine.server.snapshots import Schedule, SnapshotWriter, with_snapshot
+from p2pledger.engine.server.timings import TimingsWriter
+from p2pledger.engine.server.tracing import TRACE_FILE, Tracer, clock_us
+from p2pledger.engine.server.validator_queries import with_contacts
+from p2pledger.engine.storage.files import remove_durably
+from p2pledger.engine.storage.snapshots import Snapshots
+from p2pledger.engine.storage.store import Store
+from p2pledger.market.index.launcher import keep_index
+from p2pledger.primitives.chain.activation import ActivateRules
+from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.records import Record
+from p2pledger.primitives.errors import BadConfiguration, NodeStopped, P2PLedgerError, leaves
+from p2pledger.primitives.keys import Keypair
+
+__all__ = ["MakePeer", "PeerFace", "RunningServer", "Stats", "serve"]
+
+_BEHIND_MS: Final = 1_000
+"""How far the machine's clock may be behind the ledger before anybody is told."""
+_POLL_S: Final = 0.01
+_NOTE_VOTES_S: Final = 2.0
+
+
+async def serve(
+    config: ServerConfig,
+    *,
+    make_peer: MakePeer | None = None,
+    unix_time: Callable[[], float] | None = None,
+    echo: LogLine | None = None,
+    task_status: trio.TaskStatus[RunningServer] = trio.TASK_STATUS_IGNORED,
+) -> None:
+    """Run a node until ``RunningServer.stop``, which ``task_status`` hands out as soon as it listens.
+
+    NodeStopped when it cannot keep its promises any more; BadConfiguration, DirectoryInUse and other errors of the
+    store when it cannot start. They are written to the log of the node as well. ``echo`` is told each line of it.
+    """
+    log = config.directory / LOG_FILE
+    try:
+        journal = Journal(log, level=config.log_level)
+    except OSError as refused:
+        why = refused.strerror or str(refused)
+        raise BadConfiguration("the log cannot be written", where=str(log), why=why) from None
+    if echo is not None:
+        journal.listeners.append(echo)
+    try:
+        clock = Clock() if unix_time is None else Clock(unix_time)
+        async with _opened(with_contacts(config), journal, clock, make_peer) as node:
+            # From here on the contacts change, and the attendant says whom to call.
+            with closing(Poller()) as poller:
+                await replace(node, config=config).run(poller, task_status)
+    except BaseExceptionGroup as group:
+        # Exactly one reason is an answer; anything else is a bug, and its traceback is kept.
+        error = _only_reason(group)
+        if error is None:
+            if group.split(trio.Cancelled)[1] is not None:
+                journal.crash(group)
+            raise
+        journal.write("critical", "stopped", (("code", error.code), ("sentence", str(error))))
+        raise error from None
+    except P2PLedgerError as error:
+        journal.write("critical", "stopped", (("code", error.code), ("sentence", str(error))))
+        raise
+    except Exception as error:
+        journal.crash(error)
+        raise
+    finally:
+        journal.close()
+
+
+def _only_reason(group: BaseExceptionGroup[BaseException]) -> P2PLedgerError | None:
+    """The one error of ours, if everything else in the group is cancellation."""
+    causes = [leaf for leaf in leaves(group) if not isinstance(leaf, trio.Cancelled)]
+    return causes[0] if len(causes) == 1 and isinstance(causes[0], P2PLedgerError) else None
+
+
+@dataclass(frozen=True, slots=True)
+class _Node:
+    """Everything of a node that is open while it runs."""
+
+    config: ServerConfig
+    journal: Journal
+    clock: Clock
+    genesis: Genesis
+    keypair: Keypair
+    shaper: Shaper
+    store: Store
+    archive: RetainingArchive
+    pruner: Pruner
+    peer: PeerFace
+    snapshots: SnapshotWriter
+    addresses: Addresses | None
+    """Where the node finds others by itself."""
+    tracer: Tracer | None
+
+    async def run(self, poller: Poller, task_status: trio.TaskStatus[RunningServer]) -> None:
+        """Listens, and steps the peer until somebody stops it or it has to stop; then hangs up."""
+        journal, genesis, peer, tracer = self.journal, self.genesis, self.peer, self.tracer
+        readiness, ready = Readiness(genesis, self.keypair.public_key, self._is_alone, self.config.degree), trio.Event()
+        nursery: trio.Nursery
+        attendant = None
+        if isinstance(peer, Peer):
+            attendant = Attendant(peer, self.config, journal, self.store, now_ms=self.clock.now_ms())
+
+        def saw(event: Event) -> None:
+            if not ready.is_set():
+                readiness.saw(event)
+
+        inline_us = peer.node.inline_us if isinstance(peer, Peer) else 0
+
+        def after_steps() -> None:
+            if inline_us and isinstance(peer, Peer):  # The jobs that the node runs itself delay checks too.
+                peer.node.inline_us = min(inline_us, driver.inline_us)
+            if not ready.is_set() and isinstance(peer, Peer):
+                readiness.validators = peer.node.validators
+            if not ready.is_set() and readiness.hears_enough and not peer.status().catching_up:
+                ready.set()
+                journal.write("info", "ready", (("height", peer.final_height),))
+            if self.snapshots.is_due(peer):
+                nursery.start_soon(self.snapshots.write, peer, self._prune, self._stored)
+
+        def send(effect: Send) -> None:
+            sessions.send(effect.session, effect.payload, bulk=effect.bulk)
+
+        def flush(session: int) -> None:
+            sessions.flush(session)
+
+        def disconnect(effect: Disconnect) -> None:
+            sessions.end(effect.session, effect.code, effect.sentence)
+
+        async def index_listens(port: int) -> None:
+            await driver.deliver([IndexListens(port)])
+
+        async def rules_read(signed: ActivateRules) -> None:
+            await driver.deliver([RulesRead(signed)])
+
+        def dial(effect: Dial) -> None:
+            sessions.dial(effect.host, effect.port)
+
+        timings = TimingsWriter(self.config.directory, self.clock.now_ms)
+
+        def hold_and_time(records: Sequence[Record]) -> None:
+            self.archive.hold(records)
+            timings.note(records)
+
+        driver = Driver(
+            peer,
+            clock=self.clock,
+            commit=self.store.append,
+            send=send,
+            disconnect=disconnect,
+            log=journal.write,
+            handed_over=hold_and_time if self.config.index else self.archive.hold,
+            stored=self.archive.release,
+            saw=saw,
+            mark=(lambda mark, event: None) if tracer is None else tracer.note,
+            dial=dial,
+            after_steps=after_steps,
+            workers=self.config.workers,
+            poller=poller,
+            flush=flush,
+        )
+        sessions = Sessions(
+            LocalEnd(genesis.hash, self.keypair, VALIDATOR if self._may_produce else OBSERVER, self.config.name),
+            NodeCertificate.fresh(),
+            admit=peer.admit,
+            deliver=driver.deliver,
+            log=journal.write,
+            clock_us=None if tracer is None else clock_us,
+            queue_limit_bytes=self.config.session_queue_bytes,
+            max_sessions=self.config.max_sessions,
+            max_sessions_per_address=self.config.max_sessions_per_address,
+        )
+        sessions.poll_with(poller, driver.take)
+        if self.shaper.is_needed:
+            sessions.shape(self.shaper.link_of)
+            sessions.shun(self.shaper.cut_off)
+        port = await sessions.listen(self.config.listen_host, self.config.listen_port)
+        if self.config.index:
+            await index_listens(0)  # Before anybody can ask: it is starting.
+        async with trio.open_nursery() as nursery:
+            if self.addresses is not None:
+                self.addresses.discovery.port = port
+                nursery.start_soon(self.addresses.run)
+            try:
+                await nursery.start(sessions.run)
+                nursery.start_soon(self._transfer, driver)
+                nursery.start_soon(self._rebuild_turns_when_wanted)
+                if self.store.knows_votes and not self.config.read_only:
+                    nursery.start_soon(self._note_votes)
+                if self.config.keep_blocks and self.store.anchor_height:
+                    self.snapshots.is_writing = True
+                    nursery.start_soon(self._prune_after_start)
+                sessions.set_peers(self.config.peer_addresses)
+                nursery.start_soon(
+                    watch_rules_file, self.config.directory, genesis.network_id, rules_read, journal.write
+                )
+                if self.config.index:
+                    nursery.start_soon(keep_index, self.config.directory, index_listens, journal.write)
+                journal.write("info", "listening", (("host", self.config.listen_host), ("port", port)))
+                votes = self._may_produce and self.store.may_vote
+                running = RunningServer(port, votes, peer, sessions, driver, ready, self.clock, self.shaper)
+                if attendant is not None:
+                    await attendant.start(nursery, running)
+                task_status.started(running)
+                await driver.run()
+            except NodeStopped as stop:
+                record_stop(self.config.directory, stop.code, str(stop))
+                if stop_in_force(self.config.directory):
+                    stop.hint = stop.hint or STOP_HINT
+                raise
+            finally:
+                # Hang up politely also when the node has to stop: the last words of others may depend on it.
+                with trio.CancelScope(shield=True):
+                    await sessions.stop()
+            nursery.cancel_scope.cancel()
+
+    async def _transfer(self, driver: Driver) -> None:
+        """Move the record log into the databases until the store closes. If that fails, ``stop_log`` reports why."""
+        with suppress(P2PLedgerError):
+            own_thread = trio.CapacityLimiter(1)
+            await trio.to_thread.run_sync(self.store.keep_transferring, abandon_on_cancel=True, limiter=own_thread)
+        driver.stop()
+
+    async def _note_votes(self) -> None:
+        """Record the progress of the vote log, so that a copy from earlier in this run is recognised after a crash."""
+        while (self.config.directory / ORIGINAL_FILE).exists():
+            await trio.sleep(_NOTE_VOTES_S)
+            with suppress(OSError, P2PLedgerError):  # The vote log's own writes report a failing disk.
+                await trio.to_thread.run_sync(
+                    lambda: require_newest_votes(self.config.directory, self.store.voted_view())
+                )
+
+    async def _stored(self, height: int) -> None:
+        """Wait until ``chain.db`` has a final block."""
+        while self.store.final_height < height:
+            await trio.sleep(_POLL_S)
+            with suppress(P2PLedgerError):
+                await trio.to_thread.run_sync(self.store.transfer)
+
+    async def _prune(self) -> None:
+        self.archive.close_snapshots()
+        if self.config.keep_blocks:
+            await in_background(self.pruner.prune, self.store, self.journal)
+
+    async def _prune_after_start(self) -> None:
+        await self._prune()
+        self.snapshots.is_writing = False
+
+    async def _rebuild_turns_when_wanted(self) -> None:
+        while True:
+            await self.archive.turns_wanted.wait()
+            self.archive.turns_wanted = trio.Event()
+            await in_background(self.pruner.rebuild_turns, self.store, self.journal)
+
+    @property
+    def _may_produce(self) -> bool:
+        """Whether the genesis lets this node take part: by a seat, by a stake, or by work where anybody may."""
+        if self.config.read_only:
+            return False
+        key, genesis = self.keypair.public_key, self.genesis
+        if genesis.validator_set.signer_of(key) is not None or any(stake.key == key for stake in genesis.stakes):
+            return True
+        return genesis.profile == "public" and genesis.engine == "pow"
+
+    @property
+    def _is_alone(self) -> bool:
+        """Whether it is the only validator, and nobody is to be called."""
+        is_only = len(self.genesis.validators) == 1
+        is_called = bool(self.config.peers or self.config.seeds)
+        return is_only and not is_called and self.genesis.validator_set.signer_of(self.keypair.public_key) == 0
+
+
+@asynccontextmanager
+async def _opened(
+    config: ServerConfig, journal: Journal, clock: Clock, make_peer: MakePeer | None
+) -> AsyncIterator[_Node]:
+    """The node of a directory, with everything that was final when it last ended."""
+    require_no_stop(config.directory)
+    genesis, keypair = load_genesis(config.directory), load_keypair(config.directory)
+    if keypair.is_external and genesis.engine == "dpos":
+        why = "a delegate derives its secrets from the seed of its key"
+        raise BadConfiguration("under dpos a node cannot use an external signer", why=why, hint="Encrypt the key")
+    keypair.unlock()
+    contacts = Contacts.load(config.directory) or Contacts()
+    shaper = Shaper(load_network(config), genesis, config.name, contacts.by_key.values())
+    who = (("name", config.name), ("key", keypair.public_key.hex()), ("network", genesis.network_id.hex()))
+    journal.write("info", "starting", (*who, ("core", core.description())))
+    async with _opened_store(config, genesis, keypair, journal) as store:
+        snapshots = Snapshots(config.directory / SNAPSHOTS_FOLDER, network_id=genesis.network_id)
+        snapshots.anchor_height = store.anchor_height
+        archive = RetainingArchive(store, snapshots)
+        pruner = Pruner(config, genesis, store, snapshots, trio.from_thread.check_cancelled)
+        if config.from_snapshot and not store.final_height:
+            from p2pledger.engine.server.state_sync import (
+                StateSync,  # It loads the client, which other starts do not need.
+            )
+
+            await StateSync(config, genesis, keypair, store, snapshots, journal).run()
+        if config.keep_blocks:
+            if not store.anchor_height:  # Later starts do not wait for it.
+                await in_background(pruner.prune, store, journal)
+            await in_background(store.allow_shrinking, store, journal)
+        pruner.is_paced = True
+        if store.is_below_pruned_votes():
+            sentence = (
+                "chain.db is older than the pruned vote log: this node observes. Restart it once it has caught up"
+            )
+            journal.write("warning", "store_note", (("sentence", sentence),))
+        addresses = None if config.seeds is None else Addresses(config, journal, bans=genesis.profile == "public")
+
+        def recover(recovery: Recovery) -> PeerFace:
+            if config.read_only:
+                recovery = replace(recovery, may_vote=False)
+            if make_peer is not None:
+                return make_peer(genesis, keypair, config.name, archive, recovery)
+            return Peer(
+                genesis,
+                keypair,
+                name=config.name,
+                archive=archive,
+                recovery=recovery,
+                traces=config.trace,
+                degree=config.degree,
+                inline_us=INLINE_US,
+                voted_view=store.voted_view(),
+                serves_parties=config.serves_parties,
+                discovery=None if addresses is None else addresses.discovery,
+            )
+
+        # No name may keep the snapshot's state alive: it would stay in memory beside all later ones.
+        held = [await trio.to_thread.run_sync(lambda: with_snapshot(store, snapshots, recovery_of(store), journal))]
+        schedule = Schedule(since_s=time.process_time())  # The replay counts as work since the last snapshot.
+        peer = await trio.to_thread.run_sync(lambda: recover(held.pop()))
+        await trio.to_thread.run_sync(store.start_log)
+        _go_on_from_ledger(clock, archive, peer.final_height, journal)
+        writer = SnapshotWriter.after_newest(snapshots, config.snapshot_every, peer.final_height, journal)
+        writer.schedule = schedule
+        tracer = _tracer(config, keypair) if config.trace else None
+        try:
+            yield _Node(
+                config,
+                journal,
+                clock,
+                genesis,
+                keypair,
+                shaper,
+                store,
+                archive,
+                pruner,
+                peer,
+                writer,
+                addresses,
+                tracer,
+            )
+        finally:
+            archive.close_snapshots(idle_s=0)
+            if addresses is not None:
+                addresses.close()
+            if tracer is not None:
+                tracer.close()
+
+
+@asynccontextmanager
+async def _opened_store(
+    config: ServerConfig, genesis: Genesis, keypair: Keypair, journal: Journal
+) -> AsyncIterator[Store]:
+    never_voted = config.directory / NEVER_VOTED_FILE
+    store = await trio.to_thread.run_sync(
+        partial(
+            Store.open,
+            config.directory,
+            network_id=genesis.network_id,
+            node_key=keypair.public_key,
+            name=config.name,
+            fresh=never_voted.exists(),
+        )
+    )
+    try:
+        require_not_ended(config.directory, genesis)
+        # From here on the vote log itself remembers; a declaration that outlived it would be a lie one day.
+        await trio.to_thread.run_sync(remove_durably, never_voted)
+        if store.knows_votes and not config.read_only:
+            require_original(config.directory)
+            require_newest_votes(config.directory, store.voted_view())
+        _watch_for_later_vote(store, keypair.public_key, journal)
+        for note in store.notes:
+            journal.write("warning", "store_note", (("sentence", note),))
+        yield store
+        with trio.CancelScope(shield=True):
+            await trio.to_thread.run_sync(store.stop_log)
+        if store.knows_votes and not config.read_only:
+            require_newest_votes(config.directory, store.voted_view())
+    finally:
+        with trio.CancelScope(shield=True):
+            await trio.to_thread.run_sync(store.close)
+        journal.write("info", "ended")
+
+
+def _watch_for_later_vote(store: Store, key: bytes, journal: Journal) -> None:
+    """Treat the vote log as lost once a peer has shown a vote that it lacks, in this run or an earlier one."""
+
+    def heard(level: str, event: str, fields: object) -> None:
+        if event == LATER_VOTE_KNOWN:
+            store.may_vote = store.knows_votes = False
+            with suppress(OSError):  # The node asks again at its next start.
+                note_later_vote(store.directory, key)
+
+    if has_later_vote(store.directory, key):
+        store.may_vote = store.knows_votes = False
+        sentence = "A peer has shown a vote that the vote log lacks: this node observes until it has a new key"
+        journal.write("warning", "store_note", (("sentence", sentence),))
+    journal.listeners.append(heard)
+
+
+def _go_on_from_ledger(clock: Clock, archive: StoreArchive, height: int, journal: Journal) -> None:
+    """Let the clock be no earlier than the newest final block, whose time a quorum took for the present.
+
+    Where the machine's clock was ahead and was set right, or is wrong itself, the node would take every new block for
+    one of the future, and nothing would settle until the machine's time has come there.
+    """
+    data = archive.final_block(height)
+    if data is None:
+        return
+    behind_ms = clock.reach(Block.decode(data).header.time_ms)
+    if behind_ms > _BEHIND_MS:
+        sentence = (
+            f"The machine's clock is {behind_ms / 1_000:.1f} s behind the newest final block: this node goes on from "
+            "the time of that block, at half speed until the machine's time has caught up"
+        )
+        journal.write("warning", "clock_behind_ledger", (("sentence", sentence), ("behind_ms", round(behind_ms))))
+
+
+def _tracer(config: ServerConfig, keypair: Keypair) -> Tracer:
+    path = config.directory / TRACE_FILE
+    try:
+        return Tracer(path, config.name, keypair.public_key)
+    except OSError as refused:
+        why = refused.strerror or str(refused)
+        raise BadConfiguration("the trace cannot be written", where=str(path), why=why) from None

@@ -1,0 +1,35 @@
+"""The modelled links of a node to the others, where a manifest says what lies between them."""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Iterable
+
+from p2pledger.engine.directory.contacts import Contact
+from p2pledger.engine.network.effects import CLIENT, Identity
+from p2pledger.engine.network.shaping import Link
+from p2pledger.engine.network.topology import NodeLinks, Topology, Trouble
+from p2pledger.primitives.chain.genesis import Genesis
+
+__all__ = ["Shaper"]
+
+
+class Shaper:
+    """The links of a node to others, by their names in the genesis or its contacts, else by those that they tell."""
+
+    def __init__(self, topology: Topology | None, genesis: Genesis, name: str, later: Iterable[Contact] = ()) -> None:
+        self.is_needed = topology is not None
+        self._names = {seat.key: seat.name for seat in genesis.validators} | {one.key: one.name for one in later}
+        topology = Topology() if topology is None else topology
+        chance = random.Random(f"{genesis.network_id.hex()} {name}")
+        self._links = NodeLinks(topology, name, chance)
+        self.cut_off = frozenset(key for key, other in self._names.items() if topology.is_cut(name, other))
+        """Keys of those with whom there is no session at all."""
+
+    def trouble(self, trouble: Trouble) -> None:
+        self._links.trouble(trouble)
+
+    def link_of(self, identity: Identity) -> Link | None:
+        if identity.role == CLIENT:
+            return None
+        return self._links.link(self._names.get(identity.node_key, identity.name))

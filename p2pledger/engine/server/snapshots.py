@@ -1,0 +1,167 @@
+"""Snapshots of the newest final state: written now and then, and read at the start instead of executing everything.
+
+A snapshot costs in proportion to the state, and saves a restart the work since the last one. The processor time of the
+node bounds that work, whatever the blocks held. So a snapshot is due after ``every`` heights or 30 s of processor time,
+but that of a large state only when the node has also used 20 times what the last one cost. Snapshots then take 5 % of
+its work at most, and a restart replays in proportion to the state. A random stretch keeps validators apart.
+"""
+
+from __future__ import annotations
+
+import random
+import time
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass, field, replace
+from typing import Final, Self
+
+import trio
+
+from p2pledger import core
+from p2pledger.engine.ledger.snapshot import export_chunks, import_chunks
+from p2pledger.engine.ledger.tables import Table
+from p2pledger.engine.node.archive import Recovery
+from p2pledger.engine.server.journal import Journal
+from p2pledger.engine.server.pacing import Pacer, paced
+from p2pledger.engine.server.running import PeerFace
+from p2pledger.engine.storage.errors import SnapshotFailed
+from p2pledger.engine.storage.snapshots import Snapshots
+from p2pledger.engine.storage.store import Store
+from p2pledger.primitives.errors import NodeStopped, PeerFault
+
+__all__ = ["SnapshotWriter", "with_snapshot"]
+
+_IMPORTED_STATES: Final = 3
+"""Most snapshots that are tried before everything is executed again."""
+_MAX_WORK_S: Final = 30.0
+_WORK_PER_COST: Final = 20
+_MAX_STRETCH: Final = 1.5
+_SMALL_BYTES: Final = 4 * 1_048_576
+"""Keys and values of a state whose snapshots are too cheap to space out."""
+
+
+@dataclass(slots=True)
+class Schedule:
+    """When the next snapshot is due. ``cpu_s`` is the processor time of the node."""
+
+    cpu_s: Callable[[], float] = time.process_time
+    since_s: float = 0.0
+    """``cpu_s`` when the work began that a restart would repeat."""
+    min_work_s: float = 0.0
+    stretch: float = 1.0
+
+    def is_due(self, heights: int, every: int) -> bool:
+        """``heights`` have become final since the last snapshot."""
+        if heights <= 0:
+            return False
+        work_s = (self.cpu_s() - self.since_s) / self.stretch
+        return work_s >= self.min_work_s and (heights >= every * self.stretch or work_s >= _MAX_WORK_S)
+
+    def written(self, state_bytes: int, cost_s: float) -> None:
+        """A snapshot has ended, or failed, after ``cost_s`` of processor time."""
+        self.since_s += cost_s
+        self.min_work_s = 0.0 if state_bytes <= _SMALL_BYTES else _WORK_PER_COST * cost_s
+        self.spread(state_bytes)
+
+    def spread(self, state_bytes: int) -> None:
+        """Put off the next snapshot of a large state at random."""
+        self.stretch = 1.0 if state_bytes <= _SMALL_BYTES else random.uniform(1.0, _MAX_STRETCH)
+
+
+@dataclass(slots=True)
+class SnapshotWriter:
+    """Writes the newest final state to disk when that is due, in a thread, one at a time."""
+
+    snapshots: Snapshots
+    every: int
+    last_height: int
+    journal: Journal
+    is_writing: bool = False
+    schedule: Schedule = field(default_factory=lambda: Schedule(since_s=time.process_time()))
+
+    @classmethod
+    def after_newest(cls, snapshots: Snapshots, every: int, final_height: int, journal: Journal) -> Self:
+        """Goes on after the newest snapshot that lies there."""
+        newest = max(snapshots.heights(), default=0)
+        return cls(snapshots, every, min(newest, final_height), journal)
+
+    def is_due(self, peer: PeerFace) -> bool:
+        heights, schedule = peer.final_height - self.last_height, self.schedule
+        if self.is_writing or not schedule.is_due(heights, self.every):
+            return False
+        if schedule.stretch == 1.0:  # The state may have become large, on all validators at the same height.
+            schedule.spread(_size_bytes(peer.final_version))
+        return schedule.is_due(heights, self.every)
+
+    async def write(
+        self,
+        peer: PeerFace,
+        afterwards: Callable[[], Awaitable[None]] | None = None,
+        stored: Callable[[int], Awaitable[None]] | None = None,
+    ) -> None:
+        """``stored`` waits until ``chain.db`` has a height. No snapshot is written or removed during ``afterwards``."""
+        if self.is_writing:
+            return
+        self.is_writing = True
+        # The export takes the only reference: an old version keeps all rows that have been replaced since.
+        height, held, block_id = peer.final_height, [peer.final_version], peer.status().final_block
+        self.schedule.since_s = self.schedule.cpu_s()
+        if stored is not None:
+            await stored(height)
+        began_s = trio.current_time()
+        try:
+            cost_s = await trio.to_thread.run_sync(self._export, height, block_id, held)
+            took_ms, cpu_ms = round(1_000 * (trio.current_time() - began_s)), round(1_000 * cost_s)
+            self.journal.write("info", "snapshot", (("height", height), ("took_ms", took_ms), ("cpu_ms", cpu_ms)))
+        except SnapshotFailed as error:  # Nothing is lost: the next start replays more.
+            self.journal.write("error", error.code, (("sentence", str(error)),))
+        self.last_height = height
+        if afterwards is not None:
+            await afterwards()
+        self.is_writing = False
+
+    def _export(self, height: int, block_id: bytes, held: list[core.Version]) -> float:
+        """Return the processor time that it took. A node that stops abandons a large snapshot."""
+        began_s, root, size_bytes = time.thread_time(), held[0].root(), _size_bytes(held[0])
+        try:
+            chunks = paced(export_chunks(held.pop()), Pacer(trio.from_thread.check_cancelled))
+            self.snapshots.write(height, block_id, root, chunks)
+        finally:
+            cost_s = time.thread_time() - began_s
+            self.schedule.written(size_bytes, cost_s)
+        return cost_s
+
+
+def _size_bytes(version: core.Version) -> int:
+    return sum(version.size(table)[1] for table in Table)
+
+
+def with_snapshot(store: Store, snapshots: Snapshots, recovery: Recovery, journal: Journal) -> Recovery:
+    """The newest snapshot that is whole, on this chain, and what it says it is; damaged ones are passed over."""
+    at_most = recovery.final_height
+    for _ in range(_IMPORTED_STATES):
+        if at_most < 1:
+            break
+        snapshot, notes = snapshots.newest(at_most_height=at_most)
+        for note in notes:
+            journal.write("warning", "snapshot_damaged", (("sentence", note),))
+        if snapshot is None:
+            break
+        stored = store.block_at(snapshot.height)
+        if stored is not None and stored.id == snapshot.block_id:
+            try:
+                state = import_chunks(snapshot.rows(), root=snapshot.state_root)
+                return replace(recovery, state=state, state_height=snapshot.height)
+            except PeerFault as fault:
+                journal.write("warning", "snapshot_damaged", (("height", snapshot.height), ("sentence", str(fault))))
+        else:
+            sentence = "its block is not this node's final block at that height"
+            journal.write("warning", "snapshot_foreign", (("height", snapshot.height), ("sentence", sentence)))
+        at_most = snapshot.height - 1
+    if store.first_height > 1:
+        raise NodeStopped(
+            f"no usable snapshot is left, and this node keeps blocks only from height {store.first_height} on",
+            where=str(snapshots.directory),
+            hint="Put the snapshots back, or move chain.db away (never votes.db); under simplex set from_snapshot then",
+            code="no_snapshot",
+        )
+    return recovery

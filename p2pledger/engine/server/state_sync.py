@@ -1,0 +1,267 @@
+"""State sync: a node without blocks starts from a peer's snapshot. It trusts nothing but its genesis.
+
+1. It asks all peers what they offer, and tries the newest snapshot first.
+2. Validator-set proofs establish the validators of each epoch; their certificate proves the header above the snapshot.
+3. That header names the snapshot's block, its receipts and its state root. All three are fetched and compared.
+4. The snapshot streams to the disk. Its root is computed on the way without keeping rows, so a lie costs no memory.
+5. If the root is right, one transaction makes the snapshot's block the first of the store.
+
+A crash before that transaction leaves an empty store, and the next start begins again. A peer that lies is named and
+not asked again. If no snapshot can be had, the log says why for each peer, and the node fetches blocks instead.
+"""
+
+from __future__ import annotations
+
+import shutil
+from collections.abc import AsyncIterator, Iterator
+from contextlib import asynccontextmanager
+from statistics import median_low
+from typing import Final
+
+import trio
+
+from p2pledger import core
+from p2pledger.client.api.client import Client, Place, TimedOut
+from p2pledger.engine.directory.config import ServerConfig
+from p2pledger.engine.ledger.finality import Turn
+from p2pledger.engine.ledger.snapshot import verified_chunks
+from p2pledger.engine.ledger.validator_chain import ValidatorChain
+from p2pledger.engine.rpc.fetch import ANSWER_S, fetch_finality, in_time
+from p2pledger.engine.server.anchor import check_receipts, scanned
+from p2pledger.engine.server.journal import Journal
+from p2pledger.engine.server.resources import memory
+from p2pledger.engine.storage.errors import SnapshotFailed
+from p2pledger.engine.storage.snapshots import Snapshots
+from p2pledger.engine.storage.store import Store
+from p2pledger.primitives.chain.blocks import Block, Header
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.records import BatchRecord, BlockRecord, FinalRecord, ReceiptsRecord, Record, TurnRecord
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.errors import NodeStopped, P2PLedgerError, PeerFault
+from p2pledger.primitives.keys import Keypair
+
+__all__ = ["StateSync"]
+
+_PATIENCE_S: Final = 12.0
+"""After this no new round begins. One that finds no snapshot takes 16 s at most, so the cause is named within 30 s."""
+_PAUSE_S: Final = 1.0
+_TELL_EVERY_S: Final = 10.0
+_LEAST_BYTES_PER_S: Final = 65_536
+_FRAME_BYTES: Final = 12
+"""What a chunk takes in the file beside its bytes: its length and its checksum."""
+_MIB: Final = 1_048_576
+_NOT_ADMITTED: Final = "stranger"
+_PASSING: Final = ("cannot_connect", "connection_lost", "unknown_snapshot", "pruned", "no_turns", _NOT_ADMITTED)
+"""Failures that are worth another round."""
+
+
+@dataclass(slots=True)
+class _Source:
+    """A peer, what it offers, and why it has not helped. ``first_height`` is 0 until it has answered."""
+
+    place: Place
+    name: str
+    first_height: int = 0
+    snapshots: tuple[tuple[int, int], ...] = ()
+    code: str = ""
+    cause: str = ""
+    is_given_up: bool = False
+
+
+def _offers(sources: list[_Source]) -> list[tuple[int, int, _Source]]:
+    """In the order of trying. A liar can waste time in proportion to the size that it claims.
+
+    So an offer of more than twice the usual size comes last, and no peer gets a second try before all had their first.
+    """
+    usual_bytes = median_low([source.snapshots[0][1] for source in sources if source.snapshots] or [0])
+    ranked = sorted(
+        (size_bytes > 2 * usual_bytes, attempt, -height, at, size_bytes)
+        for at, source in enumerate(sources)
+        for attempt, (height, size_bytes) in enumerate(source.snapshots)
+    )
+    return [(-depth, size_bytes, sources[at]) for _, _, depth, at, size_bytes in ranked]
+
+
+class StateSync:
+    """Fills an empty store. ``run`` is called once, before the node listens."""
+
+    def __init__(
+        self,
+        config: ServerConfig,
+        genesis: Genesis,
+        keypair: Keypair,
+        store: Store,
+        snapshots: Snapshots,
+        journal: Journal,
+    ) -> None:
+        self._config, self._genesis, self._keypair = config, genesis, keypair
+        self._store, self._snapshots, self._journal = store, snapshots, journal
+        places = [Place(*address, key) for key, address in config.peer_addresses.items() if key != keypair.public_key]
+        places += [Place(*seed) for seed in config.seeds or ()]
+        self._sources = [_Source(place, f"{place.host}:{place.port}") for place in places]
+        self._turns: list[Turn] = []
+        self._told_s = -float("inf")
+
+    async def run(self) -> None:
+        """NodeStopped ``blocks_pruned`` if the peers have neither a usable snapshot nor the first blocks."""
+        if self._genesis.engine != "simplex":
+            return self._fall_back(f"under {self._genesis.engine} nobody certifies a state root")
+        chain, sources = ValidatorChain(self._genesis), self._sources
+        until_s = trio.current_time() + _PATIENCE_S
+        while not await self._round(chain):
+            causes = "; ".join(f"{source.name}: {source.cause}" for source in sources) or "config.json names no peer"
+            if sum(each.code == _NOT_ADMITTED for each in sources) > sum(each.first_height > 0 for each in sources):
+                # Blocks would be refused as well. The vote that admits this node may take days.
+                self._tell_at_times("state_sync_waiting", ("sentence", f"this node is not admitted yet: {causes}"))
+                until_s = trio.current_time() + _PATIENCE_S
+            elif trio.current_time() > until_s or not any(source.code in _PASSING for source in sources):
+                return self._fall_back(causes)
+            await trio.sleep(_PAUSE_S)
+        return None
+
+    def _fall_back(self, causes: str) -> None:
+        first = min((source.first_height for source in self._sources), default=0)
+        if first > 1 and self._config.seeds is None:  # Seeds may lead to an archive.
+            raise NodeStopped(
+                f"no peer gave a snapshot, and they keep blocks only from height {first} on",
+                why=causes,
+                hint="Add an archive, or a node with a snapshot, as a peer",
+                code="blocks_pruned",
+            )
+        sentence = f"no peer gave a snapshot, so this node fetches all blocks: {causes}"
+        self._journal.write("warning", "state_sync_fallback", (("sentence", sentence),))
+
+    def _tell_at_times(self, event: str, *fields: tuple[str, str | int]) -> None:
+        if trio.current_time() - self._told_s >= _TELL_EVERY_S:
+            self._told_s = trio.current_time()
+            self._journal.write("info", event, fields)
+
+    async def _round(self, chain: ValidatorChain) -> bool:
+        async with trio.open_nursery() as nursery:
+            for source in self._sources:
+                if not source.is_given_up:
+                    nursery.start_soon(self._ask, source)
+        for height, size_bytes, source in _offers(self._sources):
+            if source.is_given_up or source.code == "no_turns":
+                continue
+            try:
+                self._check_size(size_bytes)
+                async with self._connect(source) as client:
+                    await self._install(client, chain, height, size_bytes)
+            except (NodeStopped, SnapshotFailed):
+                raise  # The own disk has failed: another peer would not help.
+            except P2PLedgerError as error:
+                self._failed(source, error)
+            else:
+                fields = (("height", height), ("peer", source.name), ("bytes", size_bytes), ("epoch", chain.epoch))
+                self._journal.write("info", "state_synced", fields)
+                return True
+        return False
+
+    @asynccontextmanager
+    async def _connect(self, source: _Source) -> AsyncIterator[Client]:
+        place, name = source.place, self._config.name
+        with trio.move_on_after(ANSWER_S) as opening:
+            async with Client.connect(
+                place.host, place.port, self._genesis, self._keypair, name=name, node_key=place.node_key
+            ) as client:
+                opening.deadline = float("inf")
+                source.name = f"{client.node.name} at {place.host}:{place.port}"
+                yield client
+                return
+        raise TimedOut(f"no session was opened in {ANSWER_S:g} s")
+
+    async def _ask(self, source: _Source) -> None:
+        source.snapshots = ()
+        try:
+            async with self._connect(source) as client:
+                answer = await in_time(client.storage())
+        except P2PLedgerError as error:
+            self._failed(source, error)
+        else:
+            source.first_height, source.snapshots = answer.first_height, answer.snapshots
+            source.code, source.cause = "", f"it has no snapshot below its height {answer.final_height}"
+
+    def _failed(self, source: _Source, error: P2PLedgerError) -> None:
+        is_news, has_lied = source.code != error.code, isinstance(error, PeerFault)
+        source.code, source.cause = error.code, str(error)[:300]
+        if error.code == "unknown_query":
+            source.first_height, source.cause = 1, "its program is too old to offer snapshots"
+        source.is_given_up = has_lied or (isinstance(error, TimedOut) and bool(source.snapshots))
+        if is_news:
+            who = (("peer", source.name), ("key", (source.place.node_key or b"").hex()))
+            event = "state_sync_peer_lied" if has_lied else "state_sync_peer_failed"
+            self._journal.write("warning", event, (*who, ("code", error.code), ("sentence", source.cause)))
+
+    def _check_size(self, size_bytes: int) -> None:
+        what = f"its snapshot has {size_bytes / _MIB:,.1f} MiB"
+        if self._config.limits_snapshots and size_bytes > self._config.max_snapshot_mib * _MIB:
+            raise P2PLedgerError(f"{what}, and max_snapshot_mib is {self._config.max_snapshot_mib}", code="too_large")
+        if size_bytes > memory().limit_bytes:
+            raise P2PLedgerError(f"{what}, which is more than the memory here", code="too_large")
+        if 2 * size_bytes > shutil.disk_usage(self._config.directory).free:  # The node's next snapshot needs as much.
+            raise P2PLedgerError(f"{what}, which is more than half of the free disk space here", code="too_large")
+
+    async def _install(self, client: Client, chain: ValidatorChain, height: int, size_bytes: int) -> None:
+        if not 0 < height < 2**62:
+            raise PeerFault(f"it offers a snapshot of height {height}", code="malformed")
+        above = (await fetch_finality(client, chain, height + 1, self._turns.append)).header
+        records = await self._block_below(client, above)
+        records += [TurnRecord(epoch, turn.encode()) for epoch, turn in enumerate(self._turns, 2)]
+
+        def write() -> None:
+            root, anchor = above.parent_state_root, self._snapshots.anchor_height
+            chunks = verified_chunks(self._download(client, height, size_bytes), root=root)
+            self._snapshots.anchor_height = height
+            try:
+                self._snapshots.write(height, above.parent, root, chunks)
+            except BaseException:
+                self._snapshots.anchor_height = anchor
+                raise
+            self._store.begin_at(height, records)
+
+        await trio.to_thread.run_sync(write)
+
+    async def _block_below(self, client: Client, above: Header) -> list[Record]:
+        """The snapshot's own block. A start needs its batches and receipts for the receipts root."""
+        answer = await in_time(client.block(above.height - 1))
+        block = Block.decode(answer.block)
+        if block.id != above.parent or block.seal:
+            raise PeerFault("the snapshot's block is not the parent of the certified one", code="other_block")
+        records: list[Record] = []
+        batches = []
+        for digest in block.digests:
+            data = await in_time(client.batch(digest))
+            batches.append(scanned(self._genesis, digest, data))
+            records.append(BatchRecord(digest, batches[-1].maker, batches[-1].sequence, data))
+        if not all(verdict.valid for verdict in core.verify_all(batches)):  # A digest leaves out its maker's signature.
+            raise PeerFault("a batch of the snapshot's block has a bad signature", code="bad_batch")
+        check_receipts(batches, answer.codes, above)
+        return [
+            *records,
+            BlockRecord(block.id, block.height, block.header.view, block.header.parent, answer.block),
+            FinalRecord(block.height, block.id),
+            ReceiptsRecord(block.height, block.id, answer.codes),
+        ]
+
+    def _download(self, client: Client, height: int, size_bytes: int) -> Iterator[bytes]:
+        """The peer's chunks, for a thread. Only the time spent waiting for the peer counts against it."""
+        cursor, got_bytes, waited_s = 0, 0, 0.0
+
+        async def fetch() -> bytes:
+            nonlocal cursor, got_bytes, waited_s
+            asked_s = trio.current_time()
+            answer = await in_time(client.snapshot_chunk(height, cursor))
+            if not answer.chunk:
+                return b""
+            waited_s += trio.current_time() - asked_s
+            cursor, got_bytes = answer.cursor, got_bytes + len(answer.chunk) + _FRAME_BYTES
+            if got_bytes > size_bytes:
+                raise PeerFault(f"its snapshot is longer than the {size_bytes} bytes it offered", code="too_large")
+            if waited_s > 2 * ANSWER_S + got_bytes / _LEAST_BYTES_PER_S:
+                raise TimedOut(f"it sends less than {_LEAST_BYTES_PER_S // 1_024} KiB a second")
+            self._tell_at_times("state_sync_progress", ("height", height), ("bytes", got_bytes), ("of", size_bytes))
+            return answer.chunk
+
+        while chunk := trio.from_thread.run(fetch):
+            yield chunk

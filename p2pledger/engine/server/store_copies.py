@@ -1,0 +1,71 @@
+"""Copies of the store of a running node, for backups and for checks that read all of it.
+
+A long read in place would keep SQLite from emptying its log, and the node from restarting.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import ExitStack, closing, contextmanager, suppress
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import IO
+
+from p2pledger.engine.directory.config import SNAPSHOTS_FOLDER
+from p2pledger.engine.storage.copies import copy_database
+from p2pledger.engine.storage.database import VOTES_LOG, Connection, translated
+from p2pledger.engine.storage.errors import DirectoryInUse, StorageFailed
+from p2pledger.engine.storage.lock import DirectoryLock
+from p2pledger.engine.storage.log_recovery import complete_chain, logged_entries
+from p2pledger.engine.storage.pruning import mark_complete
+from p2pledger.engine.storage.tables import CHAIN_FILE, VOTES_FILE
+
+
+def copy_chain(folder: Path, target: Path, stack: ExitStack) -> dict[Path, IO[bytes]]:
+    """Copy a node's block log with all that is durable, and link its snapshots. Return the snapshots, open.
+
+    The node deletes old snapshots, and a pruned block log is useless without its own. The links hold until ``stack``
+    closes, because an open file stays.
+    """
+    held: dict[Path, IO[bytes]] = {}
+    (target / SNAPSHOTS_FOLDER).mkdir()
+
+    def hold_snapshots() -> None:
+        for found in set((folder / SNAPSHOTS_FOLDER).glob("*.snapshot")) - held.keys():
+            with suppress(FileNotFoundError):
+                held[found] = stack.enter_context(found.open("rb"))
+                (target / SNAPSHOTS_FOLDER / found.name).symlink_to(f"/proc/self/fd/{held[found].fileno()}")
+
+    hold_snapshots()
+    if (folder / CHAIN_FILE).exists():
+        entries = logged_entries(folder)
+        copy_database(folder / CHAIN_FILE, target / CHAIN_FILE, hold_snapshots)
+        complete_chain(target, entries)
+    return held
+
+
+@contextmanager
+def at_rest(folder: Path, name: str) -> Iterator[Path]:
+    """Yield a node's directory for ``Store.read``: itself, or a temporary copy while another process has it."""
+    with ExitStack() as stack:
+        try:
+            with translated(str(folder)):
+                DirectoryLock(folder, name, reading=True).release()
+        except DirectoryInUse:
+            folder = _temporary_copy(folder, stack)
+        yield folder
+
+
+def _temporary_copy(folder: Path, stack: ExitStack) -> Path:
+    try:
+        with translated(str(folder)):
+            copy = Path(stack.enter_context(TemporaryDirectory(prefix="p2pledger-store-")))
+            # Votes first: a vote is never newer than its block.
+            copy_database(folder / VOTES_FILE, copy / VOTES_FILE)
+            with closing(Connection(copy, VOTES_LOG)) as votes, votes.transaction():
+                mark_complete(votes)
+            copy_chain(folder, copy, stack)
+    except StorageFailed as error:
+        error.hint = f"The store of a running node is read from a copy: set TMPDIR to a disk with room for {CHAIN_FILE}"
+        raise
+    return copy

@@ -1,0 +1,186 @@
+"""Queries that a node sends to the validators as a client: the addresses of others, and their state roots.
+
+It asks each validator once when a session with it opens, and one of them in turn after that. With the question it
+announces its own address. So validators that joined at different times find each other, and nobody restarts. A node of
+an earlier version answers that it does not know the question.
+
+The roots matter for the newest state only. Every older one is checked against the header above it, but a snapshot of
+the newest height that was tampered with would go unnoticed for as long as the network rests.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from dataclasses import replace
+from itertools import count
+from typing import Final
+
+import trio
+
+from p2pledger.client.api.queries import Questions
+from p2pledger.engine.directory.config import PeerAddress, ServerConfig
+from p2pledger.engine.directory.contacts import Contact, Contacts, host_and_port
+from p2pledger.engine.network.peer import Peer
+from p2pledger.engine.network.transport import Address
+from p2pledger.engine.rpc.connection import RequestFailed
+from p2pledger.engine.server.journal import Journal
+from p2pledger.engine.server.readiness import AGREEING
+from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.messages import Answer, Query
+from p2pledger.primitives.chain.validators import faulty_of
+from p2pledger.primitives.codec import Value
+from p2pledger.primitives.errors import NodeStopped, P2PLedgerError, PeerFault
+
+__all__ = ["Exchange", "root_after", "with_contacts"]
+
+_ROUND_S: Final = 0.5
+_ROUNDS_WHILE_MISSING: Final = 10
+"""Rounds between two questions while a validator is not connected."""
+_ROUNDS_AT_REST: Final = 600
+_PATIENCE_S: Final = 10.0
+_MOST_TOLD: Final = 1_024
+
+
+def with_contacts(config: ServerConfig) -> ServerConfig:
+    """The settings with the node's contacts among the peers. An address that the operator has set wins."""
+    contacts, fixed = Contacts.load(config.directory) or Contacts(), config.peer_addresses
+    more = [PeerAddress(key.hex(), one.host, one.port) for key, one in contacts.by_key.items() if key not in fixed]
+    return replace(config, peers=(*config.peers, *more))
+
+
+async def root_after(node: Questions, height: int) -> bytes | None:
+    """The state root that a node has after a height; None if it is not that far, or has pruned it."""
+    status = await node.status()
+    if status.final_height <= height:
+        return status.state_root if status.final_height == height else None
+    try:
+        return Block.decode((await node.block(height + 1)).block).header.parent_state_root
+    except RequestFailed:
+        return None
+
+
+class Exchange:
+    """Every node answers; one with a file of contacts also asks (``run``). ``config`` as the operator wrote it."""
+
+    def __init__(self, peer: Peer, config: ServerConfig, journal: Journal, now_ms: int) -> None:
+        self._peer = peer
+        self._config = config
+        self._journal = journal
+        self._network_id = peer.genesis.network_id
+        self._key = peer.node.keypair.public_key
+        stored = Contacts.load(config.directory)
+        self.asks = stored is not None
+        self.contacts = stored or Contacts()
+        self._saved = dict(self.contacts.by_key)
+        self._differing: set[bytes] = set()
+        self._own: tuple[Value, ...] = ()
+        if config.address and not config.read_only:
+            before = self.contacts.by_key.get(self._key)
+            time_ms = max(now_ms, before.time_ms + 1 if before else 0)
+            own = Contact(self._key, config.name, *host_and_port(config.address), config.region, time_ms)
+            own = self.contacts.by_key[self._key] = own.signed(peer.node.keypair, self._network_id)
+            self._own = (own.values(),)
+
+    def is_introduced(self, key: bytes) -> bool:
+        """Whether this is a contact that the node's state is too old to verify."""
+        return self._peer.final_height < self.contacts.height and key in self.contacts.by_key
+
+    def _counts(self, key: bytes) -> bool:
+        """Whether it is a validator of this epoch or of a later one."""
+        node = self._peer.node
+        if self.is_introduced(key) or node.validators.signer_of(key) is not None:
+            return True
+        before = node.validators_of(max(0, node.validators.epoch - 1))
+        return node.is_validator(key) and (before is None or before.signer_of(key) is None)
+
+    def answer(self, query: Query) -> Answer:
+        """The query ``contacts``: none or the asker's own comes in, all signed ones go out."""
+        try:
+            self._learn(query.arguments[:1])
+        except PeerFault as fault:
+            return Answer(query.request, "bad_arguments", (str(fault),))
+        told = [one.values() for one in self.contacts.by_key.values() if one.signature]
+        return Answer(query.request, "", tuple(told[:_MOST_TOLD]))
+
+    def _learn(self, told: tuple[Value, ...]) -> None:
+        names = {seat.key: seat.name for seat in self._peer.node.validators.members}
+        for contact in map(Contact.decode, told[:_MOST_TOLD]):
+            if contact.key != self._key and self.contacts.by_key.get(contact.key) != contact:
+                is_posing = names.get(contact.key, contact.name) != contact.name and contact.name in names.values()
+                if self._counts(contact.key) and not is_posing:
+                    self.contacts.learn(contact, self._network_id)
+
+    async def run(self, set_peers: Callable[[Mapping[bytes, Address]], None]) -> None:
+        """Until it is cancelled. NodeStopped if more validators than can be faulty have another state root."""
+        peer, asked, epoch, turns = self._peer, set[int](), -1, count()
+        for number in count():
+            # In an old state the validators of today look like strangers.
+            is_current = bool(peer.nodes) and not peer.catching_up and peer.final_height >= self.contacts.height
+            if is_current and epoch != peer.node.validators.epoch:
+                epoch = peer.node.validators.epoch
+                self._forget_leavers()
+            await self._save()
+            known = {key: (one.host, one.port) for key, one in self.contacts.by_key.items()}
+            known |= self._config.peer_addresses
+            # With seeds a node chooses its neighbours itself.
+            set_peers(self._config.peer_addresses if self._config.seeds else known)
+            sessions = {one.number: key for key, one in peer.nodes.items() if key in known and one.has_spoken}
+            if sessions and is_current:
+                due = {key for session, key in sessions.items() if session not in asked}
+                asked = set(sessions)
+                seats = {seat.key for seat in peer.node.validators.members} - {self._key}
+                is_complete = peer.is_relaying or seats <= peer.connected_nodes
+                if number % (_ROUNDS_AT_REST if is_complete else _ROUNDS_WHILE_MISSING) == 0:
+                    due.add(list(sessions.values())[next(turns) % len(sessions)])
+                async with trio.open_nursery() as nursery:
+                    for key in due:
+                        nursery.start_soon(self._ask, key, known[key])
+                self._require_own_root()
+            await trio.sleep(_ROUND_S)
+
+    def _forget_leavers(self) -> None:
+        known = self.contacts.by_key.items()
+        self.contacts.by_key = {key: one for key, one in known if key == self._key or self._counts(key)}
+
+    async def _save(self) -> None:
+        if self.contacts.by_key == self._saved:
+            return
+        self._saved = dict(self.contacts.by_key)
+        height = max(self.contacts.height, self._peer.final_height)
+        try:
+            await trio.to_thread.run_sync(Contacts(self._saved, height).save, self._config.directory)
+        except OSError as error:  # It asks again after its next start.
+            self._journal.write("error", "contacts_not_written", (("sentence", error.strerror or str(error)),))
+
+    async def _ask(self, key: bytes, address: Address) -> None:
+        node = self._peer.node
+        height, root = node.final_height, node.final_outcome.state_root
+        # Who does not answer is asked again when its turn comes.
+        with trio.move_on_after(_PATIENCE_S), suppress(P2PLedgerError):
+            name = self._config.name
+            async with Questions.connect(*address, node.genesis, node.keypair, name=name, node_key=key) as other:
+                theirs = await root_after(other, height)
+                fields = (("name", other.node.name), ("height", height), ("root", root.hex()))
+                if theirs == root:
+                    self._differing.discard(key)
+                    self._journal.write("info", "root_agrees", fields)
+                elif theirs is not None:
+                    self._differing.add(key)
+                    sentence = f"after height {height} it has the state root {theirs.hex()}"
+                    self._journal.write("error", "root_differs", (*fields, ("sentence", sentence)))
+                self._learn(await other.query("contacts", *self._own))
+
+    def _require_own_root(self) -> None:
+        validators = self._peer.node.validators
+        seats = [seat for seat in validators.members if seat.key in self._differing]
+        # Under work and stake the founders have no say over other nodes.
+        has_say = self._peer.genesis.engine in AGREEING
+        if has_say and sum(seat.weight for seat in seats) > faulty_of(validators.total_weight):
+            raise NodeStopped(
+                f"the state of this node differs from that of {', '.join(sorted(seat.name for seat in seats))}",
+                where=str(self._config.directory),
+                why="its files were changed, or its program or hardware is at fault",
+                hint="Delete chain.db and snapshots of this node and let it sync again from its peers",
+                code="foreign_state_root",
+            )

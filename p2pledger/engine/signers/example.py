@@ -1,0 +1,87 @@
+"""An external signer to copy from (docs/integrating/keys.md). It needs nothing of p2pledger.
+
+    python -m p2pledger.engine.signers.example KEY_FILE [--refuse CODE]... [--may-take ASSET=UNITS]...
+
+It takes its key from a plain key file. For a hardware module, replace the two uses of ``key`` in ``answer``.
+"""
+
+from __future__ import annotations
+
+import argparse
+import json
+import signal
+import sys
+from collections import Counter
+from collections.abc import Mapping
+from hashlib import sha256
+from pathlib import Path
+from typing import Any
+
+import msgpack
+from nacl.signing import SigningKey
+
+SIGN_DRAFT = 46
+"""It agrees to operations by their hash, so it could stand for any that is refused."""
+ALLOWANCES = {217: 6, 218: 5}
+"""The position of the allowances in deploy_program and call_program."""
+
+
+def allowed(operations: list[list[Any]]) -> Counter[str]:
+    """Return the most that programs may take in a transaction, in smallest units by asset."""
+    total = Counter[str]()
+    for operation in operations:
+        for asset, units in operation[ALLOWANCES[operation[0]]] if operation[0] in ALLOWANCES else ():
+            total[(asset[:12] + b"@" + asset[12:]).replace(b"\0", b"").decode("ascii", "replace")] += units
+    return total
+
+
+def answer(
+    request: dict[str, Any], key: SigningKey, refused: list[int], limits: Mapping[str, int] | None = None
+) -> dict[str, str]:
+    """The answer to one request. With ``limits``, programs may take only so much of these assets, and no others."""
+    if request.get("version") != 1 or request.get("request") not in ("public_key", "sign"):
+        return {"refused": "this signer does not know the request"}
+    if request["request"] == "public_key":
+        return {"public_key": bytes(key.verify_key).hex()}
+    message = bytes.fromhex(request["message"])
+    if message.startswith(b"p2pl.ts1"):
+        # Only the message is signed, so the body counts only if it has this hash.
+        body = bytes.fromhex(request.get("transaction", ""))
+        if message[8:] != sha256(b"p2pl.tx1" + body).digest():
+            return {"refused": "the transaction does not match the message"}
+        operations = msgpack.unpackb(body)[6]
+        for code, *_ in operations:
+            if code in refused or ((refused or limits) and code == SIGN_DRAFT):
+                return {"refused": f"operation {code} is not allowed"}
+        for asset, units in allowed(operations).items():
+            if limits and units > limits.get(asset, 0):
+                return {"refused": f"a program could take {units} units of {asset}"}
+    return {"signature": key.sign(message).signature.hex()}
+
+
+def limit(text: str) -> tuple[str, int]:
+    asset, _, units = text.partition("=")
+    return asset, int(units)
+
+
+def main() -> None:
+    """Answers until its input ends."""
+    parser = argparse.ArgumentParser(description="An external signer for p2pledger.")
+    parser.add_argument("key_file", type=Path)
+    parser.add_argument("--refuse", type=int, action="append", default=[], metavar="CODE", help="an operation's code")
+    parser.add_argument(
+        "--may-take", type=limit, action="append", default=[], metavar="ASSET=UNITS", help="a limit on programs"
+    )
+    options = parser.parse_args()
+    try:
+        fields = json.loads(options.key_file.read_bytes())
+        key = SigningKey(bytes.fromhex(fields.get("secret_seed") or fields["seed"]))
+    except (OSError, ValueError, KeyError, TypeError, AttributeError) as error:
+        sys.exit(f"{options.key_file} is not a plain key file: {error}")
+    signal.signal(signal.SIGINT, signal.SIG_IGN)  # Ctrl-C is for the caller, who then closes our input.
+    for line in sys.stdin:
+        print(json.dumps(answer(json.loads(line), key, options.refuse, dict(options.may_take))), flush=True)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,180 @@
+"""A signer that is a program of its own: one JSON line to its stdin, one back from its stdout
+(docs/integrating/keys.md).
+
+The program is not trusted to behave. Every exchange has a deadline, every answer a size limit, and every signature is
+verified. After a fault the process is ended, so a late answer is never taken for the next request's.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import selectors
+import shlex
+import subprocess
+import threading
+import time
+import weakref
+from collections.abc import Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import Any, Final
+
+from p2pledger.engine.signers.passphrases import VARIABLE
+from p2pledger.primitives.errors import InvalidInput, SignerFailed
+from p2pledger.primitives.hashing import HELLO_TAG
+from p2pledger.primitives.keys import Keypair, verify
+from p2pledger.primitives.text.display import visible
+from p2pledger.primitives.text.parsers import parse_json
+
+__all__ = ["ExternalSigner"]
+
+_VERSION: Final = 1
+_MOST_ANSWER_BYTES: Final = 4_096
+_MOST_TIMEOUT_S: Final = 3_600
+_HELLO_TIMEOUT_S: Final = 4.0
+"""A node gives a handshake 5 s. A signer that needs longer is named, and not the node."""
+_GRACE_S: Final = 1.0
+
+
+class ExternalSigner(Keypair):
+    """A key held by an external program, such as the driver of a hardware security module. It is thread-safe.
+
+    ``command`` runs without a shell, in ``directory``. It starts at the first use, or at once if no ``public_key`` is
+    given. ``timeout_s`` limits each answer. Failures raise ``SignerFailed``.
+    """
+
+    __setattr__ = object.__setattr__  # Unlike a plain key it has a state.
+
+    def __init__(
+        self, command: Sequence[str], public_key: bytes = b"", *, timeout_s: float = 30.0, directory: str | Path = "."
+    ) -> None:
+        is_list = isinstance(command, list | tuple) and all(isinstance(one, str) for one in command)
+        if not (is_list and command):
+            raise InvalidInput("the command of a signer must be a list: the program and its arguments", code="usage")
+        if not 0 < timeout_s <= _MOST_TIMEOUT_S:
+            raise InvalidInput(f"the timeout of a signer must be above 0 and at most {_MOST_TIMEOUT_S} s", code="usage")
+        self.command, self.timeout_s, self.directory = tuple(command), timeout_s, Path(directory).absolute()
+        self._lock = threading.RLock()
+        self._process: subprocess.Popen[bytes] | None = None
+        super().__init__(public_key or self._start(), b"")
+
+    @property
+    def is_external(self) -> bool:
+        return True
+
+    @property
+    def seed(self) -> bytes:
+        raise InvalidInput("an external signer does not reveal its secret key", code="no_secret")
+
+    def unlock(self) -> None:
+        with self._lock:
+            if self._process is None or self._process.poll() is not None:
+                key = self._start()
+                if key != self.public_key:
+                    why = f"it has {key.hex()}, not {self.public_key.hex()}"
+                    raise self._fault("signer_wrong_key", "holds another key", why)
+
+    def sign(self, message: bytes) -> bytes:
+        return self._sign(message)
+
+    def sign_transaction(self, message: bytes, body: bytes) -> bytes:
+        return self._sign(message, transaction=body.hex())
+
+    def close(self) -> None:
+        """Stop the program. The next use starts it again."""
+        with self._lock:
+            if self._process is not None:
+                self._process = None
+                self._end()
+
+    def _sign(self, message: bytes, **more: str) -> bytes:
+        timeout_s = min(self.timeout_s, _HELLO_TIMEOUT_S) if message.startswith(HELLO_TAG) else self.timeout_s
+        with self._lock:
+            self.unlock()
+            signature = self._ask({"request": "sign", "message": message.hex(), **more}, "signature", 64, timeout_s)
+            if not verify(self.public_key, signature, message):
+                why = "it is not an Ed25519 signature of this key over the message"
+                raise self._fault("signer_wrong_signature", "gave a wrong signature", why)
+            return signature
+
+    def _start(self) -> bytes:
+        """Returns the public key that the program has."""
+        self.close()
+        environment = {name: value for name, value in os.environ.items() if name != VARIABLE}
+        try:
+            self._process = subprocess.Popen(
+                self.command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, cwd=self.directory, env=environment
+            )
+        except (OSError, ValueError) as error:
+            raise self._fault("signer_not_started", "cannot be started", str(error)) from None
+        self._end = weakref.finalize(self, _end, self._process)
+        try:
+            return self._ask({"request": "public_key"}, "public_key", 32, self.timeout_s)
+        except SignerFailed:
+            self.close()
+            raise
+
+    def _ask(self, request: dict[str, Any], field: str, size: int, timeout_s: float) -> bytes:
+        try:
+            line = self._exchange(json.dumps({"version": _VERSION, **request}).encode() + b"\n", timeout_s)
+        except BaseException:  # Also Ctrl-C: the answer may still come.
+            self.close()
+            raise
+        with suppress(ValueError, TypeError, KeyError):
+            answer = parse_json(line)
+            if "refused" in answer:
+                where, why = shlex.join(self.command), visible(str(answer["refused"]))
+                raise SignerFailed("the signer refused", where=where, why=why, code="signer_refused")
+            if len(value := bytes.fromhex(answer[field])) == size:
+                return value
+        why = f"its answer is not one line of JSON with a {field} of {size} bytes in hexadecimal"
+        raise self._fault("signer_bad_answer", "does not follow the protocol", why)
+
+    def _exchange(self, unsent: bytes, timeout_s: float) -> bytes:
+        """Writes a line and reads one. A program that does not read cannot block this either."""
+        process, received, until_s = self._process, b"", time.monotonic() + timeout_s
+        assert process is not None
+        assert process.stdin is not None
+        assert process.stdout is not None
+        os.set_blocking(process.stdin.fileno(), False)
+        with selectors.DefaultSelector() as selector:
+            selector.register(process.stdin, selectors.EVENT_WRITE)
+            selector.register(process.stdout, selectors.EVENT_READ)
+            while b"\n" not in received and len(received) < _MOST_ANSWER_BYTES:
+                ready = selector.select(until_s - time.monotonic())
+                if not ready:
+                    raise self._fault("signer_timeout", f"did not answer within {timeout_s:g} s", "it was stopped")
+                for key, _ in ready:
+                    if key.fileobj is process.stdin:
+                        try:
+                            unsent = unsent[os.write(key.fd, unsent) :]
+                        except BrokenPipeError:
+                            unsent = b""  # Its last words, or its end, are read next.
+                        if not unsent:
+                            selector.unregister(process.stdin)
+                    elif data := os.read(key.fd, _MOST_ANSWER_BYTES - len(received)):
+                        received += data
+                    else:
+                        self.close()
+                        status = process.returncode
+                        why = f"signal {-status}" if status < 0 else f"exit status {status}"
+                        raise self._fault("signer_ended", "ended without an answer", why)
+        return received
+
+    def _fault(self, code: str, what: str, why: str) -> SignerFailed:
+        self.close()
+        hint = "Check the program and its device, then try: p2pledger keys check FILE"
+        return SignerFailed(f"the signer {what}", where=shlex.join(self.command), why=why, hint=hint, code=code)
+
+
+def _end(process: subprocess.Popen[bytes]) -> None:
+    """The end of its input ends a program that behaves."""
+    for pipe in (process.stdin, process.stdout):
+        if pipe is not None:
+            pipe.close()
+    try:
+        process.wait(_GRACE_S)
+    except subprocess.TimeoutExpired:
+        process.kill()
+        process.wait()

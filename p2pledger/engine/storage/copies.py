@@ -1,0 +1,61 @@
+"""A copy of a database that is in use, and a block log that is handed to a new node key."""
+
+from __future__ import annotations
+
+import sqlite3
+from collections.abc import Callable
+from contextlib import closing
+from pathlib import Path
+
+from p2pledger.engine.storage.database import CHAIN, VOTES_LOG, Connection, is_present, translated
+from p2pledger.engine.storage.errors import StorageFailed
+from p2pledger.engine.storage.files import sync_directory
+from p2pledger.engine.storage.tables import FINALS
+
+__all__ = ["anchor_of", "checked_height", "copy_database", "hand_over"]
+
+
+def copy_database(source: Path, target: Path, at_moment: Callable[[], None] = lambda: None) -> None:
+    """Copies one moment of an SQLite file while its writer goes on. ``at_moment`` is called once that is fixed."""
+    with (
+        translated(source.name),
+        closing(sqlite3.connect(f"{source.resolve().as_uri()}?mode=ro", uri=True, isolation_level=None)) as reading,
+        closing(sqlite3.connect(target)) as writing,
+    ):
+        reading.execute("BEGIN")
+        reading.execute("SELECT count(*) FROM sqlite_master").fetchall()
+        at_moment()
+        try:
+            reading.backup(writing)
+        except sqlite3.OperationalError as error:
+            what, hint = f"{source.name} cannot be copied", "Check the free space there; the original is unchanged"
+            raise StorageFailed(what, where=str(target.parent), why=str(error), hint=hint) from None
+
+
+def checked_height(directory: Path) -> int:
+    """The newest final height of a block log that nobody has open. DamagedStore unless all its rows are intact."""
+    with closing(Connection(directory, CHAIN, alone=True)) as chain:
+        chain.check_pages()
+        for table in CHAIN.tables:
+            for rows in chain.walk(table, 64):
+                for row in rows:
+                    table.open(row[1:])
+        [height] = chain.row(f"SELECT coalesce(max(height), 0) FROM {FINALS.name}") or (0,)
+        return int(height)
+
+
+def anchor_of(directory: Path) -> int:
+    """The height of the snapshot that such a block log needs; 0 unless it is pruned."""
+    with closing(Connection(directory, CHAIN, alone=True)) as chain:
+        return int.from_bytes(chain.meta("anchor") or b"", "big")
+
+
+def hand_over(directory: Path, network_id: bytes, new_key: bytes) -> None:
+    """Gives the block log to a key that was just made, with an empty vote log. The caller holds the directory."""
+    assert not is_present(directory, VOTES_LOG), "the vote log of the old key is put aside first"
+    if is_present(directory, CHAIN):
+        with closing(Connection(directory, CHAIN)) as chain, chain.transaction():
+            chain.set_meta("node_key", new_key)
+    with closing(Connection(directory, VOTES_LOG, create=True)) as votes:
+        votes.create({"network_id": network_id, "node_key": new_key, "may_vote": b"\x01"})
+    sync_directory(directory)

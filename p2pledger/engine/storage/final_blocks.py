@@ -1,0 +1,94 @@
+"""Reads the final blocks of a node from another process, while the node writes them.
+
+Each read is a short transaction of its own, so it delays neither commits nor checkpoints of the write-ahead log.
+"""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from p2pledger.engine.storage.database import CHAIN, Connection
+from p2pledger.engine.storage.errors import StorageFailed
+from p2pledger.engine.storage.pruning import number_in
+from p2pledger.engine.storage.record_log import untransferred
+from p2pledger.engine.storage.tables import BATCHES, BLOCKS, CERTIFICATES, FINALS, turn_name
+from p2pledger.primitives.responses.storage import Pruned
+
+__all__ = ["Finals"]
+
+
+class Finals:
+    """``chain.db`` of a node that runs. DamagedStore or StorageFailed where it cannot be read."""
+
+    def __init__(self, directory: Path, network_id: bytes, node_key: bytes) -> None:
+        self._directory = directory
+        self._chain = Connection(directory, CHAIN, read_only=True)
+        self._chain.check_owner(network_id, node_key)
+
+    def close(self) -> None:
+        self._chain.close()
+
+    def newest(self) -> int:
+        """The height of the newest final block; 0 if there is only the genesis."""
+        row = self._chain.row("SELECT max(height) FROM finals")
+        return 0 if row is None else row[0] or 0
+
+    def newest_durable(self) -> int:
+        """The same with the record log, whose blocks can be read here after the node's next transfer."""
+        logged = max((entry.final_height for entry in untransferred(self._directory, self._chain)), default=0)
+        return max(logged, self.newest())
+
+    def first(self) -> int:
+        """The height of the oldest block that is kept."""
+        return number_in(self._chain, "base") or 1
+
+    def anchor(self) -> int:
+        """The height of the snapshot that stands for the pruned blocks; 0 in an archive."""
+        return number_in(self._chain, "anchor")
+
+    def turns(self) -> list[bytes]:
+        """The encoded proofs of the validators from epoch 2 on, up to the first that is missing."""
+        found: list[bytes] = []
+        while turn := self._chain.meta(turn_name(len(found) + 2)):
+            found.append(turn)
+        return found
+
+    def block_id(self, height: int) -> bytes | None:
+        """The identifier of the final block of a height."""
+        row = self._chain.row(FINALS.select + "WHERE height = ?", (height,))
+        return None if row is None else FINALS.open(row)[1]
+
+    def height_of(self, block: bytes) -> int | None:
+        """The height of a final block, by its identifier; None where no final block has it."""
+        row = self._chain.row(FINALS.select + "WHERE block = ?", (block,))
+        return None if row is None else FINALS.open(row)[0]
+
+    def between(self, first: bytes, last: bytes, *, limit: int) -> list[tuple[int, bytes]]:
+        """Return (height, identifier) of the final blocks whose identifiers lie in a closed range."""
+        rows = self._chain.rows(FINALS.select + "WHERE block BETWEEN ? AND ? LIMIT ?", (first, last, limit))
+        return [(height, block) for height, block, _ in map(FINALS.open, rows)]
+
+    def certificate(self, kind: int, block: bytes) -> bytes | None:
+        """The certificate of this kind (``VoteKind``) for a block; None where none is stored."""
+        row = self._chain.row(CERTIFICATES.select + "WHERE block = ? AND kind = ? LIMIT 1", (block, int(kind)))
+        return None if row is None else CERTIFICATES.open(row)[4]
+
+    def block(self, height: int) -> bytes:
+        """The bytes of the final block of a height, which must be there."""
+        row = self._chain.row(BLOCKS.select + "WHERE id = (SELECT block FROM finals WHERE height = ?)", (height,))
+        if row is None:
+            if 0 < height < self.first():
+                raise Pruned(f"block {height}", self.first())
+            raise StorageFailed(f"final block {height} is not in the block log")
+        data: bytes = BLOCKS.open(row)[4]
+        return data
+
+    def batch(self, digest: bytes) -> bytes:
+        """A signed batch of a final block."""
+        row = self._chain.row(BATCHES.select + "WHERE digest = ?", (digest,))
+        if row is None:
+            if self.anchor() and self._chain.row("SELECT 1 FROM pruned_batches WHERE digest = ?", (digest,)):
+                raise Pruned(f"batch {digest.hex()}", self.first())
+            raise StorageFailed(f"batch {digest.hex()} of a final block is not in the block log")
+        data: bytes = BATCHES.open(row)[3]
+        return data

@@ -1,0 +1,102 @@
+"""The rows of a store that does not begin at the genesis: format 2 of ``chain.db`` and ``votes.db``.
+
+    chain.db   meta base        height and parent of the oldest block, as in format 1
+               meta anchor      the height of a proved snapshot from which the kept blocks lead to the newest state
+               meta joined      the height of the snapshot that the node started from, if it did
+               pruned_batches   the digests of deleted batches, so that no block orders one of them again
+    votes.db   meta floor       the view below which votes are deleted; the node does not vote until it is final there
+
+A file gets the number in the transaction that first leaves something out. So an older program either finds everything,
+or refuses the file. Each slice of blocks goes in one transaction: a crash leaves a whole store that begins a bit later.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from p2pledger.engine.storage.database import FORMAT_VERSION, PRUNED_FORMAT, Connection
+from p2pledger.engine.storage.tables import BATCHES, BLOCKS, from_u64, repeated_name, to_u64
+from p2pledger.engine.storage.verify import block_of
+from p2pledger.primitives.chain.records import SEAL_KIND
+from p2pledger.primitives.chain.votes import VoteKind
+
+__all__ = ["allow_shrinking", "delete_blocks", "delete_votes", "number_in", "set_anchor"]
+
+_SLICE_BLOCKS: Final = 64
+_SLICE_BYTES: Final = 2 * 1_048_576
+"""A slice ends with the block that reaches this: votes wait for the disk meanwhile."""
+_SLICE_PAGES: Final = 2_048
+_INCREMENTAL: Final = 2
+
+
+def number_in(file: Connection, name: str) -> int:
+    """The number that an entry of ``meta`` begins with; 0 if there is none."""
+    return from_u64((file.meta(name) or b"")[:8])
+
+
+def set_anchor(chain: Connection, height: int) -> None:
+    """Inside the caller's transaction."""
+    chain.run("CREATE TABLE IF NOT EXISTS pruned_batches (digest BLOB PRIMARY KEY) WITHOUT ROWID")
+    chain.run(f"PRAGMA user_version = {PRUNED_FORMAT}")
+    chain.set_meta("anchor", to_u64(height))
+
+
+def delete_blocks(chain: Connection, below_height: int, anchor_height: int) -> tuple[int, int]:
+    """Delete one slice of the oldest blocks with all that belongs to them. Height and view of the oldest that stays."""
+    sql = BLOCKS.select + "WHERE id = (SELECT block FROM finals WHERE height = ?)"
+    chain.rows("PRAGMA secure_delete = OFF")  # Some builds overwrite each freed page, which doubles the writes.
+    with chain.transaction():
+        set_anchor(chain, anchor_height)
+        block = block_of(chain.rows(sql, (number_in(chain, "base"),))[0])
+        end, size_bytes = min(below_height, block.height + _SLICE_BLOCKS), 0
+        while block.height < end and size_bytes < _SLICE_BYTES:
+            for digest in block.digests:
+                if chain.meta(repeated_name(digest)) is None:
+                    size_bytes += (chain.row("SELECT length(data) FROM batches WHERE digest = ?", (digest,)) or (0,))[0]
+                    chain.run("INSERT OR IGNORE INTO pruned_batches VALUES (?)", (digest,))
+                    chain.delete(BATCHES, [digest])
+            chain.delete(BLOCKS, [block.id])
+            block = block_of(chain.rows(sql, (block.height + 1,))[0])
+        header = block.header
+        chain.run("DELETE FROM finals WHERE height < ?", (header.height,))
+        chain.run("DELETE FROM receipts WHERE height < ?", (header.height,))
+        for kind in VoteKind:
+            chain.run("DELETE FROM certificates WHERE kind = ? AND view < ?", (int(kind), to_u64(header.view)))
+        chain.set_meta("base", to_u64(header.height) + header.parent)
+        _shrink(chain)
+    return header.height, header.view
+
+
+def delete_votes(votes: Connection, below_view: int) -> None:
+    """A producer's newest promise stays, however old it is: it sums up those before."""
+    below = to_u64(max(below_view, number_in(votes, "floor")))
+    with votes.transaction():
+        promise = votes.row("SELECT max(view) FROM votes WHERE kind = ? AND view < ?", (SEAL_KIND, below))
+        if votes.run("DELETE FROM votes WHERE view < ?", (promise[0] if promise and promise[0] else below,)):
+            votes.run(f"PRAGMA user_version = {max(PRUNED_FORMAT, votes.format_version())}")
+            votes.set_meta("floor", below)
+            _shrink(votes)
+
+
+def mark_complete(votes: Connection) -> None:
+    """Give ``votes.db`` the format of a file that needs no record log. Inside the caller's transaction."""
+    votes.run(f"PRAGMA user_version = {FORMAT_VERSION if votes.meta('floor') is None else PRUNED_FORMAT}")
+
+
+def _can_shrink(file: Connection) -> bool:
+    return file.row("PRAGMA auto_vacuum") == (_INCREMENTAL,)
+
+
+def _shrink(file: Connection) -> None:
+    """Give free pages back to the file system. One a statement: some versions of Python take only its first step."""
+    if _can_shrink(file):
+        for _ in range(min(_SLICE_PAGES, file.rows("PRAGMA freelist_count")[0][0])):
+            file.rows("PRAGMA incremental_vacuum(1)")
+
+
+def allow_shrinking(file: Connection) -> None:
+    """Rewrite a file once, in one transaction, so that it can give pages back. Nobody else may use it meanwhile."""
+    if not _can_shrink(file):
+        file.run(f"PRAGMA auto_vacuum = {_INCREMENTAL}")
+        file.run("VACUUM")
+    file.empty_log()

@@ -1,0 +1,741 @@
+"""The block log and the vote log of one node.
+
+What is promised. ``commit`` returns when its records are durable, all of them, in the order chain before votes: a
+notarise vote promises that its block and batches are on disk, so they are never younger than the vote; the other votes
+rest on certificates without which a view may never be left (docs/internals/decisions.md, "How records reach the disk").
+A group that was cut short by a crash was not acknowledged, and nothing was sent that relied on it. After the first
+error of the disk nothing is written any more: whether that write survives is unknown, so the node must stop.
+A running node calls ``append``, which promises the same with one sync of the record log (``writer.py``).
+
+Why two files. Peers give back blocks, batches and certificates; nobody gives back a vote. ``chain.db`` can be deleted
+and synced again. Without ``votes.db`` a node cannot know what it voted, so it may not vote with this key again, and
+the new vote log remembers that:
+
+    votes.db    chain.db    opened as                  may vote
+    no          no          fresh                      yes: the caller declares that this key never voted
+    no          no          not fresh                  no
+    no          yes         either                     no
+    yes         either      either                     as votes.db says
+
+``votes.db`` is created first, so that a crash between the two never looks like a lost vote log.
+
+What is checked at start does not grow with the chain: the record log, the tails of both write-ahead logs, the pages of
+files that are small, the newest votes, the newest final blocks with everything that belongs to them, and the links
+between some thousand more. The rest is checked row by row when it is read, and all of it by ``verify_directory``.
+"""
+
+from __future__ import annotations
+
+import shutil
+import threading
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, closing, contextmanager
+from copy import copy as shallow_copy
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from types import TracebackType
+from typing import Final
+
+from p2pledger.engine.storage import pruning
+from p2pledger.engine.storage.database import (
+    CHAIN,
+    VOTES_LOG,
+    Connection,
+    FileKind,
+    check_log,
+    drop_stray_log,
+    is_present,
+    translated,
+)
+from p2pledger.engine.storage.errors import DamagedStore, StorageFailed
+from p2pledger.engine.storage.files import sync_directory
+from p2pledger.engine.storage.lock import DirectoryLock
+from p2pledger.engine.storage.log_recovery import inspect_log, recover_log
+from p2pledger.engine.storage.record_log import untransferred
+from p2pledger.engine.storage.tables import (
+    BATCHES,
+    BLOCKS,
+    CERTIFICATES,
+    CHAIN_FILE,
+    FINALS,
+    LOG_FILE,
+    OPEN_BATCHES,
+    OPEN_BLOCKS,
+    PROVED_NAME,
+    RECEIPTS,
+    VOTES,
+    VOTES_FILE,
+    Column,
+    damage,
+    from_u64,
+    to_u64,
+    turn_name,
+)
+from p2pledger.engine.storage.verify import Finding, block_of, findings_of
+from p2pledger.engine.storage.writer import Writer
+from p2pledger.primitives.chain.records import (
+    SEAL_KIND,
+    BatchRecord,
+    BlockRecord,
+    CertificateRecord,
+    FinalRecord,
+    ReceiptsRecord,
+    Record,
+    VoteRecord,
+)
+from p2pledger.primitives.chain.votes import VoteKind
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.errors import P2PLedgerError
+
+__all__ = ["Recovered", "Store", "StoredBlock", "newest_block_of", "verify_directory"]
+
+_NEWEST: Final = 16
+"""Final blocks whose rows are read at start."""
+_LINKED: Final = 4_096
+"""Final blocks whose links are checked at start."""
+_NEWEST_VOTES: Final = 8_192
+"""Votes that are checked at start. A node acts only on those since its newest final block, which ``load`` checks."""
+_CHECKED_PAGES: Final = 8_192
+"""Largest file whose pages are checked at start (32 MiB)."""
+_CHUNK: Final = 64
+"""Final blocks read at once when many are asked for, so that nobody else waits long."""
+
+
+@dataclass(frozen=True, slots=True)
+class StoredBlock:
+    """A block as it is stored; ``certificate`` is its own finalisation, which most blocks inherit from a later one."""
+
+    height: int
+    id: bytes
+    data: bytes
+    certificate: CertificateRecord | None
+
+
+@dataclass(frozen=True, slots=True)
+class Recovered:
+    """What a node needs to go on where it stopped.
+
+    ``height`` is that of the newest final block, 0 when only the genesis is; ``block`` is then empty and ``view`` 0.
+    ``votes``, ``certificates``: those of views from ``view`` on, and in any case the newest finalisation and a
+    producer's newest promise.
+    ``blocks``: those that are not final. ``batches``: those that no final block orders.
+    ``vote_count`` counts all votes ever cast with this log.
+    """
+
+    height: int
+    block: bytes
+    view: int
+    votes: tuple[VoteRecord, ...]
+    vote_count: int
+    certificates: tuple[CertificateRecord, ...]
+    blocks: tuple[BlockRecord, ...]
+    batches: tuple[BatchRecord, ...]
+
+
+def _vote(row: Sequence[Column]) -> VoteRecord:
+    view, kind, epoch, block, data = VOTES.open(row)
+    return VoteRecord(from_u64(epoch), from_u64(view), kind, block, data)
+
+
+def _certificate(row: Sequence[Column]) -> CertificateRecord:
+    kind, view, epoch, block, data = CERTIFICATES.open(row)
+    return CertificateRecord(kind, from_u64(epoch), from_u64(view), block, data)
+
+
+def _block(row: Sequence[Column]) -> BlockRecord:
+    block_id, height, view, parent, data = BLOCKS.open(row)
+    return BlockRecord(block_id, from_u64(height), from_u64(view), parent, data)
+
+
+def _batch(row: Sequence[Column]) -> BatchRecord:
+    digest, maker, sequence, data = BATCHES.open(row)
+    return BatchRecord(digest, maker, from_u64(sequence), data)
+
+
+class Store:
+    """The two logs, open. Any thread may call; one commit runs at a time, and reads do not wait for its sync.
+
+    ``notes`` are sentences about what was found when it was opened; ``may_vote`` says whether this node may vote.
+    """
+
+    def __init__(
+        self,
+        lock: DirectoryLock,
+        chain: Connection,
+        reader: Connection,
+        votes: Connection,
+        directory: Path,
+        notes: tuple[str, ...],
+        may_vote: bool,
+    ) -> None:
+        """Use ``open``."""
+        self._lock = lock
+        self._chain = chain
+        self._reader = reader
+        self._votes = votes
+        self._writer = Writer(directory, chain, votes)
+        self._closing = threading.Lock()
+        self._scratch = ExitStack()
+        self.directory = directory
+        self.notes = notes
+        self.knows_votes = may_vote
+        """Whether the vote log was never lost. ``may_vote`` also needs a chain that reaches its pruned votes."""
+        self._proved_epoch = pruning.number_in(chain, PROVED_NAME) or 1
+        self.first_height = pruning.number_in(chain, "base") or 1
+        """The oldest final block that is kept."""
+        self.anchor_height = pruning.number_in(chain, "anchor")
+        """The snapshot that stands for the blocks below it; 0 in an archive."""
+        self.joined_height = pruning.number_in(chain, "joined")
+        self.may_vote = may_vote and not self.is_below_pruned_votes()
+
+    @classmethod
+    def open(cls, directory: Path, *, network_id: bytes, node_key: bytes, name: str, fresh: bool) -> Store:
+        """Open the store of a node, or make it.
+
+        ``network_id`` (8 bytes) and ``node_key`` (32 bytes) bind the directory; ``name`` is shown to others who want
+        it. ``fresh`` declares that this key has never voted anywhere. DirectoryInUse, WrongStore, UnknownFormat,
+        DamagedStore or StorageFailed.
+        """
+        with translated(str(directory)):
+            directory.mkdir(parents=True, exist_ok=True)
+        lock = DirectoryLock(directory, name)
+        connections: list[Connection] = []
+        try:
+            notes: list[str] = []
+            for kind in (VOTES_LOG, CHAIN):
+                note = check_log(directory, kind)
+                if note is not None:
+                    notes.append(note)
+                drop_stray_log(directory, kind)
+            has_votes, has_chain = is_present(directory, VOTES_LOG), is_present(directory, CHAIN)
+            # What is there must be ours before anything is written beside it.
+            for kind, is_there in ((VOTES_LOG, has_votes), (CHAIN, has_chain)):
+                if is_there:
+                    connections.append(Connection(directory, kind))
+                    connections[-1].check_owner(network_id, node_key)
+            owner = {"network_id": network_id, "node_key": node_key}
+            if not has_votes:
+                never_voted = fresh and not has_chain and not (directory / LOG_FILE).exists()
+                connections.insert(0, Connection(directory, VOTES_LOG, create=True))
+                connections[0].create({**owner, "may_vote": b"\x01" if never_voted else b"\x00"})
+                sync_directory(directory)
+                if has_chain:
+                    notes.append("votes.db is missing although chain.db exists")
+            if not has_chain:
+                connections.append(Connection(directory, CHAIN, create=True))
+                connections[1].create(owner)
+                sync_directory(directory)
+                if has_votes and connections[0].row("SELECT 1 FROM votes LIMIT 1"):
+                    notes.append("chain.db is new: the votes are kept, the blocks come from the peers")
+            votes, chain = connections
+
+            # The votes come first: the way out of a damaged chain.db relies on them.
+            for connection in (votes, chain):
+                if connection.rows("PRAGMA page_count")[0][0] <= _CHECKED_PAGES:
+                    connection.check_pages()
+                connection.empty_log()
+            notes += recover_log(directory, chain, votes)
+            may_vote = votes.meta("may_vote") == b"\x01"
+            if not may_vote:
+                notes.append(
+                    "This node has no record of its earlier votes: it observes until the validators give it a new key"
+                )
+            reader = Connection(directory, CHAIN, read_only=True)
+            connections.append(reader)
+            store = cls(lock, chain, reader, votes, directory, tuple(notes), may_vote)
+            store._check_votes_are_intact()
+            store._check_finals()
+        except BaseException:
+            for connection in reversed(connections):
+                connection.close()
+            lock.release()
+            raise
+        return store
+
+    @classmethod
+    def read(cls, directory: Path, *, network_id: bytes, node_key: bytes | None, name: str) -> Store:
+        """Open the store of a node that does not run, to read it only: also one that nobody can write to.
+
+        Nothing in it changes, so ``commit`` fails. DirectoryInUse, WrongStore, UnknownFormat, DamagedStore or
+        StorageFailed, also where a file is missing. ``node_key`` None: whichever node it belongs to. After a crash
+        the record log is replayed into a copy of both files, in the system's temporary directory.
+        """
+        lock = DirectoryLock(directory, name, reading=True)
+        connections: list[Connection] = []
+        scratch = ExitStack()
+        try:
+            notes = [note for kind in (VOTES_LOG, CHAIN) if (note := check_log(directory, kind)) is not None]
+            for kind in (VOTES_LOG, CHAIN):
+                connections.append(Connection(directory, kind, alone=True))
+                connections[-1].check_owner(network_id, node_key)
+            votes, chain = connections
+            tail = inspect_log(directory, votes)
+            if tail.entries or untransferred(directory, chain):
+                copy = scratch.enter_context(_replayed_copy(directory))
+                votes = scratch.enter_context(closing(Connection(copy, VOTES_LOG, alone=True)))
+                chain = scratch.enter_context(closing(Connection(copy, CHAIN, alone=True)))
+                for connection in connections:
+                    connection.close()
+            notes += [tail.note] if tail.note else []
+            store = cls(lock, chain, chain, votes, directory, tuple(notes), may_vote=False)
+            store._scratch = scratch
+            store._check_votes_are_intact()
+            store._check_finals()
+        except BaseException:
+            for connection in connections:
+                connection.close()
+            scratch.close()
+            lock.release()
+            raise
+        return store
+
+    def close(self) -> None:
+        """Let go of the files and of the directory. Waits for a commit that is running; again does nothing."""
+        with self._closing, ExitStack() as stack:
+            stack.callback(self._lock.release)
+            stack.push(self._scratch)
+            for connection in (self._votes, self._chain, self._reader):
+                stack.callback(connection.close)
+            self._writer.close()
+
+    def __enter__(self) -> Store:
+        return self
+
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        self.close()
+
+    # Checks at start
+
+    def _check_votes_are_intact(self) -> None:
+        """The newest votes have their checksums, and the index by which ``load`` finds votes has all of them."""
+        [(last,)] = self._votes.rows("SELECT coalesce(max(rowid), 0) FROM votes")
+        after = last - _NEWEST_VOTES
+        for rows in self._votes.walk(VOTES, 4096, after):
+            for row in rows:
+                VOTES.open(row[1:])
+        if self._votes.row(
+            "SELECT 1 FROM votes AS vote WHERE rowid > ? AND rowid IS NOT "
+            "(SELECT rowid FROM votes WHERE view = vote.view AND kind = vote.kind AND epoch = vote.epoch) LIMIT 1",
+            (after,),
+        ):
+            raise damage(VOTES_FILE, VOTES.name, f"{VOTES_FILE} is damaged", "a vote is missing from its index")
+
+    def _check_finals(self) -> None:
+        """One final block per height, no gap, each the child of the one below, and the newest ones whole."""
+        base = self._chain.meta("base")
+        lowest = self._chain.row(FINALS.select + "ORDER BY height LIMIT 1")
+        if base is None and lowest is None:
+            return
+        begins = b"" if lowest is None else to_u64(lowest[0]) + FINALS.open(lowest)[2]
+        if lowest is None or base != begins:
+            why = "its first height has changed since it was written"
+            raise damage(CHAIN_FILE, FINALS.name, "the chain of final blocks is damaged", why)
+        [(newest,)] = self._chain.rows("SELECT max(height) FROM finals")
+        first = max(lowest[0], newest - _LINKED)
+        broken = self._chain.row(
+            "SELECT upper.height FROM finals AS upper LEFT JOIN finals AS lower ON lower.height = upper.height - 1 "
+            "WHERE upper.height > ? AND (lower.block IS NULL OR lower.block <> upper.parent) "
+            "ORDER BY upper.height LIMIT 1",
+            (first,),
+        )
+        if broken is not None:
+            why = "its parent is not the final block below it"
+            raise damage(CHAIN_FILE, FINALS.name, f"final block at height {broken[0]} is damaged", why)
+        absent = self._chain.row(
+            "SELECT finals.height FROM finals LEFT JOIN blocks ON blocks.id = finals.block "
+            "WHERE finals.height >= ? AND blocks.id IS NULL ORDER BY finals.height LIMIT 1",
+            (first,),
+        )
+        if absent is not None:
+            why = "there is no such row"
+            raise damage(CHAIN_FILE, BLOCKS.name, f"the block of final height {absent[0]} is missing", why)
+        for row in self._chain.rows(FINALS.select + "ORDER BY height DESC LIMIT ?", (_NEWEST,)):
+            height, block_id, parent = FINALS.open(row)
+            block = block_of(self._block_row(self._chain, block_id))
+            if block.height != height or block.header.parent != parent:
+                why = "its bytes have another height or parent"
+                raise damage(CHAIN_FILE, BLOCKS.name, f"block {block_id.hex()} at height {height} is damaged", why)
+            for digest in block.digests:
+                found = self._chain.row(BATCHES.select + "WHERE digest = ?", (digest,))
+                if found is None:
+                    what = f"batch {digest.hex()} of final block {block_id.hex()} at height {height} is missing"
+                    raise damage(CHAIN_FILE, BATCHES.name, what, "there is no such row")
+                BATCHES.open(found)
+
+    # Writing
+
+    def commit(self, records: Sequence[Record]) -> None:
+        """Make a group of records durable: those of the chain in one transaction, then the votes in another.
+
+        Returns after both are synced. StorageFailed or DamagedStore when they cannot be, and from then on always.
+        Records that are already there change nothing. It is a broken invariant (AssertionError, nothing is written) to
+        contradict a vote or a final block, or to call a block final whose parent, bytes or batches are not stored.
+        """
+        self._writer.commit(records)
+
+    def start_log(self) -> None:
+        """Create the record log for ``append``. Older programs refuse the directory until ``stop_log`` or ``close``."""
+        self._writer.start_log()
+
+    def append(self, records: Sequence[Record]) -> None:
+        """Make a group of records durable, usually with one write and one sync of the record log.
+
+        Errors are those of ``commit``, except that only votes are checked here: a wrong final block fails the transfer.
+        Reads see the records after the next ``transfer`` or ``commit``.
+        """
+        self._writer.append(records)
+
+    def transfer(self) -> None:
+        """Move the appended records into the databases. Appends go on meanwhile."""
+        self._writer.transfer()
+
+    def keep_transferring(self) -> None:
+        """Transfer five times a second, or sooner if the log fills, until the log is stopped. Call it in a thread."""
+        self._writer.keep_transferring()
+
+    def stop_log(self) -> None:
+        """Transfer the record log and remove it, if there is one. StorageFailed if the store has failed."""
+        self._writer.stop_log()
+
+    @property
+    def appended(self) -> int:
+        """How many groups have gone into the record log."""
+        return self._writer.appended
+
+    @property
+    def transferred(self) -> int:
+        """How many of those groups reads can see."""
+        return self._writer.transferred
+
+    # Pruning
+
+    def begin_at(self, height: int, records: Sequence[Record]) -> None:
+        """Make the block of a proved snapshot the first one of a store without final blocks, whole or not at all."""
+        self.transfer()
+        assert not self.final_height, "a snapshot would leave a gap above the stored blocks"
+        with self._writer.changing(), self._chain.transaction():
+            for table in (BATCHES, BLOCKS, OPEN_BATCHES, OPEN_BLOCKS):  # They may be final below the snapshot.
+                self._chain.run(f"DELETE FROM {table.name}")
+            self._writer.rows.write(records)
+            pruning.set_anchor(self._chain, height)
+            self._chain.set_meta("joined", to_u64(height))
+        self.first_height = self.anchor_height = self.joined_height = height
+        self.may_vote = self.knows_votes and not self.is_below_pruned_votes()
+
+    def prune(self, below_height: int, anchor_height: int) -> None:
+        """Delete one slice of the blocks below a height, and their votes. The caller has proved the anchor."""
+        assert below_height <= anchor_height < self.final_height
+        with self._writer.changing():
+            with self._reader.lock:  # Nobody finds a row gone before he can learn that it is pruned.
+                self.first_height, view = pruning.delete_blocks(self._chain, below_height, anchor_height)
+                self.anchor_height = anchor_height
+            pruning.delete_votes(self._votes, view)
+
+    def allow_shrinking(self) -> None:
+        """Let both files give freed space back from here on. The first call rewrites them; no node may run on them."""
+        with self._writer.changing():
+            for file in (self._chain, self._votes):
+                pruning.allow_shrinking(file)
+
+    def is_below_pruned_votes(self) -> bool:
+        """Whether ``chain.db`` was set back to views in which this node no longer knows what it voted."""
+        floor = pruning.number_in(self._votes, "floor")
+        return bool(floor) and self.load(counts_votes=False).view < floor
+
+    def is_pruned(self, digest: bytes) -> bool:
+        """Whether a block that was deleted here has ordered this batch."""
+        if not self.anchor_height or self._was_never_stored(digest):
+            return False
+        return bool(self._reader.row("SELECT 1 FROM pruned_batches WHERE digest = ?", (digest,)))
+
+    def _was_never_stored(self, digest: bytes) -> bool:
+        digests = self._writer.rows.digests
+        return digests is not None and not digests.may_contain(digest)
+
+    def turn(self, epoch: int) -> bytes | None:
+        """The encoded proof of the validators of an epoch."""
+        return self._reader.meta(turn_name(epoch))
+
+    def proved_epoch(self) -> int:
+        """The last epoch up to which no validator-set proof is missing."""
+        with self._reader.lock:
+            while self._reader.row("SELECT 1 FROM meta WHERE name = ?", (turn_name(self._proved_epoch + 1),)):
+                self._proved_epoch += 1
+            return self._proved_epoch
+
+    # Reading
+
+    @property
+    def final_height(self) -> int:
+        """Of the newest final block that is in ``chain.db``; 0 if there is none."""
+        return int(self._reader.rows("SELECT coalesce(max(height), 0) FROM finals")[0][0])
+
+    def keeps(self, height: int) -> bool:
+        """Whether the block of a height should be there. Waits for a slice of pruning that has already deleted it."""
+        with self._reader.lock:
+            return self.first_height <= height <= self.final_height
+
+    @contextmanager
+    def reading(self) -> Iterator[Store]:
+        """This store with a connection of its own, for long reads that others must not wait for. Only read from it."""
+        with closing(Connection(self.directory, CHAIN, read_only=True)) as connection:
+            other = shallow_copy(self)
+            other._reader = connection
+            yield other
+
+    @contextmanager
+    def _one_moment(self) -> Iterator[Connection]:
+        """Several reads that see the same moment."""
+        with self._reader.lock:
+            self._reader.run("BEGIN")
+            try:
+                yield self._reader
+            finally:
+                self._reader.run("ROLLBACK")
+
+    @staticmethod
+    def _block_row(connection: Connection, block_id: bytes) -> tuple[Column, ...]:
+        row = connection.row(BLOCKS.select + "WHERE id = ?", (block_id,))
+        if row is None:
+            what = f"block {block_id.hex()} is missing although other rows name it"
+            raise damage(CHAIN_FILE, BLOCKS.name, what, "there is no such row")
+        return row
+
+    @staticmethod
+    def _finalisation(connection: Connection, block_id: bytes) -> CertificateRecord | None:
+        row = connection.row(
+            CERTIFICATES.select + "WHERE block = ? AND kind = ? LIMIT 1", (block_id, int(VoteKind.FINALISE))
+        )
+        return None if row is None else _certificate(row)
+
+    def load(self, *, counts_votes: bool = True) -> Recovered:
+        """What a node needs to go on. DamagedStore names the row that cannot be read.
+
+        Counting reads the whole vote log; without ``counts_votes``, ``vote_count`` is 0.
+        """
+        with self._one_moment() as chain:
+            height, block_id, view = 0, b"", 0
+            newest = chain.row(FINALS.select + "ORDER BY height DESC LIMIT 1")
+            if newest is not None:
+                height, block_id, _ = FINALS.open(newest)
+                view = _block(self._block_row(chain, block_id)).view
+            # The newest finalisation proves the newest final block, also where that one has none of its own.
+            kept = chain.rows(
+                CERTIFICATES.select + "WHERE kind = ? ORDER BY view DESC LIMIT 1", (int(VoteKind.FINALISE),)
+            )
+            for kind in VoteKind:
+                kept += chain.rows(
+                    CERTIFICATES.select + "WHERE kind = ? AND view >= ? ORDER BY view", (int(kind), to_u64(view))
+                )
+            blocks = [
+                _block(self._block_row(chain, OPEN_BLOCKS.open(row)[0]))
+                for row in chain.rows(OPEN_BLOCKS.select + "ORDER BY rowid")
+            ]
+            batches = []
+            for row in chain.rows(OPEN_BATCHES.select + "ORDER BY rowid"):
+                [digest] = OPEN_BATCHES.open(row)
+                found = chain.row(BATCHES.select + "WHERE digest = ?", (digest,))
+                if found is None:
+                    what = f"batch {digest.hex()} is missing although it is listed as open"
+                    raise damage(CHAIN_FILE, BATCHES.name, what, "there is no such row")
+                batches.append(_batch(found))
+        # The newest promise of a producer sums up all before it, and binds also where others have gone on since.
+        # A producer's log holds only promises. The inner limit keeps the search out of a long log that holds none.
+        promises = self._votes.rows(
+            f"SELECT * FROM ({VOTES.select} WHERE view < ? ORDER BY view DESC LIMIT {_NEWEST_VOTES}) "
+            "WHERE kind = ? ORDER BY view DESC LIMIT 1",
+            (to_u64(view), SEAL_KIND),
+        )
+        votes = promises + self._votes.rows(VOTES.select + "WHERE view >= ? ORDER BY view, kind", (to_u64(view),))
+        vote_count = self._votes.rows("SELECT count(*) FROM votes")[0][0] if counts_votes else 0
+        certificates = {
+            (certificate.epoch, certificate.view, certificate.kind, certificate.block): certificate
+            for certificate in map(_certificate, kept)
+        }
+        return Recovered(
+            height,
+            block_id,
+            view,
+            tuple(map(_vote, votes)),
+            vote_count,
+            tuple(certificates[key] for key in sorted(certificates)),
+            tuple(sorted(blocks, key=lambda block: (block.height, block.view))),
+            tuple(batches),
+        )
+
+    def blocks(self, from_height: int, to_height: int) -> Iterator[StoredBlock]:
+        """Final blocks of ``from_height`` to ``to_height``, both included, upwards, as far as there are any."""
+        while from_height <= to_height:
+            last = min(to_height, from_height + _CHUNK - 1)
+            chunk = []
+            with self._one_moment() as chain:
+                for row in chain.rows(
+                    FINALS.select + "WHERE height BETWEEN ? AND ? ORDER BY height", (from_height, last)
+                ):
+                    height, block_id, _ = FINALS.open(row)
+                    block = _block(self._block_row(chain, block_id))
+                    chunk.append(StoredBlock(height, block_id, block.data, self._finalisation(chain, block_id)))
+            yield from chunk
+            from_height = last + 1
+            if not chunk or chunk[-1].height < last:
+                return
+
+    def block_at(self, height: int) -> StoredBlock | None:
+        """The final block of a height."""
+        return next(self.blocks(height, height), None)
+
+    def block(self, block_id: bytes) -> StoredBlock | None:
+        """A block, final or not, by its id."""
+        row = self._reader.row(BLOCKS.select + "WHERE id = ?", (block_id,))
+        if row is None:
+            return None
+        block = _block(row)
+        return StoredBlock(block.height, block_id, block.data, self._finalisation(self._reader, block_id))
+
+    def batch(self, digest: bytes) -> bytes | None:
+        """The signed batch of a digest."""
+        if self._was_never_stored(digest):
+            return None
+        row = self._reader.row(BATCHES.select + "WHERE digest = ?", (digest,))
+        return None if row is None else _batch(row).data
+
+    def receipts(self, height: int) -> ReceiptsRecord | None:
+        """The outcome of a final block, if it was kept."""
+        row = self._reader.row(RECEIPTS.select + "WHERE height = ?", (height,))
+        return None if row is None else ReceiptsRecord(*RECEIPTS.open(row))
+
+    def certificate(
+        self, kind: int, *, block: bytes | None = None, view: int | None = None
+    ) -> CertificateRecord | None:
+        """A certificate by its block or by its view; the one of the highest view where several fit."""
+        assert (block is None) != (view is None), "a certificate is asked for by block or by view"
+        if block is not None:
+            condition, key = "WHERE kind = ? AND block = ? ", block
+        else:
+            condition, key = "WHERE kind = ? AND view = ? ", to_u64(view or 0)
+        row = self._reader.row(
+            CERTIFICATES.select + condition + "ORDER BY view DESC, epoch DESC LIMIT 1", (int(kind), key)
+        )
+        return None if row is None else _certificate(row)
+
+    def voted_view(self) -> int:
+        """How far the vote log reaches. It never decreases, not by pruning either."""
+        [newest] = self._votes.row("SELECT max(view) FROM votes") or (None,)
+        return int.from_bytes(max(newest or b"", self._votes.meta("floor") or b""), "big")
+
+    def finalisation_after(self, epoch: int, view: int) -> CertificateRecord | None:
+        """The first finalisation of an epoch in the 256 views after this one."""
+        sql = CERTIFICATES.select + "WHERE kind = ? AND view > ? AND view <= ? AND epoch = ? ORDER BY view LIMIT 1"
+        row = self._reader.row(sql, (int(VoteKind.FINALISE), to_u64(view), to_u64(view + 256), to_u64(epoch)))
+        return None if row is None else _certificate(row)
+
+    def verify(self) -> Iterator[Finding]:
+        """Read every row of both files and yield what is wrong. Commits may go on meanwhile."""
+        yield from findings_of(self._votes)
+        yield from findings_of(self._reader)
+
+
+@contextmanager
+def _replayed_copy(directory: Path) -> Iterator[Path]:
+    """A temporary copy of a crashed node's databases, with the records of its log in them."""
+    with ExitStack() as stack:
+        try:
+            copy = Path(stack.enter_context(TemporaryDirectory(prefix="p2pledger-store-")))
+            for name in (VOTES_FILE, f"{VOTES_FILE}-wal", CHAIN_FILE, f"{CHAIN_FILE}-wal", LOG_FILE):
+                if (directory / name).exists():
+                    shutil.copyfile(directory / name, copy / name)
+        except OSError as error:
+            raise StorageFailed(
+                "the store of a crashed node cannot be copied to replay its record log",
+                where=str(directory),
+                why=error.strerror or str(error),
+                hint="Set TMPDIR to a directory with room for chain.db, or start and stop the node once",
+            ) from error
+        with closing(Connection(copy, CHAIN)) as chain, closing(Connection(copy, VOTES_LOG)) as votes:
+            recover_log(copy, chain, votes)
+        yield copy
+
+
+def _newest_with(
+    chain: Connection, directory: Path, stored: BlockRecord | None, *, is_final: bool
+) -> BlockRecord | None:
+    """The newest final, or not final, among the blocks of the record log and the newest such one in ``chain.db``."""
+    records = [record for entry in untransferred(directory, chain) for record in entry.records()]
+    final = {record.block for record in records if isinstance(record, FinalRecord)}
+    rows = chain.rows(f"{BLOCKS.select}WHERE id IN (SELECT id FROM {OPEN_BLOCKS.name})") if records else []
+    blocks = [*map(_block, rows), *(record for record in records if isinstance(record, BlockRecord))]
+    found = [block for block in blocks if (block.id in final) == is_final]
+    if stored is not None and (is_final or stored.id not in final):
+        found.append(stored)
+    return max(found, key=lambda block: block.height if is_final else block.view, default=None)
+
+
+def newest_block_of(directory: Path, *, name: str, is_final: bool = True) -> bytes | None:
+    """The newest final block in a directory that no node has open; None if there is none. Nothing in it changes.
+
+    Without ``is_final``, the newest of the blocks that are stored and not final yet.
+    DirectoryInUse, DamagedStore, UnknownFormat or StorageFailed.
+    """
+    if not (directory / CHAIN_FILE).exists():
+        return None
+    lock = DirectoryLock(directory, name, reading=True)
+    try:
+        check_log(directory, CHAIN)
+        if not is_present(directory, CHAIN):
+            return None
+        connection = Connection(directory, CHAIN, alone=True)
+        try:
+            final = f"id = (SELECT block FROM {FINALS.name} ORDER BY height DESC LIMIT 1)"
+            pending = f"id IN (SELECT id FROM {OPEN_BLOCKS.name}) ORDER BY view DESC LIMIT 1"
+            row = connection.row(f"{BLOCKS.select}WHERE {final if is_final else pending}")
+            stored = None if row is None else _block(row)
+            newest = _newest_with(connection, directory, stored, is_final=is_final)
+            return None if newest is None else newest.data
+        finally:
+            connection.close()
+    finally:
+        lock.release()
+
+
+def verify_directory(directory: Path, *, name: str) -> Iterator[Finding]:
+    """The same for a directory that no node has open, also for one that ``Store.open`` refuses as damaged.
+
+    DirectoryInUse while a node runs, UnknownFormat for files of another program. Nothing in it changes.
+    """
+    with translated(str(directory)):
+        lock = DirectoryLock(directory, name, reading=True)
+    try:
+        for kind in (VOTES_LOG, CHAIN):
+            yield from _verify_file(directory, kind)
+    finally:
+        lock.release()
+
+
+def _verify_file(directory: Path, kind: FileKind) -> Iterator[Finding]:
+    try:
+        check_log(directory, kind)
+        if not is_present(directory, kind):
+            yield Finding(kind.name, "", "", "the file is missing")
+            return
+        connection = Connection(directory, kind, alone=True)
+    except P2PLedgerError as error:
+        if error.code != "damaged_store":
+            raise
+        yield Finding(kind.name, "", error.what, error.why)
+        return
+    try:
+        try:
+            connection.check_pages()
+        except P2PLedgerError as error:
+            yield Finding(kind.name, "", error.what, error.why)
+        yield from findings_of(connection)
+        if kind is VOTES_LOG:
+            try:
+                if (tail := inspect_log(directory, connection)).is_lost:
+                    yield Finding(LOG_FILE, "", "", tail.note)
+            except DamagedStore as error:
+                yield Finding(LOG_FILE, "", "damaged", f"{error.why}. {error.hint}")
+    finally:
+        connection.close()

@@ -1,0 +1,230 @@
+"""Makes records durable: through the record log, or directly in the two databases.
+
+``append`` writes a group to the log and keeps it in memory. ``transfer`` moves all such groups into the databases, in
+one transaction for each, chain before votes; then their part of the ring is free. ``commit`` is a transfer with further
+records after those of the log. So the databases always hold a prefix of the records.
+
+Appends take ``_appending`` and transfers take ``_writing``, so a transfer does not hold up a vote. A thread that needs
+both takes them in this order. After the first error of the disk nothing is written any more.
+"""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from typing import Final
+
+from p2pledger.engine.storage.database import LOGGING_FORMAT, Connection, translated
+from p2pledger.engine.storage.digest_filter import DigestFilter
+from p2pledger.engine.storage.errors import StorageFailed
+from p2pledger.engine.storage.files import remove_durably
+from p2pledger.engine.storage.group_commit import GroupWriter, contradiction, without_superseded, write_votes
+from p2pledger.engine.storage.pruning import mark_complete
+from p2pledger.engine.storage.record_log import Cursor, LogWriter, encode_records
+from p2pledger.engine.storage.tables import LOG_FILE, from_u64
+from p2pledger.primitives.chain.records import BatchRecord, FinalRecord, Record, TurnRecord, VoteRecord
+from p2pledger.primitives.errors import P2PLedgerError
+
+_INTERVAL_S: Final = 0.2
+"""The pause between transfers. After it, a final block is transferred at once: other processes read ``chain.db``."""
+_HURRY_SHARE: Final = 4
+"""A transfer starts without a pause when the ring is filled to one part in this many."""
+_MAX_RECENT_VOTES: Final = 2_048
+
+
+class Writer:
+    """Any thread may call. Without ``start_log``, ``append`` is ``commit``.
+
+    ``appended`` counts the groups that went into the log, and ``transferred`` those of them that the databases hold.
+    """
+
+    def __init__(self, directory: Path, chain: Connection, votes: Connection) -> None:
+        self._directory, self._chain, self._votes = directory, chain, votes
+        self.rows = GroupWriter(chain)
+        self._appending, self._writing = threading.Lock(), threading.Lock()
+        self._failure: BaseException | None = None
+        self._is_closed = False
+        self._log: LogWriter | None = None
+        self._backlog: list[tuple[Cursor, tuple[Record, ...]]] = []
+        """Appends add at the end and transfers delete at the front; each is one atomic operation."""
+        self._cursor = Cursor()
+        self._final_height = 0
+        self._recent_votes: dict[tuple[int, int, int], bytes] = {}
+        """The block of every vote from ``_recent_view`` on, by view, kind and epoch."""
+        self._recent_view = 0
+        self._wake, self._hurry = threading.Event(), threading.Event()
+        self.appended = self.transferred = 0
+
+    def _require_usable(self) -> None:
+        if self._is_closed:
+            raise StorageFailed("the store is closed", where=str(self._directory))
+        if self._failure is not None:
+            raise StorageFailed("the store has failed earlier", where=str(self._directory), why=str(self._failure))
+
+    @contextmanager
+    def changing(self) -> Iterator[None]:
+        """Write to the databases in turn with transfers."""
+        with self._writing:
+            self._require_usable()
+            try:
+                yield
+            except StorageFailed as error:
+                self._failure = error
+                raise
+
+    # The log
+
+    def start_log(self) -> None:
+        with self._appending, self.changing():
+            self.rows.digests = DigestFilter(self._chain)
+            with translated(LOG_FILE):
+                log = self._log = LogWriter(self._directory, Cursor.stored_in(self._votes).sequence)
+            self._cursor = log.end
+            with self._chain.transaction():
+                log.end.store_in(self._chain)
+            with self._votes.transaction():
+                log.end.store_in(self._votes)
+                self._votes.run(f"PRAGMA user_version = {LOGGING_FORMAT}")
+            [(newest,)] = self._votes.rows("SELECT max(view) FROM votes")
+            self._recent_votes, self._recent_view = {}, 0 if newest is None else from_u64(newest) + 1
+
+    def stop_log(self) -> None:
+        with self._appending, self._writing:
+            if self._log is None:
+                return
+            log, self._log = self._log, None
+            log.close()
+            self._hurry.set()
+            self._wake.set()
+            self._write(())
+            with self._votes.transaction():
+                mark_complete(self._votes)
+            with translated(LOG_FILE):
+                remove_durably(self._directory / LOG_FILE)
+
+    def close(self) -> None:
+        """Refuse all further writes. A log that cannot be transferred stays for the next start."""
+        try:
+            with suppress(P2PLedgerError):
+                self.stop_log()
+        finally:
+            with self._appending, self._writing:
+                self._is_closed = True
+
+    def append(self, records: Sequence[Record]) -> None:
+        with self._appending:
+            self._require_usable()
+            log, final_height, batch_bytes, is_direct = self._log, self._final_height, 0, False
+            votes: dict[tuple[int, int, int], bytes] = {}
+            for record in records:
+                if type(record) is VoteRecord:
+                    key = record.view, record.kind, record.epoch
+                    before = votes.setdefault(key, self._recent_votes.get(key, record.block))
+                    if before != record.block:
+                        raise contradiction(record, before)
+                    is_direct |= record.view < self._recent_view  # Only votes.db can check it.
+                elif type(record) is BatchRecord:
+                    batch_bytes += len(record.data)
+                elif type(record) is FinalRecord:
+                    final_height = max(final_height, record.height)
+                elif type(record) is TurnRecord:
+                    is_direct = True  # The node reads epoch changes from chain.db.
+            if log is None or is_direct or batch_bytes > log.max_group_bytes:
+                self._commit(records)
+                return
+            data = encode_records(records)
+            if not log.has_room(len(data), self._cursor):
+                self._commit(records)  # For a full ring this is the back-pressure.
+                return
+            try:
+                end = log.append(data, final_height)
+            except OSError:
+                with self._recording_failure(), translated(LOG_FILE):
+                    raise
+            self._backlog.append((end, tuple(records)))
+            self.appended += 1
+            self._remember(votes)
+            is_filling = log.used_bytes(self._cursor) >= log.size_bytes // _HURRY_SHARE
+            if is_filling and not self._hurry.is_set():
+                self._hurry.set()
+            if (is_filling or final_height > self._final_height) and not self._wake.is_set():
+                self._wake.set()
+            self._final_height = final_height
+
+    @contextmanager
+    def _recording_failure(self) -> Iterator[None]:
+        try:
+            yield
+        except Exception as error:
+            self._failure = self._failure or error
+            raise
+
+    def _remember(self, votes: dict[tuple[int, int, int], bytes]) -> None:
+        self._recent_votes.update(votes)
+        if len(self._recent_votes) > _MAX_RECENT_VOTES:
+            middle = sorted(self._recent_votes)[_MAX_RECENT_VOTES // 2][0]
+            self._recent_view = max(self._recent_view, middle + 1)
+            self._recent_votes = {key: block for key, block in self._recent_votes.items() if key[0] > middle}
+
+    # The databases
+
+    def commit(self, records: Sequence[Record]) -> None:
+        if any(isinstance(record, VoteRecord) for record in records):
+            with self._appending:
+                self._commit(records)
+        else:
+            with self._writing:
+                self._write(records)
+
+    def _commit(self, records: Sequence[Record]) -> None:
+        with self._writing:
+            self._write(records)
+        if self._log is not None:
+            votes = (record for record in records if isinstance(record, VoteRecord))
+            self._remember({(vote.view, vote.kind, vote.epoch): vote.block for vote in votes})
+
+    def transfer(self) -> None:
+        with self._writing, self._recording_failure():
+            if self._backlog:
+                self._write(())
+
+    def keep_transferring(self) -> None:
+        while self._log is not None:
+            self._wake.wait(_INTERVAL_S)
+            self._wake.clear()
+            if self._backlog:
+                self.transfer()
+                self._hurry.clear()  # The next append sets it again if the ring is still filling.
+                self._hurry.wait(_INTERVAL_S)
+
+    def _write(self, records: Sequence[Record]) -> None:
+        """Store the backlog and then these records, or nothing if they break an invariant."""
+        self._require_usable()
+        backlog = self._backlog[:]
+        logged = [record for _, group in backlog for record in group]
+        votes = [record for record in (*logged, *records) if isinstance(record, VoteRecord)]
+        chain = [record for record in (*without_superseded(logged), *records) if not isinstance(record, VoteRecord)]
+        files = [file for file, rows in ((self._chain, chain), (self._votes, votes)) if rows or backlog]
+        with self._chain.lock, self._votes.lock:
+            try:
+                for file in files:
+                    file.begin()
+                    if backlog:
+                        backlog[-1][0].store_in(file)
+                self.rows.write(chain)
+                write_votes(self._votes, votes)
+                for file in files:
+                    file.end()
+            except BaseException as error:
+                if isinstance(error, P2PLedgerError):
+                    self._failure = error
+                self._chain.undo()
+                self._votes.undo()
+                self.rows.forget_all()
+                raise
+        if backlog:
+            del self._backlog[: len(backlog)]
+            self._cursor = backlog[-1][0]
+            self.transferred += len(backlog)

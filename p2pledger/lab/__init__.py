@@ -1,0 +1,1 @@
+"""The simulator, benchmarks, load generation and demonstrations."""

@@ -1,0 +1,61 @@
+"""Finds the bottleneck: removes one constraint at a time, and saturates the network again."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from pathlib import Path
+from typing import Final
+
+from p2pledger.engine.network.topology import Topology
+from p2pledger.lab.bench.capacity.budget import END_S, Budget, Run, what_is_overdue_ends_it
+from p2pledger.lab.bench.capacity.saturation import Saturated, saturate, saturating_rate, saturating_s
+from p2pledger.lab.bench.capacity.settings import Settings
+from p2pledger.lab.bench.settlement_run import Plan
+
+__all__ = ["what_binds"]
+
+_LESS_BINDS: Final = 1.5
+"""Times sooner that blocks may come where something was taken away."""
+_BINDING_GAIN: Final = 0.10
+"""Least gain of what binds."""
+_MEMORY_DISK: Final = Path("/dev/shm")
+"""Folder in memory, in the place of a disk."""
+
+
+def what_binds(settings: Settings, at: Saturated, run: Run, left: Budget) -> tuple[str | None, dict[str, float | None]]:
+    """The name of what gives most when it is taken away, and for each what it gives: 0.2 is a fifth more.
+
+    None for one that could not be measured; and nothing is said to bind if that is so of all. Where the generator was
+    at its end already, it is what binds.
+    """
+    assert at.interval_s is not None
+    plan = settings.plan
+    relaxed: dict[str, Plan] = {
+        "verification": replace(plan, workload="transfers"),
+        "python": replace(plan, parameters={**plan.parameters, "batch_delay_ms": 240}),
+    }
+    if plan.network:
+        topology = Topology.parse(plan.network)
+        relaxed["delay"] = replace(plan, network=topology.without_distance().manifest())
+        relaxed["uplink"] = replace(plan, network=topology.without_bandwidth().manifest())
+    if _MEMORY_DISK.is_dir():
+        relaxed["fsync"] = replace(plan, disk=str(_MEMORY_DISK))
+    gains: dict[str, float | None] = dict.fromkeys(relaxed)
+    before = at.carried_per_s
+    if at.paced_ms or not before:
+        return ("generator" if at.paced_ms else None), gains
+    guess_s = at.interval_s / _LESS_BINDS
+    window_s = sum(saturating_s(settings, guess_s))
+    with what_is_overdue_ends_it():
+        for name, changed in relaxed.items():
+            if not left.allows(window_s, END_S, saturating_rate(at.size_bytes, guess_s)):
+                break
+            found = saturate(settings, at.size_bytes, guess_s, run, changed, again=lambda: False)
+            # Of all blocks: what was offered may not fill them any more, and then is the least that is gained.
+            if not found.faults and found.carried_per_s:
+                gains[name] = round(found.carried_per_s / before - 1, 3)
+    measured = {name: gain for name, gain in gains.items() if gain is not None}
+    if not measured:
+        return None, gains
+    best = max(measured, key=lambda name: measured[name])
+    return (best if measured[best] >= _BINDING_GAIN else "nothing alone"), gains

@@ -1,0 +1,104 @@
+"""How much time a measurement has, and what is done with it.
+
+A quick one has ten minutes whatever the machine does: each kind of runs is to be done by its moment, and a run that is
+under way at the end is interrupted.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from typing import Any, Final
+
+from p2pledger.lab.bench.settlement_run import Plan
+from p2pledger.primitives.errors import P2PLedgerError
+
+__all__ = [
+    "END_S",
+    "NO_TIME",
+    "PROBED_AGAIN_S",
+    "PROBED_S",
+    "SATURATED_AGAIN_S",
+    "SATURATED_S",
+    "Budget",
+    "Run",
+    "Start",
+    "what_is_overdue_ends_it",
+]
+
+SATURATED_S: Final = 230.0
+"""Seconds behind the beginning by which all sizes of a quick measurement are saturated."""
+SATURATED_AGAIN_S: Final = 170.0
+"""Seconds behind it until which one may be saturated again."""
+PROBED_S: Final = 330.0
+"""Seconds behind it by which each size is probed once."""
+PROBED_AGAIN_S: Final = 490.0
+"""Seconds behind it by which other loads are probed."""
+END_S: Final = 555.0
+"""Seconds behind it after which a run is interrupted; it takes half a minute at most to end."""
+_AROUND_A_RUN_S: Final = 15.0
+"""Seconds that a run takes beside its window and its orders, before any was seen: it starts, drains, agrees, ends."""
+_PREPARED_PER_S: Final = 15_000.0
+"""Orders a second that are signed before the window, and counted again behind it, on a busy machine."""
+NO_TIME: Final = "not measured: a quick measurement is limited to ten minutes"
+"""Why a size has no figures."""
+Start = Callable[[Plan, float | None], dict[str, Any]]
+"""Runs a plan in a fresh process, within so many seconds, keeps the run, and gives its values. P2PLedgerError with the
+code ``overdue`` if it took longer."""
+Run = Callable[[Plan], dict[str, Any]]
+"""The same, within the time that is left."""
+
+
+class Budget:
+    """How much time is left: without bound, or ten minutes in all where it has to be quick."""
+
+    def __init__(self, *, is_quick: bool, now_s: Callable[[], float]) -> None:
+        self.is_quick = is_quick
+        self._now_s = now_s
+        self._began_s = now_s()
+        self._around_s = [_AROUND_A_RUN_S]
+
+    @property
+    def _spent_s(self) -> float:
+        return self._now_s() - self._began_s
+
+    def following(self, start: Start) -> Run:
+        """Runs that are interrupted when no time is left, and from which is learned what runs take beside windows."""
+
+        def run(plan: Plan) -> dict[str, Any]:
+            began_s = self._now_s()
+            values = start(plan, max(0.0, END_S - self._spent_s) if self.is_quick else None)
+            rest_s = self._now_s() - began_s - plan.seconds * (1 + _rate_of(plan) / _PREPARED_PER_S)
+            self._around_s = [*self._around_s[-2:], max(0.0, rest_s)]
+            return values
+
+        return run
+
+    def allows(self, seconds: float, until_s: float, rate: float) -> bool:
+        """Whether a run with such a window and so many orders a second would be done by then."""
+        taken_s = max(self._around_s) + seconds * (1 + rate / _PREPARED_PER_S)
+        return not self.is_quick or self._spent_s + taken_s <= until_s
+
+    def window_s(self, least_s: float, wanted_s: float, until_s: float, rate: float, runs: int) -> float | None:
+        """So long the next of ``runs`` windows may be, if each gets as much time; None where that is too short."""
+        if not self.is_quick:
+            return wanted_s
+        share_s = ((until_s - self._spent_s) / runs - max(self._around_s)) / (1 + rate / _PREPARED_PER_S)
+        if share_s < least_s and not self.allows(least_s, until_s, rate):
+            return None
+        return min(wanted_s, max(least_s, share_s))
+
+
+def _rate_of(plan: Plan) -> float:
+    """Orders a second of arrivals that are named here."""
+    return float(plan.arrivals.partition(":")[2])
+
+
+@contextmanager
+def what_is_overdue_ends_it() -> Iterator[None]:
+    """Nothing more is measured then, and the rest is made of what there is."""
+    try:
+        yield
+    except P2PLedgerError as error:
+        if error.code != "overdue":
+            raise

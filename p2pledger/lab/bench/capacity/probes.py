@@ -1,0 +1,101 @@
+"""Probes: blocks of a size under a share of the load that saturates them, part (b) of the definition."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+from statistics import fmean
+from typing import Any, Final
+
+from p2pledger.lab.bench.capacity.budget import Run
+from p2pledger.lab.bench.capacity.saturation import DRAIN_OBJECTIVES, QUICK_WARMUP_S, SHARE, Saturated, interval_ms_of
+from p2pledger.lab.bench.capacity.settings import Settings, pace_parameters, sized
+from p2pledger.lab.bench.capacity.verdict import empty_row, is_fill_alone, judge, why_unusable
+from p2pledger.lab.bench.propagation import BlockTimes
+from p2pledger.lab.bench.tables import histogram_of
+
+__all__ = ["Load", "load_after", "probe", "probe_warmup_s"]
+
+_LOWER_SHARES: Final = (0.8, 0.7, 0.6, 0.5, 0.4, 0.3)
+"""Shares of S / T_S that are tried when more was too much."""
+_CARRIED: Final = 0.95
+"""Share of what a probe carried that was too much, which is tried next at the most."""
+_PACES: Final = 3
+"""Most probes of one load, where blocks are too empty."""
+
+
+@dataclass(frozen=True, slots=True)
+class Load:
+    """Of S / T_S a share, in blocks that come no sooner than ``paced_ms``; None where T_S alone says how soon."""
+
+    share: float
+    paced_ms: int | None = None
+
+
+def load_after(probed: Sequence[Mapping[str, Any]]) -> Load | None:
+    """The one that is worth a probe behind these of one size, in their order; None if there is none."""
+    last = probed[-1]
+    share = last["share"]
+    if last["passed"]:
+        return None
+    if is_fill_alone(last):
+        missing = SHARE / max(last["fill"], 0.1)
+        if last["paced_ms"]:
+            tried = sum(row["share"] == share for row in probed)
+            return Load(share, round(missing * last["paced_ms"])) if tried < _PACES else None
+        failed = min((row["share"] for row in probed if not row["passed"] and not is_fill_alone(row)), default=None)
+        more = min(1.0, round(missing * share, 3))
+        return Load(more) if more > share and (failed is None or more < failed) else None
+    if share > SHARE:
+        return None  # with less it was too empty
+    carried = last["carried_share"]  # None where the probe has no figures: then only the share says what is less
+    most = share - 0.01 if carried is None else min(share - 0.01, _CARRIED * carried)
+    return next((Load(less) for less in _LOWER_SHARES if less <= most), None)
+
+
+def probe_warmup_s(settings: Settings, interval_s: float) -> float:
+    warmup_s = max(2.0, 10 * interval_s)
+    return round(min(warmup_s, QUICK_WARMUP_S) if settings.quick else warmup_s, 2)
+
+
+def probe(settings: Settings, found: Saturated, load: Load, seconds: float, run: Run, seed: int = 0) -> dict[str, Any]:
+    """(b): one row. Without figures where the run was not correct, or the generator too late: then it is no verdict."""
+    assert found.interval_s is not None
+    warmup_s = probe_warmup_s(settings, found.interval_s)
+    pace = pace_parameters(settings.plan, load.paced_ms or 1000 * found.pace_s(load.share))
+    values = run(
+        replace(
+            sized(settings.plan, found.size_bytes, **pace),
+            arrivals=f"poisson:{found.rate_of(load.share):.2f}",
+            seconds=round(warmup_s + seconds, 2),
+            warmup_s=warmup_s,
+            limit_s=DRAIN_OBJECTIVES * settings.objective_ms / 1000,
+            seed=settings.plan.seed + seed,
+        )
+    )
+    row = empty_row(found.size_bytes) | {
+        "interval_ms": interval_ms_of(found),
+        "share": load.share,
+        "paced_ms": pace.get("block_interval_ms"),
+        "offered_per_s": values["offered_per_s"],
+        "passed": False,
+    }
+    if unusable := why_unusable(values):
+        return row | {"why": "; ".join(unusable)}
+    histogram = histogram_of(values)
+    loaded = [block for block in map(BlockTimes.of, values["block_times"]) if block.batches]
+    fill = round(fmean(block.size_bytes for block in loaded) / found.size_bytes, 3) if loaded else 0.0
+    span_s = (loaded[-1].made_us - loaded[0].made_us) / 1e6 if len(loaded) > 1 else 0.0
+    carried = sum(block.size_bytes for block in loaded[1:]) / span_s if span_s else 0.0
+    why = judge(values, fill, settings.objective_ms)
+    return row | {
+        "bytes_per_s": round(load.share * found.bytes_per_s),
+        "p50_ms": histogram.milliseconds(0.50),
+        "p99_ms": histogram.milliseconds(0.99),
+        "fill": fill,
+        "carried_share": round(carried / found.bytes_per_s, 3),
+        "blocks": len(loaded),
+        "nullified": values["nullified"],
+        "passed": not why,
+        "why": "; ".join(why),
+    }

@@ -1,0 +1,113 @@
+"""What to measure, and the plans of runs with blocks of a size."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import asdict, dataclass, replace
+from math import inf
+from typing import Any, Final
+
+from p2pledger.client.access.development import measured_difficulty
+from p2pledger.engine.ledger.elections.pos import SLOTS_PER_BLOCK
+from p2pledger.lab.bench.settlement_run import Plan
+from p2pledger.primitives.chain.parameters import BATCH_OVERHEAD_BYTES
+from p2pledger.primitives.errors import InvalidInput
+
+__all__ = ["DEFAULT_SIZES", "FOUR_REGIONS", "Settings", "interval_parameters", "pace_parameters", "sized"]
+
+DEFAULT_SIZES: Final = (16_384, 40_000, 100_000, 250_000, 640_000, 1_640_000)
+"""Sizes of blocks over two decades."""
+_MIN_BATCH_BYTES: Final = 800
+"""A batch must hold any one trade."""
+FOUR_REGIONS: Final = """\
+[network]
+jitter_ms = 2
+bandwidth_mbit = 100
+[regions.frankfurt]
+nodes = ["CCDC"]
+[regions.london]
+nodes = ["CSDC"]
+[regions.virginia]
+nodes = ["VENUE-A"]
+[regions.tokyo]
+nodes = ["VENUE-B"]
+"""
+"""The links of four validators in four cities, where no other network is named."""
+
+
+@dataclass(frozen=True, slots=True)
+class Settings:
+    """What to measure. ``plan`` names workload, validators, engine, network and seed; its rates are not used."""
+
+    sizes: tuple[int, ...]
+    objective_ms: float
+    quick: bool
+    plan: Plan
+
+    def check(self) -> Settings:
+        """InvalidInput or BadConfiguration where it cannot be run."""
+        if len(self.sizes) < 2 or list(self.sizes) != sorted(set(self.sizes)) or self.sizes[0] < 16_384:
+            raise InvalidInput("at least two ascending sizes of 16,384 bytes or more are required", code="usage")
+        if not 0 < self.objective_ms < inf:
+            raise InvalidInput("the objective must be positive and finite", code="usage")
+        self.plan.check()
+        for size_bytes in self.sizes:
+            sized(self.plan, size_bytes).cluster_parameters().check()
+        return self
+
+    def values(self) -> dict[str, Any]:
+        return {
+            "sizes": list(self.sizes),
+            "objective_ms": self.objective_ms,
+            "quick": self.quick,
+            "plan": asdict(self.plan),
+        }
+
+    @classmethod
+    def of(cls, values: Mapping[str, Any]) -> Settings:
+        return cls(tuple(values["sizes"]), values["objective_ms"], values["quick"], Plan(**values["plan"]))
+
+
+def interval_parameters(engine: str, interval_ms: int) -> dict[str, int]:
+    """The parameters that make a block come every so many milliseconds: at the soonest (simplex), by the clock (dpos,
+    poa) or on average (pow, pos). For pow that depends on the machine, whose hashes are counted now."""
+    if engine == "simplex":
+        return _least_interval(interval_ms)
+    if engine == "pos":
+        return {"slot_ms": max(1, interval_ms // SLOTS_PER_BLOCK)}
+    difficulty = {"initial_difficulty": measured_difficulty(interval_ms)} if engine == "pow" else {}
+    return {"slot_ms": interval_ms, **difficulty}
+
+
+def sized(plan: Plan, size_bytes: int, **parameters: int) -> Plan:
+    """The plan with blocks of this capacity: every maker's batches find room in it."""
+    batch_bytes = min(262_144, max(_MIN_BATCH_BYTES, size_bytes // max(2, plan.validators)))
+    room = {
+        "block_bytes": size_bytes,
+        "max_batch_bytes": batch_bytes,
+        "max_transaction_bytes": min(65_536, batch_bytes - BATCH_OVERHEAD_BYTES),
+    }
+    return replace(plan, trace=True, parameters={**plan.parameters, **room, **parameters})
+
+
+def varied_parameters(engine: str) -> set[str]:
+    """Return the names of the parameters that the search sets for each run."""
+    plan = Plan(engine=engine)
+    return {*sized(plan, DEFAULT_SIZES[0]).parameters, *pace_parameters(plan, 1)}
+
+
+def pace_parameters(plan: Plan, interval_ms: float) -> dict[str, int]:
+    """The parameters with which blocks come no sooner, and views are given the time for that; none where blocks have
+    their slots."""
+    if plan.engine != "simplex":
+        return {}
+    return _least_interval(max(1, round(interval_ms), plan.parameters.get("block_interval_ms", 0)))
+
+
+def _least_interval(least_ms: int) -> dict[str, int]:
+    patience_ms = max(2_000, 4 * least_ms)
+    return {
+        "block_interval_ms": least_ms,
+        "view_timeout_ms": patience_ms,
+        "view_timeout_cap_ms": max(16_000, patience_ms),
+    }

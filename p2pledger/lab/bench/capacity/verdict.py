@@ -1,0 +1,76 @@
+"""What a run says about blocks of its size: the row that is kept of it, and whether it passes."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from typing import Any, Final
+
+from p2pledger.lab.bench.capacity.saturation import FULL
+from p2pledger.lab.bench.settlement_run import lag_allowed_ms
+from p2pledger.lab.bench.statistics import slope_bound
+from p2pledger.lab.bench.tables import histogram_of
+
+__all__ = ["Keep", "Rows", "empty_row", "is_fill_alone", "is_unmeasured", "judge", "why_unusable"]
+
+_SLOPE_SHARE: Final = 0.01
+"""Share of the offered rate by which the backlog may seem to grow."""
+_COLUMNS: Final = (
+    "size_bytes", "interval_ms", "share", "paced_ms", "offered_per_s", "bytes_per_s", "p50_ms", "p99_ms", "fill",
+    "carried_share", "blocks", "nullified", "d90_ms", "stale_share", "passed", "why",
+)  # fmt: skip
+"""Fields of a row, in their order."""
+Rows = list[dict[str, Any]]
+Keep = Callable[[Rows], None]
+"""Keeps the rows that are in, should nothing follow."""
+
+
+def empty_row(size_bytes: int) -> dict[str, Any]:
+    return {**dict.fromkeys(_COLUMNS), "size_bytes": size_bytes}
+
+
+def judge(run: Mapping[str, Any], fill: float, objective_ms: float) -> list[str]:
+    """Why a probe does not pass; empty if it does."""
+    why = why_unusable(run)
+    histogram = histogram_of(run)
+    # What became final after its client had given up is committed, and late all the same.
+    if late := max(histogram.over, run["timed_out"] + run["unfinished"]):
+        why.append(f"{late:,} orders were not committed before the drain limit")
+    if rejected := sum(run["rejected"].values()):
+        why.append(f"{rejected:,} orders were rejected")
+    p99_us = histogram.percentile_us(0.99)
+    if p99_us is None or p99_us > 1000 * objective_ms:
+        why.append(f"p99 is {histogram.text(0.99)} ms")
+    plan = run["plan"]
+    points = [
+        (at_s, float(due - final)) for at_s, due, final in run["series"] if plan["warmup_s"] <= at_s < plan["seconds"]
+    ]
+    if len(points) < 2 or slope_bound(points, seed=1, confidence=0.9).high > _SLOPE_SHARE * run["offered_per_s"]:
+        why.append("the backlog may grow by more than 1 % of the load")
+    if fill < FULL:
+        why.append(too_empty(fill))
+    if run["nullified"]:
+        why.append(f"{run['nullified']:,} slots failed")
+    return why
+
+
+def why_unusable(run: Mapping[str, Any]) -> list[str]:
+    """Why a run says nothing about the network; empty if it does."""
+    why = list(run["faults"])
+    if run["lag_p99_ms"] > lag_allowed_ms(histogram_of(run)):
+        why.append(f"the generator was {run['lag_p99_ms']:g} ms late")
+    return why
+
+
+def too_empty(fill: float) -> str:
+    return f"blocks were {fill:.0%} full"
+
+
+def is_fill_alone(row: Mapping[str, Any]) -> bool:
+    """Whether it kept everything, but its blocks were too empty to speak for their size."""
+    return row["fill"] is not None and row["why"] == too_empty(row["fill"])
+
+
+def is_unmeasured(row: Mapping[str, Any]) -> bool:
+    """Whether it says nothing about the network: there was no time, a run was wrong, or a generator too late."""
+    asked = row["interval_ms"] if row["share"] is None else row["fill"]
+    return asked is None

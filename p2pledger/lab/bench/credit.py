@@ -1,0 +1,67 @@
+"""The workload *credit*: trades of a venue that use limits and committed positions, and free them by settling.
+
+Every broker has a credit line of the bank in money, a committed position in each security, and a venue limit in every
+asset. An order is one transaction in which the venue instructs a trade and settles it. It changes four counters twice.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable
+from functools import cached_property
+
+from p2pledger.client.access.consortium import BANK
+from p2pledger.lab.bench.venue import CALENDAR, VENUE, VENUE_ACCOUNT, VenueDesk
+from p2pledger.lab.load.orders import Order
+from p2pledger.lab.load.trades import Trade
+from p2pledger.primitives.market.credit import CommitUnits, LimitKind, SetLimit
+from p2pledger.primitives.market.instructions import Settle
+from p2pledger.primitives.names import account_named, asset_id
+
+__all__ = ["CreditDesk"]
+
+
+class CreditDesk(VenueDesk):
+    """Sets the limits in a world that is open already, signs the trades, and counts again what they freed."""
+
+    @cached_property
+    def _given(self) -> Counter[tuple[str, str]]:
+        return Counter()
+
+    async def prepare(self) -> None:
+        """P2PLedgerError where the ledger refuses something."""
+        world, money = self._world, self._world.moneys[0][0]
+        await self._open_market()
+        limits = []
+        for text, units in world.opening.items():
+            asset = asset_id(text)
+            for name in world.brokers:
+                broker = account_named(name)
+                credit = SetLimit(account_named(BANK), broker, LimitKind.CREDIT, asset, units)
+                cover = credit if text == money else CommitUnits(broker, VENUE_ACCOUNT, asset, units, CALENDAR)
+                at_venue = SetLimit(VENUE_ACCOUNT, broker, LimitKind.VENUE, asset, units)
+                limits.append(self._signed([cover, at_venue], name, BANK, VENUE.name))
+        await self._send(limits, "the limits were not set")
+
+    def sign(self, trade: Trade) -> Order:
+        made = self._instruction(trade)
+        identifier, data = self._signed([made, Settle(made.id, VENUE_ACCOUNT)], VENUE.name)
+        return Order(trade, identifier, self._valid_until, data)
+
+    def count(self, trade: Trade) -> None:
+        """Note a settled trade for ``faults``."""
+        self._given[trade.seller, trade.source] += trade.quantity
+        self._given[trade.buyer, trade.money] += trade.price
+
+    async def faults(self, settled: Iterable[Trade]) -> tuple[str, ...]:
+        """What is wrong unless each limit and position has freed exactly what its broker gave, and none is in use."""
+        given = Counter({(account_named(name), asset_id(text)): units for (name, text), units in self._given.items()})
+        for trade in settled:
+            given[account_named(trade.seller), asset_id(trade.source)] += trade.quantity
+            given[account_named(trade.buyer), asset_id(trade.money)] += trade.price
+        wrong = 2 * len(self._world.brokers) * len(self._world.opening)
+        async with self._cluster.connect() as client:
+            for name in self._world.brokers:
+                lines = (await client.limits(account_named(name))).statement.lines
+                wrong -= sum((line.used, line.freed) == (0, given[line.account, line.asset]) for line in lines)
+        return (f"{wrong} limits have not freed what the trades used",) if wrong else ()

@@ -1,0 +1,180 @@
+"""How long it takes until a trade is final, over the offered load: ``p2pledger bench finality``.
+
+Each offered rate is run several times, each time in a fresh process with a fresh cluster, and the rates alternate, so
+that changes on the machine affect all of them alike. Latencies of the runs of one rate are merged; the intervals come
+from drawing whole runs. A rate of which one run was not correct, or of which the generator itself was too late in half
+of the runs or more, has no figures: the row says what was wrong instead.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
+from dataclasses import asdict, dataclass, replace
+from pathlib import Path
+from statistics import fmean, median
+from typing import Any, Final
+
+from p2pledger.lab.bench.histogram import Histogram
+from p2pledger.lab.bench.machine import describe_machine
+from p2pledger.lab.bench.priority import may_run_ahead
+from p2pledger.lab.bench.progress import Progress
+from p2pledger.lab.bench.results import Results
+from p2pledger.lab.bench.runner import fresh_run
+from p2pledger.lab.bench.settlement_run import Plan, lag_allowed_ms
+from p2pledger.lab.bench.stages import stage_rows
+from p2pledger.lab.bench.tables import PERCENTILES, histogram_of, percentile_columns
+
+__all__ = ["COLUMNS", "Settings", "measure_finality", "rows_of"]
+
+COLUMNS: Final = (
+    "offered_per_s", "committed_per_s", "arrivals", *PERCENTILES, "committed", "rejected", "timed_out", "unfinished",
+    "lag_p99_ms", "blocks_per_s", "cores_used", "runs", "saturated", "correct", "faults", "cpu_per_block_ms",
+    "cpu_per_trade_us",
+)  # fmt: skip
+"""Fields of a row, in their order."""
+
+
+@dataclass(frozen=True, slots=True)
+class Settings:
+    """What to measure: the arrivals of each row, and the plan that they all share."""
+
+    arrivals: tuple[str, ...]
+    runs: int
+    plan: Plan
+
+    def plans(self) -> list[Plan]:
+        """The runs in order, alternating between the rows. Each round has its own seed."""
+        return [
+            replace(self.plan, arrivals=arrivals, seed=self.plan.seed + turn)
+            for turn in range(self.runs)
+            for arrivals in self.arrivals
+        ]
+
+    def values(self) -> dict[str, Any]:
+        return {"arrivals": list(self.arrivals), "runs": self.runs, "plan": asdict(self.plan)}
+
+    @classmethod
+    def of(cls, values: Mapping[str, Any]) -> Settings:
+        return cls(tuple(values["arrivals"]), values["runs"], Plan(**values["plan"]))
+
+
+def measure_finality(settings: Settings, folder: Path, progress: Progress) -> Results:
+    """Runs everything and keeps it in the folder. InvalidInput before anything is run; P2PLedgerError of a run."""
+    plans = [plan.check() for plan in settings.plans()]
+    folder.mkdir(parents=True, exist_ok=True)
+    machine = describe_machine(folder)
+    count = settings.plan.validators
+    note = f"{count} validator{'s' * (count > 1)} and the generator shared {machine.cores} cores; sockets on loopback"
+    if may_run_ahead():
+        note += "; the generator ran at real-time priority"
+    results = Results.create(folder, "finality", settings.values(), machine, note)
+    for number, plan in enumerate(plans, start=1):
+        progress.say(f"run {number} of {len(plans)}: {plan.workload}, {plan.arrivals}")
+        results.add_run(fresh_run("settling", asdict(plan), progress))
+        results.keep(rows_of(list(results.runs())))
+    runs = list(results.runs())
+    rows = rows_of(runs)
+    stages = [
+        line
+        for row, group in zip(rows, _by_arrivals(runs), strict=True)
+        if row["p50_ms"] is not None
+        for line in stage_rows(row["arrivals"], group)
+    ]
+    summary = {"stages": stages, "broadcast": broadcast_rows(runs)}
+    results.finish(rows, {name: lines for name, lines in summary.items() if lines})
+    return results
+
+
+def rows_of(runs: Sequence[Mapping[str, Any]]) -> list[dict[str, Any]]:
+    """One row for each way of arrival, in the order in which they first came."""
+    return [_row(group) for group in _by_arrivals(runs)]
+
+
+def broadcast_rows(runs: Sequence[Mapping[str, Any]]) -> list[dict[str, Any]]:
+    """The broadcast latency of batches and of blocks to each node, for each load whose runs were traced and correct.
+
+    The clock starts at the node that made the item, so a late generator does not invalidate these figures.
+    """
+    rows = []
+    for group in _by_arrivals(runs):
+        if any(run["faults"] for run in group):
+            continue
+        plan = group[0]["plan"]
+        delays: defaultdict[tuple[str, str], list[int | None]] = defaultdict(list)
+        for block in (block for run in group for block in run["block_times"]):
+            for kind, by_node in block.get("broadcast_us", {}).items():
+                for node, delays_us in by_node.items():
+                    delays[kind, node] += delays_us
+        for (kind, node), delays_us in sorted(delays.items()):
+            histogram = Histogram.of(round(1_000_000 * plan["limit_s"]), (us for us in delays_us if us is not None))
+            histogram.add_missing(delays_us.count(None))
+            rows.append(
+                {"arrivals": plan["arrivals"], "item": kind, "node": node, "samples": len(histogram)}
+                | {"p50_ms": histogram.milliseconds(0.50), "p99_ms": histogram.milliseconds(0.99)}
+            )
+    return rows
+
+
+def _by_arrivals(runs: Sequence[Mapping[str, Any]]) -> list[list[Mapping[str, Any]]]:
+    groups: dict[str, list[Mapping[str, Any]]] = {}
+    for run in runs:
+        groups.setdefault(run["plan"]["arrivals"], []).append(run)
+    return list(groups.values())
+
+
+def _row(runs: Sequence[Mapping[str, Any]]) -> dict[str, Any]:
+    histograms = [histogram_of(run) for run in runs]
+    faults = sorted({fault for run in runs for fault in run["faults"]})
+    saturated = sum(_saturated(run, histogram) for run, histogram in zip(runs, histograms, strict=True)) * 2 >= len(
+        runs
+    )
+    row: dict[str, Any] = dict.fromkeys(COLUMNS)
+    row |= {
+        "arrivals": runs[0]["plan"]["arrivals"],
+        "offered_per_s": median(run["offered_per_s"] for run in runs),
+        "committed": sum(run["committed"] for run in runs),
+        "rejected": sum(sum(run["rejected"].values()) for run in runs),
+        "timed_out": sum(run["timed_out"] for run in runs),
+        "unfinished": sum(run["unfinished"] for run in runs),
+        "lag_p99_ms": median(run["lag_p99_ms"] for run in runs),
+        "runs": len(runs),
+        "saturated": saturated,
+        "correct": not faults,
+        "faults": "; ".join(faults),
+    }
+    if faults or saturated:
+        return row
+    row["committed_per_s"] = median(run["committed_per_s"] for run in runs)
+    costs = [costs_of(run) for run in runs]
+    for name in costs[0]:
+        known = [value for cost in costs if (value := cost[name]) is not None]
+        row[name] = round(median(known), 2) if known else None
+    return row | percentile_columns(histograms)
+
+
+def costs_of(run: Mapping[str, Any]) -> dict[str, float | None]:
+    """Blocks per second, cores of all validators, and the processor time of an average one per block and per trade.
+
+    A figure is None where its divisor is zero. Runs stored by e67925b lack ``wall_s``: their processor time and blocks
+    cover the whole run, whose length is taken from its series.
+    """
+    nodes = run["nodes"]
+    if all(node.get("wall_s") for node in nodes):
+        cores = sum(node["cpu_s"] / node["wall_s"] for node in nodes)
+        blocks_per_s = fmean(node["blocks"] / node["wall_s"] for node in nodes)
+    else:
+        wall_s = max([run["plan"]["seconds"], *(point[0] for point in run["series"])])
+        cores, blocks_per_s = sum(node["cpu_s"] for node in nodes) / wall_s, run["blocks"] / wall_s
+    each, trades_per_s = cores / len(nodes), run["committed_per_s"]
+    return {
+        "blocks_per_s": blocks_per_s,
+        "cores_used": cores,
+        "cpu_per_block_ms": 1e3 * each / blocks_per_s if blocks_per_s else None,
+        "cpu_per_trade_us": 1e6 * each / trades_per_s if trades_per_s else None,
+    }
+
+
+def _saturated(run: Mapping[str, Any], histogram: Histogram) -> bool:
+    """As ``Run.is_saturated``."""
+    return bool(run["lag_p99_ms"] > lag_allowed_ms(histogram))

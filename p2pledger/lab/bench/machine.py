@@ -1,0 +1,125 @@
+"""Where a figure comes from: the machine, the system on it, and how fast its disk keeps a promise."""
+
+from __future__ import annotations
+
+import os
+import platform
+import subprocess
+import time
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+from p2pledger import __version__, core
+from p2pledger.lab.bench.histogram import Histogram
+from p2pledger.primitives.errors import InvalidInput
+
+__all__ = ["Machine", "commit_of", "cpu_model", "describe_machine", "fsync_histogram"]
+
+_FSYNCS: Final = 200
+_FSYNC_BYTES: Final = 4_096
+_LIMIT_US: Final = 10_000_000
+
+
+@dataclass(frozen=True, slots=True)
+class Machine:
+    """The facts about a machine that are needed to interpret a figure. ``fsync_*`` is how long a write of 4 KiB takes
+    to be on the disk of the folder in which the nodes keep their data; ``cores`` are those that this process may use.
+    """
+
+    cpu: str
+    cores: int
+    memory_mib: int
+    kernel: str
+    python: str
+    version: str
+    commit: str
+    core: str
+    level: str
+    fsync_p50_ms: float
+    fsync_p99_ms: float
+
+
+def describe_machine(folder: Path) -> Machine:
+    """This machine, seen from a folder on the disk that is measured. It takes as long as 200 writes."""
+    fsyncs = fsync_histogram(folder)
+    return Machine(
+        cpu=cpu_model(),
+        cores=len(os.sched_getaffinity(0)),
+        memory_mib=_memory_bytes() // 2**20,
+        kernel=f"{platform.system()} {platform.release()}",
+        python=f"{platform.python_implementation()} {platform.python_version()}",
+        version=__version__,
+        commit=commit_of(),
+        core=core.description(),
+        level=core.level(),
+        fsync_p50_ms=(fsyncs.percentile_us(0.50) or _LIMIT_US) / 1000,
+        fsync_p99_ms=(fsyncs.percentile_us(0.99) or _LIMIT_US) / 1000,
+    )
+
+
+def busy_cores(seconds: float = 0.3) -> float:
+    """Return how many of this process's cores other programs use while it sleeps."""
+    mine = {f"cpu{number}" for number in os.sched_getaffinity(0)}
+
+    def ticks() -> tuple[int, int]:
+        lines = (line.split() for line in Path("/proc/stat").read_text().splitlines())
+        rows = [[int(word) for word in words[1:9]] for words in lines if words[0] in mine]
+        return sum(map(sum, rows)), sum(row[3] + row[4] for row in rows)  # All, and idle or waiting for a disk.
+
+    all_before, idle_before = ticks()
+    time.sleep(seconds)
+    all_after, idle_after = ticks()
+    return len(mine) * (1 - (idle_after - idle_before) / (all_after - all_before)) if all_after > all_before else 0.0
+
+
+def _memory_bytes() -> int:
+    return os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES")
+
+
+def require_memory(setting: str, min_bytes: float) -> None:
+    """Raise InvalidInput, naming the ``setting`` to lower, if a run needs more memory than this machine has."""
+    if min_bytes > _memory_bytes():
+        raise InvalidInput(
+            "the run does not fit into this machine's memory",
+            why=f"it needs at least {min_bytes / 2**30:,.1f} GiB of {_memory_bytes() / 2**30:,.1f}",
+            hint=f"Lower {setting}",
+            code="usage",
+        )
+
+
+def fsync_histogram(folder: Path, count: int = _FSYNCS) -> Histogram:
+    """How long it takes to append 4 KiB to a file in this folder and to have them on the disk."""
+    histogram = Histogram(_LIMIT_US)
+    path = folder / ".fsync-probe"
+    with path.open("wb", buffering=0) as file:
+        for _ in range(count):
+            began = time.perf_counter_ns()
+            file.write(bytes(_FSYNC_BYTES))
+            os.fsync(file.fileno())
+            histogram.add((time.perf_counter_ns() - began) // 1000)
+    path.unlink()
+    return histogram
+
+
+def cpu_model() -> str:
+    try:
+        for line in Path("/proc/cpuinfo").read_text(encoding="utf-8").splitlines():
+            if line.startswith("model name"):
+                return line.partition(":")[2].strip()
+    except OSError:
+        pass
+    return platform.processor() or platform.machine()
+
+
+def commit_of() -> str:
+    """The commit of the sources, with a plus sign where they were changed since; empty if they are not in git."""
+    here = Path(__file__).resolve().parent
+    try:
+        told = subprocess.run(
+            ["git", "describe", "--always", "--dirty=+", "--abbrev=12", "--exclude=*"],
+            cwd=here, capture_output=True, text=True, check=False, timeout=10,
+        )  # fmt: skip
+    except (OSError, subprocess.TimeoutExpired):
+        return ""
+    return told.stdout.strip() if told.returncode == 0 else ""

@@ -1,0 +1,68 @@
+"""The workload *netting*: a venue enters trades in a market that nets both legs, and closes a cycle every second.
+
+An order is the transaction that enters a trade, so its latency ends there. The closes run in the same blocks. After the
+window a last cycle closes, and the gate wants every trade settled and every holding right.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from itertools import count
+from typing import Final
+
+import trio
+
+from p2pledger.cluster.opening import carry_out
+from p2pledger.lab.bench.venue import CALENDAR, VENUE, VENUE_ACCOUNT, WITHIN_S, VenueDesk
+from p2pledger.lab.load.orders import Order
+from p2pledger.lab.load.trades import Trade
+from p2pledger.primitives.errors import P2PLedgerError
+from p2pledger.primitives.market.netting import CloseCycle, NettingMode, SetNetting
+
+__all__ = ["NettingDesk"]
+
+_OPEN_S: Final = 1.0
+_POLL_S: Final = 0.1
+
+
+class NettingDesk(VenueDesk):
+    """Signs the trades, closes the cycles, and counts what they settled."""
+
+    _entered = _settled = 0
+
+    async def prepare(self) -> None:
+        """P2PLedgerError where the ledger refuses something."""
+        await self._open_market()
+        terms = SetNetting(VENUE_ACCOUNT, CALENDAR, NettingMode.BOTH)
+        await self._send([self._signed([terms], VENUE.name)], "the netting terms were not set")
+
+    def sign(self, trade: Trade) -> Order:
+        identifier, data = self._signed([self._instruction(trade)], VENUE.name)
+        return Order(trade, identifier, self._valid_until, data)
+
+    async def close_cycles(self, ended: trio.Event) -> None:
+        """Closes one cycle after another, and a last one when the load has ended."""
+        async with self._cluster.connect(VENUE.name) as client:
+            for number in count(1):
+                with trio.move_on_after(_OPEN_S):
+                    await ended.wait()
+                is_last, failure = ended.is_set(), f"cycle {number} did not close"
+                _, data = self._signed([CloseCycle(CALENDAR, number)], VENUE.name)
+                await carry_out(client, [data], failure, timeout_s=WITHIN_S)
+                deadline_s = trio.current_time() + WITHIN_S
+                while (cycles := (await client.netting(CALENDAR)).statement.cycles)[0].number == number:
+                    if trio.current_time() > deadline_s:
+                        raise P2PLedgerError(failure, code="run_failed")
+                    await trio.sleep(_POLL_S)
+                self._settled += cycles[1].settled
+                if is_last:
+                    return
+
+    def count(self, trade: Trade) -> None:
+        """Note an entered trade for ``faults``."""
+        self._entered += 1
+
+    async def faults(self, entered: Iterable[Trade]) -> tuple[str, ...]:
+        """What is wrong unless the cycles have settled all trades."""
+        wanted = self._entered + sum(1 for _ in entered)
+        return (f"cycles settled {self._settled:,} of {wanted:,} trades",) if self._settled != wanted else ()

@@ -1,0 +1,119 @@
+"""Full blocks of the slowest programs, on the ledger without a node, in processor time with the state root.
+
+The programs take turns, so that a slow minute of the machine does not fall on one of them. Whole calls rarely fill a
+budget exactly, so a block's time is scaled from the gas that it has used.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from itertools import count
+from statistics import median
+from typing import Final
+
+from p2pledger.engine.ledger.gas import GAS_PER_MS
+from p2pledger.engine.ledger.tables import ReplayRow, Table, replay_key
+from p2pledger.lab.bench.chain import START_MS, Chain
+from p2pledger.lab.bench.slow_programs import LARGE_CODE, PRICE_NAME, creation_code, slow_programs
+from p2pledger.market.conditions.permissions import MOST_PERMISSIONS
+from p2pledger.primitives.chain.parameters import Parameters
+from p2pledger.primitives.chain.transactions import Define, Issue, Operation, SignedTransaction, Transfer
+from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.market.contracts import PublishValue
+from p2pledger.primitives.market.parties import Effect, RoleNumber, SetPermission
+from p2pledger.primitives.market.programs import MAX_ALLOWANCES, MAX_GAS, Allowance, CallProgram, DeployProgram
+from p2pledger.primitives.names import AssetKind, account_named, asset_id
+from p2pledger.primitives.text.dates import DAY_MS
+
+BUDGET_GAS: Final = GAS_PER_MS * Parameters().view_timeout_ms
+HALF_VIEW_MS: Final = Parameters().view_timeout_ms // 2
+_LARGE_PROGRAMS: Final = 100
+_UNDER_PERMISSIONS: Final = "empty calls", "calls of one large program", "system: pay"
+_BANK, _BROKER = account_named("icbc"), account_named("broker")
+_MONEYS: Final = [asset_id(f"{code}@ICBC") for code in ("CNY", "AUD", "CAD", "CHF", "EUR", "GBP", "HKD", "USD")]
+_CASH: Final = _MONEYS[0]
+_ALLOWANCES: Final = tuple(Allowance(money, 1) for money in _MONEYS[:MAX_ALLOWANCES])
+"""Each call has the most allowances, because each one is checked."""
+
+
+@dataclass(frozen=True, slots=True)
+class SlowBlock:
+    """A block of ``calls`` of one program. The times are for ``BUDGET_GAS``."""
+
+    name: str
+    calls: int
+    gas_ns: float
+    median_ms: float
+    longest_ms: float
+
+
+class _Ledger(Chain):
+    def __init__(self) -> None:
+        super().__init__({"csdc": ("depository", "operator"), "icbc": ("bank",), "broker": ("broker",)})
+        self._program_salts = count()
+        for money in _MONEYS:
+            self._do(Define(money, AssetKind.MONEY, 2, _BANK, "Money"))
+        self._do(PublishValue(_BANK, PRICE_NAME, START_MS // DAY_MS, "1.85"))
+
+    def _do(self, operation: Operation) -> None:
+        self.block(START_MS, [self.signed(operation, "icbc")])
+
+    def add_permissions(self) -> None:
+        """Add as many as a network may have. Each is weighed for every call and payment, and refuses none."""
+        operator, codes = account_named("csdc"), (Transfer.code, CallProgram.code)
+        for number in range(MOST_PERMISSIONS):
+            denial = SetPermission(operator, f"p{number}", Effect.DENY, RoleNumber(0), b"", codes, most_amount=10**12)
+            self.block(START_MS, [self.signed(denial, "csdc")])
+
+    def deploy(self, code: bytes) -> bytes:
+        deployment = DeployProgram(_BANK, next(self._program_salts).to_bytes(16, "big"), "Slow", creation_code(code))
+        self._do(deployment)
+        self._do(Issue(_CASH, deployment.id, 10**9))
+        return deployment.id
+
+    def call(self, program: bytes, limits: list[int]) -> tuple[list[int], float]:
+        """Execute one block with a call for each gas limit. Return the gas of each run, and the seconds."""
+        calls = [self.signed(CallProgram(_BROKER, program, b"", limit, _ALLOWANCES), "broker") for limit in limits]
+        outcome, seconds = self.block(START_MS, calls, may_fail=True)
+        used = []
+        for data in calls:
+            signed = SignedTransaction.decode(data, limit_bytes=len(data))
+            row = self.version.get(Table.REPLAY, replay_key(signed.transaction.valid_until, signed.id))
+            for status, gas, *_ in ReplayRow.decode(row).runs if row else ():  # A call may not have fitted.
+                assert status in ("returned", "reverted"), outcome.rules
+                used.append(gas)
+        return used, seconds
+
+
+def measure(only: str, rounds: int, gas: int) -> list[SlowBlock]:
+    """Run ``rounds`` blocks of about ``gas`` for each program whose name contains ``only``. The slowest comes first."""
+    if gas > BUDGET_GAS:
+        raise InvalidInput(f"a block has at most {BUDGET_GAS:,} gas", code="usage")
+    plain, permissioned, blocks = _Ledger(), _Ledger(), {}
+    permissioned.add_permissions()
+    programs = slow_programs(_CASH, _BANK, [plain.deploy(LARGE_CODE) for _ in range(_LARGE_PROGRAMS)])
+    cases = [(plain, *each) for each in programs] + [
+        (permissioned, f"{name}, {MOST_PERMISSIONS} permissions", code, loops)
+        for name, code, loops in programs
+        if name in _UNDER_PERMISSIONS
+    ]
+    for ledger, name, code, loops in cases:
+        if only.lower() in name.lower():
+            program = ledger.deploy(code)
+            limit = min(gas, MAX_GAS) if loops else ledger.call(program, [MAX_GAS])[0][0]
+            blocks[name] = ledger, program, [limit] * max(1, gas // limit)
+    if not blocks:
+        hint = f"The programs are: {'; '.join(case[1] for case in cases)}"
+        raise InvalidInput(f"no program's name contains {only!r}", hint=hint, code="usage")
+    calls, times = {}, {name: list[float]() for name in blocks}
+    for number in range(rounds + 1):
+        for name, (ledger, program, limits) in blocks.items():
+            used, seconds = ledger.call(program, limits)
+            calls[name] = len(used)
+            if number:  # The first round fills the storage, whose slots are cheaper to change than to add.
+                times[name].append(1e9 * seconds / sum(used))
+    found = [
+        SlowBlock(name, calls[name], median(ns), median(ns) * BUDGET_GAS / 1e6, max(ns) * BUDGET_GAS / 1e6)
+        for name, ns in times.items()
+    ]
+    return sorted(found, key=lambda each: -each.gas_ns)

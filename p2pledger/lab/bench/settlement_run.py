@@ -1,0 +1,578 @@
+"""One measured run of trades through a cluster of real processes, from the genesis to the final checks.
+
+    1  the cluster starts, its ledger is opened; orders are signed beforehand (``load/spool.py``; not measured)
+    2  the window: orders fall due at their moments, whatever the ledger does; those of the warm-up do not count
+    3  every order is followed to its end, or until its client has waited as long as the limit says
+    4  the gate: all nodes agree on one chain and one state root, every order is accounted for, supply is conserved by
+       the ledger's own count and by books that share no code with it. A run that fails here has no figures.
+
+Percentiles are over all orders that fell due after the warm-up: those that timed out or did not end count as over the
+limit, and so do those that were refused for lack of capacity (*busy*) until their client gave up.
+"""
+
+from __future__ import annotations
+
+import time
+from base64 import b64encode
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import AsyncExitStack, asynccontextmanager, closing
+from dataclasses import asdict, dataclass, field, replace
+from itertools import islice
+from math import ceil, floor, isfinite
+from pathlib import Path
+from typing import Any, Final, Self
+
+import trio
+
+from p2pledger.client.access.consortium import BANK, node_directory, validator_names
+from p2pledger.client.access.development import development_parameters, finality_s, lasting, with_overrides
+from p2pledger.client.access.directory import usage_of
+from p2pledger.cluster.local import Cluster
+from p2pledger.cluster.processes import NodeFailed
+from p2pledger.cluster.temporary import TemporaryFolder
+from p2pledger.engine.network.topology import Topology
+from p2pledger.engine.network.tracing import Timelines
+from p2pledger.engine.server.tracing import TRACE_FILE, clock_us, read_trace
+from p2pledger.lab.bench.capacity_vote import put_in_force, terms_to_vote
+from p2pledger.lab.bench.credit import CreditDesk
+from p2pledger.lab.bench.histogram import Histogram
+from p2pledger.lab.bench.instructions import ThousandLegs
+from p2pledger.lab.bench.netting import NettingDesk
+from p2pledger.lab.bench.order_desk import OrderFlowDesk
+from p2pledger.lab.bench.priority import ahead_of_others
+from p2pledger.lab.bench.program_desk import ProgramDesk
+from p2pledger.lab.bench.progress import Progress
+from p2pledger.lab.bench.propagation import BlockTimes, block_times
+from p2pledger.lab.bench.stages import Breakdown, Recorder, RecordingSession, find_journeys, read_breakdown
+from p2pledger.lab.bench.tally import Tally
+from p2pledger.lab.bench.venue import VENUE
+from p2pledger.lab.bench.workloads import BROKERS, CREDIT, NETTING, ORDERS, PROGRAMS, THOUSAND_LEG, workload
+from p2pledger.lab.load.arrivals import Arrivals
+from p2pledger.lab.load.books import Books
+from p2pledger.lab.load.chain import UNREACHABLE, wait_agreement
+from p2pledger.lab.load.cluster_queries import holdings_of, look_up, open_world, supply_of
+from p2pledger.lab.load.generator import Ended, Generator, Session, percentile
+from p2pledger.lab.load.orders import Order, OrderDesk
+from p2pledger.lab.load.session import ClientSession
+from p2pledger.lab.load.spool import Spool
+from p2pledger.lab.load.timer import alarm
+from p2pledger.lab.load.trades import TradeSource
+from p2pledger.primitives.chain.blocks import Block, Header
+from p2pledger.primitives.chain.genesis import ENGINES, Genesis
+from p2pledger.primitives.chain.parameters import VOTED_ONLY, Parameters
+from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.names import suggestion
+
+__all__ = ["Plan", "Run", "Usage", "failed_slots", "lag_allowed_ms", "nullified_between", "run_plan"]
+
+_Task = Callable[..., Awaitable[None]]
+_Desk = CreditDesk | NettingDesk | ProgramDesk
+_DESKS: Final[Mapping[str, type[_Desk]]] = {CREDIT: CreditDesk, NETTING: NettingDesk, PROGRAMS: ProgramDesk}
+_SAMPLE_S: Final = 0.25
+"""Time between two points of the series."""
+_SLOT_S: Final = 0.001
+"""Least time within which orders fall due that travel together."""
+_OPEN_WITHIN_S: Final = 120.0
+_AGREE_WITHIN_S: Final = 60.0
+_FINALITIES: Final = 3
+"""Times as long as a block takes to become final, for which a cluster is waited for in any case."""
+_LAG_LIMIT_MS: Final = 1.0
+"""Lateness that a generator is always allowed."""
+_LAG_SHARE: Final = 0.05
+"""Lateness that it is allowed where that is more, as a share of the median latency. Orders wait for a third of it at
+most, so that several travel in one message: it costs the same whatever it carries."""
+_IN_MEMORY: Final = 100_000
+"""Signed orders that wait in memory. Further ones wait in a file."""
+
+
+@dataclass(frozen=True, slots=True)
+class Plan:
+    """What to run. ``parameters`` replace those of a development network; ``network`` is the text of a network.toml;
+    ``trace``: follow each block through all nodes; ``disk``: the folder below which the nodes keep their data, the
+    system's own for temporary files if it is empty; ``degree``: neighbours of each validator, 0 for all;
+    ``tries_again``: whether orders that a node is too busy for are sent again until their client gives up; ``index``:
+    whether the first node keeps one; ``stages``: whether latencies are split into stages (``stages.py``)."""
+
+    workload: str = "dvp"
+    arrivals: str = "fixed:500"
+    seconds: float = 20.0
+    warmup_s: float = 3.0
+    limit_s: float = 10.0
+    validators: int = 4
+    engine: str = "simplex"
+    seed: int = 1
+    gateways: int = 4
+    network: str = ""
+    trace: bool = False
+    disk: str = ""
+    degree: int = 0
+    parameters: dict[str, int] = field(default_factory=dict)
+    tries_again: bool = True
+    index: bool = False
+    stages: bool = False
+
+    def check(self) -> Self:
+        """InvalidInput or BadConfiguration where it cannot be run."""
+        workload(self.workload, 1, self.seed, money_register=BANK)
+        if not 0 <= self.warmup_s < self.seconds or self.limit_s <= 0 or self.validators < 1 or self.gateways < 1:
+            raise InvalidInput(
+                "the window must be longer than the warm-up, and limit, validators and gateways positive", code="usage"
+            )
+        if not isfinite(self.seconds) or not isfinite(self.limit_s):
+            raise InvalidInput("the window and the limit must be finite", code="usage")
+        if self.engine not in ENGINES:
+            raise InvalidInput(
+                f"engine {self.engine!r} is not known", hint=suggestion(self.engine, ENGINES), code="usage"
+            )
+        self.cluster_parameters()
+        names = validator_names(self.validators)
+        if self.network:
+            Topology.parse(self.network).check_names(names)
+        if all(moment < self.warmup_s for moment in _moments(self)):
+            raise InvalidInput(f"{self.arrivals} schedules no arrival after the warm-up", code="usage")
+        return self
+
+    def moments(self) -> list[float]:
+        """When orders fall due, in seconds. InvalidInput for arrivals that are none."""
+        return list(_moments(self))
+
+    def cluster_parameters(self) -> Parameters:
+        in_genesis = {name: value for name, value in self.parameters.items() if name not in VOTED_ONLY}
+        defaults = development_parameters("consortium", self.engine, self.validators)
+        parameters = with_overrides(self.engine, defaults, in_genesis)
+        return parameters if "replay_window" in self.parameters else lasting(self.engine, parameters, self.seconds)
+
+
+def _moments(plan: Plan) -> Iterator[float]:
+    """``Plan.moments``, one at a time."""
+    moments = Arrivals.parse(plan.arrivals).due_s(plan.seconds, plan.seed)
+    yield next(moments, 0.0)
+    yield from moments
+
+
+@dataclass(frozen=True, slots=True)
+class Usage:
+    """What one node used, moved and finalised in ``wall_s`` seconds, from the end of the warm-up to that of the window.
+
+    All figures come from the same two readings. A rate is one of them over ``wall_s``, not over the plan's seconds.
+    """
+
+    name: str
+    cpu_s: float
+    rss_mib: float
+    bytes_in: int
+    bytes_out: int
+    wall_s: float = 0.0
+    blocks: int = 0
+
+
+def lag_allowed_ms(latencies: Histogram) -> float:
+    """How late the 99th percentile of the messages of a generator may leave, for its latencies to be the ledger's:
+    the greater of 1 ms and 5 % of their median."""
+    median_us = latencies.percentile_us(0.5) if len(latencies) else None
+    return max(_LAG_LIMIT_MS, _LAG_SHARE * (latencies.limit_us if median_us is None else median_us) / 1000)
+
+
+@dataclass(frozen=True, slots=True)
+class Run:
+    """What came of a plan. Counts and latencies are of the orders behind the warm-up.
+
+    submitted = committed + rejected + timed_out + unfinished. ``series``: every quarter of a second behind the opening
+    of the window, how many orders had fallen due and how many were final, from the first.
+    """
+
+    plan: Plan
+    submitted: int
+    committed: int
+    rejected: dict[str, int]
+    timed_out: int
+    unfinished: int
+    latencies: Histogram
+    lag_p99_ms: float
+    offered_per_s: float
+    committed_per_s: float
+    blocks: int
+    """Of the whole run, including the warm-up and the wait for the last orders."""
+    nullified: int
+    """Views that were nullified (simplex); slots that were missed or reverted (dpos, poa); 0 under pow and pos."""
+    transaction_bytes: float
+    """Of the average order."""
+    block_times: tuple[BlockTimes, ...]
+    """Blocks made behind the warm-up and within the window; empty without a trace."""
+    series: tuple[tuple[float, int, int], ...]
+    nodes: tuple[Usage, ...]
+    faults: tuple[str, ...]
+    """Why the run is not correct; empty if it is."""
+    stages: Breakdown = field(default_factory=dict)
+    """Empty unless the plan asks for it."""
+
+    @property
+    def is_correct(self) -> bool:
+        return not self.faults
+
+    @property
+    def is_saturated(self) -> bool:
+        """Whether the generator itself was too late for its figures to be those of the ledger."""
+        return self.lag_p99_ms > lag_allowed_ms(self.latencies)
+
+    def values(self) -> dict[str, Any]:
+        """For JSON: the histogram as base64."""
+        latencies = b64encode(self.latencies.encode()).decode()
+        plain = {name: getattr(self, name) for name in self.__dataclass_fields__}
+        nodes = [asdict(node) for node in self.nodes]
+        times = [block.values() for block in self.block_times]
+        return {**plain, "plan": asdict(self.plan), "latencies": latencies, "nodes": nodes, "block_times": times}
+
+
+async def run_plan(plan: Plan, progress: Progress, meanwhile: _Task | None = None) -> Run:
+    """Runs a plan on a new cluster. P2PLedgerError where it could not be run at all.
+
+    ``meanwhile`` is started with the cluster and its world just before the window opens, and runs to its own end.
+    """
+    plan.check()
+    count = sum(1 for _ in _moments(plan))
+    source = workload(plan.workload, count, plan.seed, money_register=BANK)
+    if source.count < count:
+        raise InvalidInput(
+            f"{plan.workload} has {source.count:,} trades, and {count:,} are scheduled",
+            why="the load would end within the window, so its rate would be meaningless",
+            hint=f"With these arrivals it lasts for --seconds {next(islice(_moments(plan), source.count, None)):.1f}",
+            code="usage",
+        )
+    progress.say(f"starting {plan.validators} validators")
+    with TemporaryFolder("p2pledger-bench-", plan.disk or None) as beside:
+        network = beside.path / "network.toml"
+        network.write_text(plan.network, encoding="utf-8")
+        cluster = Cluster(
+            plan.validators,
+            seed=plan.seed,
+            directory=beside.path / "cluster",
+            brokers=len(BROKERS),
+            members=[VENUE] if plan.workload in (*_DESKS, ORDERS) else [],
+            parameters=plan.cluster_parameters(),
+            engine=plan.engine,
+            network=network if plan.network else None,
+            trace=plan.trace or plan.stages,
+            degree=plan.degree,
+            opening=False,
+            index=plan.index,
+        )
+        return await _run_on(cluster, plan, count, source, progress, meanwhile)
+
+
+async def _run_on(
+    cluster: Cluster,
+    plan: Plan,
+    count: int,
+    source: TradeSource,
+    progress: Progress,
+    meanwhile: _Task | None,
+) -> Run:
+    async with cluster, alarm() as sleep_until, AsyncExitStack() as stack:
+        if terms := terms_to_vote(plan.parameters, cluster.genesis.parameters):
+            progress.say(f"voting for {', '.join(f'{name}={value}' for name, value in terms.items())}")
+            await put_in_force(cluster, terms)
+        progress.say(f"opening the ledger: {source.world.assets_count:,} assets")
+        await open_world(cluster, source.world, timeout_s=max(_OPEN_WITHIN_S, _FINALITIES * _final_s(plan)))
+        async with cluster.connect() as client:
+            height = (await client.status()).final_height
+        valid_until = height + cluster.genesis.parameters.replay_window * 9 // 10
+        venue = _DESKS[plan.workload](cluster, source.world, valid_until) if plan.workload in _DESKS else None
+        flow = OrderFlowDesk(cluster, source.world, valid_until, plan.seed) if plan.workload == ORDERS else None
+        if venue is not None:
+            await venue.prepare()
+            orders: Iterator[Order] = map(venue.sign, source.trades)
+        elif flow is not None:
+            await flow.prepare(count)
+            orders = flow.orders()
+        elif plan.workload == THOUSAND_LEG:
+            instructions = ThousandLegs(cluster, source.world, count, plan.seed)
+            await instructions.prepare(progress)
+            orders = instructions.orders()
+        else:
+            desk = OrderDesk(cluster.consortium, plan.seed)
+            orders = (desk.sign(trade, valid_until) for trade in source.trades)
+        books = Books(source.world)
+        if flow is None:
+            orders = _entered(orders, books)
+        progress.say(f"signing {count:,} orders")
+        if count > _IN_MEMORY:
+            spool = stack.enter_context(closing(Spool(orders, count, cluster.directory)))
+            await spool.prepare(plan.seconds * (1 - _IN_MEMORY / count), ahead=_IN_MEMORY)
+            orders = spool
+        recorder = Recorder(count) if plan.stages else None
+        load = Generator(
+            orders if recorder is None else recorder.watch(orders),
+            moments=_moments(plan),
+            count=count,
+            nodes=len(cluster.nodes),
+            gateways=plan.gateways,
+            connect=lambda index: _gateway(cluster, index, recorder),
+            patience_s=plan.limit_s,
+            signed_ahead=_IN_MEMORY,
+            slot_s=_SLOT_S,
+            tries_again=plan.tries_again,
+            sleep_until=sleep_until,
+        )
+        tally = Tally(plan.warmup_s, plan.seconds, plan.limit_s)
+        waits = _Waits(cluster.genesis, load, plan.warmup_s)
+
+        def on_ended(ended: Ended) -> None:
+            tally.add(ended)
+            if recorder is not None:
+                recorder.ended(ended)
+            if flow is None and (venue is not None or any(ended.codes)):
+                for flight, code in zip(ended.flights, ended.codes, strict=True):
+                    if code:
+                        _reverse(flight.order, books)
+                    elif venue is not None:
+                        venue.count(flight.order.trade)
+
+        load.on_ended, load.on_lag = on_ended, tally.add_lag
+        if plan.engine in ("dpos", "poa"):
+            tally.on_wait = waits.add
+        await load.sign_ahead()
+        progress.say(f"{load.count:,} orders, {plan.arrivals}, for {plan.seconds:g} s")
+        series: list[tuple[float, int, int]] = []
+        usage: dict[str, Usage] = {}
+        async with trio.open_nursery() as others, trio.open_nursery() as nursery:
+            if meanwhile is not None:
+                await others.start(meanwhile, cluster, source.world)
+            ended = trio.Event()
+            if isinstance(venue, NettingDesk):
+                others.start_soon(venue.close_cycles, ended)
+            for name in cluster.nodes:
+                others.start_soon(_measure_usage, cluster, name, plan, load, usage)
+            nursery.start_soon(_sample, load, plan, tally, series, progress)
+            with ahead_of_others():
+                await load.run()
+            ended.set()
+            nursery.cancel_scope.cancel()
+        progress.say("waiting until all nodes agree, and recounting")
+        faults, last_height = await _judge(cluster, plan, load, books, tally, height, flow)
+        if venue is not None and not faults:
+            faults = await venue.faults(())
+        for flight in load.flights.values() if tally.on_wait is not None else ():
+            waits.add(flight.due_s, flight.due_s + plan.limit_s)
+        nullified = await _failed(cluster, waits, height + 1, last_height)
+        journeys = []
+        if recorder is not None and not faults:
+            async with cluster.connect(oversees=True) as client:
+                journeys = await find_journeys(
+                    client, recorder, opened_s=load.started_s, warmup_s=plan.warmup_s, limit_s=plan.limit_s
+                )
+        opened_us = clock_us() - round(1_000_000 * (trio.current_time() - load.started_s))
+        weights = {seat.name: seat.weight for seat in cluster.genesis.validators}
+    # The nodes have ended: their traces are whole.
+    times = _block_times(cluster.directory, weights, plan, opened_us)
+    nodes = [usage[name] for name in cluster.nodes]
+    run = _result(plan, load, tally, series, nodes, faults, last_height - height, nullified, times)
+    return replace(run, stages=read_breakdown(journeys, cluster.directory, weights))
+
+
+def _final_s(plan: Plan) -> float:
+    return finality_s(plan.engine, plan.cluster_parameters())
+
+
+def _entered(orders: Iterator[Order], books: Books) -> Iterator[Order]:
+    """Enter each order when it is signed, which is mostly before the window. Those that do not settle are reversed."""
+    for order in orders:
+        for trade in (order.trade, *order.more):
+            books.settle(trade)
+        yield order
+
+
+def _reverse(order: Order, books: Books) -> None:
+    for trade in (order.trade, *order.more):
+        books.reverse(trade)
+
+
+class _Waits:
+    """The longest wait that began in each slot, as ``failed_slots`` takes them."""
+
+    def __init__(self, genesis: Genesis, load: Generator, warmup_s: float) -> None:
+        self._load, self._warmup_s = load, warmup_s
+        self.slot_s, self._delay_s = genesis.parameters.slot_ms / 1000, genesis.parameters.batch_delay_ms / 1000
+        self._offset_s = time.time() - trio.current_time() - genesis.time_ms / 1000
+        self.longest: dict[int, tuple[float, float]] = {}
+
+    def add(self, due_s: float, ended_s: float) -> None:
+        opened_s = self._offset_s + self._load.started_s
+        from_s, to_s = opened_s + max(self._warmup_s, due_s + self._delay_s), opened_s + ended_s
+        slot = ceil(from_s / self.slot_s)
+        if slot not in self.longest or to_s > self.longest[slot][1]:
+            self.longest[slot] = from_s, to_s
+
+
+@asynccontextmanager
+async def _gateway(cluster: Cluster, index: int, recorder: Recorder | None) -> AsyncIterator[Session]:
+    async with cluster.connect(BROKERS[index % len(BROKERS)], cluster.nodes[index]) as client:
+        session = ClientSession(client, client.settlements())
+        yield session if recorder is None else RecordingSession(session, cluster.nodes[index], recorder)
+
+
+async def _sample(
+    load: Generator, plan: Plan, tally: Tally, series: list[tuple[float, int, int]], progress: Progress
+) -> None:
+    await load.opened.wait()
+    while True:
+        await trio.sleep(_SAMPLE_S)
+        elapsed_s = trio.current_time() - load.started_s
+        series.append((round(elapsed_s, 3), load.due_by(elapsed_s), tally.committed))
+        if tally.recent_s:
+            load.slot_s = max(_SLOT_S, _LAG_SHARE / 3 * percentile(sorted(tally.recent_s), 0.5))
+        progress.show(elapsed_s, plan.seconds, tally.committed)
+
+
+async def _measure_usage(cluster: Cluster, name: str, plan: Plan, load: Generator, usage: dict[str, Usage]) -> None:
+    """Read a node's counters at the end of the warm-up and at the end of the window."""
+    node = cluster.node(name)
+    await load.opened.wait()
+    try:
+        await trio.sleep_until(load.started_s + plan.warmup_s)
+        before, begun_s = await node.stats(), trio.current_time()
+        # The readings stay apart even if an overloaded node gave the first one late.
+        await trio.sleep_until(max(load.started_s + plan.seconds, begun_s + (plan.seconds - plan.warmup_s) / 2))
+        after, ended_s = await node.stats(), trio.current_time()
+    except NodeFailed:  # the final checks report it
+        usage[name] = Usage(name, 0.0, 0.0, 0, 0)
+        return
+    usage[name] = Usage(
+        name,
+        round(after.cpu_s - before.cpu_s, 3),
+        round(usage_of(node.identity.pid).rss_mib if node.identity is not None else 0.0, 1),
+        after.bytes_in - before.bytes_in,
+        after.bytes_out - before.bytes_out,
+        round(ended_s - begun_s, 6),
+        after.height - before.height,
+    )
+
+
+async def _judge(
+    cluster: Cluster,
+    plan: Plan,
+    load: Generator,
+    books: Books,
+    tally: Tally,
+    first_height: int,
+    flow: OrderFlowDesk | None,
+) -> tuple[tuple[str, ...], int]:
+    """The gate: what is wrong, and how high the chain is."""
+    faults: list[str] = []
+    within_s = max(_AGREE_WITHIN_S, _FINALITIES * _final_s(plan))
+    standings = await wait_agreement(cluster, within_s, load.last_height)
+    if gone := [name for name in cluster.nodes if name not in standings]:
+        faults.append(f"{', '.join(gone)} did not answer at the end")
+    if len(set(standings.values())) != 1:
+        faults.append("the nodes do not agree on one height, block and state root")
+    height = max((standing.height for standing in standings.values()), default=first_height)
+    try:
+        async with cluster.connect() as client:
+            await load.find_late(lambda orders: look_up(client, orders))
+            if flow is not None:
+                faults += await flow.recount(client, books, range(first_height + 1, height + 1), tally.committed)
+            else:
+                for flight in load.flights.values():
+                    _reverse(flight.order, books)
+            supply, findings = await supply_of(client)
+            holdings = await holdings_of(client, cluster.consortium.member_keys, list(supply))
+            faults += [*findings, *books.compare(supply, holdings)]
+    except UNREACHABLE as error:
+        faults.append(f"no node could be asked at the end: {error}")
+    if load.count != tally.ended + len(load.flights):
+        faults.append("not every order is accounted for")
+    return tuple(faults), height
+
+
+async def _failed(cluster: Cluster, waits: _Waits, first_height: int, last_height: int) -> int:
+    """How many views (simplex) or slots (dpos, poa) failed; under pow and pos, where they are won by luck, 0."""
+    genesis = cluster.genesis
+    if last_height <= first_height or genesis.engine in ("pow", "pos"):
+        return 0
+    try:
+        async with cluster.connect() as client:
+            if genesis.engine == "simplex":
+
+                async def header_at(height: int) -> Header:
+                    return Block.decode((await client.block(height)).block).header
+
+                return await nullified_between(await header_at(first_height), await header_at(last_height), header_at)
+            heights = range(first_height, last_height + 1)
+            taken = [Block.decode((await client.block(at)).block).header.view for at in heights]
+    except UNREACHABLE:  # then the gate has said so
+        return 0
+    return failed_slots(taken, waits.longest.values(), waits.slot_s)
+
+
+async def nullified_between(first: Header, last: Header, header_at: Callable[[int], Awaitable[Header]]) -> int:
+    """Views without a block of the chain from one block to another, within each epoch.
+
+    At the end of an epoch views go to blocks that only close it: what lies between two epochs is not counted.
+    """
+    if first.epoch == last.epoch:
+        return (last.view - first.view) - (last.height - first.height)
+    if last.height - first.height <= 1:
+        return 0
+    middle = await header_at((first.height + last.height) // 2)
+    return await nullified_between(first, middle, header_at) + await nullified_between(middle, last, header_at)
+
+
+def failed_slots(taken: Collection[int], waits: Iterable[tuple[float, float]], slot_s: float) -> int:
+    """Slots through which somebody waited from beginning to end, and from which no block is on the final chain.
+
+    It was missed, or its block was reverted. A slot in which nobody waited has not failed: poa rests without work.
+    Behind the last block of the chain nothing is said. ``waits``: (from, to), in seconds since slot 0 began.
+    """
+    last = max(taken, default=-1)
+    needed: set[int] = set()
+    for from_s, to_s in waits:
+        needed.update(range(ceil(from_s / slot_s), min(floor(to_s / slot_s), last + 1)))
+    return len(needed.difference(taken))
+
+
+def _block_times(directory: Path, weights: Mapping[str, int], plan: Plan, opened_us: int) -> tuple[BlockTimes, ...]:
+    """Of the blocks that were made behind the warm-up and before the window closed."""
+    if not plan.trace:
+        return ()
+    traces = [read_trace(node_directory(directory, name) / TRACE_FILE) for name in weights]
+    first_us, last_us = opened_us + 1_000_000 * plan.warmup_s, opened_us + 1_000_000 * plan.seconds
+    return tuple(times for times in block_times(Timelines(traces), weights) if first_us <= times.made_us < last_us)
+
+
+def _result(
+    plan: Plan,
+    load: Generator,
+    tally: Tally,
+    series: list[tuple[float, int, int]],
+    usage: Sequence[Usage],
+    faults: tuple[str, ...],
+    blocks: int,
+    nullified: int,
+    times: tuple[BlockTimes, ...],
+) -> Run:
+    latencies, committed = tally.latencies, len(tally.latencies)
+    missing = [flight for flight in load.flights.values() if flight.due_s >= plan.warmup_s]
+    latencies.add_missing(len(missing))
+    timed_out = sum(flight.is_given_up for flight in missing)
+    submitted, window_s = len(latencies) + tally.rejected.total(), plan.seconds - plan.warmup_s
+    order_bytes = tally.order_bytes + sum(len(flight.order.data) for flight in load.flights.values())
+    lag_us = tally.lags.percentile_us(0.99)
+    return Run(
+        plan=plan,
+        submitted=submitted,
+        committed=committed,
+        rejected=dict(tally.rejected),
+        timed_out=timed_out,
+        unfinished=len(missing) - timed_out,
+        latencies=latencies,
+        lag_p99_ms=(tally.lags.limit_us if lag_us is None else lag_us) / 1000,
+        offered_per_s=round(submitted / window_s, 2),
+        committed_per_s=round(tally.committed_in_window / window_s, 2),
+        blocks=blocks,
+        nullified=nullified,
+        transaction_bytes=round(order_bytes / load.count, 1),
+        block_times=times,
+        series=tuple(series),
+        nodes=tuple(usage),
+        faults=faults,
+    )

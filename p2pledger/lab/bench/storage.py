@@ -1,0 +1,246 @@
+"""What a settled trade costs on disk, and how long a node takes to come back: ``p2pledger bench storage``.
+
+Trades are settled by a cluster of real processes with its data in a folder; then all nodes are stopped, the files of
+one of them are weighed, and the nodes are started again from what is on the disk: they check it, replay what is newer
+than the newest snapshot, and must come to the same root. Bytes are those of the files as the system counts their
+blocks, so what a database keeps in reserve is in them.
+
+That node is an archive. Under simplex it then writes snapshots, is pruned as far as it can be, is weighed again, and
+has to come back once more. A light client checks its newest header from the genesis on.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import asdict, dataclass, field, replace
+from pathlib import Path
+from statistics import median
+from typing import Any, Final
+
+import trio
+
+from p2pledger.client.access.consortium import BANK, node_directory, validator_names
+from p2pledger.client.access.development import with_overrides
+from p2pledger.client.light.client import LightClient
+from p2pledger.cluster.local import Cluster
+from p2pledger.cluster.temporary import TemporaryFolder
+from p2pledger.engine.directory.config import load_config, write_config
+from p2pledger.engine.server.disk_usage import bytes_on_disk
+from p2pledger.engine.server.pruning import prune_directory
+from p2pledger.lab.bench.machine import describe_machine, require_memory
+from p2pledger.lab.bench.progress import Progress
+from p2pledger.lab.bench.results import Results
+from p2pledger.lab.bench.runner import fresh_run
+from p2pledger.lab.bench.workloads import BROKERS, ORDERS, PROGRAMS, THOUSAND_LEG, workload
+from p2pledger.lab.load.chain import RESTING, wait_agreement
+from p2pledger.lab.load.cluster_queries import open_world, supply_of
+from p2pledger.lab.load.orders import OrderDesk
+from p2pledger.primitives.chain.parameters import Parameters
+from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
+
+__all__ = ["Settings", "StoragePlan", "measure_storage", "rows_of", "run_storage"]
+
+_AT_ONCE: Final = 1_000
+_WITHIN_S: Final = 300.0
+_REST_S: Final = 0.5
+
+
+@dataclass(frozen=True, slots=True)
+class StoragePlan:
+    """What to settle, and by whom."""
+
+    trades: int = 20_000
+    workload: str = "dvp"
+    validators: int = 4
+    engine: str = "simplex"
+    seed: int = 1
+    parameters: dict[str, int] = field(default_factory=dict, hash=False)
+
+    def check(self) -> StoragePlan:
+        """InvalidInput where it cannot be run."""
+        if self.trades < 1 or self.validators < 1:
+            raise InvalidInput("at least one trade and one validator are required", code="usage")
+        validator_names(self.validators)
+        require_memory("--trades", self.trades * 500)
+        workload(self.workload, 1, self.seed, money_register=BANK)
+        if self.workload in (ORDERS, PROGRAMS, THOUSAND_LEG):
+            raise InvalidInput(f"the workload {self.workload} has no plain trades to store", code="usage")
+        with_overrides(self.engine, Parameters(), self.parameters)
+        if self.engine not in RESTING:
+            raise InvalidInput(
+                f"under {self.engine} the chain keeps growing while idle, so it has no final size to measure",
+                hint=f"One of {', '.join(RESTING)}",
+                code="usage",
+            )
+        return self
+
+
+@dataclass(frozen=True, slots=True)
+class Settings:
+    """A plan, and how often it is run."""
+
+    runs: int
+    plan: StoragePlan
+
+    def values(self) -> dict[str, Any]:
+        return {"runs": self.runs, "plan": asdict(self.plan)}
+
+    @classmethod
+    def of(cls, values: Mapping[str, Any]) -> Settings:
+        return cls(values["runs"], StoragePlan(**values["plan"]))
+
+
+def measure_storage(settings: Settings, folder: Path, progress: Progress) -> Results:
+    """Runs everything and keeps it in the folder."""
+    settings.plan.check()
+    folder.mkdir(parents=True, exist_ok=True)
+    machine = describe_machine(folder)
+    note = f"{settings.plan.validators} validators on {machine.cores} cores; the files are those of one of them"
+    results = Results.create(folder, "storage", settings.values(), machine, note)
+    for number in range(settings.runs):
+        progress.say(f"run {number + 1} of {settings.runs}")
+        results.add_run(fresh_run("storage", asdict(settings.plan), progress))
+    results.finish(rows_of(list(results.runs())))
+    return results
+
+
+def rows_of(runs: Sequence[Mapping[str, Any]]) -> list[dict[str, Any]]:
+    """One row for each figure: the median of the runs."""
+    faults = "; ".join(sorted({fault for run in runs for fault in run["faults"]}))
+    names = [name for name in runs[0] if name not in ("plan", "faults")]
+    return [
+        {
+            "what": name,
+            "value": None if faults else round(median(run[name] for run in runs), 3),
+            "runs": len(runs),
+            "correct": not faults,
+            "faults": faults,
+        }
+        for name in names
+    ]
+
+
+async def run_storage(plan: StoragePlan, progress: Progress) -> dict[str, Any]:
+    """One run: its figures by name, and what was wrong."""
+    plan.check()
+    faults: list[str] = []
+    with TemporaryFolder("p2pledger-bench-") as beside:
+        directory = beside.path / "cluster"
+        progress.say(f"starting {plan.validators} validators")
+        async with _cluster(plan, directory) as cluster:
+            source = workload(plan.workload, plan.trades, plan.seed, money_register=BANK)
+            await open_world(cluster, source.world, timeout_s=120.0)
+            await _agree(cluster)
+        opened = _weigh(cluster, directory)
+        async with _cluster(plan, directory) as cluster:
+            progress.say(f"settling {plan.trades:,} trades")
+            await _settle(cluster, plan, progress)
+            before = await _agree(cluster)
+        settled = _weigh(cluster, directory)
+        progress.say("starting again from the disk")
+        began_s = trio.current_time()
+        async with _cluster(plan, directory) as cluster:
+            ready_s = trio.current_time() - began_s
+            async with cluster.connect() as client:
+                _, findings = await supply_of(client)
+                faults += findings
+            if await _agree(cluster) != before:
+                faults.append("after the restart the nodes have a different state")
+        lighter = await _lighter(plan, cluster, faults, progress) if plan.engine == "simplex" else {}
+    added = {name: settled[name] - opened.get(name, 0) for name in settled}
+    total = sum(added.values())
+    return {
+        "plan": asdict(plan),
+        "bytes_per_trade": total / plan.trades,
+        **{f"bytes_per_trade in {name}": size / plan.trades for name, size in sorted(added.items()) if size},
+        **lighter,
+        "restart_s": ready_s,
+        "faults": faults,
+    }
+
+
+async def _lighter(plan: StoragePlan, stopped: Cluster, faults: list[str], progress: Progress) -> dict[str, float]:
+    """The figures of a pruned node and of a light client. What is wrong is added to ``faults``."""
+    progress.say("pruning")
+    directory, name = stopped.directory, stopped.nodes[0]
+    folder, state = node_directory(directory, name), directory.with_name("light.state")
+    write_config(replace(load_config(folder), snapshot_every=1))
+    async with _cluster(plan, directory) as cluster:
+        await _settle(cluster, replace(plan, trades=1), progress)  # Its block certifies the snapshot below it.
+        before = await _agree(cluster)
+    began_s = trio.current_time()
+    if not await trio.to_thread.run_sync(prune_directory, folder, 1):
+        faults.append("nothing was pruned")
+    prune_s = trio.current_time() - began_s
+    left = bytes_on_disk(folder)  # All of it counts: what opened the market has gone into the snapshots.
+    async with _cluster(plan, directory) as cluster:
+        if await _agree(cluster) != before:
+            faults.append("after pruning the nodes have a different state")
+        async with cluster.connect(node=name) as client:
+            await LightClient(cluster.genesis, state).sync(client)
+            fetched_bytes = client.counters.bytes_in
+    return {
+        "pruned bytes_per_trade": sum(left.values()) / plan.trades,
+        "pruned bytes_per_trade in snapshots": left.get("snapshots", 0) / plan.trades,
+        "prune_s": prune_s,
+        "light bytes_per_trade": state.stat().st_size / plan.trades,
+        "light bytes kept": state.stat().st_size,
+        "light bytes fetched": fetched_bytes,
+    }
+
+
+def _cluster(plan: StoragePlan, directory: Path) -> Cluster:
+    return Cluster(
+        plan.validators,
+        seed=plan.seed,
+        directory=directory,
+        brokers=len(BROKERS),
+        engine=plan.engine,
+        opening=False,
+        overrides=plan.parameters,
+    )
+
+
+async def _agree(cluster: Cluster) -> frozenset[Any]:
+    """Where all nodes stand once they have come to rest: the empty block that carries the last roots comes later than
+    they agree. P2PLedgerError if they do not come to agree."""
+    before: frozenset[Any] = frozenset()
+    while True:
+        standings = await wait_agreement(cluster, 60.0)
+        found = frozenset(standings.values())
+        if len(standings) != len(cluster.nodes) or len(found) != 1:
+            raise P2PLedgerError("the nodes do not agree", code="timeout")
+        if found == before:
+            return found
+        before = found
+        await trio.sleep(_REST_S)
+
+
+async def _settle(cluster: Cluster, plan: StoragePlan, progress: Progress) -> None:
+    """All trades, a thousand at a time, as fast as they are taken."""
+    source = workload(plan.workload, plan.trades, plan.seed, money_register=BANK)
+    desk = OrderDesk(cluster.consortium, plan.seed)
+    window = cluster.genesis.parameters.replay_window
+    done, began_s = 0, trio.current_time()
+    with trio.fail_after(_WITHIN_S):
+        async with cluster.connect() as client:
+            height = (await client.status()).final_height
+            settlements = client.settlements()
+            orders = [desk.sign(trade, height + window * 9 // 10) for trade in source.trades]
+            for at in range(0, len(orders), _AT_ONCE):
+                open_ids = {order.id for order in orders[at : at + _AT_ONCE]}
+                submission = await client.submit([order.data for order in orders[at : at + _AT_ONCE]])
+                if any(submission.codes):
+                    raise P2PLedgerError(
+                        "a node did not accept the trades", why=str(set(submission.codes)), code="busy"
+                    )
+                while open_ids:
+                    for outcome in await anext(settlements):
+                        open_ids.discard(outcome.id)
+                        done += 1
+                progress.show(trio.current_time() - began_s, plan.trades / max(done, 1), done)
+
+
+def _weigh(cluster: Cluster, directory: Path) -> dict[str, int]:
+    """Bytes on disk of the first node, by file; snapshots together."""
+    return bytes_on_disk(node_directory(directory, cluster.nodes[0]))

@@ -1,0 +1,52 @@
+"""The figures of a run, added up as its orders end, in memory that does not grow with their number."""
+
+from __future__ import annotations
+
+from collections import Counter, deque
+from collections.abc import Callable
+from typing import Final
+
+from p2pledger.lab.bench.histogram import Histogram
+from p2pledger.lab.load.generator import Ended
+from p2pledger.primitives.reasons import Reason
+
+_RECENT: Final = 500
+_MAX_LAG_US: Final = 3_600_000_000
+
+
+class Tally:
+    """``latencies`` and ``rejected`` are of the orders that fell due after the warm-up; the rest is of all orders."""
+
+    def __init__(self, warmup_s: float, seconds: float, limit_s: float) -> None:
+        self._warmup_s, self._seconds = warmup_s, seconds
+        self.latencies = Histogram(round(1_000_000 * limit_s))
+        self.rejected: Counter[str] = Counter()
+        self.lags = Histogram(_MAX_LAG_US)
+        self.recent_s: deque[float] = deque(maxlen=_RECENT)
+        self.ended = self.committed = self.order_bytes = 0
+        self.committed_in_window = 0
+        """Whenever they fell due: a backlog of the warm-up counts for nobody."""
+        self.on_wait: Callable[[float, float], None] | None = None
+        """Told when each committed order fell due, and when it ended."""
+
+    def add(self, ended: Ended) -> None:
+        flights, ended_s, warmup_s = ended.flights, ended.ended_s, self._warmup_s
+        self.ended += len(flights)
+        self.order_bytes += sum([len(flight.order.data) for flight in flights])
+        moments = [flight.due_s for flight in flights]
+        if any(ended.codes):
+            pairs = list(zip(moments, ended.codes, strict=True))
+            for code, count in Counter(code for due_s, code in pairs if code and due_s >= warmup_s).items():
+                self.rejected[Reason(code).title] += count
+            moments = [due_s for due_s, code in pairs if not code]
+        self.committed += len(moments)
+        if warmup_s <= ended_s < self._seconds:
+            self.committed_in_window += len(moments)
+        self.recent_s.extend([ended_s - due_s for due_s in moments[-_RECENT:]])
+        self.latencies.add_all([round(1_000_000 * (ended_s - due_s)) for due_s in moments if due_s >= warmup_s])
+        if self.on_wait is not None:
+            for due_s in moments:
+                self.on_wait(due_s, ended_s)
+
+    def add_lag(self, lag_s: float) -> None:
+        self.lags.add(round(1_000_000 * lag_s))

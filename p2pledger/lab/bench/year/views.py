@@ -1,0 +1,78 @@
+"""Asks every view of the ledger about a state, and measures its time and the rows that it reads."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Any
+
+from p2pledger.engine.ledger.books import Readable
+from p2pledger.engine.ledger.rule import BlockContext
+from p2pledger.lab.bench.year.timing import Timed, best_ms
+from p2pledger.market.overview.views import ARGUMENTS, NoView, view
+from p2pledger.primitives.codec import Value
+
+
+@dataclass(frozen=True, slots=True)
+class Question:
+    """The reader's key, and arguments by their name in a view's schema. Others get the least value of their kind.
+
+    A name with its view's name and a dot before it counts for that view alone. ``others`` replace the question for
+    their views.
+    """
+
+    reader: bytes
+    values: Mapping[str, Value]
+    others: Mapping[str, Question] = field(default_factory=dict)
+
+    def arguments(self, name: str) -> tuple[Value, ...]:
+        given = self.values
+        return tuple(given.get(f"{name}.{x.name}", given.get(x.name, _least(x.shape))) for x in ARGUMENTS[name])
+
+
+def _least(shape: tuple[Any, ...]) -> Value:
+    kind, low = shape[0], shape[1] if shape[1:] else 0
+    values: dict[str, Value] = {"number": low, "switch": False, "text": "-" * low, "bytes": bytes(low), "list": ()}
+    return values.get(kind, b"")
+
+
+class _Counted:
+    """A state that counts the rows read from it."""
+
+    def __init__(self, state: Readable) -> None:
+        self._state, self.rows = state, 0
+
+    def get(self, table: int, key: bytes) -> bytes | None:
+        self.rows += 1
+        return self._state.get(table, key)
+
+    def scan(
+        self, table: int, prefix: bytes = b"", after: bytes | None = None, limit: int = 1_000
+    ) -> list[tuple[bytes, bytes]]:
+        page = self._state.scan(table, prefix, after, limit)
+        self.rows += max(1, len(page))
+        return page
+
+
+def time_views(states: Sequence[tuple[Readable, BlockContext, Question]]) -> dict[str, list[Timed]]:
+    """For each view, one measurement for each state."""
+    found: dict[str, list[Timed]] = {}
+    for name in ARGUMENTS:
+        times_ms = best_ms([partial(_ask, name, *each) for each in states])
+        found[name] = []
+        for (state, place, question), cpu_ms in zip(states, times_ms, strict=True):
+            counted = _Counted(state)
+            answer = _ask(name, counted, place, question)
+            refusal, size = (answer, 0) if isinstance(answer, str) else ("", len(answer))
+            found[name].append(Timed(cpu_ms, counted.rows, refusal, size))
+    return found
+
+
+def _ask(name: str, state: Readable, place: BlockContext, question: Question) -> bytes | str:
+    """Return the response, or the code of the refusal."""
+    question = question.others.get(name, question)
+    try:
+        return view(state, place, question.reader, name, question.arguments(name))
+    except NoView as refusal:
+        return refusal.code

@@ -1,0 +1,102 @@
+"""An object in a process of its own, so that its memory is measured alone. Calls travel pickled over two pipes."""
+
+from __future__ import annotations
+
+import os
+import pickle
+import subprocess
+import sys
+from collections.abc import Callable
+from contextlib import closing, suppress
+from pathlib import Path
+from typing import Any, Concatenate, Generic, ParamSpec, Protocol, TypeVar
+
+from p2pledger.engine.server.children import module_command
+from p2pledger.primitives.errors import P2PLedgerError
+
+
+class _Closable(Protocol):
+    def close(self) -> None: ...
+
+
+_Object = TypeVar("_Object", bound=_Closable)
+_Result = TypeVar("_Result")
+_Arguments = ParamSpec("_Arguments")
+
+
+class Worker(Generic[_Object]):
+    """The process ends with ``close``, or when this one is gone."""
+
+    def __init__(self, kind: Callable[[Path], _Object], directory: Path) -> None:
+        self._process = subprocess.Popen(
+            module_command(__name__), stdin=subprocess.PIPE, stdout=subprocess.PIPE, start_new_session=True
+        )
+        self._is_busy = False
+        try:
+            self._ask((kind, directory))
+        except BaseException:
+            self.close()
+            raise
+
+    def call(
+        self,
+        method: Callable[Concatenate[_Object, _Arguments], _Result],
+        *arguments: _Arguments.args,
+        **keywords: _Arguments.kwargs,
+    ) -> _Result:
+        """Call a method there. P2PLedgerError as it raised it, or ``run_failed`` if the process has ended."""
+        result: _Result = self._ask((method, arguments, keywords))
+        return result
+
+    def _ask(self, message: object) -> Any:
+        assert self._process.stdin is not None
+        assert self._process.stdout is not None
+        self._is_busy = True
+        try:
+            pickle.dump(message, self._process.stdin)
+            self._process.stdin.flush()
+            error, result = pickle.load(self._process.stdout)
+        except (EOFError, BrokenPipeError, pickle.UnpicklingError):
+            why, hint = f"exit code {self._process.wait()}", "If the system killed it for its memory, lower --trades"
+            raise P2PLedgerError("a process of the benchmark ended", why=why, hint=hint, code="run_failed") from None
+        self._is_busy = False
+        if error:
+            raise P2PLedgerError(error.pop("what"), **error)
+        return result
+
+    def close(self) -> None:
+        if self._is_busy:  # The call was interrupted, and may take minutes more.
+            self._process.kill()
+        with suppress(BrokenPipeError), self._process:
+            pass
+
+
+def memory_bytes(peak: bool = False) -> int:
+    """The resident memory of this process, or the most that it has been."""
+    name = b"VmHWM:" if peak else b"VmRSS:"
+    lines = Path("/proc/self/status").read_bytes().splitlines()
+    return next(1_024 * int(line.split()[1]) for line in lines if line.startswith(name))
+
+
+def _serve() -> None:
+    def reply(error: dict[str, str] | None, result: object = None) -> None:
+        pickle.dump((error, result), sys.stdout.buffer)
+        sys.stdout.buffer.flush()
+
+    try:
+        kind, directory = pickle.load(sys.stdin.buffer)
+        with closing(kind(directory)) as target:
+            reply(None)
+            while True:
+                method, arguments, keywords = pickle.load(sys.stdin.buffer)
+                reply(None, method(target, *arguments, **keywords))
+    except (EOFError, BrokenPipeError, pickle.UnpicklingError):
+        os._exit(0)  # Freeing a large state row by row would take seconds.
+    except P2PLedgerError as error:
+        reply({name: getattr(error, name) for name in ("code", "what", "where", "why", "hint")})
+    except OSError as error:
+        reply({"code": "system", "what": str(error)})
+
+
+if __name__ == "__main__":
+    _serve()

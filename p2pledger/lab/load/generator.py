@@ -1,0 +1,549 @@
+"""Open-loop load: every trade has a moment at which it is due, whatever happened to those before it.
+
+The latency of a trade runs from that moment to the moment at which the client that sent it has seen it final. If the
+ledger, or this generator, stalls, then trades that fall due meanwhile wait, and their waiting is counted. Nothing is
+sent later because something else was slow.
+
+    waiting    not due yet, or not signed yet
+    sent       given to a node, outcome unknown
+    committed  final, all operations executed
+    rejected   final with a reason, or refused at the edge with one that no retry can cure
+    given_up   its client stopped waiting after ``patience_s``; if it turns out to be on the ledger, it is committed
+
+A gateway is one client with a home node. It sends what is due in groups, because a message costs the same whatever it
+carries. *Busy* is not an outcome: the trade is sent again after the time that the node named, and its clock runs on.
+Nor is ``block_full``, which leaves the trade unexecuted.
+If the gateway's node goes away, it connects to the next one and sends everything again that it has not seen final:
+a transaction is executed once, whatever the number of copies, and every session that submitted it is told its outcome.
+
+``Generator`` keeps only the orders that have not ended. ``Load`` also keeps every order and its outcome.
+"""
+
+from __future__ import annotations
+
+from collections import Counter, deque
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
+from contextlib import AbstractAsyncContextManager
+from dataclasses import dataclass
+from enum import IntEnum
+from heapq import heappop, heappush
+from itertools import repeat, takewhile
+from struct import iter_unpack
+from time import perf_counter
+from typing import Final, NamedTuple, Protocol, overload
+
+import trio
+
+from p2pledger.lab.load.orders import Order
+from p2pledger.lab.load.timer import SleepUntil
+from p2pledger.primitives.errors import P2PLedgerError
+from p2pledger.primitives.reasons import Reason
+
+__all__ = ["Load", "LoadResult", "Outcome", "Outcomes", "Session", "State", "percentile"]
+
+_SLOT_S: Final = 0.005
+"""Time within which trades fall due that travel in one message; nothing is sent before it is due."""
+_MOST_AT_ONCE: Final = 500
+"""Most orders in one message."""
+_SIGNED_AHEAD: Final = 100_000
+"""Orders that are signed before the window opens; further ones are signed as these are sent."""
+_MIN_SIGNED_AHEAD: Final = 1_000
+_SIGNING_SLICE_S: Final = 0.0002
+"""Time after which signing gives way to sending and listening."""
+_SIGNING_PAUSE_S: Final = 0.005
+_RECONNECT_S: Final = 0.2
+"""Pause before a gateway connects again."""
+_RETRY_STEP_S: Final = 0.01
+"""Time between two looks whether an order is to be sent again."""
+
+
+class State(IntEnum):
+    WAITING = 0
+    SENT = 1
+    COMMITTED = 2
+    REJECTED = 3
+    GIVEN_UP = 4
+
+
+# Plain integers and sets, for the loops over single orders: looking up an enum's member costs more than the rest.
+_COMMITTED, _REJECTED = int(State.COMMITTED), int(State.REJECTED)
+_BLOCK_FULL: Final = int(Reason.BLOCK_FULL)
+_LATER: Final = frozenset(map(int, (Reason.BUSY, Reason.NOT_READY)))
+_ON_ITS_WAY: Final = frozenset(map(int, (Reason.OK, Reason.ALREADY_PENDING, Reason.DUPLICATE)))
+"""Answers after which the node will tell this session the outcome."""
+
+
+@dataclass(frozen=True, slots=True)
+class Outcome:
+    """What became of a transaction: at which height, with which code."""
+
+    id: bytes
+    height: int
+    code: int
+
+
+class Outcomes(Sequence[Outcome]):
+    """What became of many transactions of one height, in columns: ids of 32 bytes, codes of 4, as a node tells them.
+
+    Whoever reads it as a sequence has each made when it is looked at.
+    """
+
+    __slots__ = ("codes", "height", "ids")
+
+    def __init__(self, height: int, ids: bytes, codes: bytes) -> None:
+        self.height = height
+        self.ids = ids
+        self.codes = codes
+
+    def __len__(self) -> int:
+        return len(self.ids) // 32
+
+    @overload
+    def __getitem__(self, index: int) -> Outcome: ...
+    @overload
+    def __getitem__(self, index: slice) -> list[Outcome]: ...
+    def __getitem__(self, index: int | slice) -> Outcome | list[Outcome]:
+        if isinstance(index, slice):
+            return [self[at] for at in range(*index.indices(len(self)))]
+        at = range(len(self))[index]
+        code = int.from_bytes(self.codes[4 * at : 4 * at + 2], "big")
+        return Outcome(self.ids[32 * at : 32 * at + 32], self.height, code)
+
+
+class Session(Protocol):
+    """What a gateway needs of a client. A lost connection is a P2PLedgerError or trio.BrokenResourceError."""
+
+    async def submit(self, transactions: Sequence[bytes]) -> tuple[Sequence[int], int]:
+        """One code per transaction, and after how many milliseconds to retry those that are busy."""
+
+    async def next_outcomes(self) -> Sequence[Outcome]:
+        """Waits for final outcomes of what this session submitted."""
+
+
+Connect = Callable[[int], AbstractAsyncContextManager[Session]]
+"""Opens a session with the node of an index; P2PLedgerError or OSError if it cannot be had now."""
+
+
+@dataclass(frozen=True, slots=True)
+class LoadResult:
+    """How the window went. Latencies in seconds, of committed trades, unsorted."""
+
+    submitted: int
+    committed: int
+    rejected: dict[str, int]
+    timed_out: int
+    unfinished: int
+    latencies_s: list[float]
+    window_s: float
+    last_final_s: float
+    """From the opening of the window to the last outcome."""
+    lags_s: list[float]
+    """By how much this generator itself was late, for each message, by the first trade in it."""
+
+    @property
+    def send_lag_s(self) -> float:
+        """The longest of them."""
+        return max(self.lags_s, default=0.0)
+
+
+def percentile(ordered: Sequence[float], share: float) -> float:
+    """The smallest sample that at least this share of all samples does not exceed (nearest rank); 0 for none."""
+    if not ordered:
+        return 0.0
+    rank = max(1, -(-len(ordered) * share // 1))
+    return ordered[min(len(ordered), int(rank)) - 1]
+
+
+@dataclass(slots=True)
+class Flight:
+    """A signed order that has not ended. ``due_s`` counts from the opening of the window."""
+
+    number: int
+    order: Order
+    due_s: float
+    gateway: _Gateway | None = None
+    is_given_up: bool = False
+
+
+class Ended(NamedTuple):
+    """Orders that ended together, so many seconds after the opening of the window. Refusals have no ``height``."""
+
+    flights: Sequence[Flight]
+    codes: Sequence[int]
+    height: int | None
+    ended_s: float
+
+
+class _Gateway:
+    """One client: its home node, and what it has to send again."""
+
+    def __init__(self, index: int, home: int) -> None:
+        self.index = index
+        self.node = home
+        self.retries: list[tuple[float, list[int]]] = []
+        self.send: Callable[[Sequence[int]], None] | None = None
+        """None while there is no session. The next session begins with all its orders that have not ended."""
+        self.is_refused = trio.Event()
+        """There is something to send again."""
+
+    def retry(self, numbers: list[int], after_ms: int) -> None:
+        heappush(self.retries, (trio.current_time() + max(after_ms, 5) / 1000, numbers))
+        self.is_refused.set()
+
+
+class Generator:
+    """Sends ``count`` orders through ``gateways`` clients, each when it is due, and follows them to their ends.
+
+    ``moments``: seconds after the opening of the window, ascending, one for each order; without ``count`` they are
+    read at once. ``slot_s``: what fell due within it travels in one message; it may be changed at any time.
+    ``tries_again``: whether what a node is too busy for, or a block too full, is sent again. ``sleep_until``: how it
+    waits for the next moment.
+    """
+
+    def __init__(
+        self,
+        orders: Iterator[Order],
+        *,
+        moments: Iterable[float],
+        nodes: int,
+        gateways: int,
+        connect: Connect,
+        patience_s: float = 30.0,
+        slot_s: float = _SLOT_S,
+        signed_ahead: int = _SIGNED_AHEAD,
+        tries_again: bool = True,
+        sleep_until: SleepUntil = trio.sleep_until,
+        count: int | None = None,
+    ) -> None:
+        if count is None:
+            moments = list(moments)
+            count = len(moments)
+        self._source, self._moments = orders, iter(moments)
+        self._connect = connect
+        self._nodes = nodes
+        self._patience_s = patience_s
+        self.slot_s = slot_s
+        self._signed_ahead = signed_ahead
+        self._tries_again = tries_again
+        self._sleep_until = sleep_until
+        self.count = count
+        self._waiting: deque[Flight] = deque()
+        self._signed = 0
+        self.flights: dict[int, Flight] = {}
+        """The orders that were sent and have not ended, by number."""
+        self._by_id: dict[bytes, Flight] = {}
+        self.gateways = [_Gateway(i, i % nodes) for i in range(gateways)]
+        self.on_ended: Callable[[Ended], None] = lambda ended: None
+        """Told of each order once, in groups: the generator shares its processors with the nodes that it measures."""
+        self.on_lag: Callable[[float], None] = lambda lag_s: None
+        """Called for each message, with the seconds by which its first order left late."""
+        self.started_s = 0.0
+        self.last_final_s = 0.0
+        self.last_height = 0
+        self.sent = 0
+        self.pending = count
+        self.opened = trio.Event()
+        """The window is open: ``started_s`` is known."""
+        self.all_ended = trio.Event()
+        self._closing = False
+        self._begin_records()
+
+    def _begin_records(self) -> None:
+        """For ``Load``."""
+
+    # --- signing ----------------------------------------------------------------------------------------------------
+
+    async def sign_ahead(self) -> None:
+        """Signs the first orders, so that signing does not compete with the ledger while it is measured."""
+        while self._signed < min(self.count, self._signed_ahead):
+            self._sign(100)
+            await trio.lowlevel.checkpoint()
+
+    def _sign(self, count: int) -> list[Flight]:
+        numbers = range(self._signed, min(self.count, self._signed + count))
+        flights = list(map(Flight, numbers, self._source, self._moments))
+        assert len(flights) == len(numbers), "there are fewer orders or moments than were announced"
+        self._waiting += flights
+        self._signed = numbers.stop
+        return flights
+
+    async def _sign_the_rest(self) -> None:
+        ahead = max(self._signed_ahead, _MIN_SIGNED_AHEAD)
+        step = 1
+        while self._signed < self.count:
+            if (lacking := ahead - len(self._waiting)) > 0:
+                began_s = perf_counter()
+                signed = len(self._sign(min(step, lacking)))
+                step = max(1, min(2 * step, int(signed * _SIGNING_SLICE_S / max(perf_counter() - began_s, 1e-6))))
+            await trio.sleep(0 if len(self._waiting) < ahead else _SIGNING_PAUSE_S)
+
+    # --- the window -------------------------------------------------------------------------------------------------
+
+    async def run(self) -> None:
+        """Connects all gateways, opens the window, and returns when every trade has ended or was given up."""
+        async with trio.open_nursery() as nursery:
+            for gateway in self.gateways:
+                await nursery.start(self._run_gateway, gateway)
+            self.started_s = trio.current_time() + 0.1
+            self.opened.set()
+            nursery.start_soon(self._sign_the_rest)
+            nursery.start_soon(self._give_up)
+            await self._send_what_is_due()
+            await self.all_ended.wait()
+            self._closing = True
+            nursery.cancel_scope.cancel()
+
+    async def _send_what_is_due(self) -> None:
+        slot, slot_ends_s, waiting = 0, self.started_s, self._waiting
+        while self.sent < self.count:
+            while not waiting:  # noqa: ASYNC110
+                await trio.sleep(_SIGNING_SLICE_S)
+            await self._sleep_until(max(slot_ends_s, self.started_s + waiting[0].due_s))
+            now = trio.current_time()
+            self.on_lag(now - self.started_s - waiting[0].due_s)
+            # A slot's trades go through one gateway, the next slot's through the next.
+            gateway, first = self.gateways[slot % len(self.gateways)], self.sent
+            # The first of them is due: that is what was waited for, whatever rounding says.
+            elapsed_s = max(now - self.started_s, waiting[0].due_s)
+            while waiting and waiting[0].due_s <= elapsed_s:
+                flight = waiting.popleft()
+                flight.gateway = gateway
+                self.flights[flight.number] = self._by_id[flight.order.id] = flight
+            self.sent = flight.number + 1
+            self._note_state(range(first, self.sent), State.SENT)
+            if gateway.send is not None:
+                gateway.send(range(first, self.sent))
+            slot, slot_ends_s = slot + 1, now + self.slot_s
+
+    def due_by(self, elapsed_s: float) -> int:
+        """How many of the signed orders have fallen due so long after the opening of the window."""
+        return self.sent + sum(1 for _ in takewhile(lambda flight: flight.due_s <= elapsed_s, self._waiting))
+
+    async def _give_up(self) -> None:
+        """Clients stop waiting; the connection stays, so a late outcome is still heard."""
+        oldest = 0
+        while True:
+            await trio.sleep(0.25)
+            overdue_s, overdue = trio.current_time() - self.started_s - self._patience_s, []
+            while oldest < self.sent:
+                if (flight := self.flights.get(oldest)) is not None:
+                    if flight.due_s >= overdue_s:
+                        break
+                    flight.is_given_up = True
+                    overdue.append(oldest)
+                oldest += 1
+            self._note_state(overdue, State.GIVEN_UP)
+            self._count_ended(len(overdue))
+
+    def _note_state(self, numbers: Sequence[int], state: State) -> None:
+        """For ``Load``."""
+
+    def _count_ended(self, count: int) -> None:
+        self.pending -= count
+        if count and self.pending == 0:
+            self.all_ended.set()
+
+    # --- outcomes ---------------------------------------------------------------------------------------------------
+
+    def seen_final(self, outcome: Outcome) -> None:
+        """A client has seen that a trade is final. Seeing it again changes nothing."""
+        self._seen((outcome.id,), (outcome.code,), outcome.height)
+
+    def _seen_all(self, outcomes: Outcomes) -> None:
+        """The same for many at once."""
+        ids = [identifier for (identifier,) in iter_unpack("32s", outcomes.ids)]
+        self._seen(ids, [code for code, _ in iter_unpack(">HH", outcomes.codes)], outcomes.height)
+
+    def _seen(self, ids: Iterable[bytes], codes: Sequence[int], height: int) -> None:
+        self.last_height = max(self.last_height, height)
+        found = list(map(self._by_id.pop, ids, repeat(None)))
+        flights = list(filter(None, found))
+        if len(flights) < len(found):
+            codes = [code for flight, code in zip(found, codes, strict=True) if flight]
+        if self._tries_again and _BLOCK_FULL in codes:
+            flights, codes = self._without_deferred(flights, codes)
+        if flights:
+            self.last_final_s = trio.current_time()
+            self._end(Ended(flights, codes, height, self.last_final_s - self.started_s))
+
+    def _without_deferred(self, flights: list[Flight], codes: Sequence[int]) -> tuple[list[Flight], list[int]]:
+        """Schedule the orders that a full block deferred for another attempt, and return the others."""
+        again: dict[_Gateway, list[int]] = {}
+        others, their_codes = [], []
+        for flight, code in zip(flights, codes, strict=True):
+            if code == _BLOCK_FULL and flight.gateway is not None:
+                self._by_id[flight.order.id] = flight
+                again.setdefault(flight.gateway, []).append(flight.number)
+            else:
+                others.append(flight)
+                their_codes.append(code)
+        for gateway, numbers in again.items():
+            gateway.retry(numbers, 0)
+        return others, their_codes
+
+    def _end(self, ended: Ended) -> None:
+        flights = self.flights
+        self._count_ended([flights.pop(flight.number).is_given_up for flight in ended.flights].count(False))
+        self.on_ended(ended)
+
+    # --- gateways ---------------------------------------------------------------------------------------------------
+
+    async def _run_gateway(
+        self, gateway: _Gateway, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED
+    ) -> None:
+        first = True
+        while not self._closing:
+            try:
+                async with self._connect(gateway.node) as session:
+                    if first:
+                        first = False
+                        task_status.started()
+                    await self._converse(gateway, session)
+            except* (P2PLedgerError, OSError, trio.BrokenResourceError, trio.ClosedResourceError):
+                gateway.node = (gateway.node + 1) % self._nodes
+            await trio.sleep(_RECONNECT_S)
+
+    async def _converse(self, gateway: _Gateway, session: Session) -> None:
+        """Send and listen until the session is lost."""
+        async with trio.open_nursery() as nursery:
+            # Not awaited: the next group does not wait for the answer to this one.
+            gateway.send = lambda numbers: nursery.start_soon(self._submit, gateway, session, nursery, numbers)
+            try:
+                # What was sent to another node may or may not have reached the others: it is sent again.
+                gateway.retries.clear()
+                gateway.send([number for number, flight in self.flights.items() if flight.gateway is gateway])
+                nursery.start_soon(self._retry, gateway)
+                await self._listen(session)
+            finally:
+                gateway.send = None
+
+    async def _submit(self, gateway: _Gateway, session: Session, nursery: trio.Nursery, given: Sequence[int]) -> None:
+        """Submit the orders that have not ended, in their order."""
+        flights = self.flights
+        numbers = [number for number in given if number in flights]
+        if len(numbers) > _MOST_AT_ONCE:
+            for at in range(0, len(numbers), _MOST_AT_ONCE):
+                nursery.start_soon(self._submit, gateway, session, nursery, numbers[at : at + _MOST_AT_ONCE])
+                await trio.lowlevel.checkpoint()
+        elif numbers:
+            codes, retry_after_ms = await session.submit([flights[number].order.data for number in numbers])
+            if any(codes):
+                self._refused(gateway, numbers, codes, retry_after_ms)
+
+    def _refused(self, gateway: _Gateway, numbers: Sequence[int], codes: Sequence[int], retry_after_ms: int) -> None:
+        """A node did not take all of a submission. Each refused order is sent again later, or ends as rejected."""
+        again = []
+        refused: dict[int, int] = {}  # An order that was deferred twice can stand twice in one submission.
+        for number, code in zip(numbers, codes, strict=True):
+            if self._tries_again and code in _LATER:
+                again.append(number)
+            elif code not in _ON_ITS_WAY and (flight := self.flights.get(number)) is not None:
+                self._by_id.pop(flight.order.id, None)
+                refused.setdefault(number, code)
+        if refused:
+            flights = [self.flights[number] for number in refused]
+            self._end(Ended(flights, list(refused.values()), None, trio.current_time() - self.started_s))
+        if again:
+            gateway.retry(again, retry_after_ms)
+
+    async def _retry(self, gateway: _Gateway) -> None:
+        while True:
+            await gateway.is_refused.wait()
+            while gateway.retries:
+                await trio.sleep(_RETRY_STEP_S)
+                due: list[int] = []
+                while gateway.retries and gateway.retries[0][0] <= trio.current_time():
+                    due += heappop(gateway.retries)[1]
+                if due and gateway.send is not None:
+                    gateway.send(due)
+            gateway.is_refused = trio.Event()
+
+    async def _listen(self, session: Session) -> None:
+        while True:
+            outcomes = await session.next_outcomes()
+            if isinstance(outcomes, Outcomes):
+                self._seen_all(outcomes)
+            else:
+                for outcome in outcomes:
+                    self.seen_final(outcome)
+
+    # --- afterwards -------------------------------------------------------------------------------------------------
+
+    async def find_late(self, lookup: Callable[[Sequence[Order]], Awaitable[Sequence[Outcome | None]]]) -> None:
+        """At the end: what clients gave up may be on the ledger after all. Then it is committed, and late."""
+        orders = [flight.order for flight in self.flights.values()]
+        for at in range(0, len(orders), _MOST_AT_ONCE):
+            for outcome in await lookup(orders[at : at + _MOST_AT_ONCE]):
+                if outcome is not None:
+                    self.seen_final(outcome)
+
+    settle_late = find_late  # its earlier name
+
+
+class Load(Generator):
+    """A generator that keeps each order with its state, code, height and latency, by its number."""
+
+    def _begin_records(self) -> None:
+        self.moments: Sequence[float] = list(self._moments)
+        self._moments = iter(self.moments)
+        self.orders: list[Order] = []
+        self.states = bytearray(self.count)
+        self.codes: dict[int, int] = {}
+        self.heights: dict[int, int] = {}
+        self.latencies_s: dict[int, float] = {}
+        self.number_of: dict[bytes, int] = {}
+        self.lags_s: list[float] = []
+        self.on_lag = self.lags_s.append
+        self.on_final: Callable[[Order, int], None] = lambda order, code: None
+        """Called once for each trade that is final on the ledger, with its code."""
+
+    def _sign(self, count: int) -> list[Flight]:
+        flights = super()._sign(count)
+        for flight in flights:
+            self.number_of[flight.order.id] = flight.number
+            self.orders.append(flight.order)
+        return flights
+
+    def _note_state(self, numbers: Sequence[int], state: State) -> None:
+        for number in numbers:
+            self.states[number] = state
+
+    def _end(self, ended: Ended) -> None:
+        for flight, code in zip(ended.flights, ended.codes, strict=True):
+            number = flight.number
+            self.states[number], self.codes[number] = _REJECTED if code else _COMMITTED, code
+            if not code:
+                self.latencies_s[number] = ended.ended_s - flight.due_s
+            if ended.height is not None:
+                self.heights[number] = ended.height
+                self.on_final(flight.order, code)
+        super()._end(ended)
+
+    @property
+    def window_s(self) -> float:
+        """From the first moment to the one at which another order would fall due, at the rate of those that did."""
+        return self.moments[-1] * self.count / max(1, self.count - 1) if self.count else 0.0
+
+    def due_s(self, number: int) -> float:
+        """When a trade is due, on Trio's clock."""
+        return self.started_s + self.moments[number]
+
+    def title_of(self, number: int) -> str:
+        """Why an order was rejected."""
+        return Reason(self.codes[number]).title
+
+    def result(self) -> LoadResult:
+        """The tally. submitted = committed + rejected + timed_out + unfinished."""
+        tally = Counter(self.states[: self.sent])
+        rejected = Counter(self.title_of(i) for i in range(self.sent) if self.states[i] == State.REJECTED)
+        return LoadResult(
+            submitted=self.sent,
+            committed=tally[State.COMMITTED],
+            rejected=dict(sorted(rejected.items())),
+            timed_out=tally[State.GIVEN_UP],
+            unfinished=tally[State.SENT] + tally[State.WAITING],
+            latencies_s=list(self.latencies_s.values()),
+            window_s=self.window_s,
+            last_final_s=max(0.0, self.last_final_s - self.started_s),
+            lags_s=self.lags_s,
+        )

@@ -1,0 +1,39 @@
+"""A client as the load generator needs it."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+
+from p2pledger.client.api.client import Client, News, Progressions, Settlements
+from p2pledger.lab.load.generator import Outcome, Outcomes
+from p2pledger.primitives.chain.messages import Settled
+
+__all__ = ["ClientSession"]
+
+
+class ClientSession:
+    """A ``Session`` over a client. ``heard`` gets all news of a stream that also tells what is not final yet."""
+
+    def __init__(
+        self, client: Client, stream: Settlements | Progressions, heard: Callable[[News], None] = lambda news: None
+    ) -> None:
+        self._client = client
+        self._stream = stream
+        self._heard = heard
+
+    async def submit(self, transactions: Sequence[bytes]) -> tuple[Sequence[int], int]:
+        submission = await self._client.submit(transactions)
+        return submission.codes, submission.retry_after_ms
+
+    async def next_outcomes(self) -> Sequence[Outcome]:
+        if isinstance(self._stream, Settlements):
+            as_told = await self._stream.next_as_told()
+            if isinstance(as_told, Settled):
+                return Outcomes(as_told.height, as_told.ids, as_told.codes)
+            final = as_told
+        else:
+            told = await anext(self._stream)
+            for news in told:
+                self._heard(news)
+            final = tuple(news.outcome for news in told if news.status is None)
+        return [Outcome(outcome.id, outcome.height, outcome.code) for outcome in final]

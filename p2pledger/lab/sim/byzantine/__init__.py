@@ -1,0 +1,87 @@
+"""Byzantine nodes by name. Each wraps an honest peer and signs with its keys; the peer's code is unchanged.
+
+=============  ========================================================================================================
+equivocator    tells two halves of the network different stories: votes for both (simplex), or seals two blocks in each
+               slot (chains); no partition cuts it off
+nuller         refuses every block and votes to nullify every view
+silent         takes part in nothing: hears everything, says nothing
+withholder     votes and proposes, but keeps its batches to itself and answers no question for data
+impersonator   votes, proves and seals in the names of others, with signatures that do not hold; replays handshakes
+forger         proposes blocks with a transaction that its owner never signed (simplex)
+replayer       says again what others said, to anybody, at any time
+stale voter    votes in views and epochs that are over, or not yet begun
+twins          no disguise at all: two machines run honest code with one key (S. Bano et al., "Twins: BFT Systems Made
+               Robust", 2021, arXiv:2004.10617)
+selfish        a miner or staker who keeps its blocks to itself until showing them costs the others most
+long-range     a staker who writes a second chain from the genesis on, and shows it when it is long
+grinding       a staker or delegate who leaves a slot empty when its block would bring it bad luck
+=============  ========================================================================================================
+
+A run has at most as many of them as its engine tolerates (``p2pledger.lab.sim.assumptions``), unless a
+scenario exceeds that on purpose.
+"""
+
+from __future__ import annotations
+
+import random
+from typing import TYPE_CHECKING, Final
+
+from p2pledger._moved import moved_names
+from p2pledger.lab.sim.byzantine.base import Villain
+from p2pledger.lab.sim.byzantine.equivocator import Equivocator
+from p2pledger.lab.sim.byzantine.forgers import Forger, Impersonator, Replayer, StaleVoter
+from p2pledger.lab.sim.byzantine.omissions import Nuller, Silent, Withholder
+from p2pledger.lab.sim.byzantine.producers import BlockForger, DoubleProducer, Grinder, LongRangeStaker, SelfishMiner
+from p2pledger.lab.sim.world import PeerLike
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.keys import Keypair
+
+__all__ = ["FORGER", "PRIVATE_CHAIN", "TWINS", "VILLAINS", "disguise", "villains_of"]
+
+TWINS: Final = "twins"
+PRIVATE_CHAIN: Final = "private chain"
+"""Unchanged nodes that disconnect together, extend their own chain, and return. Only ``sim/attacks.py`` uses it."""
+FORGER: Final = "forger"
+"""Only ``sim/attacks.py`` uses it, so that the seeds of random runs keep their scenarios."""
+_ANYWHERE: Final[dict[str, type[Villain]]] = {"silent": Silent, "withholder": Withholder, "replayer": Replayer}
+_VOTING: Final[dict[str, type[Villain]]] = {
+    "equivocator": Equivocator,
+    "nuller": Nuller,
+    "impersonator": Impersonator,
+    "stale voter": StaleVoter,
+}
+_PRODUCING: Final[dict[str, type[Villain]]] = {"impersonator": BlockForger}
+VILLAINS: Final[dict[str, dict[str, type[Villain]]]] = {
+    "simplex": _ANYWHERE | _VOTING,
+    "pow": _ANYWHERE | _PRODUCING | {"selfish": SelfishMiner},
+    "pos": _ANYWHERE
+    | _PRODUCING
+    | {
+        "equivocator": DoubleProducer,
+        "selfish": SelfishMiner,
+        "long-range": LongRangeStaker,
+        "grinding": Grinder,
+    },
+    "dpos": _ANYWHERE | _PRODUCING | {"equivocator": DoubleProducer, "selfish": SelfishMiner, "grinding": Grinder},
+    "poa": _ANYWHERE | _PRODUCING | {"equivocator": DoubleProducer, "selfish": SelfishMiner},
+}
+"""engine -> name -> who it is; twins, who are under every engine, need no disguise"""
+
+
+def villains_of(engine: str) -> tuple[str, ...]:
+    """Return the kinds of Byzantine node that apply to an engine."""
+    return (*VILLAINS[engine], TWINS)
+
+
+def disguise(kind: str, inner: PeerLike, genesis: Genesis, keypair: Keypair, chance: random.Random) -> PeerLike:
+    """Wrap an honest peer in the named Byzantine behaviour. Twins and a private chain need no wrapper."""
+    if kind in (TWINS, PRIVATE_CHAIN):
+        return inner
+    behaviour = Forger if kind == FORGER else VILLAINS[genesis.engine].get(kind)
+    if behaviour is None:
+        raise ValueError(f"there is no Byzantine node of kind {kind!r}")
+    return behaviour(inner, genesis, keypair, chance)
+
+
+if not TYPE_CHECKING:
+    __getattr__ = moved_names(__name__)

@@ -1,0 +1,89 @@
+"""Plays days of market business within seconds of a simulation, by moving all clocks forward together.
+
+The clocks move when the last transaction is final and no task is due, and only to the next cue or scheduled task. So
+the ledger sees a punctual network, except in the planned outages, and every fault of the run hits business in progress.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Iterable, Sequence
+from typing import Final
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.genesis_state import genesis_state
+from p2pledger.engine.ledger.tables import Table
+from p2pledger.lab.sim.business import Cue
+from p2pledger.lab.sim.world import World
+from p2pledger.market.holdings.due import DueKind, next_due_ms
+from p2pledger.market.sweep import next_work_ms
+from p2pledger.primitives.chain.transactions import Operation
+from p2pledger.primitives.reasons import Reason
+
+_POLL_US: Final = 10_000
+_RESTART_US: Final = 100_000
+_MAX_TASKS: Final = 1_000
+_DELAYS_MS: Final[dict[int, int]] = {
+    DueKind.CONTRACT: 50 * 60_000,
+    DueKind.COLLECT_DEBTS: 2**62,
+    DueKind.COLLECT_PENALTIES: 2**62,
+}
+"""How long a task may wait for the next stop of the clocks without causing an outage. Each stop costs blocks."""
+
+
+class Timekeeper:
+    """Works through the cues. ``submit`` hands in a transaction, whose outcome must be reported to ``ended``."""
+
+    def __init__(self, world: World, cues: Iterable[Cue], submit: Callable[[Sequence[Operation]], None]) -> None:
+        self._world, self._cues, self._submit = world, deque(cues), submit
+        self._state, self._height = genesis_state(world.genesis), 0
+        self._ahead_ms = 0
+        self._pending: Cue | None = None
+        self.is_done = False
+
+    @property
+    def _now_ms(self) -> int:
+        return self._world.genesis.time_ms + self._ahead_ms + self._world.now_us // 1_000
+
+    def ended(self, code: int) -> None:
+        if code and self._pending is not None and not self._pending.time_ms:
+            sentence = f"the opening of the market was refused: {Reason(code).title}"
+            self._world.evidence.breaches.append(("progress", "world", sentence))
+        self._pending = None
+
+    def step(self) -> None:
+        """Take the next step if the network is ready for it, and look again soon."""
+        for machine in self._world.machines.values():
+            if machine.is_honest and machine.peer is not None and machine.peer.final_height > self._height:
+                self._state, self._height = machine.peer.final_version, machine.peer.final_height
+        due_ms, work_ms = next_due_ms(self._state), next_work_ms(self._state)
+        if self._pending is None and (work_ms is None or work_ms > self._now_ms):
+            if not self._cues:
+                self.is_done = True
+                if due_ms is not None:
+                    self._world.evidence.breaches.append(("progress", "world", "a scheduled task never ends"))
+                return
+            tasks = self._state.scan(Table.DUE, limit=_MAX_TASKS)
+            stops_ms = (int.from_bytes(key[:8], "big") + _DELAYS_MS.get(key[8], 0) for key, _ in tasks)
+            self._move_clocks(min([self._cues[0].time_ms, *stops_ms]) - self._now_ms)
+            if self._cues[0].time_ms <= self._now_ms:
+                self._play(self._cues.popleft())
+        self._world.after(_POLL_US, self.step)
+
+    def _move_clocks(self, by_ms: int) -> None:
+        if by_ms > 0:
+            self._ahead_ms += by_ms
+            self._world.trace.record(self._world.now_us, "world", "clocks", by_ms)
+            for machine in self._world.machines.values():
+                machine.move_clock(by_ms)
+
+    def _play(self, cue: Cue) -> None:
+        if cue.outage_ms:
+            for machine in self._world.machines.values():
+                if machine.is_up:
+                    machine.crash()
+                    self._world.after(_RESTART_US, machine.start)
+            self._move_clocks(cue.outage_ms)
+        elif operations := cue.operations(Books(self._state)):
+            self._pending = cue
+            self._submit(operations)

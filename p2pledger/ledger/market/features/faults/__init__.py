@@ -1,1 +1,0 @@
-"""Parked tasks: scheduled tasks that were undone after a fault in their rule (``ledger/containment.py``)."""

@@ -1,0 +1,251 @@
+"""Runs the scheduled tasks at the start of a block, within a budget.
+
+    retire finished records, on a separate budget (``sweep.py``)
+    decide and enact the proposals that are due
+    end the record dates that are due; if some remain, stop here and defer the block's transactions
+    while the first task is due at the block's time, and budget remains:
+        dequeue it; run its handler in separate books; add its cost
+
+The first task always runs, the last may exceed the budget, and the rest carry over to the next block. A task that a
+handler schedules for a time already reached runs in the same block, if budget remains.
+
+A task has no receipt, so its handler records success or failure in the task's own object and never refuses. A refusal
+or another error is a fault (``market/containment.py``): the task's writes are discarded, the task is parked, and the
+queue continues. Before rules version 5 a task that refuses is dropped, and other errors stop the node.
+
+A task that has read an asset in the middle of its reorganisation is undone too, and postponed until that has ended.
+
+A market-wide stop postpones the tasks of business in the same way (``features/orders/stop.py``).
+
+Proposals and record dates run together. If they fault, they are repeated one proposal and one record date at a time,
+so that only the faulty one is undone: a proposal fails, and a record date is parked.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+from typing import Final
+
+from p2pledger import core
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext, Refused
+from p2pledger.engine.ledger.tables import Table
+from p2pledger.market.catalogue import HANDLERS
+from p2pledger.market.conditions.corporate_actions import is_record_date_overdue
+from p2pledger.market.conditions.reorganisations import must_wait
+from p2pledger.market.containment import BULK_TASKS, Fault, contain, is_compiled, is_rule_fault
+from p2pledger.market.feature import Handler
+from p2pledger.market.features.corporate_actions.record_dates import (
+    detach_record_dates,
+    end_record_dates,
+)
+from p2pledger.market.features.faults.parties import parties_of
+from p2pledger.market.features.governance import progress
+from p2pledger.market.features.orders.stop import OPEN_TASKS, resume_market
+from p2pledger.market.features.orders.sums import begin_summing
+from p2pledger.market.features.settlement.agreement import schedule_reindexing
+from p2pledger.market.holdings.backlog import backlog_of, note_block
+from p2pledger.market.holdings.bulk_tasks import TaskBooks
+from p2pledger.market.holdings.due import DueItem, DueKind, Parked, next_due_ms, park, postpone
+from p2pledger.market.holdings.movement import MovedInBulk
+from p2pledger.market.holdings.stop import current_stop
+from p2pledger.market.sweep import NOT_SWEPT, Swept, run_sweep
+from p2pledger.primitives.chain.versions import Gate
+
+__all__ = ["HANDLERS", "NOTHING_DUE", "DueDone", "Handler", "run_due"]
+
+_MAX_FAULTS: Final = 16
+"""So many faulted tasks use up a block's budget. Their real cost is unknown."""
+
+
+@dataclass(frozen=True, slots=True)
+class DueDone:
+    """The cost of a block's scheduled tasks, and the tasks that failed because of a bug.
+
+    ``dropped`` lists the tasks that refused before rules version 5, and ``faults`` the faults contained since.
+    """
+
+    cost: int
+    dropped: tuple[DueItem, ...] = ()
+    told: tuple[object, ...] = ()
+    """What handlers had to say beside the rows that they wrote (``market/history/report.py``)."""
+    faults: tuple[Fault, ...] = ()
+    swept: Swept = NOT_SWEPT
+    defers_transactions: bool = False
+    """A record date is overdue, so no units may move in this block."""
+
+    @property
+    def has_worked(self) -> bool:
+        """Whether tasks or the sweep have changed the state."""
+        return bool(self.cost or self.swept.cost)
+
+
+NOTHING_DUE: Final = DueDone(0)
+
+
+def run_due(branch: core.Branch, place: BlockContext, *, in_bulk: bool = True) -> DueDone:
+    """Does what is due at the block's time. In bulk the core settles what is plain, and the handlers do the rest."""
+    swept = run_sweep(branch, place, in_bulk=in_bulk)
+    done = _run_tasks(branch, place, in_bulk)
+    return replace(done, faults=swept.faults + done.faults, swept=swept) if swept.cost else done
+
+
+def _run_tasks(branch: core.Branch, place: BlockContext, in_bulk: bool) -> DueDone:
+    run = _Run(branch, place, in_bulk and is_compiled(branch))
+    books = Books(branch)
+    if (stop := current_stop(books)) is not None:
+        has_ended = stop.until_ms < place.time_ms
+        is_resumed = has_ended and resume_market(books, place, stop)
+        books.post(branch)
+        if not is_resumed:
+            return _run_in_stop(branch, place, run, is_resuming=has_ended)
+    waited_since_ms = next_due_ms(branch)  # Before this block schedules tasks at earlier times.
+    run.open_block()
+    books = Books(branch)
+    schedule_reindexing(books, place)
+    if not books.is_empty(Table.ORDERS_OVER):
+        begin_summing(books, place)  # For orders of an earlier rules version.
+    books.post(branch)
+    budget = place.spec.parameters.due_per_block
+    spent = 0
+    first_due_ms = next_due_ms(branch)
+    is_idle = first_due_ms is None or first_due_ms > place.time_ms
+    if is_idle and not run.told and not run.dropped and not run.faults and backlog_of(books) is None:
+        return NOTHING_DUE
+    if _is_paused(branch, place):
+        spent = budget
+    while spent < budget and not run.is_paused:
+        if in_bulk:
+            cost, settled = branch.settle_due(place.height, place.time_ms, budget - spent, place.rules_version)
+            if cost:
+                run.told.append(MovedInBulk(settled))
+                spent += cost
+                continue
+        page = branch.scan(Table.DUE, limit=1)
+        if not page:
+            break
+        key = page[0][0]
+        item = DueItem.of(key)
+        if item.time_ms > place.time_ms:
+            break
+        branch.delete(Table.DUE, key)
+        spent += run.task(item)
+        run.is_paused = item.kind is DueKind.REORGANISE and _is_paused(branch, place)  # It may release record dates.
+    if place.has(Gate.NO_FAULT_NO_PENALTY):
+        books = Books(branch)
+        note_block(books, place, waited_since_ms, next_due_ms(branch))
+        books.post(branch)
+    return DueDone(
+        spent, tuple(run.dropped), tuple(run.told), tuple(run.faults), defers_transactions=_is_paused(branch, place)
+    )
+
+
+def _run_in_stop(branch: core.Branch, place: BlockContext, run: _Run, *, is_resuming: bool) -> DueDone:
+    """Run the tasks that a stop leaves open, and postpone the others. None runs while the postponed ones return."""
+    run.open_block()
+    budget, is_paused = place.spec.parameters.due_per_block, _is_paused(branch, place)
+    spent = budget if is_resuming or is_paused else 0
+    while spent < budget and (page := branch.scan(Table.DUE, limit=1)):
+        item = DueItem.of(page[0][0])
+        if item.time_ms > place.time_ms:
+            break
+        branch.delete(Table.DUE, page[0][0])
+        spent += run.task(item) if item.kind in OPEN_TASKS else run.postpone(item, 1)
+    return DueDone(spent, (), tuple(run.told), tuple(run.faults), defers_transactions=is_resuming or is_paused)
+
+
+def _is_paused(branch: core.Branch, place: BlockContext) -> bool:
+    return place.has(Gate.PAGED_RECORD_DATES) and is_record_date_overdue(Books(branch), place)
+
+
+class _Run:
+    """The steps of one block that Python executes. ``core_declines``: the compiled core has seen each task first."""
+
+    def __init__(self, branch: core.Branch, place: BlockContext, core_declines: bool) -> None:
+        self._branch, self._place, self._core_declines = branch, place, core_declines
+        self.is_paused = False
+        self.told: list[object] = []
+        self.dropped: list[DueItem] = []
+        self.faults: list[Fault] = []
+
+    def _post(self, books: Books) -> None:
+        books.post(self._branch)
+        self.told += books.told
+
+    def open_block(self) -> None:
+        """Serve the timers of proposals and record dates, which do not wait in the queue."""
+        books = Books(self._branch)
+        try:
+            progress.advance_proposals(books, self._place)
+            end_record_dates(books, self._place)
+            self._post(books)
+        except Exception as error:
+            joint = contain(error, self._place, "timers", b"")
+        else:
+            return
+        for timer in progress.reached_timers(Books(self._branch), self._place):
+            self._proposal(timer)
+        books = Books(self._branch)
+        progress.request_next_block(books, self._place)
+        record_dates = detach_record_dates(books, self._place)
+        self._post(books)
+        for item in record_dates:
+            self.task(item)
+        self.faults = self.faults or [joint]
+
+    def _proposal(self, timer: bytes) -> None:
+        books = Books(self._branch)
+        try:
+            progress.advance_timer(books, self._place, timer)
+            books.encode_rows()
+        except Exception as error:
+            self.faults.append(contain(error, self._place, "proposal", timer[9:17]))
+            books = Books(self._branch)
+            progress.fail_proposal(books, self._place, timer)
+        self._post(books)
+
+    def task(self, item: DueItem, *, in_bulk: bool = True) -> int:
+        """Run a task that has left the queue, and return its cost."""
+        books, place = TaskBooks(self._branch, uses_core=in_bulk and self._core_declines), self._place
+        try:
+            cost = max(1, HANDLERS[item.kind](books, place, item.reference))
+            books.encode_rows()
+        except Exception as error:
+            if books.used_core and (isinstance(error, Refused) or is_rule_fault(error)):
+                return self._by_rule_alone(item, books)
+            if (isinstance(error, Refused) or is_rule_fault(error)) and must_wait(books):
+                return self.postpone(item, 1)
+            if isinstance(error, Refused) and not place.has(Gate.FAULTS_ARE_CONTAINED):
+                self.dropped.append(item)
+                return 1
+            is_final = self._core_declines or not (item.kind in BULK_TASKS or books.has_runs)
+            self.faults.append(contain(error, place, item.kind.name.lower(), item.reference, is_final=is_final))
+            books = TaskBooks(self._branch, uses_core=False)
+            cost = -(-place.spec.parameters.due_per_block // _MAX_FAULTS)
+            park(books, item, Parked(place.height, place.time_ms, _parties_or_none(books, item)))
+        else:
+            if must_wait(books):
+                return self._by_rule_alone(item, books) if books.used_core else self.postpone(item, cost)
+        self._post(books)
+        return cost
+
+    def _by_rule_alone(self, item: DueItem, books: TaskBooks) -> int:
+        """Repeat a task without the core's runs. Only its rule decides that it fails or waits."""
+        books.undo_runs()
+        return self.task(item, in_bulk=False)
+
+    def postpone(self, item: DueItem, cost: int) -> int:
+        books = Books(self._branch)
+        postpone(books, item)
+        self._post(books)
+        return cost
+
+
+def _parties_or_none(books: Books, item: DueItem) -> tuple[bytes, ...]:
+    """The search may meet the same fault as the task. Operators still see the task then."""
+    try:
+        return parties_of(books, item)
+    except Exception as error:
+        if not is_rule_fault(error):
+            raise
+        return ()

@@ -1,0 +1,114 @@
+"""The list of all features, and the tables that are built from their declarations."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from types import MappingProxyType
+from typing import Any, Final
+
+from p2pledger.engine.ledger.books import Readable
+from p2pledger.engine.ledger.rule import Rule
+from p2pledger.market.feature import Encumbrancer, Feature, Handler, NotApplicable, Retention
+from p2pledger.market.features.accounts.feature import ACCOUNTS
+from p2pledger.market.features.ballots.feature import BALLOTS
+from p2pledger.market.features.board.feature import BOARD
+from p2pledger.market.features.calendars.feature import CALENDARS
+from p2pledger.market.features.cap_table.feature import CAP_TABLE
+from p2pledger.market.features.confidential.feature import CONFIDENTIAL
+from p2pledger.market.features.contracts.feature import CONTRACTS
+from p2pledger.market.features.corporate_actions.feature import CORPORATE_ACTIONS
+from p2pledger.market.features.cross_ledger.feature import CROSS_LEDGER
+from p2pledger.market.features.drafts.feature import DRAFTS
+from p2pledger.market.features.escrow.feature import ESCROW
+from p2pledger.market.features.exchange.feature import EXCHANGE
+from p2pledger.market.features.faults.feature import FAULTS
+from p2pledger.market.features.governance.feature import GOVERNANCE
+from p2pledger.market.features.indexes.feature import INDEXES
+from p2pledger.market.features.instruments.feature import INSTRUMENTS
+from p2pledger.market.features.links.feature import LINKS
+from p2pledger.market.features.netting.feature import NETTING
+from p2pledger.market.features.obligations.feature import OBLIGATIONS
+from p2pledger.market.features.offerings.feature import OFFERINGS
+from p2pledger.market.features.offers.feature import OFFERS
+from p2pledger.market.features.orders.feature import ORDERS
+from p2pledger.market.features.parties.feature import PARTIES
+from p2pledger.market.features.payments.feature import PAYMENTS
+from p2pledger.market.features.programs.feature import PROGRAMS
+from p2pledger.market.features.recovery.feature import RECOVERY
+from p2pledger.market.features.repo.feature import REPO
+from p2pledger.market.features.restrictions.feature import RESTRICTIONS
+from p2pledger.market.features.retention.feature import RETENTION
+from p2pledger.market.features.rscoin.feature import RSCOIN
+from p2pledger.market.features.settlement.feature import SETTLEMENT
+from p2pledger.market.features.validators.feature import VALIDATORS
+from p2pledger.market.holdings.due import DueKind
+from p2pledger.market.lookup import encumbrancer_of
+from p2pledger.primitives.schema.forms import Operation
+
+__all__ = ["ENCUMBRANCERS", "RULES", "Encumbrancer", "encumbrancer_of"]
+
+FEATURES: Final[tuple[Feature, ...]] = (
+    ACCOUNTS,
+    VALIDATORS,
+    PARTIES,
+    GOVERNANCE,
+    RECOVERY,
+    INSTRUMENTS,
+    CALENDARS,
+    DRAFTS,
+    OBLIGATIONS,
+    SETTLEMENT,
+    OFFERS,
+    PAYMENTS,
+    LINKS,
+    ESCROW,
+    ORDERS,
+    NETTING,
+    CONTRACTS,
+    CORPORATE_ACTIONS,
+    REPO,
+    FAULTS,
+    RETENTION,
+    INDEXES,
+    EXCHANGE,
+    BOARD,
+    BALLOTS,
+    OFFERINGS,
+    CAP_TABLE,
+    RESTRICTIONS,
+    PROGRAMS,
+    CROSS_LEDGER,
+    RSCOIN,
+    CONFIDENTIAL,
+)
+"""All features. Each imports only from those before it. Append new ones."""
+
+RULES: Final[Mapping[type[Operation], Rule[Any]]] = MappingProxyType(
+    {kind: rule for feature in FEATURES for kind, rule in feature.rules.items()}
+)
+"""The rule of each operation, in all rules versions."""
+
+HANDLERS: Final[Mapping[DueKind, Handler]] = MappingProxyType(
+    {kind: handler for feature in FEATURES for kind, handler in feature.scheduled_tasks.items()}
+)
+"""The handler of each kind of scheduled task."""
+
+ENCUMBRANCERS: Final[tuple[Encumbrancer, ...]] = tuple(
+    each
+    for feature in FEATURES
+    if not isinstance(feature.encumbrancers, NotApplicable)
+    for each in feature.encumbrancers
+)
+"""All kinds of objects that encumber units. Several may share a bucket."""
+
+RETENTIONS: Final[tuple[Retention, ...]] = tuple(
+    each for feature in FEATURES if not isinstance(feature.retention, NotApplicable) for each in feature.retention
+)
+"""All kinds of rows that retire, in the order of the sweep. The order is part of the rules."""
+
+
+def check_invariants(state: Readable) -> list[str]:
+    """Return every inconsistency that a feature finds in a state. It reads all rows, so it is for tests and audits."""
+    return [
+        f"{feature.name}: {found}" for feature in FEATURES for check in feature.invariants for found in check(state)
+    ]

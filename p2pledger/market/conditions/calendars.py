@@ -1,0 +1,246 @@
+"""Business calendars: business days, opening times and cut-offs.
+
+A day counts days since 1970-01-01, a Thursday; a time is block time in UTC milliseconds. A ``CalendarRow`` applies its
+UTC offset: a block at 23:30 UTC belongs to the next day of a market at +1:00.
+
+A *business day* is a weekday or a working weekend day that is neither a holiday nor closed at short notice. The market
+is *open* from its opening minute through the whole first second of its cut-off minute; the next second is late. A
+half-day has an earlier cut-off.
+
+The calendar lists each clock change with its time. A skipped local time maps to the moment of the change, and a
+repeated one to its first occurrence.
+
+``NO_CALENDAR`` serves instructions without a calendar: every UTC day is a business day without a cut-off.
+
+A calendar change applies to later validation only: locked instructions keep their times. Only a *closed* day postpones
+instructions, locked or not (``features/settlement/closures.py``). The operations are in
+``features/calendars/rules.py``.
+
+The core reads the same calendars (``native/market/calendars.c``): keep both in sync.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections.abc import Sequence
+from functools import lru_cache
+from typing import TYPE_CHECKING, Annotated, ClassVar, Final
+
+from p2pledger._moved import moved_names
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import Refused
+from p2pledger.engine.ledger.tables import Table, TableRow
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.market.calendars import AS_ON_OTHER_DAYS, NO_OFFSET, HalfDay, Lateness, OffsetChange
+from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.schema.forms import Formed, since
+from p2pledger.primitives.text.dates import DAY_MS, day_text
+
+__all__ = [
+    "DAY_MS",
+    "NO_CALENDAR",
+    "CalendarRow",
+    "ClosedDay",
+    "calendar_key",
+    "require_calendar",
+    "weekday_of",
+]
+
+if not TYPE_CHECKING:
+    __getattr__ = moved_names(__name__)
+
+_DAY_MINUTES: Final = 1_440
+_MOST_MOVED_BYTES: Final = 1_000
+_FIRST_WEEKDAY: Final = 3
+"""Weekday of 1970-01-01, a Thursday; Monday is 0."""
+_WEEKDAYS: Final = ("Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday", "Sunday")
+
+
+def weekday_of(day: int) -> int:
+    """0 = Monday."""
+    return (day + _FIRST_WEEKDAY) % 7
+
+
+def _named(day: int) -> str:
+    return f"{_WEEKDAYS[weekday_of(day)]} {day_text(day)}"
+
+
+@dataclass(frozen=True, slots=True)
+class ClosedDay(Formed):
+    """A day that was closed at short notice, and why."""
+
+    day: int
+    reason: str
+
+    @property
+    def title(self) -> str:
+        return f"{day_text(self.day)} closed: {self.reason}"
+
+
+@dataclass(frozen=True, slots=True)
+class CalendarRow(TableRow):
+    """CALENDARS: the fields of ``set_calendar``, who made it, and how often it was changed (``version``, from 1).
+
+    ``closed_days`` are those of ``close_day``. All lists of days ascend.
+    """
+
+    table: ClassVar[Table] = Table.CALENDARS
+
+    owner: bytes
+    name: str
+    version: int
+    utc_offset: int
+    weekend: tuple[int, ...]
+    holidays: tuple[int, ...]
+    opening_minute: int
+    cut_off_minute: int
+    settlement_minute: int
+    late: Lateness
+    working_days: Annotated[tuple[int, ...], since(4)] = ()
+    half_days: Annotated[tuple[HalfDay, ...], since(4)] = ()
+    offset_changes: Annotated[tuple[OffsetChange, ...], since(4)] = ()
+    closed_days: Annotated[tuple[ClosedDay, ...], since(4)] = ()
+
+    @property
+    def title(self) -> str:
+        """What refusals name as the rule."""
+        return f"calendar {self.name}" if self.name else "no calendar"
+
+    # Days
+
+    def is_business_day(self, day: int) -> bool:
+        # Every instruction asks this of some thirty days, and most calendars have few lists.
+        if (day + _FIRST_WEEKDAY) % 7 in self.weekend and not (self.working_days and _is_among(day, self.working_days)):
+            return False
+        if self.holidays and _is_among(day, self.holidays):
+            return False
+        return not self.closed_days or self.closed_day(day) is None
+
+    def closed_day(self, day: int) -> ClosedDay | None:
+        """The day, if it was closed at short notice."""
+        for closed in self.closed_days:
+            if closed.day == day:
+                return closed
+        return None
+
+    def business_day_from(self, day: int) -> int:
+        """The day itself where it is a business day, else the next one. A week has one, so there is one."""
+        while not self.is_business_day(day):
+            day += 1
+        return day
+
+    def business_days_after(self, day: int, count: int) -> int:
+        """The business day ``count`` business days after a day; 0: as ``business_day_from``."""
+        day = self.business_day_from(day)
+        for _ in range(count):
+            day = self.business_day_from(day + 1)
+        return day
+
+    def moved_on(self, day: int, before: str = "") -> tuple[int, str]:
+        """(the next business day, ``before`` and which closed days lie between) for a day that was closed; else the day
+        itself. Whoever was moved again and again names the first closed days, as many as there is room for."""
+        if self.closed_day(day) is None:
+            return day, before
+        following = self.business_day_from(day)
+        for closed in self.closed_days:
+            if day <= closed.day < following:
+                longer = f"{before}; {closed.title}" if before else closed.title
+                before = longer if len(longer.encode()) <= _MOST_MOVED_BYTES else before
+        return following, before
+
+    def next_open(self, day: int, time_ms: int) -> str:
+        """What refusals name as the rule, with the first day from this one on that can still be taken."""
+        day = self.business_day_from(max(day, self.day_of(time_ms)))
+        if time_ms > self.cut_off_ms(day):
+            day = self.business_day_from(day + 1)
+        return f"{self.title}: next open day {_named(day)}"
+
+    # Times
+
+    def _half_day(self, day: int) -> HalfDay | None:
+        if not self.half_days:
+            return None
+        at = bisect_left(self.half_days, day, key=lambda half: half.day)
+        return self.half_days[at] if at < len(self.half_days) and self.half_days[at].day == day else None
+
+    def minutes_of(self, day: int) -> tuple[int, int]:
+        """(settlement, cut-off): minutes of this day."""
+        half = self._half_day(day)
+        if half is None:
+            return self.settlement_minute, self.cut_off_minute
+        settlement = half.settlement_minute
+        if settlement == AS_ON_OTHER_DAYS:
+            settlement = self.settlement_minute
+            if settlement >= half.cut_off_minute:
+                before = self.cut_off_minute - self.settlement_minute
+                settlement = max(self.opening_minute, half.cut_off_minute - before)
+        return settlement, half.cut_off_minute
+
+    def day_of(self, time_ms: int) -> int:
+        """The local day."""
+        offset = self.utc_offset
+        for change in self.offset_changes:
+            if time_ms < change.time_ms:
+                break
+            offset = change.utc_offset
+        return (time_ms // 1_000 + (offset - NO_OFFSET) * 60) // 86_400
+
+    def time_ms(self, day: int, minute: int) -> int:
+        """The time at which a minute of a local day begins; never below 0, the beginning of time."""
+        wall_ms = day * DAY_MS + (minute + NO_OFFSET) * 60_000
+        offset = self.utc_offset
+        for change in self.offset_changes:
+            if wall_ms - offset * 60_000 < change.time_ms:
+                break
+            offset = change.utc_offset
+            if wall_ms - offset * 60_000 < change.time_ms:
+                return change.time_ms
+        return max(0, wall_ms - offset * 60_000)
+
+    def opening_ms(self, day: int) -> int:
+        return self.time_ms(day, self.opening_minute)
+
+    def cut_off_ms(self, day: int) -> int:
+        """The last ms of a day that is in time: the end of the cut-off's second, or of the day."""
+        cut_off = self.minutes_of(day)[1]
+        if cut_off == _DAY_MINUTES:
+            return self.time_ms(day, _DAY_MINUTES) - 1
+        return self.time_ms(day, cut_off) + 999
+
+    def settlement_ms(self, day: int) -> int:
+        """When what is due on a day is settled."""
+        return self.time_ms(day, self.minutes_of(day)[0])
+
+    def next_settlement_ms(self, day: int, time_ms: int) -> int:
+        """The first settlement time that is not before ``time_ms``, on a business day that is not before ``day``."""
+        day = self.business_day_from(max(day, self.day_of(time_ms)))
+        while self.settlement_ms(day) < time_ms:
+            day = self.business_day_from(day + 1)
+        return self.settlement_ms(day)
+
+
+def _is_among(day: int, days: Sequence[int]) -> bool:
+    """``days`` ascend."""
+    at = bisect_left(days, day)
+    return at < len(days) and days[at] == day
+
+
+NO_CALENDAR: Final = CalendarRow(bytes(32), "", 0, NO_OFFSET, (), (), 0, _DAY_MINUTES, 0, Lateness.REFUSE)
+
+# One calendar may have thousands of days, and each of the instructions of its market asks it.
+_calendar_of: Final = lru_cache(maxsize=64)(CalendarRow.decode)
+
+
+def calendar_key(name: str) -> bytes:
+    """16 bytes: the name, filled up with zeros."""
+    return name.encode().ljust(16, b"\0")
+
+
+def require_calendar(books: Books, name: str) -> CalendarRow:
+    """The calendar of this name, ``NO_CALENDAR`` for the empty one; ``unknown_calendar`` where there is none."""
+    if not name:
+        return NO_CALENDAR
+    row = books.read(Table.CALENDARS, calendar_key(name))
+    if row is None:
+        raise Refused(Reason.UNKNOWN_CALENDAR, f"calendar {name}")
+    return _calendar_of(row)

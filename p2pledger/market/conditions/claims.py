@@ -1,0 +1,118 @@
+"""Claims about a party, and the eligibility conditions for holding an asset.
+
+A *claim* is one issuer's assertion about one subject and topic (qualified investor, sanctioned, country). It is valid
+until it expires by block time, and while the network trusts the issuer for the topic. A ``country`` claim has a country
+as its value and overrides the register of parties; any other claim is true by its presence.
+
+Conditions are validated on a new transfer, instruction lock or issue. Later changes to claims do not affect a
+commitment already made.
+
+The core validates the same rows (``native/market/conditions.c``): keep both in sync.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, ClassVar, Final
+
+from p2pledger._moved import moved_names
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset
+from p2pledger.engine.ledger.tables import Party, Table, TableRow
+from p2pledger.market.conditions.instruments import holds_until
+from p2pledger.market.conditions.parties import holder_of, party_of
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.reasons import Reason
+
+__all__ = ["COUNTRY", "Claim", "HolderRules", "Trusted", "claim_of", "country_of", "judge", "rule_name", "topic_key"]
+
+if not TYPE_CHECKING:
+    __getattr__ = moved_names(__name__)
+
+COUNTRY: Final = "country"
+"""The topic whose value is a country."""
+
+
+@dataclass(frozen=True, slots=True)
+class Claim(TableRow):
+    """CLAIMS: what an issuer says about a subject in one topic, since and up to when (0: without end)."""
+
+    table: ClassVar[Table] = Table.CLAIMS
+
+    value: str
+    since_ms: int
+    until_ms: int
+
+
+@dataclass(frozen=True, slots=True)
+class Trusted(TableRow):
+    """TRUSTED: whose claims about a topic count, and who said so. Without a row they count nothing."""
+
+    table: ClassVar[Table] = Table.TRUSTED
+
+    by: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class HolderRules(TableRow):
+    """HOLDER_RULES: fields as in ``SetHolderRules``; ``version`` counts how often they were set."""
+
+    table: ClassVar[Table] = Table.HOLDER_RULES
+
+    version: int
+    required: tuple[str, ...]
+    refused: tuple[str, ...]
+    countries: tuple[str, ...]
+    most_holders: int
+    most_share_ppm: int
+
+
+def topic_key(topic: str) -> bytes:
+    """The topic in UTF-8, filled up with zero bytes to 16."""
+    data = topic.encode()
+    assert len(data) <= 16, "a topic is too long"
+    return data.ljust(16, b"\0")
+
+
+def claim_of(books: Books, place: BlockContext, subject: bytes, topic: str) -> Claim | None:
+    """The claim about a topic that counts at the time of the block; the first by issuer, where several do."""
+    key = topic_key(topic)
+    for row_key, row in books.rows(Claim, subject + key):
+        if holds_until(row.until_ms, place.time_ms) and books.row(Trusted, key + row_key[48:]) is not None:
+            return row
+    return None
+
+
+def country_of(books: Books, place: BlockContext, party: bytes) -> str:
+    """Where a party is from: by a claim that counts, else as it was registered; empty where nobody knows."""
+    claim = claim_of(books, place, party, COUNTRY)
+    if claim is not None:
+        return claim.value
+    entry = books.row(Party, party)
+    return "" if entry is None else entry.country
+
+
+def rule_name(asset: bytes, condition: str = "") -> str:
+    """How refusals name the rules about who holds an asset, and which of their conditions failed."""
+    return f"holder rule of {asset_text(asset)}{f': {condition}' if condition else ''}"
+
+
+def judge(books: Books, place: BlockContext, asset: bytes, party: bytes) -> None:
+    """Whether a party (or an account of nobody) may come to hold an asset; ``ineligible``, naming the condition.
+
+    A topic that is refused also shuts out accounts of nobody. The issuer of the asset always may. Numbers of holders
+    and shares are judged in ``holders.py``.
+    """
+    rules = books.row(HolderRules, asset)
+    if rules is None or holder_of(books, require_asset(books, asset).issuer) == party:
+        return
+    for topic in rules.required:
+        if claim_of(books, place, party, topic) is None:
+            raise Refused(Reason.INELIGIBLE, rule=rule_name(asset, topic))
+    # Of whom nobody knows who he is, nobody can know that he is not under sanctions: a fresh account is no way around.
+    is_known = party_of(books, party) is not None
+    for topic in rules.refused:
+        if not is_known or claim_of(books, place, party, topic) is not None:
+            raise Refused(Reason.INELIGIBLE, rule=rule_name(asset, f"not {topic}"))
+    if rules.countries and country_of(books, place, party) not in rules.countries:
+        raise Refused(Reason.INELIGIBLE, rule=rule_name(asset, COUNTRY))

@@ -1,0 +1,578 @@
+"""Corporate actions: an instrument's payments, and its holders of record.
+
+The register at the end of the record date determines entitlements. Holders are recorded in batches over several blocks
+while the asset keeps moving, so the guard records a holder's balance before the holder's units move. From the first
+block after the record date until all holders are recorded, the asset has the flag RECORDED and its movements leave the
+bulk path.
+
+All units of a holding count, whether locked, settling, in escrow or held by an order. Their income goes to the
+account's free money (``holdings/buckets.py``). Customers' shares in an omnibus account are recorded likewise, and their
+income becomes their share of that account's money.
+
+Income that belongs to the other side of a trade gives rise to a *market claim*
+(``features/settlement/market_claims.py``):
+
+                   on a trade that settles            belongs to the buyer if
+    interest       after the record date has ended    the trade was due to settle by the record date
+    a dividend     at any time                        the trade was made before the ex-date
+
+An asset with an open corporate action has the flag CLAIMS, and a row gives the dates of unaffected trades. The core
+settles these trades and leaves the others to the Python rules. A trade can settle at any later time, so from rules
+version 5 an action that has paid income leaves the flag and its dates in place when it closes.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from enum import IntEnum
+from typing import Annotated, ClassVar
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset
+from p2pledger.engine.ledger.tables import NOBODY, Asset, AssetFlag, Holding, PartRow, Table
+from p2pledger.market.conditions.custody import Beneficiary, allocated, beneficiary_key
+from p2pledger.market.conditions.instruments import circulating, is_mirror
+from p2pledger.market.conditions.needed import Need
+from p2pledger.market.conditions.parties import same_party
+from p2pledger.market.conditions.reorganisations import Closure
+from p2pledger.market.conditions.retired import missing
+from p2pledger.market.holdings.due import DueKind, schedule
+from p2pledger.market.holdings.flags import set_asset_flag
+from p2pledger.market.holdings.movement import Cause, Movement
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, Rounding
+from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.schema.forms import since
+from p2pledger.primitives.text.rates import BILLION, NO_RATE
+
+__all__ = [
+    "ActionOf",
+    "ActionRow",
+    "ActionStatus",
+    "ClaimDays",
+    "Entitled",
+    "MaturityGuard",
+    "OpenAction",
+    "RecordDay",
+    "RecordGuard",
+    "actions_of",
+    "brings_claim",
+    "end_record_days",
+    "holders_behind",
+    "is_record_date_overdue",
+    "open_actions_of",
+    "part_for",
+    "payment_for",
+    "put_action",
+    "require_action",
+    "set_claim_days",
+    "write_down",
+    "write_down_before",
+]
+
+
+class ActionStatus(IntEnum):
+    """Where a corporate action stands. The numbers stand in rows."""
+
+    ANNOUNCED = 0
+    RECORDING = 1
+    """its record date has ended, and the holders are being written down"""
+    RECORDED = 2
+    """it is known what each holder gets; it waits for the payment day, or for the issuer's money"""
+    PAYING = 3
+    PAID = 4
+    WITHDRAWN = 5
+
+
+@dataclass(frozen=True, slots=True)
+class ActionRow(PartRow):
+    """A corporate action under its identifier, and how far it has come. It is kept when it has ended.
+
+    ``record_ms`` is the first moment after the record date, ``pay_ms`` when it is paid, ``ex_ms`` the first moment of
+    the ex day. ``holders`` counts those who are written down and not paid yet, ``due`` is what all get together.
+    ``ended_ms`` is 0 until it is paid or withdrawn.
+    """
+
+    table: ClassVar[Table] = Table.CORPORATE_ACTIONS
+    kind: ClassVar[int] = 1
+
+    terms: AnnounceAction
+    record_ms: int
+    pay_ms: int
+    ex_ms: int
+    status: ActionStatus = ActionStatus.ANNOUNCED
+    recorded_to: bytes = b""
+    """The account up to which all holders are written down; 32 times 255 when all are."""
+    holders: int = 0
+    due: int = 0
+    paid_in: int = 0
+    paid: int = 0
+    ended_ms: int = 0
+    paid_to: bytes = b""
+    """The account up to which all holders are paid. In an omnibus account both marks go on with the customer."""
+    is_drawn: Annotated[bool, since(4)] = False
+    """Whether the ledger takes what is missing from the issuer's free money."""
+    total: Annotated[bytes, since(5)] = b""
+    """The sum of all entitlements (big-endian) if the action pays pro rata; otherwise empty."""
+    served: Annotated[bytes, since(5)] = b""
+    """The sum of the entitlements that have been paid pro rata so far (big-endian)."""
+
+    @property
+    def is_for_vote(self) -> bool:
+        """Whether it only records the holders of a vote (``VoteRecord``), and so has no payment time."""
+        return not self.pay_ms
+
+    @property
+    def total_due(self) -> int:
+        return int.from_bytes(self.total, "big")
+
+    def unpaid_part(self, income: int) -> int:
+        """Return the part of an income that the issuer did not pay when the action was paid."""
+        return income - income * self.paid_in // self.total_due if self.total else 0
+
+    def is_recorded_by(self, time_ms: int) -> bool:
+        """Whether its record date had ended at this time."""
+        return self.status is not ActionStatus.ANNOUNCED and time_ms >= self.record_ms
+
+    @property
+    def missing(self) -> int:
+        """What the issuer has still to pay in, as far as it is known."""
+        return max(0, self.due - self.paid_in)
+
+
+@dataclass(frozen=True, slots=True)
+class ActionOf(PartRow):
+    """Under an asset and a corporate action of it: its key says all."""
+
+    table: ClassVar[Table] = Table.CORPORATE_ACTIONS
+    kind: ClassVar[int] = 2
+
+
+@dataclass(frozen=True, slots=True)
+class RecordDay(PartRow):
+    """Under the end of a record date (8 bytes) that is still to come, and the corporate action: its key says all."""
+
+    table: ClassVar[Table] = Table.CORPORATE_ACTIONS
+    kind: ClassVar[int] = 3
+
+
+@dataclass(frozen=True, slots=True)
+class OpenAction(PartRow):
+    """Under an asset and a corporate action, until that is withdrawn, or 20 business days after it was
+    paid: its key says all. An asset has few."""
+
+    table: ClassVar[Table] = Table.CORPORATE_ACTIONS
+    kind: ClassVar[int] = 4
+
+
+@dataclass(frozen=True, slots=True)
+class Entitled(PartRow):
+    """Under a corporate action and an account: for how many units this is due the income, and what it has got of that.
+    At first these are the units that it held when the record date ended; market claims pass on both.
+
+    Under the first 16 bytes of a ``customer`` as well: his share of these units. ``for_customers`` is what all
+    customers of an account get of its money. It stops at 64 bits; ``wide_for_customers`` then gets the exact sum, in
+    big-endian bytes, before the payment.
+    """
+
+    table: ClassVar[Table] = Table.CORPORATE_ACTIONS
+    kind: ClassVar[int] = 5
+
+    units: int = 0
+    got: int = 0
+    customer: Annotated[bytes, since(4)] = b""
+    for_customers: Annotated[int, since(4)] = 0
+    wide_for_customers: Annotated[bytes, since(5)] = b""
+
+
+@dataclass(frozen=True, slots=True)
+class ClaimDays(PartRow):
+    """Under an asset with open corporate actions: which trades may bring market claims if they settle now.
+
+    Those due before ``due_before``, those made before ``made_before``, and those made from ``made_from`` on. The core
+    reads it (``native/market/settlement.c``).
+    """
+
+    table: ClassVar[Table] = Table.CORPORATE_ACTIONS
+    kind: ClassVar[int] = 6
+
+    due_before: int = 0
+    made_before: int = 0
+    made_from: int = U64_MAX
+
+
+@dataclass(frozen=True, slots=True)
+class MarketClaim(PartRow):
+    """Under an instruction that has settled, the number of its leg (4 bytes), and a corporate action: who passes on the
+    income of how many units to whom. Gone when that is done, or over. A claim on units that are owed has the
+    obligation in place of the instruction."""
+
+    table: ClassVar[Table] = Table.CORPORATE_ACTIONS
+    kind: ClassVar[int] = 7
+
+    debtor: bytes
+    creditor: bytes
+    units: int
+    rounds: Annotated[int, since(5)] = 0
+
+
+@dataclass(frozen=True, slots=True)
+class ClosedActions(PartRow):
+    """Under an asset: the part of its ``ClaimDays`` that stems from closed actions, and its closed redemption."""
+
+    table: ClassVar[Table] = Table.CORPORATE_ACTIONS
+    kind: ClassVar[int] = 17
+
+    due_before: int = 0
+    made_before: int = 0
+    redemption: bytes = b""
+
+
+@dataclass(frozen=True, slots=True)
+class Resumed(PartRow):
+    """A single row: the search through the actions of earlier rules versions has begun, and read up to ``after``.
+
+    Underfunded ones have no scheduled task that would end their grace period, and closed ones no ``ClosedActions``.
+    """
+
+    table: ClassVar[Table] = Table.CORPORATE_ACTIONS
+    kind: ClassVar[int] = 18
+
+    after: bytes = b""
+
+
+@dataclass(frozen=True, slots=True)
+class VoteRecord(PartRow):
+    """Under an asset and an ``ActionRow`` that records its holders for a vote, from the end of the record date on.
+
+    Such an action has no ``OpenAction`` and no ``ActionOf``, so claims, repo income and views never meet it. Its
+    identifier is 16 bytes of the vote's, then the asset. ``features/ballots/lifecycle.py`` creates and deletes it.
+    """
+
+    table: ClassVar[Table] = Table.ISSUER_SERVICES
+    kind: ClassVar[int] = 110
+
+
+def actions_of(books: Books, asset: bytes) -> list[bytes]:
+    """The identifiers of all corporate actions that an asset ever had."""
+    return [key[17:49] for key, _ in books.rows(ActionOf, ActionOf.prefix(asset))]
+
+
+def open_actions_of(books: Books, asset: bytes) -> list[bytes]:
+    """The identifiers of those that are open, as ``OpenAction`` says."""
+    return [key[17:49] for key, _ in books.rows(OpenAction, OpenAction.prefix(asset))]
+
+
+def vote_records_of(books: Books, asset: bytes) -> list[bytes]:
+    return [key[17:49] for key, _ in books.rows(VoteRecord, VoteRecord.prefix(asset))]
+
+
+def recordings_of(books: Books, asset: bytes) -> Iterator[tuple[bytes, ActionRow]]:
+    """Yield the actions, those for votes too, for which the holders of an asset are being recorded."""
+    for identifier in open_actions_of(books, asset) + vote_records_of(books, asset):
+        if (row := require_action(books, identifier, or_for_vote=True)).status is ActionStatus.RECORDING:
+            yield identifier, row
+
+
+def require_action(books: Books, identifier: bytes, *, or_for_vote: bool = False) -> ActionRow:
+    """``unknown_action`` where there is none."""
+    row = books.row(ActionRow, ActionRow.key(identifier))
+    if row is None or (row.is_for_vote and not or_for_vote):
+        raise missing(books, identifier, Reason.UNKNOWN_ACTION)
+    return row
+
+
+def needs_of_action(books: Books, identifier: bytes) -> Iterator[Need]:
+    """Yield the need that keeps a corporate action in the state, if there is one with this identifier."""
+    if (row := books.row(ActionRow, ActionRow.key(identifier))) is not None:
+        yield Need(row.terms.asset, row.terms.record_day)
+
+
+def put_action(books: Books, identifier: bytes, row: ActionRow) -> None:
+    books.put(ActionRow, ActionRow.key(identifier), row)
+
+
+def redeeming_action(books: Books, asset: bytes) -> ActionRow | None:
+    """Return the action by which a bond is being redeemed or was redeemed, or None."""
+    row = books.asset(asset)
+    if row is None or not row.flags & AssetFlag.MATURED:
+        return None
+    closed = books.row(ClosedActions, ClosedActions.key(asset))
+    if closed is not None and closed.redemption:
+        return require_action(books, closed.redemption)
+    action = _redemption_among(books, open_actions_of(books, asset))
+    if action is None:  # Only in the blocks after an upgrade, until ``resume_actions`` has reached the bond.
+        action = _redemption_among(books, actions_of(books, asset))
+    return action if action is not None and action.status in (ActionStatus.PAYING, ActionStatus.PAID) else None
+
+
+def _redemption_among(books: Books, identifiers: list[bytes]) -> ActionRow | None:
+    for action in (require_action(books, each) for each in identifiers):
+        if action.terms.kind is ActionKind.REDEMPTION and action.status is not ActionStatus.WITHDRAWN:
+            return action
+    return None
+
+
+def redemption_of(books: Books, asset: bytes) -> AnnounceAction | None:
+    """Return the terms of ``redeeming_action``."""
+    action = redeeming_action(books, asset)
+    return None if action is None else action.terms
+
+
+def payment_for(terms: AnnounceAction, units: int) -> int:
+    """Return ``payable``, limited to 64 bits: no more money than that exists."""
+    return min(payable(terms, units), U64_MAX)
+
+
+def income_per_unit(terms: AnnounceAction) -> tuple[int, int]:
+    """Return the numerator and the denominator of one unit's entitlement. It is never negative."""
+    if not terms.year_days:
+        return terms.amount, terms.per
+    return max(0, terms.amount * (terms.rate - NO_RATE) * terms.days), terms.per * BILLION * terms.year_days
+
+
+def payable(terms: AnnounceAction, units: int) -> int:
+    """Return the entitlement of so many units, in the money's smallest unit. It is never negative."""
+    above, below = income_per_unit(terms)
+    if units * above <= 0:
+        return 0
+    whole, rest = divmod(units * above, below)
+    if terms.rounding is not Rounding.DOWN and 2 * rest >= below:
+        whole += 2 * rest > below or terms.rounding is Rounding.HALF_UP or whole % 2
+    return whole
+
+
+def part_for(terms: AnnounceAction, share: int) -> int:
+    """What a customer gets of the money of an omnibus account. It is rounded down, so that the money is enough."""
+    return payment_for(replace(terms, rounding=Rounding.DOWN), share)
+
+
+def holders_behind(books: Books, asset: bytes, mark: bytes) -> Iterator[tuple[bytes, bytes, int]]:
+    """(account, b"", units) of each holding, then (account, customer, share) of each share in it.
+
+    ``mark`` is account and customer of the last one that was seen; empty at first.
+    """
+    has_shares = not books.is_empty(Table.BENEFICIARIES)
+
+    def customers(account: bytes, after: bytes) -> Iterator[tuple[bytes, bytes, int]]:
+        for key, share in books.rows(Beneficiary, account + asset, beneficiary_key(account, asset, after)):
+            yield account, key[48:], share.amount
+
+    if mark:
+        yield from customers(mark[:32], mark[32:] or NOBODY)
+    for key, holding in books.rows(Holding, asset, asset + mark[:32] if mark else None):
+        account = key[16:]
+        yield account, b"", holding.total
+        if has_shares and allocated(books, account, asset):
+            yield from customers(account, NOBODY)
+
+
+def is_record_date_overdue(books: Books, place: BlockContext) -> bool:
+    """Return whether a record date has passed, and the ledger has not ended it yet."""
+    first = None if books.is_empty(RecordDay.table, RecordDay.prefix()) else next(books.rows(RecordDay), None)
+    return first is not None and int.from_bytes(first[0][1:9], "big") <= place.time_ms
+
+
+def end_record_days(
+    books: Books,
+    place: BlockContext,
+    budget: int = U64_MAX,
+    put_off: Callable[[Books, BlockContext, bytes, ActionRow], bool] | None = None,
+) -> None:
+    """What comes first in a block: from here on the holders of these assets are known, whatever moves then.
+
+    It is not queued with the scheduled tasks, because a transaction of the same block could then precede it. It stops
+    when ``budget`` is spent: a record date costs the number of its asset's open actions. ``put_off`` may move a
+    reorganisation's record date instead, and says whether it has.
+    """
+    if place.has(Gate.UNFUNDED_INCOME_IS_OWED) and books.row(Resumed, Resumed.key()) is None:
+        if any(books.rows(ActionOf)):
+            books.put(Resumed, Resumed.key(), Resumed())
+            schedule(books, place.time_ms + 1, DueKind.RESUME_ACTIONS, bytes(32))
+    for key, _ in books.rows(RecordDay):
+        if int.from_bytes(key[1:9], "big") > place.time_ms or budget <= 0:
+            break
+        identifier = key[9:41]
+        row = require_action(books, identifier, or_for_vote=True)
+        books.put(RecordDay, key, None)
+        if row.is_for_vote:
+            budget -= _record_for_vote(books, identifier, row)
+            continue
+        budget -= len(open_actions_of(books, row.terms.asset))
+        is_reorganisation = row.terms.kind is ActionKind.REORGANISATION
+        closure = books.row(Closure, Closure.key(row.terms.asset))
+        if closure is not None and (is_reorganisation or closure.record_ms < row.record_ms):
+            continue  # This date concerns the new units, so the reorganisation ends it afterwards.
+        if is_reorganisation and put_off is not None and put_off(books, place, identifier, row):
+            budget -= 1
+            continue
+        if is_reorganisation:
+            put_action(books, identifier, replace(row, status=ActionStatus.RECORDED))
+            books.put(Closure, Closure.key(row.terms.asset), Closure(identifier, row.record_ms))
+            set_asset_flag(books, row.terms.asset, AssetFlag.CLOSED, True)
+            schedule(books, row.record_ms, DueKind.REORGANISE, identifier)
+            continue
+        if row.terms.kind is ActionKind.REDEMPTION:
+            due = payment_for(row.terms, circulating(books, row.terms.asset))
+            put_action(books, identifier, replace(row, status=ActionStatus.RECORDED, due=due))
+            set_asset_flag(books, row.terms.asset, AssetFlag.MATURED, True)
+            if not books.is_empty(Table.ORDER_BOOKS):
+                schedule(books, place.time_ms, DueKind.DELIST_BOOKS, row.terms.asset.ljust(32, b"\0"))
+            schedule(books, row.pay_ms, DueKind.PAY_HOLDERS, identifier)
+            continue
+        put_action(books, identifier, replace(row, status=ActionStatus.RECORDING))
+        set_asset_flag(books, row.terms.asset, AssetFlag.RECORDED, True)
+        set_claim_days(books, row.terms.asset)
+        if place.has(Gate.PAGED_RECORD_DATES):  # If this date was parked, the task may have run in vain.
+            schedule(books, row.record_ms, DueKind.RECORD_HOLDERS, identifier)
+
+
+def _record_for_vote(books: Books, identifier: bytes, row: ActionRow) -> int:
+    """Begin to record a class in every register to which its units can have crossed. Return the cost.
+
+    A register that is closed for an earlier reorganisation comes here again when it reopens. No units cross meanwhile.
+    """
+    home, registers = row.terms.asset, dict(books.rows(Asset, row.terms.asset[:12]))
+    is_resumed = books.row(VoteRecord, VoteRecord.key(home, identifier)) is not None
+    for asset, other in registers.items():
+        is_same = (other.kind, other.decimals) == (registers[home].kind, registers[home].decimals)
+        is_same = is_same and same_party(books, other.issuer, row.terms.by) and not is_mirror(books, asset)
+        if asset != home and (is_resumed or not is_same):
+            continue
+        record, each = identifier[:16] + asset, replace(row, terms=replace(row.terms, asset=asset, money=asset))
+        books.put(VoteRecord, VoteRecord.key(asset, record), VoteRecord())
+        closure = books.row(Closure, Closure.key(asset))
+        if closure is None or closure.record_ms >= row.record_ms:
+            each = replace(each, status=ActionStatus.RECORDING)
+            set_asset_flag(books, asset, AssetFlag.RECORDED, True)
+            schedule(books, row.record_ms, DueKind.RECORD_HOLDERS, record)
+        put_action(books, record, each)
+    return len(registers)
+
+
+def brings_claim(row: ActionRow, made_day: int, due_day: int, time_ms: int) -> bool:
+    """Whether the income of what a trade moves now belongs to the other side than to the one that has it.
+
+    Before the record date has ended that is the buyer, since he will hold the units then; after it the seller.
+    """
+    terms, is_over = row.terms, row.is_recorded_by(time_ms)
+    if not terms.kind.pays_income:  # The units themselves carry the claim.
+        return False
+    if terms.kind in (ActionKind.INTEREST, ActionKind.AMORTISATION):
+        return is_over and due_day <= terms.record_day
+    is_without = made_day >= terms.first_ex_day
+    return not is_without if is_over else is_without and time_ms >= row.ex_ms
+
+
+def set_claim_days(books: Books, asset: bytes) -> None:
+    """Says anew for which trades of the asset ``brings_claim`` may be true: after one of its actions has changed."""
+    past = books.row(ClosedActions, ClosedActions.key(asset))
+    days = ClaimDays() if past is None else ClaimDays(past.due_before, past.made_before)
+    identifiers = open_actions_of(books, asset)
+    for row in [require_action(books, identifier) for identifier in identifiers]:
+        terms, is_over = row.terms, row.status is not ActionStatus.ANNOUNCED
+        if terms.kind is ActionKind.REDEMPTION:
+            continue
+        if terms.kind in (ActionKind.INTEREST, ActionKind.AMORTISATION):
+            if is_over:
+                days = replace(days, due_before=max(days.due_before, terms.record_day + 1))
+        elif is_over:
+            days = replace(days, made_before=max(days.made_before, terms.first_ex_day))
+        else:
+            days = replace(days, made_from=min(days.made_from, terms.first_ex_day))
+    has_claims = bool(identifiers) or days != ClaimDays()
+    books.put(ClaimDays, ClaimDays.key(asset), days if has_claims else None)
+    set_asset_flag(books, asset, AssetFlag.CLAIMS, has_claims)
+
+
+def note_closed(books: Books, terms: AnnounceAction) -> None:
+    """Add a paid action to its asset's ``ClosedActions``, for later settlements and remaining debts."""
+    key = ClosedActions.key(terms.asset)
+    row = books.row(ClosedActions, key) or ClosedActions()
+    if terms.kind is ActionKind.REDEMPTION:
+        row = replace(row, redemption=terms.id)
+    elif terms.kind.has_ex_date:
+        row = replace(row, made_before=max(row.made_before, terms.first_ex_day))
+    else:
+        row = replace(row, due_before=max(row.due_before, terms.record_day + 1))
+    books.put(ClosedActions, key, row)
+
+
+def write_down(
+    books: Books, identifier: bytes, row: ActionRow, account: bytes, units: int, customer: bytes = b""
+) -> ActionRow:
+    """Writes what an account held, or a customer in it, unless that was done; the corporate action as it is then, for
+    the caller to put."""
+    key = Entitled.key(identifier, account, customer[:16])
+    if account + customer <= row.recorded_to or books.row(Entitled, key) is not None:
+        return row
+    if not customer:
+        books.put(Entitled, key, Entitled(units))
+        return replace(row, holders=row.holders + 1, due=min(row.due + payment_for(row.terms, units), U64_MAX))
+    row = write_down(books, identifier, row, account, books.holding(row.terms.asset, account).total)
+    whole = books.row(Entitled, Entitled.key(identifier, account))
+    assert whole is not None, "an account was passed, and its customers were not"
+    for_customers = min(whole.for_customers + part_for(row.terms, units), U64_MAX)
+    books.put(Entitled, Entitled.key(identifier, account), replace(whole, for_customers=for_customers))
+    books.put(Entitled, key, Entitled(units, customer=customer))
+    return replace(row, holders=row.holders + 1)
+
+
+def write_down_before(books: Books, asset: bytes, account: bytes, units: int, customer: bytes = b"") -> None:
+    """Writes what somebody had before a change, for each action of the asset whose holders are being written down."""
+    if not require_asset(books, asset).flags & AssetFlag.RECORDED.value:
+        return
+    for identifier, before in recordings_of(books, asset):
+        row = write_down(books, identifier, before, account, units, customer)
+        if row is not before:
+            put_action(books, identifier, row)
+
+
+class RecordGuard:
+    """Records an account's holding before its first movement after a record date. It refuses nothing.
+
+    asks        never; it only observes the movements of an asset whose record date has ended
+    refuses     nothing
+    """
+
+    asset_flags = int(AssetFlag.RECORDED)
+    account_flags = 0
+
+    def leaving(self, books: Books, place: BlockContext, movement: Movement) -> None:
+        pass
+
+    def entering(self, books: Books, place: BlockContext, movement: Movement) -> None:
+        pass
+
+    def moved(self, books: Books, place: BlockContext, movement: Movement) -> None:
+        asset, source, target = movement.asset, movement.source, movement.target
+        if source == target:
+            return
+        if source is not None:
+            write_down_before(books, asset, source, books.holding(asset, source).total + movement.amount)
+        if target is not None:
+            write_down_before(books, asset, target, books.holding(asset, target).total - movement.amount)
+
+
+class MaturityGuard:
+    """Keeps a matured bond's units in the register where their redemption is funded, and admits no others.
+
+    asks        when units of a matured bond are issued, or cross between registers
+    refuses     inactive
+    """
+
+    asset_flags = int(AssetFlag.MATURED)
+    account_flags = 0
+
+    def leaving(self, books: Books, place: BlockContext, movement: Movement) -> None:
+        if movement.source is None or movement.cause is Cause.DEPARTURE:
+            raise Refused(Reason.INACTIVE, f"{asset_text(movement.asset)} has matured")
+
+    entering = leaving
+
+    def moved(self, books: Books, place: BlockContext, movement: Movement) -> None:
+        pass

@@ -1,0 +1,175 @@
+"""Custody chains, shares in omnibus accounts, and look-through rights.
+
+Each account has a *tier*: an investor's is kept by a broker, bank or depository, a broker's by a depository or bank, a
+depository's by itself. ``upper`` links an account to its custodian's account one tier up, so a chain has at most three
+accounts. Units are only in the account that HOLDINGS names: upper tiers are responsible for them but do not hold them
+again.
+
+An *omnibus* account holds for many beneficiaries. BENEFICIARIES stores each one's share of its free units; unallocated
+units belong to the *house*, the account's owner.
+
+*Look-through* reveals the holders behind an account. It is open to the owner, the custodians up the chain, the
+depository in its own register, regulators and auditors; a beneficiary sees its own share. All others are excluded, even
+the operator and peers in the same tier.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import ClassVar, Final
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import Refused
+from p2pledger.engine.ledger.tables import NOBODY, Table, TableRow, register_of
+from p2pledger.market.conditions.membership import acting_for
+from p2pledger.market.conditions.parties import Owner, has_role, holder_of
+from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.market.parties import AccountKind, Role
+from p2pledger.primitives.reasons import Reason
+
+__all__ = [
+    "LOOK_THROUGH",
+    "SUPERVISORS",
+    "Beneficiary",
+    "allocated",
+    "beneficiaries_of",
+    "beneficiary_key",
+    "chain_of",
+    "entitled_to",
+    "entitlement",
+    "is_omnibus",
+    "is_supervisor",
+    "look_through",
+    "misallocations",
+]
+
+LOOK_THROUGH: Final = "only those entitled look through an account"
+"""Name of the rule, as refusals carry it."""
+SUPERVISORS: Final = "regulators and auditors see every account"
+_MOST_TIERS: Final = 3
+"""Most accounts in a chain of custody, the account itself among them."""
+
+
+@dataclass(frozen=True, slots=True)
+class Beneficiary(TableRow):
+    """BENEFICIARIES: the share of a party in an omnibus account; under ``NOBODY`` the sum of all shares.
+
+    A row of zero is not kept.
+    """
+
+    table: ClassVar[Table] = Table.BENEFICIARIES
+
+    amount: int
+
+    def __post_init__(self) -> None:
+        assert 0 < self.amount <= U64_MAX, "a share is out of range"
+
+
+def beneficiary_key(account: bytes, asset: bytes, party: bytes) -> bytes:
+    """The beneficiaries of one holding are neighbours; their sum stands before them."""
+    return account + asset + party
+
+
+def is_omnibus(books: Books, account: bytes) -> bool:
+    """Whether an account holds for beneficiaries."""
+    row = books.row(Owner, account)
+    return row is not None and row.kind is AccountKind.OMNIBUS
+
+
+def allocated(books: Books, account: bytes, asset: bytes, party: bytes = NOBODY) -> int:
+    """The share of a party in an omnibus account; without a party the sum of all shares."""
+    row = books.row(Beneficiary, beneficiary_key(account, asset, party))
+    return 0 if row is None else row.amount
+
+
+def beneficiaries_of(books: Books, account: bytes, asset: bytes) -> Iterator[tuple[bytes, int]]:
+    """(party, share) of every beneficiary, in order."""
+    for key, row in books.rows(Beneficiary, account + asset):
+        if key[48:] != NOBODY:
+            yield key[48:], row.amount
+
+
+def misallocations(books: Books) -> list[tuple[bytes, bytes, str, int, int]]:
+    """(asset, account, what, expected, found) wherever shares are not what they must be.
+
+    It reads all of them: for checks, not for clients.
+    """
+    found: list[tuple[bytes, bytes, str, int, int]] = []
+    sums: dict[tuple[bytes, bytes], int] = {}
+    totals: dict[tuple[bytes, bytes], int] = {}
+    for key, row in books.rows(Beneficiary):
+        place, party = (key[:32], key[32:48]), key[48:]
+        if party == NOBODY:
+            totals[place] = row.amount
+        else:
+            sums[place] = sums.get(place, 0) + row.amount
+    for account, asset in sorted(sums.keys() | totals.keys()):
+        expected, says = sums.get((account, asset), 0), totals.get((account, asset), 0)
+        if expected != says:
+            found.append((asset, account, "the sum of all shares is another", expected, says))
+        free = books.holding(asset, account).free
+        if expected > free:
+            found.append((asset, account, "more is allocated than is free", free, expected))
+        if not is_omnibus(books, account):
+            found.append((asset, account, "shares in an account that is no omnibus account", 0, expected))
+    return found
+
+
+def chain_of(books: Books, account: bytes) -> tuple[tuple[bytes, Owner], ...]:
+    """The account and those above it, each with its entry, up to the top. Empty where nobody has registered it."""
+    chain: list[tuple[bytes, Owner]] = []
+    row = books.row(Owner, account)
+    while row is not None and len(chain) < _MOST_TIERS:
+        chain.append((account, row))
+        account = row.upper
+        row = books.row(Owner, account)
+    return tuple(chain)
+
+
+def entitled_to(books: Books, account: bytes, asset: bytes | None = None) -> Iterator[tuple[bytes, str]]:
+    """(party, why) of those who may look through an account because of what they are to it. Supervisors may anyway.
+
+    Without an asset the depository of a register is not among them: its register is not the only one.
+    """
+    chain = chain_of(books, account)
+    yield chain[0][1].owner if chain else holder_of(books, account), "owners see what is theirs"
+    for _, row in chain:
+        yield acting_for(books, row.custodian), "custodians see what is held through them"
+    register = None if asset is None else books.register(register_of(asset))
+    if register is not None:
+        yield register.depository, "depositories see their own register"
+
+
+def is_supervisor(books: Books, account: bytes) -> bool:
+    """Whether the account belongs to a regulator or an auditor."""
+    return has_role(books, account, Role.REGULATOR) or has_role(books, account, Role.AUDITOR)
+
+
+def entitlement(books: Books, asker: bytes, account: bytes, asset: bytes | None = None) -> str:
+    """Why an asker may look through an account; empty where it may not. ``asker`` is any account of its party."""
+    party = holder_of(books, asker)
+    for entitled, why in entitled_to(books, account, asset):
+        if entitled == party:
+            return why
+    return SUPERVISORS if is_supervisor(books, asker) else ""
+
+
+def look_through(
+    books: Books, asker: bytes, account: bytes, asset: bytes, today: Books | None = None
+) -> tuple[tuple[bytes, int], ...]:
+    """Whose units are in an account: (party, amount), the house first; those with nothing are left out.
+
+    ``not_permitted`` for those who are not entitled; a beneficiary gets its own share and nothing else. ``today``
+    says who is entitled where ``books`` are those of an earlier height.
+    """
+    house = holder_of(books, account)
+    total = books.holding(asset, account).total
+    if entitlement(today or books, asker, account, asset):
+        own = total - allocated(books, account, asset)
+        return (*(((house, own),) if own else ()), *beneficiaries_of(books, account, asset))
+    party = holder_of(books, asker)
+    share = allocated(books, account, asset, party)
+    if not share or party == NOBODY:
+        raise Refused(Reason.NOT_PERMITTED, rule=LOOK_THROUGH)
+    return ((party, share),)

@@ -1,0 +1,155 @@
+"""The guard that keeps a debtor from passing on its receipts, and the rows that it shares with obligations.
+
+Collection is a scheduled task (``features/obligations/``), so other transactions and tasks can run between the arrival
+of units and their collection. Until then the units are *reserved*: the debtor may use only those above its debts.
+
+Units that return from the debtor's own encumbrance start a collection too, but are not reserved before it. Settlement
+frees committed units for an instant, and the trade has the prior right to them. Escrowed units are reserved at
+once: the debtor could cancel an offer or a trading order, and pass them on in the same transaction.
+
+An account has the flag INDEBTED while it has a ``Payable`` row. All other accounts stay on the bulk path.
+"""
+
+from __future__ import annotations
+
+from typing import ClassVar, Final
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext, Refused
+from p2pledger.engine.ledger.tables import AccountFlag, PartRow, Table
+from p2pledger.market.conditions.custody import is_omnibus
+from p2pledger.market.conditions.held import disposable
+from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket
+from p2pledger.market.holdings.due import DueKind, schedule, unschedule
+from p2pledger.market.holdings.movement import Cause, Movement
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.names import object_id
+from p2pledger.primitives.reasons import Reason
+
+DOMAIN: Final = 132
+"""Separates the identifiers of debts from those of other objects: the code of an operation that creates none."""
+
+
+@dataclass(frozen=True, slots=True)
+class Collection(PartRow):
+    """The queue of one debtor in one asset, under ``collection_id``. It exists while the queue has an obligation.
+
+    ``due_ms`` is the time of its task. ``rounds`` counts the passes over the queue since it was last woken, and
+    ``after`` is the last key that an unfinished pass has read. ``income`` is the sum of its debts with the cause
+    INCOME. ``distribution`` has the money, the total and the served part of their pro-rata payment in this pass. The
+    next one that pays only a part waits until ``share_from_ms``. Sums are big-endian.
+    """
+
+    table: ClassVar[Table] = Table.OBLIGATIONS
+    kind: ClassVar[int] = 4
+
+    debtor: bytes
+    asset: bytes
+    count: int = 0
+    next_number: int = 0
+    due_ms: int = 0
+    rounds: int = 0
+    after: bytes = b""
+    income: bytes = b""
+    distribution: tuple[bytes, ...] = ()
+    share_from_ms: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class Payable(PartRow):
+    """Under a debtor and an asset: the sum of its due debts to other parties (big-endian).
+
+    ``reserved`` is the number of its free units that these debts may claim, including those that an order holds.
+    """
+
+    table: ClassVar[Table] = Table.OBLIGATIONS
+    kind: ClassVar[int] = 5
+
+    total: bytes = b""
+    reserved: int = 0
+
+
+def collection_id(debtor: bytes, asset: bytes) -> bytes:
+    return object_id(DOMAIN, debtor, asset)
+
+
+def wake(books: Books, place: BlockContext, debtor: bytes, asset: bytes) -> None:
+    """Have an account's debts in an asset collected now, if it has any. A task in a backlog keeps its position."""
+    reference = collection_id(debtor, asset)
+    queue = books.row(Collection, Collection.key(reference))
+    if queue is not None:
+        collect_at(books, reference, replace(queue, rounds=0), min(queue.due_ms, place.time_ms))
+
+
+def collect_at(books: Books, reference: bytes, queue: Collection, time_ms: int) -> None:
+    """Store a queue, and move its task to this time."""
+    unschedule(books, queue.due_ms, DueKind.COLLECT_DEBTS, reference)
+    books.put(Collection, Collection.key(reference), replace(queue, due_ms=time_ms))
+    schedule(books, time_ms, DueKind.COLLECT_DEBTS, reference)
+
+
+def reserved_for_debts(books: Books, place: BlockContext, account: bytes, asset: bytes) -> int:
+    """Return the disposable units that an account may not use. An omnibus account has none: customers' units pass."""
+    row = books.row(Payable, Payable.key(account, asset))
+    if row is None or not row.reserved or is_omnibus(books, account):
+        return 0
+    held = books.holding(asset, account).free - disposable(books, place, asset, account)
+    return min(max(0, row.reserved - held), int.from_bytes(row.total, "big"))
+
+
+def unreserved(books: Books, place: BlockContext, account: bytes, asset: bytes) -> int:
+    """Return an account's free units, less those that its debts reserve."""
+    return books.holding(asset, account).free - reserved_for_debts(books, place, account, asset)
+
+
+def reserve(books: Books, account: bytes, asset: bytes, change: int | None = None, *, exempt: int = 0) -> None:
+    """Change a debtor's reserved units, within its free ones less ``exempt``. No ``change`` reserves all."""
+    key = Payable.key(account, asset)
+    if (row := books.row(Payable, key)) is not None:
+        units = books.holding(asset, account).free - exempt
+        units = max(0, units if change is None else min(units, row.reserved + change))
+        if units != row.reserved:
+            books.put(Payable, key, replace(row, reserved=units))
+
+
+class DebtGuard:
+    """Reserves the units that a debtor receives, so that they can be collected.
+
+    asks        when free units leave an account that has an open obligation in that asset
+    refuses     insufficient_free
+    """
+
+    asset_flags = 0
+    account_flags = int(AccountFlag.INDEBTED)
+
+    def leaving(self, books: Books, place: BlockContext, movement: Movement) -> None:
+        source, asset = movement.source, movement.asset
+        if source is None or movement.source_spot != FREE_SPOT:
+            return
+        reserved = reserved_for_debts(books, place, source, asset)
+        if reserved and disposable(books, place, asset, source) - movement.amount < reserved:
+            raise Refused(Reason.INSUFFICIENT_FREE, rule="reserved for obligations")
+
+    def entering(self, books: Books, place: BlockContext, movement: Movement) -> None:
+        pass
+
+    def moved(self, books: Books, place: BlockContext, movement: Movement) -> None:
+        source, target, asset = movement.source, movement.target, movement.asset
+        if source is not None and movement.source_spot == FREE_SPOT:
+            reserve(books, source, asset, 0)
+        if target is None or movement.target_spot != FREE_SPOT:
+            return
+        if target == source and movement.source_spot.bucket is not Bucket.ESCROWED:
+            reserve(books, target, asset, 0, exempt=movement.amount)
+        else:
+            reserve(books, target, asset, movement.amount)
+        if not _may_circle(books, movement):
+            wake(books, place, target, asset)
+
+
+def _may_circle(books: Books, movement: Movement) -> bool:
+    """Return whether a collection may have caused this. If it woke the next, one unit could circle a ring all day."""
+    if movement.cause is not Cause.OWNER or movement.operation or movement.source is None:
+        return movement.cause is Cause.ORDER
+    return books.row(Collection, Collection.key(collection_id(movement.source, movement.asset))) is not None

@@ -1,0 +1,368 @@
+"""Holder counts, totals per holder, and the limits on both.
+
+An asset with holder rules has the flag HOLDERS and is *counted*. HOLDER_SUMS stores each holder's total over all its
+accounts and buckets and, under the key without a holder, the number of holders.
+
+    holder                 units counted
+    the account's party    its own and segregated accounts, and the house's part of its omnibus accounts
+    the beneficiary        its share in an omnibus account (``custody.py``)
+    the account itself     an account without a known owner
+
+Every movement is counted, whatever its cause, so the sums are always exact. A regulatory order may take a holder over a
+limit, and so may registering two accounts to one party. Limits are validated when a new operation increases a holder's
+total; movements between one party's accounts change nothing.
+
+A locked instruction must settle regardless of other activity. Its deliveries are therefore *promised* from the lock on:
+promised units and prospective holders count toward the limits for everyone else. Settlement fulfils the promise without
+further validation; any other outcome withdraws it.
+
+From rules version 5 on, scheduled tasks finish the two changes that touch many sums. Flags keep the core out meanwhile.
+
+* New rules: the holdings are counted in key order, and the sums cover those up to a cursor. Conditions on holders apply
+  at once. Limits cannot be validated yet, so acquisitions under a limit are deferred, and the task precedes all others.
+* A registered account: its sums merge into its owner's asset by asset, and before any change to one of them.
+
+The core validates the same rows (``native/market/holders.c``): keep both in sync.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+from itertools import islice
+from typing import TYPE_CHECKING, ClassVar, Final
+
+from p2pledger._moved import moved_names
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset
+from p2pledger.engine.ledger.tables import NOBODY, AccountFlag, AssetFlag, Holding, PartRow, Table, TableRow
+from p2pledger.market.conditions import claims
+from p2pledger.market.conditions.claims import HolderRules, rule_name
+from p2pledger.market.conditions.corporate_actions import holders_behind
+from p2pledger.market.conditions.custody import beneficiaries_of, is_omnibus
+from p2pledger.market.conditions.instruments import circulating, instrument_of
+from p2pledger.market.conditions.parties import holder_of
+from p2pledger.market.holdings.buckets import Bucket
+from p2pledger.market.holdings.flags import set_account_flag, set_asset_flag
+from p2pledger.market.holdings.movement import Cause, Movement
+from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.market.confidential import pooled_asset
+from p2pledger.primitives.market.governance import PortHolding
+from p2pledger.primitives.market.instruments import PARTS_PER_MILLION
+from p2pledger.primitives.reasons import Reason
+
+__all__ = [
+    "MOST_COUNTED",
+    "HolderGuard",
+    "HolderSum",
+    "change",
+    "counted_assets",
+    "holder_count",
+    "is_counted",
+    "judge",
+    "miscounts",
+    "promise",
+    "recount",
+    "sum_of",
+    "withdraw",
+]
+
+if not TYPE_CHECKING:
+    __getattr__ = moved_names(__name__)
+
+MOST_COUNTED: Final = 20_000
+"""Before rules version 5: the most holdings that an asset may have when its holder rules begin or end."""
+
+
+@dataclass(frozen=True, slots=True)
+class HolderSum(TableRow):
+    """HOLDER_SUMS: what a holder has, and what locked instructions will bring it. A row of zeros is not kept.
+
+    Under ``NOBODY``: how many holders have something, and how many have nothing yet and will get something.
+    """
+
+    table: ClassVar[Table] = Table.HOLDER_SUMS
+
+    amount: int = 0
+    promised: int = 0
+
+    def __post_init__(self) -> None:
+        assert min(self.amount, self.promised) >= 0, "the sum of a holder is negative"
+        assert max(self.amount, self.promised) <= U64_MAX, "the sum of a holder is out of range"
+
+
+@dataclass(frozen=True, slots=True)
+class Counting(PartRow):
+    """Under an asset: its sums cover the holdings up to this account and customer, or are being deleted."""
+
+    table: ClassVar[Table] = Table.SHARED
+    kind: ClassVar[int] = 111
+
+    counted_to: bytes = b""
+    is_clearing: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Merging(PartRow):
+    """Under an account: its sums have merged into its owner's up to this asset."""
+
+    table: ClassVar[Table] = Table.SHARED
+    kind: ClassVar[int] = 112
+
+    merged_to: bytes = b""
+
+
+_NOTHING: Final = HolderSum()
+
+
+def is_counted(books: Books, asset: bytes) -> bool:
+    """Whether the holders of an asset are counted."""
+    row = books.asset(asset)
+    return row is not None and bool(row.flags & AssetFlag.HOLDERS)
+
+
+def counted_assets(books: Books) -> Iterator[bytes]:
+    """All assets whose holders are counted, in order."""
+    for asset, _ in books.rows(HolderRules):
+        yield asset
+
+
+def sum_of(books: Books, asset: bytes, holder: bytes) -> HolderSum:
+    """What a holder has of a counted asset over all its accounts."""
+    return books.row(HolderSum, asset + holder) or _NOTHING
+
+
+def holder_count(books: Books, asset: bytes) -> HolderSum:
+    """How many holders a counted asset has, and how many more it will have when all that is locked has settled."""
+    return books.row(HolderSum, asset + NOBODY) or _NOTHING
+
+
+def put_sum(books: Books, asset: bytes, holder: bytes, row: HolderSum) -> None:
+    books.put(HolderSum, asset + holder, None if row == _NOTHING else row)
+
+
+def change(books: Books, asset: bytes, holder: bytes, by: int, promised: int = 0) -> None:
+    """Adds to the sum of a holder, or takes from it, and counts the holders anew. The asset is counted."""
+    assert holder != NOBODY, "nobody holds"
+    old = sum_of(books, asset, holder)
+    new = HolderSum(old.amount + by, min(max(old.promised + promised, 0), U64_MAX))
+    put_sum(books, asset, holder, new)
+    held = (new.amount > 0) - (old.amount > 0)
+    coming = _is_coming(new) - _is_coming(old)
+    if held or coming:
+        count = holder_count(books, asset)
+        put_sum(books, asset, NOBODY, HolderSum(count.amount + held, count.promised + coming))
+
+
+def change_for(books: Books, asset: bytes, account: bytes, by: int, promised: int = 0, customer: bytes = b"") -> None:
+    """As ``change``, for the holder of an account's units, or of a customer's share in it."""
+    row, house = books.account(account), holder_of(books, account)
+    if row is not None and row.flags & AccountFlag.MERGING.value:
+        _merge(books, asset, account)
+    if require_asset(books, asset).flags & AssetFlag.COUNTING.value:
+        counted_to = (books.row(Counting, Counting.key(asset)) or Counting()).counted_to
+        by = by if account <= counted_to else 0
+        customer = customer if account + customer <= counted_to else b""
+    change(books, asset, customer or house, by, promised)
+
+
+def _merge(books: Books, asset: bytes, account: bytes) -> None:
+    if (row := sum_of(books, asset, account)) != _NOTHING:
+        change(books, asset, account, -row.amount, -row.promised)
+        change(books, asset, holder_of(books, account), row.amount, row.promised)
+
+
+def merge_next(books: Books, account: bytes, limit: int | None) -> bool:
+    """Count an account's holdings of the next assets as its new owner's. Return whether assets remain."""
+    after = (books.row(Merging, Merging.key(account)) or Merging()).merged_to
+    assets = [asset for asset, _ in islice(books.rows(HolderRules, after=after or None), limit)]
+    for asset in assets:
+        _merge(books, asset, account)
+    has_more = len(assets) == limit
+    books.put(Merging, Merging.key(account), Merging(assets[-1]) if has_more else None)
+    set_account_flag(books, account, AccountFlag.MERGING, has_more)
+    return has_more
+
+
+def count_next(books: Books, asset: bytes, row: Counting, limit: int | None) -> bool:
+    """Count the next holdings of an asset, or delete its next sums. Return whether more remain."""
+    if row.is_clearing:
+        keys = [key for key, _ in islice(books.rows(HolderSum, asset), limit)]
+        for key in keys:
+            books.put(HolderSum, key, None)
+        books.put(Counting, Counting.key(asset), row if len(keys) == limit else None)
+        return len(keys) == limit
+    page = list(islice(holders_behind(books, asset, row.counted_to), limit))
+    has_more = len(page) == limit
+    books.put(Counting, Counting.key(asset), Counting(page[-1][0] + page[-1][1]) if has_more else None)
+    set_asset_flag(books, asset, AssetFlag.COUNTING, has_more)
+    for account, customer, units in page:
+        change_for(books, asset, account, units, customer=customer)
+        if customer:  # So far the share has counted as the house's.
+            change_for(books, asset, account, -units)
+    return has_more
+
+
+def until_counted(books: Books, asset: bytes) -> Refused:
+    """Return the refusal of what must wait for a count. A transaction that began the count would wait for ever."""
+    if (Counting.table, Counting.key(asset)) in books.written():
+        return Refused(Reason.HOLDER_LIMIT, rule=rule_name(asset, "needs a separate transaction"))
+    books.is_deferred = True
+    return Refused(Reason.BLOCK_FULL, rule=rule_name(asset, "holders are being counted"))
+
+
+def _is_coming(row: HolderSum) -> int:
+    return int(row.amount == 0 and row.promised > 0)
+
+
+def judge(
+    books: Books, place: BlockContext, asset: bytes, holder: bytes, amount: int, giver: bytes | None = None
+) -> None:
+    """Whether a holder may come to hold more of an asset: ``ineligible`` or ``holder_limit``, naming the condition.
+
+    ``giver`` is the holder from whom it comes (who may cease to be one by that), None where units come into being or
+    into the register. The issuer of the asset always may, and so may who gives to itself.
+    """
+    rules = books.row(HolderRules, asset)
+    if rules is None or giver == holder:
+        return
+    claims.judge(books, place, asset, holder)
+    if holder_of(books, require_asset(books, asset).issuer) == holder:
+        return
+    if (rules.most_holders or rules.most_share_ppm) and require_asset(books, asset).flags & AssetFlag.COUNTING.value:
+        raise until_counted(books, asset)
+    present = sum_of(books, asset, holder)
+    if rules.most_holders and present == _NOTHING:
+        count = holder_count(books, asset)
+        given = _NOTHING if giver is None else sum_of(books, asset, giver)
+        leaves = giver is not None and (given.amount, given.promised) == (amount, 0)  # An ask may want 2^64 or more.
+        if count.amount + count.promised + 1 - int(leaves) > rules.most_holders:
+            raise Refused(Reason.HOLDER_LIMIT, rule=rule_name(asset, f"{rules.most_holders} holders"))
+    if rules.most_share_ppm:
+        instrument = instrument_of(books, asset)
+        whole = instrument.issue_size if instrument is not None else 0
+        if not whole:
+            whole = circulating(books, asset) + (amount if giver is None else 0)
+        share = present.amount + present.promised + amount
+        if share * PARTS_PER_MILLION > rules.most_share_ppm * whole:
+            raise Refused(Reason.HOLDER_LIMIT, rule=rule_name(asset, f"{rules.most_share_ppm} ppm"))
+
+
+def is_newcomer(books: Books, asset: bytes, holder: bytes, others: int) -> bool:
+    """Return whether a holder would be a new one under a limit on their number. Refuse it if ``others`` fill that."""
+    rules = books.row(HolderRules, asset)
+    if rules is None or not rules.most_holders or sum_of(books, asset, holder) != _NOTHING:
+        return False
+    count, is_issuer = holder_count(books, asset), holder_of(books, require_asset(books, asset).issuer) == holder
+    if count.amount + count.promised + others >= rules.most_holders and not is_issuer:
+        raise Refused(Reason.HOLDER_LIMIT, rule=rule_name(asset, f"{rules.most_holders} holders"))
+    return True
+
+
+def promise(books: Books, asset: bytes, account: bytes, amount: int) -> None:
+    """A locked instruction will bring the account so much: it counts from now on. To be judged before."""
+    if is_counted(books, asset):
+        change_for(books, asset, account, 0, amount)
+
+
+def withdraw(books: Books, asset: bytes, account: bytes, amount: int) -> None:
+    """What was promised will not come."""
+    if is_counted(books, asset):
+        change_for(books, asset, account, 0, -amount)
+
+
+class HolderGuard:
+    """Validates and counts the new holders of an asset.
+
+    asks        when units of an asset with holder rules enter an account
+    refuses     ineligible, holder_limit
+    """
+
+    asset_flags = int(AssetFlag.HOLDERS)
+    account_flags = 0
+
+    def leaving(self, books: Books, place: BlockContext, movement: Movement) -> None:
+        pass
+
+    def entering(self, books: Books, place: BlockContext, movement: Movement) -> None:
+        assert movement.target is not None, "what enters has a target"
+        if movement.operation == PortHolding.code:
+            return  # The customer is the holder before and after.
+        if pooled_asset(movement.target):
+            return  # The pool's keeper validates the owners of its notes.
+        giver = None if movement.source is None else holder_of(books, movement.source)
+        judge(books, place, movement.asset, holder_of(books, movement.target), movement.amount, giver)
+
+    def moved(self, books: Books, place: BlockContext, movement: Movement) -> None:
+        asset, source, target, amount = movement.asset, movement.source, movement.target, movement.amount
+        if source == target:
+            return
+        if source is not None:
+            change_for(books, asset, source, -amount)
+        if target is not None:
+            kept = movement.cause is Cause.SETTLEMENT and movement.source_spot.bucket is Bucket.SETTLING
+            change_for(books, asset, target, amount, -amount if kept else 0)
+
+
+def recount(books: Books, asset: bytes, most: int = U64_MAX) -> dict[bytes, int]:
+    """holder -> what it has, from the holdings and shares alone: what HOLDER_SUMS must say.
+
+    ``holder_limit`` where there are more holdings than ``most``.
+    """
+    sums: dict[bytes, int] = {}
+    for number, (key, row) in enumerate(books.rows(Holding, asset)):
+        if number == most:
+            raise Refused(Reason.HOLDER_LIMIT, rule=f"at most {MOST_COUNTED} holdings can be counted at once")
+        account = key[16:]
+        house = row.total
+        if is_omnibus(books, account):
+            for party, share in beneficiaries_of(books, account, asset):
+                sums[party] = sums.get(party, 0) + share
+                house -= share
+        if house:
+            owner = holder_of(books, account)
+            sums[owner] = sums.get(owner, 0) + house
+    return sums
+
+
+def miscounts(books: Books) -> list[tuple[bytes, bytes, str, int, int]]:
+    """(asset, holder, what, expected, found) wherever sums and counters are not what holdings and shares say.
+
+    It reads all of them: for checks, not for clients. Unfinished counts and merges are checked by their results.
+    """
+    mark = books.mark()
+    try:
+        for key, row in list(books.rows(Counting)):
+            count_next(books, key[1:17], row, None)
+        for key, _ in list(books.rows(Merging)):
+            merge_next(books, key[1:33], None)
+        return _miscounts(books)
+    finally:
+        books.back_to(mark)
+
+
+def _miscounts(books: Books) -> list[tuple[bytes, bytes, str, int, int]]:
+    found: list[tuple[bytes, bytes, str, int, int]] = []
+    kept: dict[bytes, dict[bytes, HolderSum]] = {}
+    for key, row in books.rows(HolderSum):
+        kept.setdefault(key[:16], {})[key[16:]] = row
+    for asset in counted_assets(books):
+        sums, expected = kept.pop(asset, {}), recount(books, asset)
+        count = sums.pop(NOBODY, _NOTHING)
+        for holder in sorted(sums.keys() | expected.keys()):
+            has, says = expected.get(holder, 0), sums.get(holder, _NOTHING).amount
+            if has != says:
+                found.append((asset, holder, "the sum of a holder is not what its accounts hold", has, says))
+        coming = sum(_is_coming(row) for row in sums.values())
+        for what, number, says in (
+            ("the number of holders is not how many hold", len(expected), count.amount),
+            ("the number of holders to be is not how many are promised units", coming, count.promised),
+        ):
+            if number != says:
+                found.append((asset, NOBODY, what, number, says))
+        if not is_counted(books, asset):
+            found.append((asset, NOBODY, "a counted asset has no flag", 1, 0))
+    found += [
+        (asset, NOBODY, "holders of an asset without rules are counted", 0, len(sums)) for asset, sums in kept.items()
+    ]
+    return found

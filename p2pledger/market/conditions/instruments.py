@@ -1,0 +1,176 @@
+"""Instruments: an asset's reference data, status and issuer accreditation.
+
+An undescribed asset is plain: active, without a class or an issue size. Under the parameter ``accredited_issuers`` a
+plain security cannot be issued. A described asset is *active* only once its depository activates it. Its issuer must be
+accredited at activation and at every issue. Suspension blocks new transfers, locks and issues. Irrevocable instructions
+still settle, locked units may be released, and regulatory orders still apply.
+
+The asset's flag INACTIVE mirrors the status, so plain transactions need no extra lookup.
+"""
+
+from __future__ import annotations
+
+from dataclasses import fields
+from typing import ClassVar, Final, Self
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset
+from p2pledger.engine.ledger.tables import Asset, AssetFlag, Flow, ParameterRow, Table, TableRow, parameter_key
+from p2pledger.market.conditions.parties import holder_of
+from p2pledger.market.holdings.movement import Cause, Movement
+from p2pledger.primitives.chain.parameters import Parameters
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.instruments import InstrumentStatus, Nature
+from p2pledger.primitives.names import AssetKind, asset_text
+from p2pledger.primitives.reasons import Reason
+
+__all__ = [
+    "Accreditation",
+    "InstrumentGuard",
+    "InstrumentRow",
+    "IssueGuard",
+    "circulating",
+    "class_of",
+    "holds_until",
+    "instrument_of",
+    "is_accredited",
+    "is_mirror",
+    "judge",
+    "outstanding",
+]
+
+_ACCREDITED_ISSUERS: Final = parameter_key(1 + [item.name for item in fields(Parameters)].index("accredited_issuers"))
+
+
+@dataclass(frozen=True, slots=True)
+class InstrumentRow(TableRow):
+    """INSTRUMENTS: what the depository says of an asset, and the issuer has signed. Fields as in ``Describe``."""
+
+    table: ClassVar[Table] = Table.INSTRUMENTS
+
+    status: InstrumentStatus
+    nature: Nature
+    cfi: str
+    mic: str
+    ticker: str
+    currency: str
+    issue_size: int
+    issue_day: int
+    maturity_day: int
+    governing_law: str
+    documents: tuple[bytes, ...]
+
+    def with_status(self, status: InstrumentStatus) -> Self:
+        """The same description in another status."""
+        return replace(self, status=status)
+
+
+@dataclass(frozen=True, slots=True)
+class Accreditation(TableRow):
+    """ACCREDITATIONS: up to when an issuer is accredited (0: without end), and by whom."""
+
+    table: ClassVar[Table] = Table.ACCREDITATIONS
+
+    by: bytes
+    until_ms: int
+
+
+def holds_until(until_ms: int, time_ms: int) -> bool:
+    """Whether something that holds up to a moment, the moment itself included, holds at another; 0 is without end."""
+    return until_ms == 0 or time_ms <= until_ms
+
+
+def instrument_of(books: Books, asset: bytes) -> InstrumentRow | None:
+    """What an asset is; None where nobody has described it."""
+    return books.row(InstrumentRow, asset)
+
+
+def class_of(books: Books, asset: bytes) -> str:
+    """The CFI code of an asset; empty where nobody has described it."""
+    row = books.row(InstrumentRow, asset)
+    return "" if row is None else row.cfi
+
+
+def is_mirror(books: Books, asset: bytes) -> bool:
+    """Whether the asset repeats what another register holds: it never counts in supply."""
+    row = books.row(InstrumentRow, asset)
+    return row is not None and row.nature is Nature.MIRROR
+
+
+def is_accredited(books: Books, place: BlockContext, party: bytes) -> bool:
+    """Whether an issuer is accredited at the time of the block."""
+    row = books.row(Accreditation, party)
+    return row is not None and holds_until(row.until_ms, place.time_ms)
+
+
+def circulating(books: Books, asset: bytes) -> int:
+    """What this register holds of an asset: issued less redeemed, with what came in and went out."""
+    row, flow = require_asset(books, asset), books.row(Flow, asset) or Flow()
+    return row.issued - row.redeemed + flow.arrived - flow.departed
+
+
+def outstanding(books: Books, asset: bytes) -> int:
+    """What counts toward the issue size of an asset: issued less redeemed, of a native security over all registers."""
+    row = require_asset(books, asset)
+    if row.kind is AssetKind.MONEY or is_mirror(books, asset):
+        return row.circulating
+    registers = books.rows(Asset, asset[:12])
+    return sum(other.circulating for name, other in registers if not is_mirror(books, name))
+
+
+def judge(books: Books, asset: bytes) -> Asset:
+    """The asset, with which something new may begin; ``unknown_asset`` or ``inactive`` otherwise."""
+    row = require_asset(books, asset)
+    if row.flags & AssetFlag.INACTIVE:
+        raise Refused(Reason.INACTIVE, rule=f"status of {asset_text(asset)}")
+    return row
+
+
+class InstrumentGuard:
+    """Refuses new business in an inactive instrument.
+
+    asks        when units of an inactive instrument leave or enter an account
+    refuses     inactive
+    """
+
+    asset_flags = int(AssetFlag.INACTIVE)
+    account_flags = 0
+
+    def leaving(self, books: Books, place: BlockContext, movement: Movement) -> None:
+        judge(books, movement.asset)
+
+    def entering(self, books: Books, place: BlockContext, movement: Movement) -> None:
+        judge(books, movement.asset)
+
+    def moved(self, books: Books, place: BlockContext, movement: Movement) -> None:
+        pass
+
+
+def _needs_description(books: Books, place: BlockContext) -> bool:
+    row = books.row(ParameterRow, _ACCREDITED_ISSUERS) if place.has(Gate.ACCREDITED_ISSUERS) else None
+    return row is not None and bool(row.value)
+
+
+class IssueGuard:
+    """Lets only an accredited issuer issue a described instrument, up to its issue size across all registers.
+
+    asks        when units are issued; under accredited_issuers, a security must be described
+    refuses     not_accredited, above_issue_size
+    """
+
+    def judge(self, books: Books, place: BlockContext, movement: Movement) -> None:
+        if movement.cause is not Cause.CREATION:
+            return
+        instrument = books.row(InstrumentRow, movement.asset)
+        row = require_asset(books, movement.asset)
+        if instrument is None:
+            if row.kind is AssetKind.SECURITY and _needs_description(books, place):
+                rule = f"accredited_issuers: {asset_text(movement.asset)} has no description"
+                raise Refused(Reason.NOT_ACCREDITED, rule=rule)
+            return
+        if not is_accredited(books, place, holder_of(books, row.issuer)):
+            raise Refused(Reason.NOT_ACCREDITED, rule=f"accreditation for {asset_text(movement.asset)}")
+        if instrument.issue_size and outstanding(books, movement.asset) + movement.amount > instrument.issue_size:
+            raise Refused(Reason.ABOVE_ISSUE_SIZE, rule=f"issue size of {asset_text(movement.asset)}")

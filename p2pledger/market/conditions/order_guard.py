@@ -1,0 +1,169 @@
+"""The guard that enforces regulatory orders before and after a movement.
+
+Before a movement, it stops held units from leaving, even for an irrevocable instruction; a return to the owner's free
+units is always allowed. After a movement, it
+
+* seizes units returned from an encumbrance to which an order is attached;
+* seizes incoming units for orders that catch later credits, unless another order brought them;
+* holds proceeds: if an order is attached to an account's delivery in a settlement, it holds the same share, rounded up,
+  of the account's receipts in that settlement;
+* lowers the base of orders that do not catch later credits to the remaining balance.
+
+Units that leave a spot under a prior right are lost to the order: it does not wait for them again.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext, Refused
+from p2pledger.engine.ledger.tables import AccountFlag, AssetFlag
+from p2pledger.market.conditions.custody import allocated
+from p2pledger.market.conditions.held import holds_on
+from p2pledger.market.conditions.orders import (
+    EVERYTHING,
+    Attachment,
+    OrderOver,
+    attachments_of,
+    change_over,
+    name_of,
+    over_key,
+    takes_of,
+    taking,
+)
+from p2pledger.market.holdings.buckets import FREE_SPOT, amount_in
+from p2pledger.market.holdings.movement import Cause, Movement
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.buckets import Bucket
+from p2pledger.primitives.reasons import Reason
+
+__all__ = ["ORDER_GUARD", "OrderGuard"]
+
+
+@dataclass(frozen=True, slots=True)
+class OrderGuard:
+    """Checks movements of the accounts and assets that are under a regulatory order.
+
+    asks        when units leave a holding that is under a regulatory order
+    refuses     order_stops
+    """
+
+    asset_flags: int = int(AssetFlag.ORDERED)
+    account_flags: int = int(AccountFlag.ORDERED)
+
+    def leaving(self, books: Books, place: BlockContext, movement: Movement) -> None:
+        source, spot = movement.source, movement.source_spot
+        if source is None or movement.cause is Cause.RETURN:
+            return
+        held = [item for item in holds_on(books, place, movement.asset, source, spot) if item.stay]
+        if not held:
+            return
+        # An instruction settles whole or not at all, so that one held unit stops it.
+        left = amount_in(books, movement.asset, source, spot) - sum(item.amount for item in held)
+        if spot.bucket is Bucket.SETTLING or movement.amount > left:
+            raise Refused(Reason.ORDER_STOPS, rule=name_of(held[-1].order))
+
+    def entering(self, books: Books, place: BlockContext, movement: Movement) -> None:
+        """Units may always come in: whoever is under an order may be paid."""
+
+    def moved(self, books: Books, place: BlockContext, movement: Movement) -> Iterator[Movement]:
+        amount = movement.amount
+        if movement.source is not None:
+            _lower_bases(books, place, movement.asset, movement.source)
+            if movement.source_spot != FREE_SPOT:
+                for seized in _follow(books, place, movement, movement.source):
+                    amount -= seized.amount if place.has(Gate.UNITS_ARE_SEIZED_ONCE) else 0
+                    yield seized
+        if movement.target is not None and movement.cause is not Cause.ORDER and movement.target_spot == FREE_SPOT:
+            if movement.source_spot.bucket is Bucket.SETTLING and movement.target != movement.source:
+                _hold_proceeds(books, place, movement, movement.target)
+            yield from _catch_credit(books, place, movement.asset, movement.target, amount)
+
+
+def _lower_bases(books: Books, place: BlockContext, asset: bytes, account: bytes) -> None:
+    """Of units that were there before an order, no more are left than the holding has."""
+    total = books.holding(asset, account).total
+    for key, row in list(books.rows(OrderOver, account + asset)):
+        if row.holds and total < row.base < EVERYTHING:
+            lowered = replace(row, holds=min(row.holds, total), base=total or EVERYTHING)
+            change_over(books, place, key[48:], account, asset, lowered)
+
+
+def _follow(books: Books, place: BlockContext, movement: Movement, account: bytes) -> Iterator[Movement]:
+    """Units left a spot to which orders may be attached: back to the owner, who loses them, or by a prior right."""
+    asset, spot = movement.asset, movement.source_spot
+    comes_back = movement.target == account and movement.target_spot == FREE_SPOT
+    if spot.bucket is Bucket.SETTLING and not comes_back:
+        return  # the share of the proceeds is counted from what was attached, until the order ends
+    left = movement.amount
+    remaining = amount_in(books, asset, account, spot)
+    for identifier, _, order, row in attachments_of(books, place, account, asset):
+        for item in row.attached:
+            if item.spot != spot:
+                continue
+            if comes_back:
+                gone = min(item.amount, left)
+                left -= gone
+            else:
+                gone = max(0, item.amount - remaining)
+                remaining -= min(remaining, item.amount)
+            if not gone:
+                continue
+            over = books.row(OrderOver, over_key(account, asset, identifier))
+            assert over is not None, "the state is broken: an order lost what it is attached to"
+            others = tuple(other for other in over.attached if other.spot != spot)
+            rest = (Attachment(spot, item.amount - gone, item.reserved),) if item.amount > gone else ()
+            change_over(books, place, identifier, account, asset, replace(over, attached=(*others, *rest)))
+            if comes_back:
+                yield from taking(books, identifier, order, asset, account, gone)
+
+
+def _hold_proceeds(books: Books, place: BlockContext, movement: Movement, account: bytes) -> None:
+    """The share of what came in by a settlement that stands for the units which an order is attached to.
+
+    Of several assets that an order is attached to, the one with the greatest share counts; several orders together
+    hold no more than what came in.
+    """
+    asset, amount, spot = movement.asset, movement.amount, movement.source_spot
+    shares: dict[bytes, int] = {}
+    for identifier, _, _, row in attachments_of(books, place, account):
+        for item in row.attached:
+            if item.spot == spot:
+                shares[identifier] = max(shares.get(identifier, 0), -(-amount * item.amount // item.reserved))
+    left, base = amount, books.holding(asset, account).total
+    for identifier, wanted in shares.items():
+        share = min(wanted, left)
+        left -= share
+        if share:
+            over = books.row(OrderOver, over_key(account, asset, identifier)) or OrderOver()
+            change_over(books, place, identifier, account, asset, replace(over, holds=over.holds + share, base=base))
+
+
+def catchable(books: Books, place: BlockContext, asset: bytes, account: bytes) -> int:
+    """Return the free units that an order can take without touching a customer's share. New units are among them."""
+    free = books.holding(asset, account).free
+    return max(0, free - allocated(books, account, asset)) if place.has(Gate.PAGED_SEIZURES) else free
+
+
+def _catch_credit(books: Books, place: BlockContext, asset: bytes, account: bytes, amount: int) -> Iterator[Movement]:
+    """What came in goes on to the targets of orders that catch later credits, the eldest first."""
+    left = min(amount, catchable(books, place, asset, account))
+    for identifier, subject, named, order, found in takes_of(books, place, asset, account):
+        wanted = found.all_take or found.takes
+        part = min(left, wanted)
+        if not part or account == order.target:
+            continue
+        left -= part
+        if wanted < EVERYTHING:
+            # What an order before this one took may have changed the row.
+            row = books.row(OrderOver, over_key(subject, named, identifier))
+            assert row is not None, "the state is broken: an order lost what it takes"
+            rest = replace(row, all_take=wanted - part) if found.all_take else replace(row, takes=wanted - part)
+            change_over(books, place, identifier, subject, named, rest)
+        yield from taking(books, identifier, order, asset, account, part)
+
+
+ORDER_GUARD = OrderGuard()

@@ -1,0 +1,419 @@
+"""The rows of regulatory orders: their scope and remaining effect.
+
+An order's *scope* is a party with all its accounts, one account, or everybody; in one asset or in all. ORDERS stores
+the order as issued. ORDERS_OVER stores its remaining effect, keyed by subject (party, account, or zeros for everybody)
+and asset (zeros for all), in up to three parts:
+
+    holds      units that must stay in place: frozen units, and proceeds to which a clawback attached
+    takes      future units that go to the order's target as soon as they are free
+    attached   units in a given spot that the order seizes when they return from it
+
+An order that catches later credits has one row over its subject, regardless of holdings, so a party's later accounts
+inherit it. Any other order is spread over the holdings that exist when it is issued. It records each holding's balance
+as the *base*, and never holds more than remains of it. An order with no rows left is executed; a release or expiry
+removes the rows.
+
+The held units are not stored but computed on demand from these rows (``held.py``).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from enum import IntEnum
+from typing import TYPE_CHECKING, Annotated, ClassVar, Final, Self
+
+from p2pledger._moved import moved_names
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext, Refused
+from p2pledger.engine.ledger.tables import NOBODY, AccountFlag, AssetFlag, PartRow, Table, TableRow, fields_of
+from p2pledger.market.conditions.parties import MOST_ACCOUNTS, accounts_of, party_of
+from p2pledger.market.conditions.pools import PoolFreeze
+from p2pledger.market.conditions.powers import Outcome
+from p2pledger.market.holdings.buckets import FREE_SPOT, Spot, encumbrances_of, locked_by
+from p2pledger.market.holdings.due import DueKind, unschedule
+from p2pledger.market.holdings.flags import set_account_flag, set_asset_flag
+from p2pledger.market.holdings.movement import Cause, Movement, Purpose
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.codec import U64_MAX, Value, encode
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.buckets import Bucket
+from p2pledger.primitives.market.orders import Order, Power
+from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.schema.forms import since
+
+__all__ = [
+    "EVERYTHING",
+    "EVERY_ASSET",
+    "AppealRow",
+    "Attachment",
+    "Effect",
+    "OrderOver",
+    "OrderRow",
+    "OrderStatus",
+    "accounts_under",
+    "attached_to",
+    "attachments_of",
+    "change_over",
+    "end_order",
+    "name_of",
+    "orders_over",
+    "over_key",
+    "refresh_account",
+    "rows_over",
+    "spots_of",
+    "takes_of",
+]
+
+if not TYPE_CHECKING:
+    __getattr__ = moved_names(__name__)
+
+EVERYTHING: Final = U64_MAX
+"""A quantity, or a base, without end."""
+
+EVERY_ASSET: Final = bytes(16)
+"""No asset: where an order is about all of them."""
+
+MAX_ACCOUNTS_TOGETHER: Final = 256
+"""Most accounts of a party over which one quantity is held: all are looked at whenever one of them moves units."""
+
+
+class OrderStatus(IntEnum):
+    """What has become of an order. The numbers stand in rows of ORDERS."""
+
+    STANDING = 0
+    EXECUTED = 1
+    LIFTED = 2
+    EXPIRED = 3
+
+
+@dataclass(frozen=True, slots=True)
+class Effect:
+    """What an order did to units when it was made: one outcome of the table, for one bucket of one holding."""
+
+    account: bytes
+    asset: bytes
+    bucket: Bucket
+    outcome: Outcome
+    amount: int
+
+
+@dataclass(frozen=True, slots=True)
+class AppealRow:
+    """An appeal: by whom, on which document, when."""
+
+    party: bytes
+    document: bytes
+    height: int
+    time_ms: int
+
+
+@dataclass(frozen=True, slots=True)
+class OrderRow(TableRow):
+    """ORDERS: an order as it was made, and what has become of it.
+
+    ``party``, ``account``, ``asset``, ``target`` and ``lifts`` are empty where none is named. ``over`` names the rows
+    of ORDERS_OVER: (subject, asset). ``effects`` says what was taken or attached when the order was made; what a freeze
+    holds is not written down (``holds_on``). ``ended_ms`` is 0 while it stands.
+    """
+
+    table: ClassVar[Table] = Table.ORDERS
+
+    power: Power
+    authority: bytes
+    approver: bytes
+    party: bytes
+    account: bytes
+    asset: bytes
+    quantity: int
+    document: bytes
+    entered_height: int
+    entered_ms: int
+    expires_ms: int
+    appeal_until_ms: int
+    consumes: tuple[Bucket, ...]
+    catches_later: bool
+    target: bytes
+    lifts: bytes
+    status: OrderStatus = OrderStatus.STANDING
+    ended_height: int = 0
+    ended_ms: int = 0
+    over: tuple[tuple[bytes, bytes], ...] = ()
+    effects: tuple[Effect, ...] = ()
+    appeals: tuple[AppealRow, ...] = ()
+    only: Annotated[tuple[bytes, ...], since(5)] = ()
+
+    @property
+    def is_market_stop(self) -> bool:
+        return self.power is Power.FREEZE and not (self.party or self.account or self.asset)
+
+    @property
+    def buckets(self) -> tuple[Bucket, ...]:
+        """The buckets that it reaches, in the order in which it consumes them."""
+        return self.consumes or tuple(Bucket)
+
+    @property
+    def takes(self) -> bool:
+        """Whether it gives units to a target."""
+        return self.power in (Power.CLAWBACK, Power.FORCED_TRANSFER)
+
+    def stands_at(self, time_ms: int) -> bool:
+        return self.status is OrderStatus.STANDING and not (self.expires_ms and time_ms > self.expires_ms)
+
+
+@dataclass(frozen=True, slots=True)
+class Attachment:
+    """Units in a spot that an order waits for: ``amount`` of the ``reserved`` that lay there when it was made."""
+
+    spot: Spot
+    amount: int
+    reserved: int
+
+
+@dataclass(frozen=True, slots=True)
+class OrderOver:
+    """ORDERS_OVER: what an order has over a subject and an asset. A row that says nothing is not kept.
+
+    ``holds``, ``base``, ``takes`` and ``attached`` are about the account that the subject is. ``all_hold`` and
+    ``all_take`` are about all accounts of the party that the subject is; of the subject zeros, about everybody.
+
+    Written by hand: an attachment is stored flat, with its spot's bucket and reference beside its amounts.
+    """
+
+    table: ClassVar[Table] = Table.ORDERS_OVER
+
+    holds: int = 0
+    base: int = EVERYTHING
+    takes: int = 0
+    all_hold: int = 0
+    all_take: int = 0
+    attached: tuple[Attachment, ...] = ()
+
+    @property
+    def is_empty(self) -> bool:
+        return not (self.holds or self.takes or self.all_hold or self.all_take or self.attached)
+
+    @property
+    def reaches_account(self) -> bool:
+        """Whether it says something about the account that the subject is."""
+        return bool(self.holds or self.takes or self.attached)
+
+    @property
+    def reaches_all(self) -> bool:
+        """Whether it says something about all accounts of the subject."""
+        return bool(self.all_hold or self.all_take)
+
+    def encode(self) -> bytes:
+        attached: list[Value] = [
+            (int(item.spot.bucket), item.spot.reference, item.amount, item.reserved) for item in self.attached
+        ]
+        return encode((1, self.holds, self.base, self.takes, self.all_hold, self.all_take, attached))
+
+    @classmethod
+    def decode(cls, row: bytes) -> Self:
+        holds, base, takes, all_hold, all_take, attached = fields_of(row, "ORDERS_OVER", 6)
+        rows = [(Spot(Bucket(bucket), reference), amount, of) for bucket, reference, amount, of in attached]
+        return cls(holds, base, takes, all_hold, all_take, tuple(Attachment(*item) for item in rows))
+
+
+@dataclass(frozen=True, slots=True)
+class NativeFreeze(PartRow):
+    """Under a party or account and a freeze of all its assets, until that ends. Only pos and dpos have these rows.
+
+    They spare ``pay`` and ``stake`` the rows of ORDERS_OVER, which may be thousands, or lie under other accounts.
+    """
+
+    table: ClassVar[Table] = Table.SHARED
+    kind: ClassVar[int] = 214
+
+    all_accounts: bool
+    expires_ms: int
+
+
+def over_key(subject: bytes, asset: bytes, order: bytes) -> bytes:
+    """What lies over one subject is together."""
+    return subject + asset + order
+
+
+def name_of(order: bytes) -> str:
+    """How refusals name an order: `order` and the first eight digits of its identifier."""
+    return f"order {order.hex()[:8]}"
+
+
+# What there is --------------------------------------------------------------------------------------------------------
+
+
+def spots_of(books: Books, asset: bytes, account: bytes) -> list[tuple[Spot, int]]:
+    """Where the units of a holding lie, by bucket, then by reference; no spot is empty."""
+    free = books.holding(asset, account).free
+    spots = [*locked_by(books, asset, account), *encumbrances_of(books, asset, account)]
+    spots.sort(key=lambda spot: (spot[0].bucket, spot[0].reference))
+    return [(FREE_SPOT, free), *spots] if free else spots
+
+
+def accounts_under(books: Books, party: bytes) -> list[bytes]:
+    """All accounts of a party. ``order_too_wide`` where they are more than one order can reach."""
+    accounts = []
+    for account in accounts_of(books, party):
+        accounts.append(account)
+        if len(accounts) > MOST_ACCOUNTS:
+            raise Refused(Reason.ORDER_TOO_WIDE)
+    return accounts
+
+
+def rows_over(books: Books, asset: bytes, account: bytes) -> Iterator[tuple[bytes, bytes, bytes, OrderOver]]:
+    """(order, subject, asset of the key, row) of all that lies over a holding: its account, its party, everybody."""
+    party = party_of(books, account)
+    for subject in dict.fromkeys((account, NOBODY if party is None else party, NOBODY)):
+        for named in (asset, EVERY_ASSET):
+            for key, row in books.rows(OrderOver, subject + named):
+                if row.reaches_all or subject == account:
+                    yield key[48:], subject, named, row
+
+
+def orders_over(books: Books, asset: bytes, account: bytes) -> tuple[bytes, ...]:
+    """The orders that reach a holding in whatever way, by identifier."""
+    return tuple(sorted({order for order, _, _, _ in rows_over(books, asset, account)}))
+
+
+# What is to be taken --------------------------------------------------------------------------------------------------
+
+
+def attachments_of(
+    books: Books, place: BlockContext, account: bytes, asset: bytes = b""
+) -> list[tuple[bytes, bytes, OrderRow, OrderOver]]:
+    """(order, asset, its row, what it has) of the orders that wait for units in encumbrances of an account, by age."""
+    found = []
+    for key, row in books.rows(OrderOver, account + asset):
+        if row.attached:
+            order = books.row(OrderRow, key[48:])
+            assert order is not None, "the state is broken: what lies over a holding is no order"
+            if order.stands_at(place.time_ms):
+                found.append((key[48:], key[32:48], order, row))
+    return sorted(found, key=lambda item: (item[2].entered_height, item[0]))
+
+
+def attached_to(books: Books, asset: bytes, account: bytes) -> dict[Spot, int]:
+    """How many of the units in each spot of a holding orders wait for already; no entry where there are none."""
+    attached: dict[Spot, int] = {}
+    for _, row in books.rows(OrderOver, account + asset):
+        for item in row.attached:
+            attached[item.spot] = attached.get(item.spot, 0) + item.amount
+    return attached
+
+
+def takes_of(
+    books: Books, place: BlockContext, asset: bytes, account: bytes
+) -> list[tuple[bytes, bytes, bytes, OrderRow, OrderOver]]:
+    """(order, subject, asset of the key, its row, what it has) of the orders that take what comes in, by age."""
+    found = []
+    for identifier, subject, named, row in rows_over(books, asset, account):
+        if row.all_take or (row.takes and subject == account):
+            order = books.row(OrderRow, identifier)
+            assert order is not None, "the state is broken: what lies over a holding is no order"
+            if order.stands_at(place.time_ms):
+                found.append((identifier, subject, named, order, row))
+    return sorted(found, key=lambda item: (item[3].entered_height, item[0]))
+
+
+# Changing it ----------------------------------------------------------------------------------------------------------
+
+
+def change_over(
+    books: Books, place: BlockContext, identifier: bytes, subject: bytes, asset: bytes, row: OrderOver
+) -> None:
+    """Writes what an order has over a subject from now on, and keeps flags and the order's own list in step.
+
+    An order that takes and has nothing left to wait for is executed.
+    """
+    order = books.row(OrderRow, identifier)
+    assert order is not None, "the state is broken: what lies over a holding is no order"
+    key = over_key(subject, asset, identifier)
+    before = books.row(OrderOver, key) or OrderOver()
+    there = (subject, asset) in order.over
+    if row.is_empty:
+        books.put(OrderOver, key, None)
+        if there:
+            order = replace(order, over=tuple(item for item in order.over if item != (subject, asset)))
+            if order.takes and not order.over and order.status is OrderStatus.STANDING:
+                order = _ended(books, place, identifier, order, OrderStatus.EXECUTED)
+            books.put(OrderRow, identifier, order)
+    else:
+        books.put(OrderOver, key, row)
+        if not there:
+            books.put(OrderRow, identifier, replace(order, over=(*order.over, (subject, asset))))
+    if before.reaches_all != row.reaches_all:
+        _refresh_all(books, subject, asset)
+    elif before.reaches_account != row.reaches_account:
+        refresh_account(books, subject)
+
+
+def end_order(books: Books, place: BlockContext, identifier: bytes, order: OrderRow, status: OrderStatus) -> None:
+    """Takes away all that is left of an order."""
+    books.put(OrderRow, identifier, replace(_ended(books, place, identifier, order, status), over=()))
+    wide, narrow = [], {}
+    for subject, asset in order.over:
+        key = over_key(subject, asset, identifier)
+        row = books.row(OrderOver, key)
+        if row is not None and row.reaches_all:
+            wide.append((subject, asset))
+        else:
+            narrow[subject] = True
+        books.put(OrderOver, key, None)
+    for subject, asset in wide:
+        _refresh_all(books, subject, asset)
+    for subject in narrow:
+        refresh_account(books, subject)
+
+
+def _ended(books: Books, place: BlockContext, identifier: bytes, order: OrderRow, status: OrderStatus) -> OrderRow:
+    for kind in (PoolFreeze, NativeFreeze):
+        if books.row(kind, key := kind.key(order.account or order.party or NOBODY, identifier)) is not None:
+            books.put(kind, key, None)
+    if order.expires_ms:
+        unschedule(books, min(order.expires_ms + 1, U64_MAX), DueKind.ORDER_EXPIRY, identifier)
+    return replace(order, status=status, ended_height=place.height, ended_ms=place.time_ms)
+
+
+def _refresh_all(books: Books, subject: bytes, asset: bytes) -> None:
+    """Sets or clears the flags of all accounts of a party, or of an asset that an order is about for everybody."""
+    if subject == NOBODY:
+        reached = any(True for _ in books.rows(OrderOver, NOBODY + asset))
+        set_asset_flag(books, asset, AssetFlag.ORDERED, reached)
+        return
+    is_reached = _reaches_party(books, subject)
+    for account in list(accounts_of(books, subject)):
+        set_account_flag(books, account, AccountFlag.ORDERED, is_reached or _reaches_account(books, account))
+
+
+def _reaches_account(books: Books, account: bytes) -> bool:
+    return any(row.reaches_account for _, row in books.rows(OrderOver, account))
+
+
+def _reaches_party(books: Books, party: bytes) -> bool:
+    return any(row.reaches_all for _, row in books.rows(OrderOver, party))
+
+
+def refresh_account(books: Books, account: bytes) -> None:
+    """Sets or clears an account's flag by what lies over it and its party: after orders change, and owners do."""
+    party = party_of(books, account)
+    reached = _reaches_account(books, account) or (party is not None and _reaches_party(books, party))
+    set_account_flag(books, account, AccountFlag.ORDERED, reached)
+
+
+def require_room_for_account(books: Books, place: BlockContext, party: bytes, count: int) -> None:
+    """Refuse another account to a party that has ``count``, if an order holds one quantity over as many as it may."""
+    if count >= MAX_ACCOUNTS_TOGETHER and place.has(Gate.BOUNDED_ORDERS):
+        for key, row in books.rows(OrderOver, party):
+            if 0 < row.all_hold < EVERYTHING:
+                raise Refused(Reason.ORDER_STOPS, rule=name_of(key[48:]))
+
+
+def taking(
+    books: Books, identifier: bytes, order: OrderRow, asset: bytes, account: bytes, amount: int
+) -> Iterator[Movement]:
+    """Free units to the order's target; what it has no room for (below 2^64 in all) stays."""
+    amount = min(amount, U64_MAX - books.holding(asset, order.target).total)
+    if amount:
+        purpose = Purpose(order, identifier)
+        yield Movement(asset, account, FREE_SPOT, order.target, FREE_SPOT, amount, Cause.ORDER, Order.code, purpose)

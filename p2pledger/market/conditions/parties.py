@@ -1,0 +1,121 @@
+"""Parties and account ownership.
+
+A *party* is an account listed in PARTIES: a genesis member, or an account registered by a sponsor
+(``features/parties/registration.py``). An account belongs to the party that OWNERS names, else to itself if it is a
+party, else to nobody. All ownership lookups go through this module.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import fields
+from typing import ClassVar, Final
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import Refused
+from p2pledger.engine.ledger.tables import NOBODY, ParameterRow, Party, Table, TableRow, parameter_key
+from p2pledger.primitives.chain.parameters import Parameters
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.market.parties import AccountKind, Role, Tier
+from p2pledger.primitives.reasons import Reason
+
+__all__ = [
+    "MOST_ACCOUNTS",
+    "Owner",
+    "PartyAccount",
+    "accounts_of",
+    "has_role",
+    "holder_of",
+    "party_named",
+    "party_of",
+    "require_party",
+    "same_party",
+]
+
+MOST_ACCOUNTS: Final = 4_096
+"""Most accounts of one party. An order over a party reaches so many, so none puts itself beyond it by having more."""
+SUPERVISORY_ROLES: Final = (Role.REGULATOR, Role.AUDITOR, Role.OPERATOR)
+"""Offices that can end at once. Open trades and customers' accounts rest on the others."""
+_VOTED_POWERS: Final = parameter_key(1 + [item.name for item in fields(Parameters)].index("voted_powers"))
+
+
+@dataclass(frozen=True, slots=True)
+class Owner(TableRow):
+    """OWNERS: whose an account is, and who keeps it. ``upper`` is ``NOBODY`` at the top of the custody chain."""
+
+    table: ClassVar[Table] = Table.OWNERS
+
+    owner: bytes
+    custodian: bytes
+    tier: Tier
+    kind: AccountKind
+    upper: bytes = NOBODY
+
+
+@dataclass(frozen=True, slots=True)
+class PartyAccount(TableRow):
+    """PARTY_ACCOUNTS: the accounts of one party are neighbours; the row says nothing, its key says all."""
+
+    table: ClassVar[Table] = Table.PARTY_ACCOUNTS
+
+
+def party_of(books: Books, account: bytes) -> bytes | None:
+    """The party to which an account belongs; None where nobody has said so."""
+    owner = books.row(Owner, account)
+    if owner is not None:
+        return owner.owner
+    return account if books.read(Table.PARTIES, account) is not None else None
+
+
+def holder_of(books: Books, account: bytes) -> bytes:
+    """Who counts as the holder of what is in an account: its party, or the account itself where nobody is known."""
+    return party_of(books, account) or account
+
+
+def same_party(books: Books, one: bytes, two: bytes) -> bool:
+    """Whether two accounts are one, or belong to one party."""
+    return one == two or holder_of(books, one) == holder_of(books, two)
+
+
+def party_named(books: Books, party: bytes) -> Party | None:
+    """The entry of a party, by the account that it is."""
+    return books.row(Party, party)
+
+
+def require_party(books: Books, account: bytes) -> Party:
+    """The entry of the party to which an account belongs; ``unknown_party`` otherwise."""
+    party = party_of(books, account)
+    row = None if party is None else books.row(Party, party)
+    if row is None:
+        raise Refused(Reason.UNKNOWN_PARTY)
+    return row
+
+
+def has_role(books: Books, account: bytes, role: Role) -> bool:
+    """Whether the account belongs to a party of this role."""
+    party = party_of(books, account)
+    row = None if party is None else books.row(Party, party)
+    return row is not None and role in roles_in_force(books, row)
+
+
+def powers_need_votes(books: Books) -> bool:
+    """Return whether the parameter ``voted_powers`` is on."""
+    row = books.row(ParameterRow, _VOTED_POWERS)
+    return row is not None and bool(row.value)
+
+
+def roles_in_force(books: Books, party: Party) -> tuple[str, ...]:
+    """Return a party's roles. Under ``voted_powers`` a sponsor's supervisory roles wait for a vote to confirm them."""
+    if party.sponsor == NOBODY:
+        return party.roles
+    others = tuple([role for role in party.roles if role not in SUPERVISORY_ROLES])
+    return others if others != party.roles and powers_need_votes(books) else party.roles
+
+
+def accounts_of(books: Books, party: bytes) -> Iterator[bytes]:
+    """The accounts that belong to a party: first itself, then those registered, in order."""
+    if party_of(books, party) == party:
+        yield party
+    for key, _ in books.rows(PartyAccount, party):
+        if key[32:] != party:
+            yield key[32:]

@@ -1,0 +1,420 @@
+"""Permissions of a network. Every market rule calls ``require`` once for its actor.
+
+    1  the operation's article in the rulebook (``rulebook.py``) must grant it
+    2  any permission that denies it to this actor refuses it
+    3  if allowing permissions exist in this scope, one of them must allow it to this actor
+
+A permission's *scope* is its operations, instrument class (a CFI code prefix) and register. An operation on an asset is
+in scope if all three match; one without an asset or register, only if the permission names none. Within its scope a
+permission selects by role, party, amount and period. An expired allowing permission still closes its scope to actors
+that no other permission allows: expiry never grants access.
+
+Each decision names its article or permission. Refusals carry the name, and ``explain`` lists everything evaluated. The
+core executes plain operations (transfer, lock, issue, redeem) in bulk without checking permissions. Assets in the scope
+of a permission on these operations therefore have the flag PERMISSIONED, and a guard checks them. Releasing a lock is
+always permitted, subject to regulatory orders: it returns the owner's own units.
+
+From rules version 5 on, a scheduled task updates these flags if there are many assets. Until it has finished, every
+asset counts as flagged, so a permission still applies from its own transaction on.
+
+The core validates the same rows (``native/market/conditions.c``): keep both in sync.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from functools import lru_cache
+from itertools import compress, islice
+from operator import not_
+from typing import TYPE_CHECKING, ClassVar, Final, Self
+
+from p2pledger._moved import moved_names
+from p2pledger.engine.ledger.books import Books, decoded_row
+from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset
+from p2pledger.engine.ledger.tables import NOBODY, Asset, AssetFlag, PartRow, Party, Table, TableRow, register_of
+from p2pledger.market.conditions.instruments import class_of, holds_until
+from p2pledger.market.conditions.membership import acting_for
+from p2pledger.market.conditions.parties import has_role, party_of, roles_in_force
+from p2pledger.market.conditions.rulebook import Article, article_of, as_voted
+from p2pledger.market.holdings.due import DueKind, schedule
+from p2pledger.market.holdings.flags import set_asset_flag
+from p2pledger.market.holdings.movement import Cause, Movement
+from p2pledger.primitives.chain import transactions as tx
+from p2pledger.primitives.chain.transactions import OPERATIONS
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.market.parties import Effect, Role, RoleNumber, SetPermission
+from p2pledger.primitives.reasons import Reason
+
+__all__ = [
+    "MOST_PERMISSIONS",
+    "PLAIN",
+    "Decision",
+    "Permission",
+    "PermissionGuard",
+    "Weighed",
+    "drop_permission",
+    "explain",
+    "flags_at_birth",
+    "is_permissioned",
+    "permission_key",
+    "permissions_of",
+    "put_permission",
+    "require",
+]
+
+if not TYPE_CHECKING:
+    __getattr__ = moved_names(__name__)
+
+MOST_PERMISSIONS: Final = 256
+"""Most permissions of a network: every operation of the market reads them all."""
+
+PLAIN: Final = frozenset(kind.code for kind in (tx.Transfer, tx.Lock, tx.Issue, tx.Redeem))
+"""Plain operations, for which a guard asks; others below 32 need no permission of the ledger."""
+
+ASSET_PAGE: Final = 64
+_FIRST_MARKET_CODE: Final = 32
+"""Code from which on operations are the market's, and their rules ask for permission."""
+_ROLE_NAMES: Final = tuple(number.name.lower() for number in sorted(RoleNumber))
+
+
+@dataclass(frozen=True, slots=True)
+class Permission(TableRow):
+    """PERMISSIONS: fields as in ``SetPermission``."""
+
+    table: ClassVar[Table] = Table.PERMISSIONS
+
+    by: bytes
+    effect: Effect
+    role: RoleNumber
+    party: bytes
+    operations: tuple[int, ...]
+    instrument_class: str
+    register: bytes
+    most_amount: int
+    from_ms: int
+    until_ms: int
+
+    def covers(self, operation: int, instrument_class: str, register: bytes) -> bool:
+        """Whether an operation on an asset of this class and register is in scope."""
+        return (
+            operation in self.operations
+            and instrument_class.startswith(self.instrument_class)
+            and self.register in (b"", register)
+        )
+
+    def weigh(self, actor: bytes, party: bytes | None, roles: tuple[str, ...], amount: int, time_ms: int) -> str:
+        """Why it does not concern an actor and amount at a time; empty where it does."""
+        if self.party and self.party not in (actor, party):
+            return "concerns another party"
+        if self.role and _ROLE_NAMES[self.role] not in roles:
+            return "concerns parties of role " + _ROLE_NAMES[self.role]
+        if time_ms < self.from_ms:
+            return "does not hold yet"
+        if not holds_until(self.until_ms, time_ms):
+            return "does not hold any more"
+        if self.most_amount and (amount > self.most_amount) is (self.effect is Effect.ALLOW):
+            return f"{'allows up to' if self.effect is Effect.ALLOW else 'denies above'} {self.most_amount:,}"
+        return ""
+
+
+_decode_permission = lru_cache(maxsize=4 * MOST_PERMISSIONS)(Permission.decode)
+"""Rows are values: the same bytes are the same permission, whichever state they were read from."""
+
+
+@dataclass(frozen=True, slots=True)
+class Flagging(PartRow):
+    """A single row: the flag PERMISSIONED may be out of date on the assets after this one. Both cores read its key.
+
+    ``is_stale``: the scopes have changed during this pass over the assets, so another pass follows.
+    """
+
+    table: ClassVar[Table] = Table.SHARED
+    kind: ClassVar[int] = 110
+
+    after: bytes = b""
+    is_stale: bool = False
+
+
+_FLAGGING: Final = Flagging.key()
+
+
+@dataclass(frozen=True, slots=True)
+class Weighed:
+    """A permission whose scope covers the operation, and why it does not concern the actor (empty: it does)."""
+
+    name: str
+    effect: Effect
+    why_not: str
+
+
+@dataclass(frozen=True, slots=True)
+class Decision:
+    """Whether an actor may do something, the name of the rule that says so, and all that was weighed for it."""
+
+    allowed: bool
+    rule: str
+    why: str
+    article: str
+    party: bytes | None
+    roles: tuple[str, ...]
+    weighed: tuple[Weighed, ...] = ()
+
+
+def permission_key(name: str) -> bytes:
+    """The name in UTF-8, filled up with zero bytes to 32."""
+    data = name.encode()
+    assert len(data) <= 32, "the name of a permission is too long"
+    return data.ljust(32, b"\0")
+
+
+def permissions_of(books: Books) -> Iterator[tuple[str, Permission]]:
+    """All permissions with their names, in the order of these."""
+    for key, row in books.rows(_Stored):
+        yield key.rstrip(b"\0").decode(), row.permission
+
+
+@dataclass(frozen=True, slots=True)
+class _Stored:
+    """A row of PERMISSIONS as it is read: decoded once for as long as it stays the same."""
+
+    table: ClassVar[Table] = Table.PERMISSIONS
+
+    permission: Permission
+
+    def encode(self) -> bytes:
+        return self.permission.encode()
+
+    @classmethod
+    def decode(cls, row: bytes) -> Self:
+        return cls(_decode_permission(row))
+
+
+def require(
+    books: Books,
+    place: BlockContext,
+    actor: bytes,
+    operation: int,
+    *,
+    asset: bytes | None = None,
+    register: bytes | None = None,
+    amount: int = 0,
+) -> str:
+    """The name of the rule that lets the actor do this; ``not_permitted``, with the name of the one that does not.
+
+    ``register`` is that of the asset where none is given.
+    """
+    if operation in OPERATIONS and article_of(operation).open_to_all and books.is_empty(Table.PERMISSIONS):
+        return article_of(operation).name  # As in most networks: there is nothing to be weighed.
+    decision = explain(
+        books, place, actor, operation, asset=asset, register=register, amount=amount, with_weighed=False
+    )
+    if not decision.allowed:
+        raise Refused(Reason.NOT_PERMITTED, rule=decision.rule)
+    return decision.rule
+
+
+def explain(
+    books: Books,
+    place: BlockContext,
+    actor: bytes,
+    operation: int,
+    *,
+    asset: bytes | None = None,
+    register: bytes | None = None,
+    amount: int = 0,
+    with_weighed: bool = True,
+) -> Decision:
+    """The decision that ``require`` acts upon, as a value."""
+    if operation not in OPERATIONS:
+        return Decision(False, f"operation {operation}", "there is no such operation", "", None, ())
+    if register is None and asset is not None:
+        register = register_of(asset)
+    party = party_of(books, actor)
+    entry = None if party is None else books.row(Party, party)
+    roles = () if entry is None else entry.roles
+    article = as_voted(books, article_of(operation))
+    if not _grants(books, article, party or actor, roles_in_force(books, entry) if entry else (), register):
+        return Decision(False, article.name, _missing(article), article.name, party, roles)
+
+    rows = books.encoded_rows(Table.PERMISSIONS, MOST_PERMISSIONS)
+    instrument_class = class_of(books, asset) if asset is not None and rows else ""
+    scope, time_ms = _in_scope(rows, operation, instrument_class, register or b""), place.time_ms
+    why_nots = [permission.weigh(actor, party, roles, amount, time_ms) for _, permission in scope]
+    weighed: tuple[Weighed, ...] = ()
+    if with_weighed:
+        weighed = tuple(Weighed(name, row.effect, why) for (name, row), why in zip(scope, why_nots, strict=True))
+    allowing = ""
+    for name, permission in compress(scope, map(not_, why_nots)):
+        if permission.effect is Effect.DENY:
+            return Decision(False, name, "a permission denies it", article.name, party, roles, weighed)
+        allowing = allowing or name
+    if not allowing:
+        allows = Effect.ALLOW
+        for (name, permission), why_not in zip(scope, why_nots, strict=True):
+            if permission.effect is allows:
+                return Decision(False, name, f"what is allowed here {why_not}", article.name, party, roles, weighed)
+    if allowing:
+        why = "a permission allows it"
+    elif article.open_to_all:
+        why = "the rulebook leaves it to those who sign, as the operation's own rule says; no permission is in the way"
+    else:
+        why = "the rulebook allows it, and no permission is in the way"
+    return Decision(True, allowing or article.name, why, article.name, party, roles, weighed)
+
+
+@lru_cache(maxsize=64)
+def _in_scope(
+    rows: tuple[tuple[bytes, bytes], ...], operation: int, instrument_class: str, register: bytes
+) -> tuple[tuple[str, Permission], ...]:
+    """Return the permissions that cover an operation, with their names. A block asks for the same ones many times."""
+    named = ((key.rstrip(b"\0").decode(), decoded_row(_Stored, row).permission) for key, row in rows)
+    return tuple(each for each in named if each[1].covers(operation, instrument_class, register))
+
+
+def _grants(books: Books, article: Article, party: bytes, roles: tuple[str, ...], register: bytes | None) -> bool:
+    if article.open_to_all or any(role in roles for role in article.roles):
+        return True
+    if not article.keeper or register is None:
+        return False
+    row = books.register(register)
+    return row is not None and row.depository == party
+
+
+def _missing(article: Article) -> str:
+    who = [f"a party of role {role.value}" for role in article.roles]
+    if article.keeper:
+        who.append("the depository of the register")
+    return f"the rulebook grants it to {' or '.join(who)}"
+
+
+def is_permissioned(books: Books, asset: bytes, instrument_class: str | None = None) -> bool:
+    """Whether a permission names a plain operation on this asset: then it carries the flag PERMISSIONED."""
+    if instrument_class is None:
+        instrument_class = class_of(books, asset)
+    rows = books.encoded_rows(Table.PERMISSIONS, MOST_PERMISSIONS)
+    return any(_in_scope(rows, operation, instrument_class, register_of(asset)) for operation in PLAIN)
+
+
+def presumed_flags(books: Books) -> int:
+    """Return the flags that every asset counts as having."""
+    return 0 if books.row(Flagging, _FLAGGING) is None else int(AssetFlag.PERMISSIONED)
+
+
+def flags_at_birth(books: Books, asset: bytes) -> int:
+    """The flags with which an asset begins that nobody has described yet."""
+    return int(AssetFlag.PERMISSIONED) if is_permissioned(books, asset, "") else 0
+
+
+class PermissionGuard:
+    """Checks the permissions of basic operations on assets in their scope. Market operations check their own.
+
+    asks        when an asset in the scope of a permission is transferred, locked, issued or redeemed
+    refuses     not_permitted
+    """
+
+    asset_flags = int(AssetFlag.PERMISSIONED)
+    account_flags = 0
+
+    def leaving(self, books: Books, place: BlockContext, movement: Movement) -> None:
+        if movement.operation in PLAIN and movement.source is not None:
+            require(books, place, movement.source, movement.operation, asset=movement.asset, amount=movement.amount)
+
+    def entering(self, books: Books, place: BlockContext, movement: Movement) -> None:
+        if movement.operation in PLAIN and movement.cause is Cause.CREATION:
+            issuer = require_asset(books, movement.asset).issuer
+            require(books, place, issuer, movement.operation, asset=movement.asset, amount=movement.amount)
+
+    def moved(self, books: Books, place: BlockContext, movement: Movement) -> None:
+        pass
+
+
+def _plain_scopes(books: Books) -> set[tuple[str, bytes]]:
+    """Return the instrument class and register of each permission on a plain operation. The flags follow from them."""
+    rows = (row for _, row in permissions_of(books))
+    return {(row.instrument_class, row.register) for row in rows if not PLAIN.isdisjoint(row.operations)}
+
+
+def _flag_assets(
+    books: Books, place: BlockContext | None, before: set[tuple[str, bytes]], *changed: Permission | None
+) -> None:
+    """Update the flags of the assets that the changed permissions cover. ``before``: the scopes before the change."""
+    plain = [(each, min(codes)) for each in changed if each and (codes := PLAIN.intersection(each.operations))]
+    if not plain:
+        return
+    limit = ASSET_PAGE if place is not None and place.has(Gate.PAGED_PERMISSIONS) else None
+    assets = [asset for asset, _ in islice(books.rows(Asset), limit)]
+    if place is None or len(assets) != limit:
+        for asset in assets:
+            if any(each.covers(code, class_of(books, asset), register_of(asset)) for each, code in plain):
+                set_asset_flag(books, asset, AssetFlag.PERMISSIONED, is_permissioned(books, asset))
+    elif before != _plain_scopes(books):
+        row = books.row(Flagging, _FLAGGING)
+        if row is None:
+            schedule(books, place.time_ms, DueKind.FLAG_ASSETS, NOBODY)
+        books.put(Flagging, _FLAGGING, Flagging() if row is None else Flagging(row.after, is_stale=bool(row.after)))
+
+
+def put_permission(books: Books, place: BlockContext, operation: SetPermission, *, is_trial: bool = False) -> None:
+    """Sets it for one who may. ``by`` is ``NOBODY`` where governance does. A trial flags no assets."""
+    key = permission_key(operation.name)
+    if operation.party and books.row(Party, operation.party) is None:
+        raise Refused(Reason.UNKNOWN_PARTY)
+    setter = party_of(books, operation.by) or operation.by
+    present = books.row(Permission, key)
+    _require_sound(books, operation, place.rules_version, is_new=present is None)
+    if present is not None and not is_setter(books, operation.by, present):
+        raise Refused(Reason.ALREADY_REGISTERED, rule=operation.name)
+    permission = Permission(
+        setter,
+        operation.effect,
+        operation.role,
+        operation.party,
+        operation.operations,
+        operation.instrument_class,
+        operation.register,
+        operation.most_amount,
+        operation.from_ms,
+        operation.until_ms,
+    )
+    before = _plain_scopes(books)
+    books.put(Permission, key, permission)
+    if not is_trial:
+        _flag_assets(books, place, before, present, permission)
+
+
+def drop_permission(books: Books, name: str, *, is_trial: bool = False, place: BlockContext | None = None) -> None:
+    """Takes it away, whoever has set it."""
+    present = require_permission(books, name)
+    before = _plain_scopes(books)
+    books.put(Permission, permission_key(name), None)
+    if not is_trial:
+        _flag_assets(books, place, before, present)
+
+
+def require_permission(books: Books, name: str) -> Permission:
+    present = books.row(Permission, permission_key(name))
+    if present is None:
+        raise Refused(Reason.UNKNOWN_RECORD, rule=name)
+    return present
+
+
+def _require_sound(books: Books, operation: SetPermission, rules_version: int, *, is_new: bool) -> None:
+    for code in operation.operations:
+        kind = OPERATIONS.get(code)
+        of_market = code >= _FIRST_MARKET_CODE and kind is not None and kind.exists_in(rules_version)
+        if code not in PLAIN and not (of_market and not article_of(code).fixed):
+            raise Refused(Reason.BAD_PERMISSION, rule=f"operation {code}")
+    if operation.until_ms and operation.until_ms < operation.from_ms:
+        raise Refused(Reason.BAD_PERMISSION, rule="until_ms is before from_ms")
+    if "\0" in operation.name:
+        raise Refused(Reason.BAD_PERMISSION, rule="name")
+    if is_new and sum(1 for _ in books.rows(_Stored)) >= MOST_PERMISSIONS:
+        raise Refused(Reason.BAD_PERMISSION, rule=f"at most {MOST_PERMISSIONS} permissions")
+
+
+def is_setter(books: Books, by: bytes, permission: Permission) -> bool:
+    if NOBODY in (by, permission.by):  # Governance overrules everybody, and nobody overrules governance.
+        return by == NOBODY
+    party = party_of(books, by) or by
+    return party == acting_for(books, permission.by) or has_role(books, party, Role.OPERATOR)

@@ -1,0 +1,179 @@
+"""Confidential pools, as far as guards and other features meet them. Their rules are in ``features/confidential/``.
+
+A pool's units are the free units of an account that no key controls. So the supply adds up, the pool is a holder of
+record like any other, and no more can leave it than it holds, whatever a proof claims. Its income arrives in the same
+account, and an ``Income`` row says what for.
+"""
+
+from __future__ import annotations
+
+from enum import IntEnum
+from typing import ClassVar, Final
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext, Refused
+from p2pledger.engine.ledger.tables import AccountFlag, PartRow, Table, register_of
+from p2pledger.market.holdings.due import DueKind, schedule
+from p2pledger.market.holdings.movement import Movement
+from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.confidential import EnterPool, pool_account, pooled_asset
+from p2pledger.primitives.market.obligations import PayObligation
+from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.responses.confidential import PoolKeys
+
+ZERO: Final = bytes(32)
+"""The scalar 0, and the identity point."""
+
+
+class PoolStatus(IntEnum):
+    """The numbers are stored in rows."""
+
+    OPEN = 0
+    CLOSING = 1
+    CLOSED = 2
+
+
+@dataclass(frozen=True, slots=True)
+class Pool(PartRow):
+    """Under an asset. The commitments of its ``notes`` sum to ``units`` G + ``offset`` H - ``seized``.
+
+    ``key_holder`` is the depository that registered the keeper's key. After the action ``redemption`` has paid the
+    pool, its units no longer exist, and are claims to ``proceeds`` in ``money``. A closed pool keeps its row, like its
+    account: an issuer may still owe it income.
+    """
+
+    table: ClassVar[Table] = Table.NOTES
+    kind: ClassVar[int] = 0
+
+    regulator: bytes
+    key_holder: bytes
+    keys: PoolKeys
+    address: str = ""
+    status: PoolStatus = PoolStatus.OPEN
+    units: int = 0
+    notes: int = 0
+    offset: bytes = ZERO
+    seized: bytes = ZERO
+    redemption: bytes = b""
+    money: bytes = b""
+    proceeds: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class Income(PartRow):
+    """Under a pool's asset and a corporate action, until all that the pool has received from it is distributed.
+
+    The arrears of a redemption stand under the issuer's obligation, apart from the money of redeemed notes.
+    """
+
+    table: ClassVar[Table] = Table.NOTES
+    kind: ClassVar[int] = 2
+
+    money: bytes
+    record_ms: int
+    since_ms: int
+    received: int
+    left: int
+
+
+@dataclass(frozen=True, slots=True)
+class PoolFreeze(PartRow):
+    """Under a party or account and a freeze over it that does not catch later credits, until that ends.
+
+    Such a freeze is spread over the public holdings, but covers the subject's notes too. ``asset`` is empty for all.
+    """
+
+    table: ClassVar[Table] = Table.NOTES
+    kind: ClassVar[int] = 3
+
+    asset: bytes
+
+
+def keeper_of(books: Books, asset: bytes) -> bytes:
+    register = books.register(register_of(asset))
+    if register is None:
+        raise Refused(Reason.UNKNOWN_REGISTER)
+    return register.depository
+
+
+def pool_of(books: Books, asset: bytes) -> Pool | None:
+    return books.row(Pool, Pool.key(asset))
+
+
+def put_pool(books: Books, asset: bytes, pool: Pool) -> None:
+    books.put(Pool, Pool.key(asset), pool)
+
+
+def is_emptied(pool: Pool) -> bool:
+    """Return whether a pool has paid out its last unit and takes no new ones. Its remaining notes are all zero."""
+    is_ending = pool.status is PoolStatus.CLOSING or (pool.status is PoolStatus.OPEN and bool(pool.redemption))
+    return is_ending and not pool.units
+
+
+def store_pool(books: Books, place: BlockContext, asset: bytes, pool: Pool) -> None:
+    """Write a pool, and have it closed if it is emptied."""
+    put_pool(books, asset, pool)
+    if is_emptied(pool):
+        schedule(books, place.time_ms, DueKind.CLEAR_POOL, pool_account(asset))
+
+
+def redeem_pool(books: Books, asset: bytes, action: bytes, money: bytes, amount: int) -> None:
+    """Note that a redemption has exchanged all of a pool's units for money."""
+    pool = pool_of(books, asset)
+    assert pool is not None, "the state is broken: a pool's account without its pool"
+    put_pool(books, asset, replace(pool, redemption=action, money=money, proceeds=amount))
+
+
+def cover_notes(books: Books, order: bytes, subject: bytes, asset: bytes) -> bool:
+    """Extend a freeze to its subject's notes. Return whether there is a pool in its scope."""
+    if has_pool := any(books.rows(Pool, Pool.prefix(asset))):
+        books.put(PoolFreeze, PoolFreeze.key(subject, order), PoolFreeze(asset))
+    return has_pool
+
+
+def require_unpooled(books: Books, asset: bytes, what: str) -> None:
+    """Refuse something that must know every holder. ``asset`` may be an instrument, for all of its registers."""
+    for key, pool in books.rows(Pool, Pool.prefix(asset)):
+        if pool.status is not PoolStatus.CLOSED:
+            raise Refused(Reason.ASSET_IS_POOLED, f"no {what} while {asset_text(key[1:17])} has a pool")
+
+
+def require_no_pool_account(books: Books, *accounts: bytes) -> None:
+    """Refuse with ``pool_account``. An account that does not exist passes, as it does under earlier rules."""
+    if any(pooled_asset(each) and books.account(each) for each in accounts):
+        raise Refused(Reason.POOL_ACCOUNT)
+
+
+def add_income(
+    books: Books, place: BlockContext, asset: bytes, action: bytes, money: bytes, amount: int, record_ms: int
+) -> None:
+    """Note money in a pool's account that its keeper has to distribute."""
+    if amount:
+        key = Income.key(asset, action)
+        row = books.row(Income, key) or Income(money, record_ms, place.time_ms, 0, 0)
+        books.put(Income, key, replace(row, received=min(row.received + amount, U64_MAX), left=row.left + amount))
+
+
+class PoolGuard:
+    """Keeps units out of a pool's account unless they back notes or are its income. Nobody could take them out again.
+
+    asks        when units enter a pool's account
+    refuses     pool_account
+    """
+
+    asset_flags = 0
+    account_flags = int(AccountFlag.POOL)
+
+    def leaving(self, books: Books, place: BlockContext, movement: Movement) -> None:
+        pass
+
+    def entering(self, books: Books, place: BlockContext, movement: Movement) -> None:
+        is_entry = movement.operation == EnterPool.code
+        if not (is_entry or movement.is_owed or movement.operation == PayObligation.code):
+            require_no_pool_account(books, movement.target or b"")
+
+    def moved(self, books: Books, place: BlockContext, movement: Movement) -> None:
+        pass

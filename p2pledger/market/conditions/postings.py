@@ -1,0 +1,134 @@
+"""The rows of the over-the-counter board (``features/board/``).
+
+A quote is a posting and a standing offer under one identifier. The offer can end without the board: by ``take_offer``,
+``withdraw_offer``, expiry or a seizure. The rules of offers therefore keep the posting in step, through this file.
+
+The look-up rows are written here and not by an ``Index``, which would compare all of SHARED after each block.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from enum import IntEnum
+from typing import ClassVar
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.tables import PartRow, Table
+from p2pledger.market.holdings.due import DueKind, schedule, unschedule
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.trading import Side
+
+
+class PostingKind(IntEnum):
+    INDICATION = 0
+    REQUEST = 1
+    QUOTE = 2
+    COUNTER_OFFER = 3
+
+
+@dataclass(frozen=True, slots=True)
+class PostingRow(PartRow):
+    """An open posting, under its identifier. Everybody may answer one without ``addressees``.
+
+    ``filled`` is the quantity traded under it so far. Only quotes have ``lot``, ``origin`` (the indication or request
+    with which the negotiation began) and ``dealer`` (who answered that).
+    """
+
+    table: ClassVar[Table] = Table.SHARED
+    kind: ClassVar[int] = 190
+
+    what: PostingKind
+    by: bytes
+    addressees: tuple[bytes, ...]
+    side: Side
+    security: bytes
+    quantity: int
+    price: int
+    money: bytes
+    posted_ms: int
+    expires_ms: int
+    lot: int = 0
+    origin: bytes = b""
+    dealer: bytes = b""
+    filled: int = 0
+
+    @property
+    def is_firm(self) -> bool:
+        return self.what >= PostingKind.QUOTE
+
+
+@dataclass(frozen=True, slots=True)
+class Listed(PartRow):
+    """Under a security and an identifier: a posting that everybody may answer."""
+
+    table: ClassVar[Table] = Table.SHARED
+    kind: ClassVar[int] = 191
+
+
+@dataclass(frozen=True, slots=True)
+class PostingOf(PartRow):
+    """Under an account and an identifier: a posting by that account, or to it."""
+
+    table: ClassVar[Table] = Table.SHARED
+    kind: ClassVar[int] = 192
+
+
+@dataclass(frozen=True, slots=True)
+class Negotiation(PartRow):
+    """Under an indication or request and a dealer: the one open quote between them, from either side."""
+
+    table: ClassVar[Table] = Table.SHARED
+    kind: ClassVar[int] = 193
+
+    quote: bytes
+
+
+def posting_of(books: Books, identifier: bytes) -> PostingRow | None:
+    return books.row(PostingRow, PostingRow.key(identifier))
+
+
+def listed_posting(books: Books, identifier: bytes) -> PostingRow:
+    """Return a posting that another row names."""
+    row = posting_of(books, identifier)
+    assert row is not None, "a row names a posting that has ended"
+    return row
+
+
+def rows_of(identifier: bytes, row: PostingRow) -> Iterator[tuple[bytes, PartRow]]:
+    """Yield the key and row of a posting, and of each of its look-ups."""
+    yield PostingRow.key(identifier), row
+    for account in (row.by, *row.addressees):
+        yield PostingOf.key(account, identifier), PostingOf()
+    if not row.addressees:
+        yield Listed.key(row.security, identifier), Listed()
+    if row.is_firm:
+        yield Negotiation.key(row.origin, row.dealer), Negotiation(identifier)
+
+
+def add_posting(books: Books, identifier: bytes, row: PostingRow) -> None:
+    """Write a posting. A quote expires with its standing offer, and any other by a task of its own."""
+    for key, each in rows_of(identifier, row):
+        books.put(type(each), key, each)
+    if not row.is_firm:
+        schedule(books, row.expires_ms + 1, DueKind.POSTING_EXPIRY, identifier)
+
+
+def delete_posting(books: Books, identifier: bytes) -> None:
+    """Delete a posting. For a quote, the caller ends the standing offer."""
+    row = listed_posting(books, identifier)
+    for key, each in rows_of(identifier, row):
+        books.put(type(each), key, None)
+    if not row.is_firm:
+        unschedule(books, row.expires_ms + 1, DueKind.POSTING_EXPIRY, identifier)
+
+
+def fill_quote(books: Books, identifier: bytes, lots: int) -> None:
+    """Count a trade against a quote, and against its indication or request. Each ends when it is filled."""
+    quote = listed_posting(books, identifier)
+    for each in (identifier, quote.origin):
+        if (row := posting_of(books, each)) is not None:
+            if (filled := row.filled + lots * quote.lot) < row.quantity:
+                books.put(PostingRow, PostingRow.key(each), replace(row, filled=filled))
+            else:
+                delete_posting(books, each)

@@ -1,0 +1,63 @@
+"""The protection of a program's account.
+
+The account belongs to the deployer's party, so that holder rules and regulatory orders know whose it is. That party
+must not reach its units. No signature satisfies its policy, nothing gives it another policy, and it is no side of a
+trade, from which debts could follow. The guard stops any other rule that lets a party use one of its accounts.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Final
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext, Refused
+from p2pledger.engine.ledger.tables import AccountFlag
+from p2pledger.market.conditions.pools import require_no_pool_account
+from p2pledger.market.holdings.movement import Movement
+from p2pledger.primitives.market.programs import PROGRAM_OPERATIONS
+from p2pledger.primitives.reasons import Reason
+
+_PROGRAM: Final = int(AccountFlag.PROGRAM)
+_OWN_OPERATIONS: Final = frozenset(kind.code for kind in PROGRAM_OPERATIONS)
+
+
+def is_program(books: Books, account: bytes) -> bool:
+    row = books.account(account)
+    return row is not None and bool(row.flags & _PROGRAM)
+
+
+def require_no_program(books: Books, account: bytes) -> None:
+    """Refuse with ``program_account``, or with ``pool_account``: neither account has keys."""
+    require_no_pool_account(books, account)
+    if is_program(books, account):
+        raise Refused(Reason.PROGRAM_ACCOUNT)
+
+
+def programs_last(books: Books, accounts: Iterable[bytes]) -> tuple[list[bytes], list[bytes]]:
+    """Return a party's other accounts and its programs. An order exhausts the first: the second hold others' units."""
+    groups: tuple[list[bytes], list[bytes]] = [], []
+    for account in accounts:
+        groups[is_program(books, account)].append(account)
+    return groups
+
+
+class ProgramGuard:
+    """Lets only a program's code, and after its end its heir, use the units in its account.
+
+    asks        when units leave a program's account
+    refuses     program_account
+    """
+
+    asset_flags = 0
+    account_flags = _PROGRAM
+
+    def leaving(self, books: Books, place: BlockContext, movement: Movement) -> None:
+        if movement.operation not in _OWN_OPERATIONS and movement.source and is_program(books, movement.source):
+            raise Refused(Reason.PROGRAM_ACCOUNT)
+
+    def entering(self, books: Books, place: BlockContext, movement: Movement) -> None:
+        pass
+
+    def moved(self, books: Books, place: BlockContext, movement: Movement) -> None:
+        pass

@@ -1,0 +1,200 @@
+"""Published prices and rates. A publisher can give only one value for a name and day.
+
+A name that is an asset's, or a pair such as ``US0378331005@CSDC/CNY@ICBC``, is a price of that day's units: old ones up
+to the record date of a reorganisation, new ones afterwards. A price is never applied to other units as it stands.
+
+    an old price, for new units    is divided by the ratio of a split or stock dividend, and holds after a partial call;
+                                   after any other reorganisation it is void
+    a new price, for old units     is void until the conversion has ended. Then an old unit is worth all its outturns
+"""
+
+from __future__ import annotations
+
+import hashlib
+import re
+from collections import defaultdict
+from fractions import Fraction
+from typing import ClassVar, Final
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import require_asset
+from p2pledger.engine.ledger.tables import PartRow, Table
+from p2pledger.market.conditions.corporate_actions import ActionStatus, require_action
+from p2pledger.market.conditions.needed import first_kept_day
+from p2pledger.market.conditions.reorganisations import Involved, lineage, timed_changes
+from p2pledger.market.contracts.decimals import ONE, number_of
+from p2pledger.market.contracts.moments import DAY
+from p2pledger.market.contracts.observed import Observed, UnnamedValue
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.market.reorganisations import ReorganisationKind
+from p2pledger.primitives.names import asset_id, asset_text
+from p2pledger.primitives.text.dates import DAY_MS, day_text
+
+__all__ = ["Published", "PublishedValue", "published_key"]
+
+ASSET_NAME: Final = re.compile(r"[A-Z0-9]{1,12}@[A-Z0-9]{1,4}")
+_LAST_DAY: Final = 2**32 - 1
+
+
+@dataclass(frozen=True, slots=True)
+class PublishedValue(PartRow):
+    """Under a publisher, the SHA-256 of a name, and a day, counted backwards: so the newest comes first."""
+
+    table: ClassVar[Table] = Table.CONTRACTS
+    kind: ClassVar[int] = 4
+
+    name: str
+    day: int
+    value: str
+
+
+def published_key(publisher: bytes, name: str, day: int) -> bytes:
+    """The key of what a publisher says of a day."""
+    return PublishedValue.key(series_of(publisher, name), _backwards(day))
+
+
+def series_of(publisher: bytes, name: str) -> bytes:
+    """Return the 64 bytes under which a publisher's values of one name stand."""
+    return publisher + name_digest(name)
+
+
+def assets_named(name: str) -> list[bytes]:
+    """Return the asset or the pair of which a name is a price; nothing for any other name."""
+    names = name.split("/")
+    return [asset_id(each) for each in names] if len(names) <= 2 and all(map(ASSET_NAME.fullmatch, names)) else []
+
+
+def newest_value(books: Books, series: bytes, day: int) -> PublishedValue | None:
+    """Return the newest value of a series up to a day, however old."""
+    after = PublishedValue.key(series, _backwards(day + 1))
+    return next((row for _, row in books.rows(PublishedValue, PublishedValue.prefix(series), after)), None)
+
+
+def name_digest(name: str) -> bytes:
+    return hashlib.sha256(name.encode()).digest()
+
+
+def _backwards(day: int) -> bytes:
+    return (_LAST_DAY - day).to_bytes(4, "big")
+
+
+@dataclass(frozen=True, slots=True)
+class Published(Observed):
+    """What a contract is told on the ledger: by the first of its publishers who is not silent."""
+
+    books: Books | None = None
+    publishers: tuple[bytes, ...] = ()
+    greatest_age: int = 0
+    """In days."""
+    basis_ms: int = 0
+    """Prices of assets are for their units as they were at this time; 0: as they are now."""
+    money: str = ""
+    """The name of the money in which prices of assets are quoted."""
+
+    def value(self, code: str, moment: int, term: str) -> int:
+        """The newest value up to the day of a moment. InvalidInput ``not_observed`` if none is young enough."""
+        day, assets = moment // DAY, assets_named(str(code))  # Rules version 4 admits terms without a code.
+        if not assets:
+            return number_of(self._newest(code, day, term).value)
+        for asset in assets if self.basis_ms else ():
+            if (basket := self._basket(asset, day)) == {asset: 1}:
+                continue
+            if asset == assets[0]:
+                return int(self._worth(basket, assets[1:], day, term))
+            below = self._worth(basket, assets[:1], day, term, is_inverse=True)  # The price is counted in the asset.
+            return int(ONE * ONE / below) if below else 0
+        return int(self._quote(assets, day, term, self.basis_ms))
+
+    def price(self, asset: bytes, day: int, *, is_historic: bool = False) -> Fraction:
+        """Return ``value`` for an asset's units as they are now, or as they were on the day."""
+        return self._quote([asset], day, "collateral", int(is_historic))
+
+    def newest(self, name: str, day: int) -> PublishedValue | None:
+        """Return the row from which ``restated`` starts."""
+        try:
+            return self._newest(name, day, "a program")
+        except InvalidInput:
+            return None
+
+    def restated(self, name: str, day: int) -> Fraction | None:
+        """Return the newest value up to a day, for today's units; None if there is none, or it is void."""
+        try:
+            if assets := assets_named(name):
+                return self._quote(assets, day, "a program", 0)
+            return Fraction(number_of(self._newest(name, day, "a program").value))
+        except InvalidInput:
+            return None
+
+    @property
+    def _books(self) -> Books:
+        assert self.books is not None, "nothing is told without books"
+        return self.books
+
+    def _basket(self, asset: bytes, day: int) -> dict[bytes, Fraction]:
+        """Return the whole units that one whole unit of ``basis_ms`` has become by a day."""
+        basket = defaultdict(Fraction, {asset: Fraction(1)})
+        for change in lineage(self._books, asset, self.basis_ms):
+            if change.terms.record_day < day:
+                units = basket.pop(change.asset, Fraction(0)) * 10 ** require_asset(self._books, change.asset).decimals
+                for each, ratio in change.ratios.items() if units else ():
+                    basket[each] += units * ratio / 10 ** require_asset(self._books, each).decimals
+        return basket
+
+    def _worth(
+        self, basket: dict[bytes, Fraction], other: list[bytes], day: int, term: str, *, is_inverse: bool = False
+    ) -> Fraction:
+        """Return the worth of a basket in the ``other`` asset of a pair, or else in ``money``."""
+        money = asset_text(other[0]) if other else self.money
+        worth = Fraction(0)
+        for asset, units in basket.items():
+            if asset_text(asset).partition("@")[0] == money.partition("@")[0]:  # The same currency counts at par.
+                worth += units * ONE
+            elif not is_inverse:
+                worth += units * self._quote([asset, *other], day, term, self.basis_ms)
+            elif quote := self._quote([*other, asset], day, term, self.basis_ms):
+                worth += units * ONE * ONE / quote
+        return worth
+
+    def _quote(self, assets: list[bytes], day: int, term: str, basis_ms: int) -> Fraction:
+        """Return the newest price of an asset or a pair for today's units; with a ``basis_ms``, for the day's."""
+        books, code = self._books, "/".join(map(asset_text, assets))
+        row = self._newest(code, day, term)
+        value = Fraction(number_of(row.value))
+        for asset, power in zip(assets, (-1, 1), strict=False):
+            if _is_premature(books, asset, row.day):
+                raise _not_observed(code, day, term)
+            for record_ms, change in timed_changes(books, asset, row.day * DAY_MS):
+                record_day = change.terms.record_day
+                if record_day < row.day or (0 < basis_ms < record_ms and day <= record_day):
+                    continue
+                if change.is_rescaling:
+                    value *= change.kept**power
+                elif change.terms.kind is not ReorganisationKind.PARTIAL_CALL:
+                    raise _not_observed(code, day, term)
+        return value
+
+    def _newest(self, code: str, day: int, term: str) -> PublishedValue:
+        for publisher in self.publishers:
+            if not isinstance(code, str):
+                raise UnnamedValue(term)
+            series = series_of(publisher, code)
+            if 0 <= day < first_kept_day(self._books, series):
+                break  # This publisher may have had a value, so the next one must not answer.
+            row = newest_value(self._books, series, day)
+            if row is not None and row.day + self.greatest_age >= day:
+                return row
+        raise _not_observed(code, day, term)
+
+
+def _not_observed(code: str, day: int, term: str) -> InvalidInput:
+    return InvalidInput(f"{code} of {day_text(day)}", why=f"{term} names it", code="not_observed")
+
+
+def _is_premature(books: Books, asset: bytes, day: int) -> bool:
+    """Return whether a day follows the record date of an unfinished reorganisation of the asset."""
+    actions = (require_action(books, key[17:49]) for key, _ in books.rows(Involved, Involved.prefix(asset)))
+    return any(
+        each.terms.asset == asset and each.terms.record_day < day and each.status is not ActionStatus.WITHDRAWN
+        for each in actions
+    )

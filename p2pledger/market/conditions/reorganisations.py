@@ -1,0 +1,321 @@
+"""Reorganisations: the arithmetic of outturns, and the rows that other features read.
+
+A reorganisation converts each *position* separately: an account's free units, each lock, each encumbrance, and each
+customer's share in an omnibus account. All outturns, cash for fractions included, go to the spot of the old units, so
+a pledge or an escrow keeps its value.
+
+The work spreads over blocks, so the asset's register is *closed* (flag CLOSED) from the end of the record date:
+
+    a transaction that reads the asset's row       is refused with ``register_closed``
+    a scheduled task that reads it                 runs on the old units until the conversion begins, and is then
+                                                   postponed until it has ended (``agenda.py``)
+
+No rule has to know this, provided that it reads the asset (``require_asset``) before it relies on a quantity of it.
+One asset converts at a time. ``features/corporate_actions/reorganising.py`` has the stages.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterator
+from fractions import Fraction
+from hashlib import sha256
+from itertools import islice
+from typing import ClassVar, NamedTuple
+
+from p2pledger.engine.ledger.books import Books, Row
+from p2pledger.engine.ledger.rule import Refused, require_asset
+from p2pledger.engine.ledger.tables import AssetFlag, PartRow, Table
+from p2pledger.market.holdings.buckets import Spot, amount_in
+from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.market.reorganisations import AnnounceReorganisation, Outturn, ReorganisationKind
+from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.text.prices import PRICE_SCALE
+
+
+@dataclass(frozen=True, slots=True)
+class Closure(PartRow):
+    """Under an asset with the flag CLOSED: the reorganisation that has closed its register, and since when."""
+
+    table: ClassVar[Table] = Table.CORPORATE_ACTIONS
+    kind: ClassVar[int] = 20
+
+    action: bytes
+    record_ms: int
+
+
+@dataclass(frozen=True, slots=True)
+class Converting(PartRow):
+    """A single row: the reorganisation that is running. ``asset`` is empty once its register has reopened."""
+
+    table: ClassVar[Table] = Table.CORPORATE_ACTIONS
+    kind: ClassVar[int] = 21
+
+    action: bytes
+    asset: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class Involved(PartRow):
+    """Under a security and an unfinished action: a reorganisation of it, or an action that pays in it."""
+
+    table: ClassVar[Table] = Table.CORPORATE_ACTIONS
+    kind: ClassVar[int] = 22
+
+
+@dataclass(frozen=True, slots=True)
+class Reorganised(PartRow):
+    """Under an asset and the end of a record date (8 bytes): a mandatory reorganisation that has taken effect.
+
+    It is standing data, by which older prices, trades and debts are converted. ``circulating`` is the supply before it.
+    """
+
+    table: ClassVar[Table] = Table.CORPORATE_ACTIONS
+    kind: ClassVar[int] = 23
+
+    terms: AnnounceReorganisation
+    circulating: int
+
+
+@dataclass(frozen=True, slots=True)
+class EarlierChange(PartRow):
+    """Under an asset and the time of a ``Reorganised`` row, or ``U64_MAX``: the time of the row before it.
+
+    Proofs cover single rows and no scans, so an audit trail follows this chain.
+    """
+
+    table: ClassVar[Table] = Table.CORPORATE_ACTIONS
+    kind: ClassVar[int] = 28
+
+    record_ms: int
+
+
+@dataclass(frozen=True, slots=True)
+class Followed(PartRow):
+    """Under the hash of a table and key: a row that is in new units already. It is deleted with the reorganisation."""
+
+    table: ClassVar[Table] = Table.CORPORATE_ACTIONS
+    kind: ClassVar[int] = 24
+
+
+def followed_key(table: Table, key: bytes) -> bytes:
+    return Followed.key(sha256(bytes((table,)) + key).digest())
+
+
+class Term(NamedTuple):
+    """An outturn in smallest units: so many new ones for an old one, and so much money for a new one's fraction."""
+
+    asset: bytes
+    ratio: Fraction
+    fraction_price: Fraction
+    outturn: Outturn
+
+
+class Credit(NamedTuple):
+    """What a position receives. ``fraction`` is the part of a smallest new unit for which this money is paid."""
+
+    asset: bytes
+    amount: int
+    fraction: Fraction = Fraction(0)
+    fraction_of: Outturn | None = None
+
+
+class Change:
+    """The effect of one option of a reorganisation (by default that of holders who do not elect), in smallest units.
+
+    ``kept``     units of the asset itself for each old one: 2 in a 2-for-1 split, 1 in a spin-off, 0 in a merger
+    ``others``   the other assets that positions may receive, the money for fractions included
+    """
+
+    def __init__(self, books: Books, terms: AnnounceReorganisation, circulating: int, option: int = 0) -> None:
+        self.terms, self.id, self.asset, self.circulating = terms, terms.id, terms.asset, circulating
+        chosen = [each for each in terms.outturns if each.option == (option or terms.default_option)]
+        named = {terms.asset, terms.money or terms.asset, *(each.asset for each in chosen)}
+        scale = {asset: 10 ** require_asset(books, asset).decimals for asset in named}
+        money = Fraction(scale[terms.money or terms.asset], PRICE_SCALE)
+        self.parts = tuple(
+            Term(
+                each.asset,
+                Fraction(each.new * scale[each.asset], PRICE_SCALE * each.old * scale[terms.asset])
+                + (terms.kind is ReorganisationKind.STOCK_DIVIDEND),
+                each.fraction_price * money / scale[each.asset],
+                each,
+            )
+            for each in chosen
+        )
+        self.price = terms.price * money / scale[chosen[0].asset] if chosen else Fraction(0)
+        self.called = Fraction(1)
+        """The share of each position for which the outturns are given."""
+        self.kept = Fraction(terms.kind is ReorganisationKind.SPIN_OFF)
+        if terms.kind is ReorganisationKind.PARTIAL_CALL:
+            self.called = Fraction(min(terms.units, circulating), circulating or 1)
+            self.kept = 1 - self.called
+        elif self.is_rescaling:
+            self.kept = self.parts[0].ratio
+        paid = [terms.money for each in self.parts if each.fraction_price and each.ratio.denominator > 1]
+        self.others = tuple(sorted({*(each.asset for each in self.parts), *paid} - {terms.asset}))
+
+    @property
+    def is_rescaling(self) -> bool:
+        """Whether only the size of the unit changes, so that quantities are multiplied by ``kept``, prices divided."""
+        return self.terms.kind in (ReorganisationKind.SPLIT, ReorganisationKind.STOCK_DIVIDEND)
+
+    @property
+    def title(self) -> str:
+        """Its name in reasons, such as ``split of US0378331005@CSDC``."""
+        return f"{self.terms.kind.name.lower().replace('_', ' ')} of {asset_text(self.asset)}"
+
+    @property
+    def is_mandatory(self) -> bool:
+        return self.terms.is_mandatory
+
+    def credits(self, units: int, called: int | None = None) -> list[Credit]:
+        """Return all that replaces so many units, what is kept of the asset first. Amounts may exceed 64 bits.
+
+        In a partial call, ``called`` of them are repaid; by default their share, rounded to the nearest unit.
+        """
+        if called is None:
+            called = int(units * self.called + Fraction(1, 2))
+        kept = units if self.terms.kind is ReorganisationKind.SPIN_OFF else units - called
+        credits = [] if self.is_rescaling else [Credit(self.asset, kept)]
+        for asset, ratio, price, outturn in self.parts:
+            whole, rest = divmod(called * ratio.numerator, ratio.denominator)
+            credits.append(Credit(asset, whole))
+            if rest and price:
+                fraction = Fraction(rest, ratio.denominator)
+                credits.append(Credit(self.terms.money, int(fraction * price), fraction, outturn))
+        return credits
+
+    def outturn(self, units: int, called: int | None = None) -> dict[bytes, int]:
+        """Return what replaces a claim to so many units, by asset, the asset itself first. Zeros are left out."""
+        found: dict[bytes, int] = {}
+        for asset, amount, *_ in self.credits(units, called):
+            if amount:
+                found[asset] = found.get(asset, 0) + amount
+        return found
+
+    @property
+    def ratios(self) -> dict[bytes, Fraction]:
+        """What one old unit becomes, by asset and without rounding. Zeros are left out."""
+        ratios = {self.asset: self.kept} | {each.asset: each.ratio * self.called for each in self.parts}
+        return {asset: ratio for asset, ratio in ratios.items() if ratio}
+
+    def units(self, units: int) -> int:
+        """Return the part of ``outturn`` that is the asset itself."""
+        return self.credits(units)[0].amount
+
+    def in_spot(self, books: Books, account: bytes, spot: Spot) -> dict[bytes, int]:
+        """Return what a spot holds of the asset and of ``others``, including amounts that it held before.
+
+        Use this for encumbered units: a partial call draws up to one unit more or less than ``outturn`` says.
+        """
+        amounts = {asset: amount_in(books, asset, account, spot) for asset in (self.asset, *self.others)}
+        return {asset: amount for asset, amount in amounts.items() if amount}
+
+    def skip(self, books: Books, kind: type[Row], key: bytes) -> None:
+        """Note that a row is in new units already, so that no follower visits it any more."""
+        books.put(Followed, followed_key(kind.table, key), Followed())
+
+
+def note_reorganised(books: Books, terms: AnnounceReorganisation, circulating: int, record_ms: int) -> None:
+    time, head = record_ms.to_bytes(8, "big"), EarlierChange.key(terms.asset, U64_MAX.to_bytes(8, "big"))
+    books.put(Reorganised, Reorganised.key(terms.asset, time), Reorganised(terms, circulating))
+    books.put(EarlierChange, EarlierChange.key(terms.asset, time), books.row(EarlierChange, head))
+    books.put(EarlierChange, head, EarlierChange(record_ms))
+
+
+def chained_history(books: Books, asset: bytes) -> Iterator[bytes]:
+    """Yield the keys of an asset's ``Reorganised`` rows, newest first, without a scan."""
+    time = U64_MAX.to_bytes(8, "big")
+    while (row := books.row(EarlierChange, EarlierChange.key(asset, time))) is not None:
+        time = row.record_ms.to_bytes(8, "big")
+        yield Reorganised.key(asset, time)
+
+
+def changes_since(books: Books, asset: bytes, time_ms: int = 0) -> list[Change]:
+    """Return the mandatory reorganisations of an asset whose record dates ended after a time, oldest first."""
+    return [change for _, change in timed_changes(books, asset, time_ms)]
+
+
+def _history(books: Books, asset: bytes, time_ms: int) -> Iterator[tuple[int, bytes, Reorganised]]:
+    after = Reorganised.key(asset, time_ms.to_bytes(8, "big"))
+    for key, row in books.rows(Reorganised, Reorganised.prefix(asset), after):
+        yield int.from_bytes(key[17:25], "big"), asset, row
+
+
+def timed_changes(books: Books, asset: bytes, time_ms: int) -> list[tuple[int, Change]]:
+    """Return ``changes_since``, each with the end of its record date."""
+    return [(at_ms, Change(books, row.terms, row.circulating)) for at_ms, _, row in _history(books, asset, time_ms)]
+
+
+def lineage(books: Books, asset: bytes, time_ms: int) -> Iterator[Change]:
+    """Yield ``changes_since``, and the later ones of all their outturns, oldest first."""
+    seen_to = {asset: time_ms}
+    while firsts := [each for name, at_ms in seen_to.items() for each in islice(_history(books, name, at_ms), 1)]:
+        at_ms, name, row = min(firsts, key=lambda each: each[:2])
+        change, seen_to[name] = Change(books, row.terms, row.circulating), at_ms
+        for other in change.others:
+            seen_to.setdefault(other, at_ms)
+        yield change
+
+
+def old_units_until_ms(books: Books, asset: bytes, time_ms: int) -> int:
+    """Return the time up to which an asset's record dates have ended. Later ones wait while its register is closed."""
+    if not require_asset(books, asset).flags & AssetFlag.CLOSED:
+        return time_ms
+    closure = books.row(Closure, Closure.key(asset))
+    return time_ms if closure is None else closure.record_ms
+
+
+def outturn_since(
+    books: Books,
+    asset: bytes,
+    units: int,
+    time_ms: int,
+    until_ms: int = U64_MAX,
+    *,
+    round_calls: Callable[[Fraction], int] | None = None,
+) -> Counter[bytes]:
+    """Return what a claim to so many units at a past time has become, by asset.
+
+    ``round_calls`` rounds its share of each partial call; by default to the nearest unit.
+    """
+    amounts, waiting = Counter[bytes](), {(time_ms, asset): units}
+    while waiting:
+        time_ms, asset = min(waiting)
+        units = waiting.pop((time_ms, asset))
+        require_asset(books, asset)
+        after = Reorganised.key(asset, time_ms.to_bytes(8, "big"))
+        found = next(books.rows(Reorganised, Reorganised.prefix(asset), after), None)
+        if found is None or (record_ms := int.from_bytes(found[0][17:25], "big")) > until_ms:
+            amounts[asset] += units
+            continue
+        change = Change(books, found[1].terms, found[1].circulating)
+        called = None if round_calls is None else round_calls(units * change.called)
+        for each, amount in change.outturn(units, called).items():
+            waiting[record_ms, each] = waiting.get((record_ms, each), 0) + amount
+    return amounts
+
+
+def converting_asset(books: Books) -> bytes:
+    """Return the asset whose positions may be partly old and partly new; empty if there is none."""
+    row = books.row(Converting, Converting.key())
+    return b"" if row is None else row.asset
+
+
+def register_closed(asset: bytes) -> Refused:
+    return Refused(Reason.REGISTER_CLOSED, f"{asset_text(asset)} is being reorganised")
+
+
+def require_none_closed(books: Books) -> None:
+    """Refuse a transaction that has read an asset whose register is closed."""
+    for asset in books.assets_read(AssetFlag.CLOSED):
+        raise register_closed(asset)
+
+
+def must_wait(books: Books) -> bool:
+    """Return whether a scheduled task has read the asset that is converting, so that its result is void."""
+    closed = () if books.is_reorganising else books.assets_read(AssetFlag.CLOSED)
+    return bool(closed) and converting_asset(books) in closed

@@ -1,0 +1,87 @@
+"""The identifiers of retired records, which stay for the duplicate window.
+
+The window begins at the *horizon*, a UTC day that the sweep advances and that never moves back. An identifier is
+refused until its day falls before the horizon, and a record dated before the horizon is refused too. A retired record
+therefore cannot be entered again with its own date, whatever later votes do to the window.
+
+The core checks the same rows (``native/market/retirement.c``): keep both in sync.
+"""
+
+from __future__ import annotations
+
+from typing import ClassVar, Final
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext, Refused
+from p2pledger.engine.ledger.tables import PartRow, Table
+from p2pledger.market.holdings.packed import Page
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.text.dates import DAY_MS, day_text
+
+LAST_DAY: Final = 2**32 - 1
+
+
+@dataclass(frozen=True, slots=True)
+class RetiredIds(Page):
+    """The first 16 bytes of each identifier, which is a hash, with its day."""
+
+    kind: ClassVar[int] = 60
+    key_width: ClassVar[int] = 16
+    value_width: ClassVar[int] = 4
+
+    entries: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class Horizon(PartRow):
+    """The first day of the duplicate window. The row exists once retention has been on."""
+
+    table: ClassVar[Table] = Table.SHARED
+    kind: ClassVar[int] = 61
+
+    day: int
+
+
+_HORIZON: Final = Horizon.key()
+
+
+def day_key(time_ms: int, days_before: int = 0) -> bytes:
+    """Return 4 bytes for the UTC day of a time, or an earlier one. Rows keyed by it expire as a range of keys."""
+    return max(0, min(time_ms // DAY_MS, LAST_DAY) - days_before).to_bytes(4, "big")
+
+
+def horizon_day(books: Books) -> int:
+    """Return the first day of the duplicate window; 0 if retention was never on."""
+    row = books.row(Horizon, _HORIZON)
+    return 0 if row is None else row.day
+
+
+def remember(books: Books, place: BlockContext, identifier: bytes, day: int = 0) -> None:
+    """Keep an identifier for the duplicate window, counted from today or from the record's date if that is later."""
+    day = min(max(day, place.time_ms // DAY_MS), LAST_DAY)
+    RetiredIds.add(books, identifier[: RetiredIds.key_width], day.to_bytes(4, "big"))
+
+
+def is_retired(books: Books, identifier: bytes) -> bool:
+    """Return whether a record with this identifier was retired within the duplicate window."""
+    horizon = books.row(Horizon, _HORIZON)
+    day = None if horizon is None else RetiredIds.find(books, identifier[: RetiredIds.key_width])
+    return horizon is not None and day is not None and int.from_bytes(day, "big") >= horizon.day
+
+
+def require_not_retired(books: Books, identifier: bytes) -> None:
+    """Refuse a new record with ``identifier_used`` if a retired one had its identifier."""
+    if is_retired(books, identifier):
+        raise Refused(Reason.IDENTIFIER_USED, "by a retired record")
+
+
+def require_in_window(books: Books, day: int) -> None:
+    """Refuse a new record with ``before_window`` if it is too old to be checked for a duplicate."""
+    if day < (horizon := horizon_day(books)):
+        raise Refused(Reason.BEFORE_WINDOW, f"the duplicate window begins on {day_text(horizon)}")
+
+
+def missing(books: Books, identifier: bytes, unknown: Reason) -> Refused:
+    """Return the refusal of an operation on a record that is not in the state: ``retired``, or ``unknown``."""
+    return Refused(Reason.RETIRED if is_retired(books, identifier) else unknown)

@@ -1,0 +1,94 @@
+"""Collateral valuation: units at a published price, in the smallest unit of a money.
+
+A price is published under the asset's name, such as ``CND100000017@CSDC``, as money per unit, both in display units.
+All rounding is against the collateral provider.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable
+from dataclasses import dataclass
+from fractions import Fraction
+from math import ceil
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import require_asset
+from p2pledger.engine.ledger.tables import AssetFlag
+from p2pledger.market.conditions.corporate_actions import ActionStatus, open_actions_of, require_action
+from p2pledger.market.conditions.published import Published
+from p2pledger.market.conditions.reorganisations import Change
+from p2pledger.market.contracts.decimals import ONE
+from p2pledger.market.contracts.observed import Observed
+from p2pledger.primitives.market.actions import ActionKind
+from p2pledger.primitives.market.contracts import Eligible
+from p2pledger.primitives.names import AssetKind
+from p2pledger.primitives.text.rates import BILLION, NO_RATE
+
+__all__ = ["Valuation", "is_haircut"]
+
+
+def is_haircut(rate: int) -> bool:
+    """Whether an encoded rate is at least 0 % and below 100 %."""
+    return NO_RATE <= rate < NO_RATE + BILLION
+
+
+def with_outturns(
+    books: Books, change: Change, money: bytes, eligible: Iterable[Eligible], received: tuple[Eligible, ...]
+) -> tuple[Eligible, ...]:
+    """Return ``received`` with the outturns of an accepted asset. Securities inherit its haircut; money has none."""
+    haircuts = {money: NO_RATE} | {each.asset: each.haircut for each in (*received, *eligible)}
+    added = [
+        Eligible(asset, NO_RATE if require_asset(books, asset).kind is AssetKind.MONEY else haircuts[change.asset])
+        for asset in change.others
+        if change.asset in haircuts and asset not in haircuts
+    ]
+    return (*received, *added)
+
+
+@dataclass(frozen=True, slots=True)
+class Valuation:
+    """Prices in one money on one day. Every method raises InvalidInput ``not_observed`` where none is young enough."""
+
+    books: Books
+    told: Observed
+    money: bytes
+    day: int
+    received: Collection[Eligible] = ()
+    """Outturns of eligible assets. Nobody has agreed to quote them, so money in the same currency counts at par."""
+    is_historic: bool = False
+    """Whether the units are those of ``day``, and not today's."""
+
+    def price(self, asset: bytes, haircut: int = NO_RATE) -> Fraction:
+        """Smallest units of the money for a smallest unit of the asset, less a haircut (an encoded rate)."""
+        if asset == self.money:
+            return Fraction(1)
+        if (redeemed_at := self._redeemed_at(asset)) is not None:
+            return redeemed_at * (BILLION + NO_RATE - haircut) / BILLION
+        assert isinstance(self.told, Published), "collateral is valued at the prices of the ledger"
+        if asset[:12] == self.money[:12] and any(each.asset == asset for each in self.received):
+            published = Fraction(ONE)
+        else:
+            published = max(Fraction(0), self.told.price(asset, self.day, is_historic=self.is_historic))
+        above, below = (10 ** require_asset(self.books, each).decimals for each in (self.money, asset))
+        return published * Fraction(above * (BILLION + NO_RATE - haircut), ONE * below * BILLION)
+
+    def _redeemed_at(self, asset: bytes) -> Fraction | None:
+        """Nobody quotes a bond that is being redeemed. A unit of it is worth the money that waits for it."""
+        if require_asset(self.books, asset).flags & AssetFlag.MATURED:
+            for identifier in open_actions_of(self.books, asset):
+                row = require_action(self.books, identifier)
+                is_redeemed = row.terms.kind is ActionKind.REDEMPTION and row.status is ActionStatus.PAYING
+                if is_redeemed and row.terms.money == self.money:
+                    funded = Fraction(row.paid_in, row.total_due) if row.total else 1
+                    return Fraction(row.terms.amount, row.terms.per) * funded
+        return None
+
+    def worth(self, asset: bytes, units: int, haircut: int = NO_RATE) -> int:
+        return int(units * self.price(asset, haircut)) if units else 0
+
+    def units_for(self, asset: bytes, amount: int, most: int, haircut: int = NO_RATE) -> int:
+        """The fewest units that are worth an amount; ``most`` where so many are not."""
+        if amount <= 0 or not most:
+            return 0
+        price = self.price(asset, haircut)
+        return min(most, ceil(amount / price)) if price else most

@@ -1,0 +1,120 @@
+"""Money without an agreed end: CLM, which is called back, and UMP, which comes and goes."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import replace
+from typing import Final
+
+from p2pledger.market.contracts.loans import (
+    capitalisation,
+    fixed_rate,
+    initial_exchange,
+    lend,
+    maturity,
+    moments,
+    rate_reset,
+    redeem,
+    reset_by,
+    termination,
+)
+from p2pledger.market.contracts.running import Contract, Do, Due, Family, Planned, State
+from p2pledger.primitives.chain.versions import Gate
+
+__all__ = ["CLM", "UMP"]
+
+
+# Events
+
+
+def movement(contract: Contract, state: State, due: Due) -> int:
+    """PR: somebody takes money out, or brings some if the amount is negative."""
+    return redeem(state, due.value)
+
+
+def call(contract: Contract, state: State, due: Due) -> int:
+    """XD: the lender calls his money back. Interest stops; with a notice, what is due so far waits for its end."""
+    notice = contract.terms.xDayNotice
+    if notice is not None and (notice.days or notice.months):
+        state.exercise_amount, state.accrued = state.accrued, 0
+    return 0
+
+
+def interest(contract: Contract, state: State, due: Due) -> int:
+    """IP: all interest that was not capitalised."""
+    paid = state.accrued + state.exercise_amount
+    state.accrued = state.exercise_amount = 0
+    return paid
+
+
+def settlement(contract: Contract, state: State, due: Due) -> int:
+    """STD: the principal comes back after a call."""
+    return maturity(contract, state, due)
+
+
+EVENTS: Final[dict[Do, str]] = {
+    initial_exchange: "IED",
+    movement: "PR",
+    call: "XD",
+    interest: "IP",
+    capitalisation: "IPCI",
+    fixed_rate: "RRF",
+    rate_reset: "RR",
+    settlement: "STD",
+    maturity: "MD",
+    termination: "TD",
+}
+
+
+# Schedules
+
+
+def _beginning(contract: Contract, state: State) -> None:
+    """Interest that accrued earlier counts if the terms name it."""
+    if contract.terms.initialExchangeDate <= contract.terms.statusDate:
+        lend(contract, state)
+        state.accrued = contract.terms.accruedInterest or 0
+
+
+def _running(contract: Contract, end: int) -> Iterator[Planned]:
+    terms = contract.terms
+    yield Planned(initial_exchange, [terms.initialExchangeDate])
+    if terms.nominalInterestRate is not None and terms.cycleOfInterestPayment is not None:
+        cycle = replace(terms.cycleOfInterestPayment, long_stub=False)
+        yield Planned(capitalisation, moments(contract, terms.cycleAnchorDateOfInterestPayment, cycle, end))
+    yield from reset_by(contract, moments(contract, terms.cycleAnchorDateOfRateReset, terms.cycleOfRateReset, end))
+
+
+# CLM
+
+
+def _clm(contract: Contract) -> Iterator[Planned]:
+    terms = contract.terms
+    called = min((each for each in contract.observed.moments("XD") if each > terms.statusDate), default=0)
+    if called and called < (terms.maturityDate or called + 1):
+        yield from _running(contract, called)
+        yield Planned(call, [called], is_moved=False)
+        yield Planned(interest, [called], after=terms.xDayNotice)
+        yield Planned(settlement, [called], after=terms.xDayNotice)
+    else:
+        yield from _running(contract, terms.maturityDate or contract.until)
+        yield Planned(interest, [terms.maturityDate])
+        yield Planned(maturity, [terms.maturityDate])
+
+
+CLM = Family(EVENTS, _clm, _beginning)
+
+
+# UMP
+
+
+def _ump(contract: Contract) -> Iterator[Planned]:
+    terminated = contract.terms.terminationDate if contract.has(Gate.CONTRACT_TERMS_APPLY) else None
+    yield from _running(contract, terminated or contract.until)
+    yield Planned(termination, [terminated])
+    for event in contract.observed.events:
+        if event.type == "PR":
+            yield Planned(movement, [event.time], event.value)
+
+
+UMP = Family(EVENTS, _ump, _beginning)

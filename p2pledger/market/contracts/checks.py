@@ -1,0 +1,273 @@
+"""What is wrong with terms, before anybody signs them: what is missing, and what contradicts something else."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from typing import Any, Final
+
+from p2pledger.market.contracts.applicability import idle_terms
+from p2pledger.market.contracts.decimals import ONE, number_text
+from p2pledger.market.contracts.moments import DAY, moment_text
+from p2pledger.market.contracts.schedules import CALENDARS
+from p2pledger.market.contracts.terms import KINDS, Reference, Terms
+from p2pledger.primitives.chain.versions import NEWEST_RULES, Gate
+
+__all__ = ["Fault", "faults_of"]
+
+_LOANS: Final = ("PAM", "LAM", "NAM", "ANN", "LAX")
+_LENT: Final = (*_LOANS, "CLM", "UMP")
+_NEEDS: Final = {
+    **dict.fromkeys(_LENT, ("initialExchangeDate", "notionalPrincipal")),
+    "PAM": ("initialExchangeDate", "notionalPrincipal", "maturityDate"),
+    "LAM": ("initialExchangeDate", "notionalPrincipal", "cycleOfPrincipalRedemption"),
+    "NAM": (
+        "initialExchangeDate",
+        "notionalPrincipal",
+        "cycleOfPrincipalRedemption",
+        "nextPrincipalRedemptionPayment",
+    ),
+    "ANN": ("initialExchangeDate", "notionalPrincipal", "cycleOfPrincipalRedemption"),
+    "LAX": (
+        "initialExchangeDate",
+        "notionalPrincipal",
+        "arrayCycleAnchorDateOfPrincipalRedemption",
+        "arrayNextPrincipalRedemptionPayment",
+        "arrayIncreaseDecrease",
+    ),
+    "CSH": ("notionalPrincipal",),
+    "STK": (),
+    "COM": (),
+    "FXOUT": ("maturityDate", "notionalPrincipal", "notionalPrincipal2", "currency2"),
+    "SWPPV": (
+        "initialExchangeDate",
+        "maturityDate",
+        "notionalPrincipal",
+        "nominalInterestRate",
+        "nominalInterestRate2",
+    ),
+    "SWAPS": (),
+    "CAPFL": (),
+    "OPTNS": ("maturityDate", "optionType", "optionStrike1"),
+    "FUTUR": ("maturityDate", "futuresPrice"),
+    "CEG": (),
+    "CEC": (),
+}
+"""What a type cannot do without, besides what all need."""
+_ROLES: Final = {
+    **dict.fromkeys((*_LENT, "CSH", "STK", "COM", "FXOUT"), ("RPA", "RPL")),
+    **dict.fromkeys(("SWPPV", "SWAPS"), ("RFL", "PFL", "RF", "PF")),
+    **dict.fromkeys(("CAPFL", "OPTNS", "FUTUR", "CEG", "CEC"), ("BUY", "SEL")),
+}
+_BUILT_ON: Final = {
+    "SWAPS": {"FIL": True, "SEL": True},
+    "CAPFL": {"UDL": True},
+    "OPTNS": {"UDL": False},
+    "FUTUR": {"UDL": False},
+    "CEG": {"COVE": False},
+    "CEC": {"COVE": True, "COVI": False},
+}
+"""The roles in ``contractStructure`` that a type needs, and whether each has to bring terms of its own."""
+_WITH: Final = (
+    ("purchaseDate", "priceAtPurchaseDate"),
+    ("terminationDate", "priceAtTerminationDate"),
+    ("nominalInterestRate", "dayCountConvention"),
+    ("cycleOfRateReset", "marketObjectCodeOfRateReset"),
+    ("cycleAnchorDateOfRateReset", "marketObjectCodeOfRateReset"),
+    ("scalingEffect", "marketObjectCodeOfScalingIndex"),
+    ("scalingEffect", "scalingIndexAtContractDealDate"),
+    ("arrayCycleAnchorDateOfRateReset", "arrayRate"),
+    ("arrayCycleAnchorDateOfRateReset", "arrayFixedVariable"),
+)
+"""Who agrees on the first term has to agree on the second."""
+_ORDER: Final = (
+    ("contractDealDate", "initialExchangeDate"),
+    ("initialExchangeDate", "maturityDate"),
+    ("initialExchangeDate", "amortizationDate"),
+    ("initialExchangeDate", "capitalizationEndDate"),
+    ("capitalizationEndDate", "maturityDate"),
+    ("purchaseDate", "terminationDate"),
+    ("terminationDate", "maturityDate"),
+    ("cycleAnchorDateOfInterestPayment", "maturityDate"),
+    ("cycleAnchorDateOfPrincipalRedemption", "maturityDate"),
+    ("cycleAnchorDateOfRateReset", "maturityDate"),
+    ("lifeFloor", "lifeCap"),
+)
+"""The first is never after, or above, the second."""
+_POSITIVE: Final = (
+    "notionalPrincipal",
+    "notionalPrincipal2",
+    "quantity",
+    "nextPrincipalRedemptionPayment",
+    "optionStrike1",
+    "scalingIndexAtContractDealDate",
+    "coverageOfCreditEnhancement",
+)
+_BEFORE_MATURITY: Final = (
+    "purchaseDate",
+    "exerciseDate",
+    "cycleAnchorDateOfFee",
+    "cycleAnchorDateOfScalingIndex",
+    "cycleAnchorDateOfInterestCalculationBase",
+    "arrayCycleAnchorDateOfInterestPayment",
+    "arrayCycleAnchorDateOfPrincipalRedemption",
+    "arrayCycleAnchorDateOfRateReset",
+)
+"""Dates that would never be reached after maturity, besides those of ``_ORDER``."""
+_NOT_NEGATIVE: Final = ("delinquencyRate", "periodCap")
+_MAX_FIXING_DAYS: Final = 31
+_HELD: Final = ("initialExchangeDate", "maturityDate", "purchaseDate", "terminationDate")
+
+
+@dataclass(frozen=True, slots=True)
+class Fault:
+    """Something wrong with a term. ``is_fatal``: the contract cannot run like this; otherwise it is only surprising."""
+
+    term: str
+    what: str
+    hint: str = ""
+    is_fatal: bool = True
+
+
+def faults_of(terms: Terms, rules_version: int = NEWEST_RULES) -> Iterator[Fault]:
+    """All that is wrong with the terms of a contract, but not with those it is built on."""
+    type_, given = terms.contractType, terms.given
+    if "contractType" not in given:
+        yield Fault("contractType", "is missing", "It is one of PAM, ANN, SWPPV and 15 others")
+        return
+    needed = ("contractRole", "statusDate", "currency", *_NEEDS[type_])
+    missing = (name for name in needed if getattr(terms, name) in (None, ()))
+    yield from (Fault(name, f"is missing, and {type_} needs it") for name in missing)
+    if terms.contractRole and terms.contractRole not in _ROLES[type_]:
+        yield Fault("contractRole", f"is {terms.contractRole}", f"In {type_} it is {' or '.join(_ROLES[type_])}")
+    yield from _alternatives(terms)
+    yield from _structure(terms)
+    for name, other in _WITH:
+        if name in given and getattr(terms, other) in (None, ()):
+            yield Fault(other, f"is missing, and {name} needs it")
+    for first, second in _ORDER:
+        if first in given and second in given and given[first] > given[second]:
+            yield Fault(first, f"is {_said(first, terms)}, beyond {second}, which is {_said(second, terms)}")
+    yield from (Fault(name, "is not above zero") for name in _POSITIVE if name in given and given[name] <= 0)
+    if terms.coverageOfCreditEnhancement > ONE:
+        yield Fault("coverageOfCreditEnhancement", "is more than all", "70 % is 0.7")
+    yield from _lists(terms)
+    if Gate.CONTRACT_TERMS_APPLY.applies(rules_version):
+        for idle in idle_terms(terms, given):
+            yield Fault(idle.name, idle.why, "Leave it out", is_fatal=not idle.is_tolerated)
+        yield from _unusable(terms, given)
+    yield from _surprises(terms, given)
+
+
+def _said(name: str, terms: Terms) -> str:
+    return KINDS[name].write(getattr(terms, name)).removesuffix("T00:00:00")
+
+
+def _alternatives(terms: Terms) -> Iterator[Fault]:
+    """What a type needs in one of several forms: an amortizer ends at a date, or when all is paid back."""
+    ends = [terms.maturityDate, terms.nextPrincipalRedemptionPayment]
+    if terms.contractType == "ANN":
+        ends.append(terms.amortizationDate)
+    if terms.contractType in ("LAM", "ANN") and all(each is None for each in ends):
+        yield Fault("maturityDate", "is missing", "Agree on it, or on nextPrincipalRedemptionPayment")
+    if terms.contractType == "CAPFL" and terms.lifeCap is None and terms.lifeFloor is None:
+        yield Fault("lifeCap", "is missing, and so is lifeFloor", "One of them is what the contract is about")
+    if terms.contractType == "OPTNS" and terms.optionType == "CP" and "optionStrike2" not in terms.given:
+        yield Fault("optionStrike2", "is missing, and optionType CP needs it", "It is the price at which one may sell")
+
+
+def _structure(terms: Terms) -> Iterator[Fault]:
+    for role, with_terms in _BUILT_ON.get(terms.contractType, {}).items():
+        found = terms.referred(role)
+        if not found or (with_terms and any(each.terms is None for each in found)):
+            what = f"names no {role}" if not found else f"has a {role} without terms of its own"
+            yield Fault("contractStructure", what, f"{terms.contractType} is built on it")
+        elif with_terms and terms.contractType in ("SWAPS", "CAPFL") and not _are_loans(found):
+            yield Fault("contractStructure", f"has a {role} that is no loan", f"It is one of {', '.join(_LOANS)}")
+        elif len(found) > 1 and role != "COVE" and role != "COVI":
+            yield Fault("contractStructure", f"names {len(found)} times {role}", "One is enough")
+    if terms.contractType == "CEG" and any(each.terms is None for each in terms.referred("COVE")):
+        for name in ("notionalPrincipal", "maturityDate"):
+            if getattr(terms, name) is None:
+                yield Fault(name, "is missing, and what is covered has no terms that say it")
+
+
+def _are_loans(references: tuple[Reference, ...]) -> bool:
+    return all(each.terms is not None and each.terms.contractType in _LOANS for each in references)
+
+
+def _lists(terms: Terms) -> Iterator[Fault]:
+    """Lists that belong together are equally long, and go forward."""
+    for anchors, *others in (
+        (
+            "arrayCycleAnchorDateOfPrincipalRedemption",
+            "arrayNextPrincipalRedemptionPayment",
+            "arrayIncreaseDecrease",
+            "arrayCycleOfPrincipalRedemption",
+        ),
+        ("arrayCycleAnchorDateOfRateReset", "arrayRate", "arrayFixedVariable", "arrayCycleOfRateReset"),
+        ("arrayCycleAnchorDateOfInterestPayment", "arrayCycleOfInterestPayment"),
+    ):
+        moments = getattr(terms, anchors)
+        if list(moments) != sorted(set(moments)):
+            yield Fault(anchors, "does not go forward from date to date")
+        for other in others:
+            count = len(getattr(terms, other))
+            if count and count != len(moments) and not (count == 1 and "Cycle" in other):
+                yield Fault(other, f"has {count} items, and {anchors} has {len(moments)}")
+
+
+def _unusable(terms: Terms, given: Mapping[str, Any]) -> Iterator[Fault]:
+    """Yield the terms that apply to the type, but cannot be applied with these values."""
+    if "V" in terms.arrayFixedVariable and not terms.marketObjectCodeOfRateReset:
+        yield Fault("marketObjectCodeOfRateReset", "is missing, and arrayFixedVariable V needs it")
+    if terms.feeBasis == "N" and not terms.dayCountConvention:
+        yield Fault("dayCountConvention", "is missing, and feeBasis N needs it")
+    if terms.contractType == "CEG" and terms.cycleOfFee and terms.cycleAnchorDateOfFee is None:
+        yield Fault("cycleAnchorDateOfFee", "is missing, and cycleOfFee needs it")
+    if terms.optionExerciseType == "B":
+        yield Fault("optionExerciseType", "B is not supported: no term lists the exercise dates", "Use E or A")
+    if terms.fixingPeriod and (terms.fixingPeriod.months or terms.fixingPeriod.days > _MAX_FIXING_DAYS):
+        yield Fault("fixingPeriod", f"is not 0 to {_MAX_FIXING_DAYS} business days", "Write it as P2D")
+    if terms.interestCalculationBaseAmount is not None and terms.interestCalculationBaseAmount <= 0:
+        yield Fault("interestCalculationBaseAmount", "is not above zero")
+    yield from (Fault(name, "is below zero") for name in _NOT_NEGATIVE if given.get(name, 0) < 0)
+    if any(amount < 0 for amount in terms.arrayNextPrincipalRedemptionPayment):
+        yield Fault("arrayNextPrincipalRedemptionPayment", "is below zero", "arrayIncreaseDecrease gives the direction")
+    status, maturity = given.get("statusDate", 0), terms.maturityDate
+    if terms.terminationDate is not None and terms.terminationDate <= status:
+        yield Fault("terminationDate", "is not after statusDate, so the contract has ended")
+    if terms.contractType in ("CEG", "CEC") and terms.exerciseAmount and (terms.exerciseDate or 0) > status:
+        yield Fault("exerciseAmount", "is not known before exerciseDate", "Leave it out")
+    for name in _BEFORE_MATURITY:
+        if name in given and maturity is not None:
+            last = max(given[name]) if KINDS[name].is_list else given[name]
+            if last > maturity:
+                yield Fault(name, "is after maturityDate")
+    for name in ("cycleAnchorDateOfPrincipalRedemption", "arrayCycleAnchorDateOfPrincipalRedemption"):
+        if name in given and (min(given[name]) if KINDS[name].is_list else given[name]) < (
+            terms.initialExchangeDate or 0
+        ):
+            yield Fault(name, "is before initialExchangeDate, when nothing is lent yet")
+    roles = _BUILT_ON.get(terms.contractType)
+    for each in terms.contractStructure if roles else ():
+        if roles and each.role not in roles:
+            yield Fault("contractStructure", f"has a {each.role}, which does not apply to {terms.contractType}")
+        elif terms.contractType in ("OPTNS", "FUTUR") and each.terms and not each.terms.marketObjectCode:
+            yield Fault("contractStructure", "has a UDL without marketObjectCode", "Its price is observed by that code")
+
+
+def _surprises(terms: Terms, given: Mapping[str, Any]) -> Iterator[Fault]:
+    for name in given:
+        if KINDS.get(name) and KINDS[name].name == "rate" and not KINDS[name].is_list and abs(given[name]) > ONE:
+            percent = number_text(given[name] * 100)
+            yield Fault(name, f"is {percent} % a year", "5 % is 0.05", is_fatal=False)
+    if terms.exerciseDate is not None and not terms.exerciseAmount:
+        yield Fault("exerciseAmount", "is 0, so what was exercised pays nothing", is_fatal=False)
+    is_open = CALENDARS.get(terms.calendar)
+    for name in _HELD:
+        moment = getattr(terms, name)
+        if is_open and moment is not None and not is_open(moment // DAY):
+            what = f"is {moment_text(moment)[:10]}, when the market is closed"
+            hint = "It is not moved: dates that stand in the terms are meant as they stand"
+            yield Fault(name, what, hint, is_fatal=False)

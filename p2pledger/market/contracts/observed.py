@@ -1,0 +1,73 @@
+"""What a contract has to be told: prices, rates and indices by their codes, and events that nobody planned."""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from collections.abc import Mapping
+from dataclasses import field, replace
+from typing import Final
+
+from p2pledger.market.contracts.moments import DAY, moment_text
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.errors import InvalidInput
+
+__all__ = ["NOTHING", "Observed", "Unplanned"]
+
+
+class UnnamedValue(InvalidInput):
+    """The terms need a price or rate and do not name it. Rules version 4 admits such terms."""
+
+    def __init__(self, term: str) -> None:
+        super().__init__(f"{term} is missing", code="not_observed")
+
+
+@dataclass(frozen=True, slots=True)
+class Unplanned:
+    """An event of no schedule, such as a call (``XD``), or of another contract, such as its default (``CE``)."""
+
+    time: int
+    type: str
+    value: int = 0
+    """What it pays, for a movement of money (``PP``, ``PR``)."""
+    contract: str = ""
+    performance: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Observed:
+    """``values``: for each code what was published when, the earliest first."""
+
+    values: Mapping[str, tuple[tuple[int, int], ...]] = field(default_factory=dict)
+    events: tuple[Unplanned, ...] = ()
+
+    def value(self, code: str, moment: int, term: str) -> int:
+        """The last value that was published up to a moment. InvalidInput if there is none; ``term`` asked for it."""
+        published = self.values.get(code, ())
+        place = bisect_right(published, moment, key=lambda each: each[0])
+        if not place:
+            if not isinstance(code, str):
+                raise UnnamedValue(term)
+            what = f"no value of {code!r} is known for {moment_text(moment)}"
+            hint = f"Add it to dataObserved or by --assume, or correct {term}"
+            raise InvalidInput(what, why=f"{term} names it", hint=hint, code="not_observed")
+        return published[place - 1][1]
+
+    def fixing(self, code: str, fixed: int, reset: int, term: str) -> int:
+        """Return the rate that is fixed at one moment for a later reset.
+
+        The standard's files date a fixing by its reset. Such a value counts if there is none for the fixing date.
+        """
+        days = {moment // DAY for moment, _ in self.values.get(code, ())}
+        return self.value(code, reset if reset // DAY in days and fixed // DAY not in days else fixed, term)
+
+    def assuming(self, values: Mapping[str, int]) -> Observed:
+        """The same, with values that hold until others were published."""
+        assumed = {code: ((0, value), *self.values.get(code, ())) for code, value in values.items()}
+        return replace(self, values={**self.values, **assumed})
+
+    def moments(self, type_: str) -> tuple[int, ...]:
+        """When events of a type happened."""
+        return tuple(event.time for event in self.events if event.type == type_)
+
+
+NOTHING: Final = Observed()

@@ -1,0 +1,409 @@
+"""The terms of a contract, by the names of the ACTUS dictionary (github.com/actusfrf/actus-dictionary).
+
+Each term has a kind, which stands in its annotation: how a text becomes its value, and back. The texts of all terms
+that are given, in the order of their names, are the *canonical bytes* of a contract. What people read is written from
+them, and their hash is what both sides sign.
+
+Terms without which a contract type makes no sense are plain values here, though a file may lack them:
+``checks.faults_of`` names what is missing before anything is reckoned.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Mapping
+from dataclasses import fields
+from difflib import get_close_matches
+from functools import cache
+from typing import Annotated, Any, Final, TypeAlias, get_args, get_origin, get_type_hints
+
+from p2pledger.market.contracts.day_counts import CONVENTIONS
+from p2pledger.market.contracts.decimals import ONE, number_of, number_text
+from p2pledger.market.contracts.moments import Cycle, cycle_of, moment_of, moment_text
+from p2pledger.primitives.chain.versions import FIRST_RULES, NEWEST_RULES
+from p2pledger.primitives.codec import decode, encode
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.errors import InvalidInput, PeerFault
+from p2pledger.primitives.hashing import CONTRACT_TAG, tagged_hash
+from p2pledger.primitives.text.typed_text import narrow
+
+__all__ = ["KINDS", "LIMIT_BYTES", "MOST_RATE", "Kind", "Reference", "Terms"]
+
+LIMIT_BYTES: Final = 65_536
+"""Of the canonical bytes of one contract, with all that it refers to."""
+MOST_RATE: Final = 100 * ONE
+"""So that no amount grows without bounds, however often interest is added to it."""
+_VERSION: Final = 1
+_MOST_ITEMS: Final = 1_000
+_MOST_LETTERS: Final = 200
+_MOST_REFERENCES: Final = 32
+_SPACES: Final = " \t\r\n\u00a0\u3000"
+_UNSEEN: Final = re.compile("[\x00-\x1f\x7f-\x9f\u200e\u200f\u2028-\u202e\u2066-\u2069]")
+"""What commands a terminal or turns the direction of a line. Python's own idea of letters changes with its version, and
+nodes of two versions must agree on a text."""
+
+
+@dataclass(frozen=True, slots=True)
+class Kind:
+    """A kind of term. ``read`` raises ValueError for a text that is none."""
+
+    name: str
+    read: Callable[[str], Any]
+    write: Callable[[Any], str] = str
+    choices: tuple[str, ...] = ()
+    is_list: bool = False
+
+
+def _some_text(given: str) -> str:
+    text = given.strip(_SPACES)
+    if not text or len(text) > _MOST_LETTERS or _UNSEEN.search(text):
+        raise ValueError(f"{given[:40]!r} is no text of one line with 1 to {_MOST_LETTERS} letters")
+    return text
+
+
+def _rate_of(given: str) -> int:
+    """``0.035`` or ``3.5 %``."""
+    text = narrow(given)
+    rate = number_of(text[:-1]) // 100 if text.endswith("%") else number_of(text)
+    if abs(rate) > MOST_RATE:
+        raise ValueError(f"{text} is more than 10,000 % a year")
+    return rate
+
+
+def _repeating(given: str) -> Cycle:
+    cycle = cycle_of(given)
+    if not cycle.months and not cycle.days:
+        raise ValueError(f"{given!r} never comes to an end")
+    return cycle
+
+
+def _one_of(*choices: str, **spellings: str) -> Kind:
+    """One of these words. ``spellings``: how else files write some of them."""
+
+    def read(given: str) -> str:
+        text = given.strip().upper()
+        text = spellings.get(text, text)
+        if text not in choices and len(choices) == 1:
+            raise ValueError(f"{given!r} is not supported, only {choices[0]}")
+        if text not in choices:
+            raise ValueError(f"{given!r} is none of {', '.join(choices)}")
+        return text
+
+    return Kind("choice", read, choices=choices)
+
+
+def _many(kind: Kind) -> Kind:
+    return Kind(kind.name, kind.read, kind.write, kind.choices, is_list=True)
+
+
+_TEXT: Final = Kind("text", _some_text)
+_CALENDAR: Final = Kind("calendar", lambda given: "NC" if given.strip().upper() == "NOCALENDAR" else _some_text(given))
+_MOMENT: Final = Kind("moment", moment_of, moment_text)
+_AMOUNT: Final = Kind("amount", number_of, number_text)
+_RATE: Final = Kind("rate", _rate_of, number_text)
+_NUMBER: Final = Kind("number", number_of, number_text)
+_CYCLE: Final = Kind("cycle", _repeating)
+_PERIOD: Final = Kind("period", cycle_of)
+
+Text: TypeAlias = Annotated[str, _TEXT]
+Moment: TypeAlias = Annotated[int, _MOMENT]
+Amount: TypeAlias = Annotated[int, _AMOUNT]
+Rate: TypeAlias = Annotated[int, _RATE]
+Number: TypeAlias = Annotated[int, _NUMBER]
+Every: TypeAlias = Annotated[Cycle, _CYCLE]
+Period: TypeAlias = Annotated[Cycle, _PERIOD]
+
+_NEEDED: Final[Any] = None
+"""The default of a term that a contract type needs."""
+_TYPES: Final = (
+    "PAM", "LAM", "NAM", "ANN", "LAX", "CLM", "UMP", "CSH", "STK", "COM", "FXOUT", "SWPPV", "SWAPS", "CAPFL", "OPTNS",
+    "FUTUR", "CEG", "CEC",
+)  # fmt: skip
+_ROLES: Final = ("RPA", "RPL", "RFL", "PFL", "RF", "PF", "BUY", "SEL")
+_SHIFTS: Final = ("NOS", "SCF", "SCMF", "CSF", "CSMF", "SCP", "SCMP", "CSP", "CSMP")
+LATER_TERMS: Final[Mapping[str, int]] = {"dayCountConvention=30A360": 5, "dayCountConvention=30U360": 5}
+"""The rules version of each term (`name`) and choice (`name=CHOICE`) that came after contracts themselves."""
+
+
+@dataclass(frozen=True, slots=True)
+class Reference:
+    """What a contract is built on: another contract with all its terms, or the code of something known elsewhere."""
+
+    role: str
+    """FIL and SEL: first and second leg; UDL: underlying; COVE and COVI: what is covered, and what covers it."""
+    terms: Terms | None = None
+    code: str = ""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Terms:
+    """All terms. None, an empty text and an empty list mean that nothing was agreed."""
+
+    contractType: Annotated[str, _one_of(*_TYPES)] = _NEEDED
+    contractID: Text = ""
+    contractRole: Annotated[str, _one_of(*_ROLES)] = _NEEDED
+    creatorID: Text = ""
+    counterpartyID: Text = ""
+    marketObjectCode: Text = ""
+    contractStructure: tuple[Reference, ...] = ()
+    contractDealDate: Moment | None = None
+    statusDate: Moment = _NEEDED
+
+    calendar: Annotated[str, _CALENDAR] = "NC"
+    businessDayConvention: Annotated[str, _one_of(*_SHIFTS)] = "NOS"
+    endOfMonthConvention: Annotated[str, _one_of("SD", "EOM")] = "SD"
+
+    currency: Text = _NEEDED
+    currency2: Text = _NEEDED
+    settlementCurrency: Text = ""
+    initialExchangeDate: Moment = _NEEDED
+    maturityDate: Moment | None = None
+    amortizationDate: Moment | None = None
+    notionalPrincipal: Amount = _NEEDED
+    notionalPrincipal2: Amount = _NEEDED
+    premiumDiscountAtIED: Amount = 0
+    quantity: Number = ONE
+    unit: Text = ""
+    marketValueObserved: Amount | None = None
+    purchaseDate: Moment | None = None
+    priceAtPurchaseDate: Amount = _NEEDED
+    terminationDate: Moment | None = None
+    priceAtTerminationDate: Amount = _NEEDED
+
+    nominalInterestRate: Rate | None = None
+    nominalInterestRate2: Rate = _NEEDED
+    dayCountConvention: Annotated[str, _one_of(*CONVENTIONS, **{"30/360": "30A360"})] = _NEEDED
+    accruedInterest: Amount | None = None
+    cycleAnchorDateOfInterestPayment: Moment | None = None
+    cycleOfInterestPayment: Every | None = None
+    cyclePointOfInterestPayment: Annotated[str, _one_of("E")] = "E"
+    capitalizationEndDate: Moment | None = None
+    interestCalculationBase: Annotated[str, _one_of("NT", "NTIED", "NTL")] = "NT"
+    interestCalculationBaseAmount: Amount | None = None
+    cycleAnchorDateOfInterestCalculationBase: Moment | None = None
+    cycleOfInterestCalculationBase: Every | None = None
+
+    cycleAnchorDateOfPrincipalRedemption: Moment | None = None
+    cycleOfPrincipalRedemption: Every | None = None
+    nextPrincipalRedemptionPayment: Amount | None = None
+
+    cycleAnchorDateOfRateReset: Moment | None = None
+    cycleOfRateReset: Every | None = None
+    cyclePointOfRateReset: Annotated[str, _one_of("B")] = "B"
+    marketObjectCodeOfRateReset: Text = _NEEDED
+    rateMultiplier: Number = ONE
+    rateSpread: Rate = 0
+    nextResetRate: Rate | None = None
+    fixingPeriod: Period | None = None
+    lifeCap: Rate | None = None
+    lifeFloor: Rate | None = None
+    periodCap: Rate | None = None
+    periodFloor: Rate | None = None
+
+    scalingEffect: Annotated[str, _one_of("000", "I00", "0N0", "IN0", OOO="000", IOO="I00", ONO="0N0", INO="IN0")] = (
+        "000"
+    )
+    marketObjectCodeOfScalingIndex: Text = _NEEDED
+    scalingIndexAtContractDealDate: Number = _NEEDED
+    notionalScalingMultiplier: Number = ONE
+    interestScalingMultiplier: Number = ONE
+    cycleAnchorDateOfScalingIndex: Moment | None = None
+    cycleOfScalingIndex: Every | None = None
+
+    feeBasis: Annotated[str, _one_of("A", "N")] = "A"
+    feeRate: Number | None = None
+    feeAccrued: Amount = 0
+    cycleAnchorDateOfFee: Moment | None = None
+    cycleOfFee: Every | None = None
+
+    arrayCycleAnchorDateOfInterestPayment: Annotated[tuple[int, ...], _many(_MOMENT)] = ()
+    arrayCycleOfInterestPayment: Annotated[tuple[Cycle, ...], _many(_CYCLE)] = ()
+    arrayCycleAnchorDateOfPrincipalRedemption: Annotated[tuple[int, ...], _many(_MOMENT)] = ()
+    arrayCycleOfPrincipalRedemption: Annotated[tuple[Cycle, ...], _many(_CYCLE)] = ()
+    arrayNextPrincipalRedemptionPayment: Annotated[tuple[int, ...], _many(_AMOUNT)] = ()
+    arrayIncreaseDecrease: Annotated[tuple[str, ...], _many(_one_of("INC", "DEC"))] = ()
+    arrayCycleAnchorDateOfRateReset: Annotated[tuple[int, ...], _many(_MOMENT)] = ()
+    arrayCycleOfRateReset: Annotated[tuple[Cycle, ...], _many(_CYCLE)] = ()
+    arrayRate: Annotated[tuple[int, ...], _many(_RATE)] = ()
+    arrayFixedVariable: Annotated[tuple[str, ...], _many(_one_of("F", "V", FIX="F", VAR="V"))] = ()
+
+    prepaymentEffect: Annotated[str, _one_of("N", "M")] = "N"
+    xDayNotice: Period | None = None
+    cycleAnchorDateOfDividend: Moment | None = None
+    cycleOfDividend: Every | None = None
+    marketObjectCodeOfDividends: Text = ""
+    nextDividendPaymentAmount: Amount | None = None
+
+    deliverySettlement: Annotated[str, _one_of("D", "S")] = "D"
+    settlementPeriod: Period | None = None
+    optionType: Annotated[str, _one_of("C", "P", "CP")] = _NEEDED
+    optionExerciseType: Annotated[str, _one_of("E", "B", "A")] = "E"
+    optionStrike1: Amount = _NEEDED
+    optionStrike2: Amount = _NEEDED
+    futuresPrice: Amount = _NEEDED
+    exerciseDate: Moment | None = None
+    exerciseAmount: Amount = 0
+
+    coverageOfCreditEnhancement: Number = ONE
+    creditEventTypeCovered: Annotated[tuple[str, ...], _many(_one_of("DL", "DQ", "DF"))] = ("DF",)
+    guaranteedExposure: Annotated[str, _one_of("NO", "NI", "MV")] = "NO"
+    contractPerformance: Annotated[str, _one_of("PF", "DL", "DQ", "DF", "MA", "TE")] = "PF"
+    gracePeriod: Period | None = None
+    delinquencyPeriod: Period | None = None
+    delinquencyRate: Rate = 0
+
+    @property
+    def given(self) -> dict[str, Any]:
+        """What was agreed: the name of each term that has another value than it had by itself."""
+        return {name: value for name, default in _defaults() if (value := getattr(self, name)) != default}
+
+    def needed_rules(self) -> int:
+        """Return the first rules version that knows all these terms, and those of the contracts inside."""
+        versions = [each.terms.needed_rules() for each in self.contractStructure if each.terms is not None]
+        for key, version in LATER_TERMS.items():
+            name, _, choice = key.partition("=")
+            value = getattr(self, name)
+            if choice in (value if KINDS[name].is_list else (value,)) if choice else name in self.given:
+                versions.append(version)
+        return max(versions, default=FIRST_RULES)
+
+    def referred(self, role: str) -> tuple[Reference, ...]:
+        """What plays a role in this contract."""
+        return tuple(each for each in self.contractStructure if each.role == role)
+
+    def encode(self) -> bytes:
+        """The canonical bytes."""
+        return encode((_VERSION, self.written))
+
+    @property
+    def hash(self) -> bytes:
+        """What both sides sign: it binds the terms, and with them every text that is written from them."""
+        return tagged_hash(CONTRACT_TAG, self.encode())
+
+    @property
+    def written(self) -> tuple[Any, ...]:
+        """The given terms as pairs of a name and its canonical text, or a tuple of such."""
+        return tuple((name, _written(name, value)) for name, value in sorted(self.given.items()))
+
+    @classmethod
+    def decode(cls, data: bytes, rules_version: int = NEWEST_RULES) -> Terms:
+        """The terms of canonical bytes. PeerFault for all others, and for terms that this rules version lacks."""
+        values = decode(data, limit_bytes=LIMIT_BYTES, what="contract")
+        try:
+            version, texts = values
+            terms = cls.read(_named(texts))
+            if version != _VERSION or terms.encode() != data or terms.needed_rules() > rules_version:
+                raise ValueError("a shorter form exists, or another version")
+        except (ValueError, TypeError, AttributeError, InvalidInput) as error:
+            raise PeerFault("the terms of a contract are not canonical", why=str(error), code="malformed") from None
+        return terms
+
+    @classmethod
+    def read(cls, given: Mapping[str, Any], where: str = "") -> Terms:
+        """The terms of a JSON object. InvalidInput names the term that cannot be read, and ``where`` it stands."""
+        values: dict[str, Any] = {}
+        for written, value in given.items():
+            name = _name_of(written, where)
+            if name in values:
+                raise InvalidInput(f"{name} stands there twice", where=where, code="bad_terms")
+            if value is None or value == "" or value == []:
+                continue
+            try:
+                values[name] = _references(value, where) if name == "contractStructure" else _value(KINDS[name], value)
+            except ValueError as error:
+                raise InvalidInput(f"{name}: {error}", where=where, code="bad_terms") from None
+        # Checked here because D is the default, which leaves no trace in the terms.
+        if values.get("contractType") in ("OPTNS", "FUTUR") and values.get("deliverySettlement") == "D":
+            what = f"deliverySettlement: {values['contractType']} is settled in cash (S), never by delivery"
+            raise InvalidInput(what, where=where, hint="An FXOUT delivers one asset against another", code="bad_terms")
+        return cls(**values)
+
+
+def _kind_in(annotation: Any) -> Kind | None:
+    if get_origin(annotation) is Annotated:
+        return next(each for each in get_args(annotation)[1:] if isinstance(each, Kind))
+    return next((kind for each in get_args(annotation) if (kind := _kind_in(each))), None)
+
+
+KINDS: Final[dict[str, Kind]] = {
+    name: kind for name, hint in get_type_hints(Terms, include_extras=True).items() if (kind := _kind_in(hint))
+}
+"""The kind of each term but ``contractStructure``."""
+_NAMES: Final = {name.lower(): name for name in (*KINDS, "contractStructure")} | {
+    "fixingdays": "fixingPeriod",
+    "cycleanchordateofdividendpayment": "cycleAnchorDateOfDividend",
+    "cycleofdividendpayment": "cycleOfDividend",
+}
+"""What files write, whatever its capitals, and the names that earlier dictionaries had."""
+
+
+@cache
+def _defaults() -> tuple[tuple[str, Any], ...]:
+    return tuple((field.name, field.default) for field in fields(Terms))
+
+
+def _name_of(written: str, where: str) -> str:
+    if name := _NAMES.get(written.strip().lower()):
+        return name
+    near = get_close_matches(written[:60], _NAMES.values(), 1)
+    hint = f"Did you mean {near[0]}?" if near else "'p2pledger contract terms' lists the supported terms"
+    raise InvalidInput(
+        f"the term {written[:60]!r} is unknown or not supported", where=where, hint=hint, code="unknown_term"
+    )
+
+
+def _value(kind: Kind, given: Any) -> Any:
+    if kind.is_list:
+        items = given if isinstance(given, list | tuple) else [given]
+        if len(items) > _MOST_ITEMS:
+            raise ValueError(f"{len(items)} items are more than {_MOST_ITEMS}")
+        return tuple(kind.read(_plain(item)) for item in items)
+    return kind.read(_plain(given))
+
+
+def _plain(given: Any) -> str:
+    if not isinstance(given, str | int) or isinstance(given, bool):
+        raise ValueError(f"{str(given)[:40]!r} is neither a text nor a number")
+    text = str(given)
+    if len(text) > _MOST_LETTERS:
+        raise ValueError(f"{text[:40]!r} goes on for {len(text)} letters; {_MOST_LETTERS} are the most")
+    return text
+
+
+def _written(name: str, value: Any) -> Any:
+    if name == "contractStructure":
+        return tuple((each.role, each.terms.written if each.terms else each.code) for each in value)
+    kind = KINDS[name]
+    return tuple(map(kind.write, value)) if kind.is_list else kind.write(value)
+
+
+def _named(texts: Any) -> dict[str, Any]:
+    """The JSON object that canonical texts were made of."""
+    values = dict(texts)
+    if structure := values.get("contractStructure"):
+        values["contractStructure"] = [
+            {"referenceRole": role, "object": _named(of) if isinstance(of, tuple) else {"contractIdentifier": of}}
+            for role, of in structure
+        ]
+    return values
+
+
+def _references(given: Any, where: str) -> tuple[Reference, ...]:
+    items = given if isinstance(given, list | tuple) else [given]
+    if len(items) > _MOST_REFERENCES:
+        raise ValueError(f"{len(items)} references are more than {_MOST_REFERENCES}")
+    found = []
+    for item in items:
+        if not isinstance(item, Mapping):
+            raise ValueError(f"{str(item)[:40]!r} is no object")
+        inner, role = item.get("object"), str(item.get("referenceRole", "")).upper()
+        if role not in ("FIL", "SEL", "UDL", "COVE", "COVI") or not isinstance(inner, Mapping):
+            raise ValueError("each item needs an object and a referenceRole, one of FIL, SEL, UDL, COVE and COVI")
+        codes = [inner[name] for name in ("marketObjectCode", "contractIdentifier") if name in inner]
+        if "contractType" in inner:
+            found.append(Reference(role, Terms.read(inner, where)))
+        elif codes:
+            found.append(Reference(role, code=_some_text(str(codes[0]))))
+        else:
+            raise ValueError("the object has neither terms of its own nor a marketObjectCode or contractIdentifier")
+    return tuple(found)

@@ -1,0 +1,1 @@
+"""Executes blocks and transactions by the rules of the market."""

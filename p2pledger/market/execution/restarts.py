@@ -1,0 +1,88 @@
+"""Executes a restart block: checks the members' signatures and seats the new validators.
+
+``primitives/chain/restarts.py`` has the design. No rules version has such a block unless its members agree on one, so
+this needs no gate.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from p2pledger import core
+from p2pledger.engine.ledger.books import Books, Readable, validators_in_force
+from p2pledger.engine.ledger.tables import Account, Table, ValidatorsRow, validators_key
+from p2pledger.market.conditions.membership import MemberRow, is_expelled
+from p2pledger.market.conditions.parties import party_named
+from p2pledger.market.features.governance.progress import fail_seat_changes
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.restarts import Restart
+from p2pledger.primitives.chain.validators import Validators, quorum_of
+from p2pledger.primitives.errors import PeerFault
+from p2pledger.primitives.market.lookalikes import name_is_clean
+from p2pledger.primitives.names import account_named, account_of_key
+from p2pledger.primitives.policies import Policy
+
+
+def members_of(state: Readable, genesis: Genesis, seated: Validators) -> dict[str, Policy]:
+    """Return the policy of each founder and admitted member that is not expelled, by the name of its account.
+
+    A party can be renamed, even to another's former name. So a renamed latecomer without a seat goes by its account.
+    """
+    books = Books(state)
+    names = {account_named(each.name): each.name for each in seated.members}
+    accounts = {member.account: member.name for member in genesis.members}
+    for key, _ in books.rows(MemberRow):
+        account = key[1:33]
+        if (party := party_named(books, account)) is not None:
+            names[account_named(party.name)] = party.name
+        accounts[account] = names.get(account, f"account {account.hex()}")
+    rows = {name: books.account(account) for account, name in accounts.items() if not is_expelled(books, account)}
+    return {name: row.policy for name, row in sorted(rows.items()) if row is not None}
+
+
+def require_approved(restart: Restart, genesis: Genesis, members: Mapping[str, Policy], seated: Validators) -> None:
+    """Raise PeerFault ``too_few_approvals`` unless more than two thirds of the members have signed.
+
+    A decree can admit any number of members, and two regulators can replace their keys. Neither reaches a seat, so more
+    than a third of the members with a seat must have signed too. If no member has a seat, the founders stand in.
+    """
+    signed = set(restart.approving(members))
+    anchors, who = members.keys() & {seat.name for seat in seated.members}, "members with a seat"
+    if not anchors:
+        anchors, who = members.keys() & {member.name for member in genesis.members}, "founders"
+    for count, of, needed in (
+        (len(signed), f"{len(members)} members", quorum_of(len(members))),
+        (len(signed & anchors), f"the {len(anchors)} {who}", len(anchors) // 3 + 1 if anchors else 0),
+    ):
+        if count < needed:
+            raise PeerFault(f"{count} of {of} have signed the restart, and it needs {needed}", code="too_few_approvals")
+
+
+def require_seatable(state: Readable, validators: Validators) -> None:
+    """Raise PeerFault ``bad_seats`` for a seat that a vote could not give either."""
+    books, names = Books(state), [seat.name for seat in validators.members]
+    for seat in validators.members:
+        faults = (
+            (not name_is_clean(seat.name) or names.count(seat.name) > 1, "needs a printable name of its own"),
+            (books.is_reported(seat.key), "has a key that was convicted of signing twice"),
+            (is_expelled(books, account_named(seat.name)), "is expelled"),
+        )
+        for applies, sentence in faults:
+            if applies:
+                raise PeerFault(f"validator {seat.name!r} {sentence}", code="bad_seats")
+
+
+def execute_restart(parent: core.Version, branch: core.Branch, restart: Restart, genesis: Genesis) -> None:
+    """Seat the validators from the restart block's epoch on, and drop the changes that were scheduled or proposed."""
+    books, epoch = Books(branch), restart.header.epoch
+    seated = validators_in_force(parent, epoch)
+    require_approved(restart, genesis, members_of(parent, genesis, seated), seated)
+    require_seatable(parent, restart.validators)
+    fail_seat_changes(books, restart.header.height)
+    for key, _ in parent.scan(Table.VALIDATORS, after=validators_key(epoch), limit=16):
+        branch.delete(Table.VALIDATORS, key)
+    books.put_seats(epoch, ValidatorsRow(restart.validators.members))
+    for seat in restart.validators.members:
+        if books.account(account_of_key(seat.key)) is None:
+            books.put_account(account_of_key(seat.key), Account(Policy.of(seat.key)))
+    books.post(branch)

@@ -1,0 +1,548 @@
+"""The state transition: a block comes in, and out come the next version of the state and one receipt a transaction.
+
+A block names batches; here they arrive as columns, checked and in the order in which the block names them. What may
+happen to a transaction is said in ``_execute_one``, rule by rule as in docs/reference/protocol/transactions.md:
+
+    1. it is valid neither for a height that has passed nor for one too far ahead,
+    2. it was not executed before,
+    3. the fee is not above what the payer allows,
+    4. everybody has signed who must, here or on a posted draft, checked against the state before it,
+       and no expelled member does new business,
+    5. the payer has the fee, and the block has room for its gas;         up to here a refusal leaves no trace,
+    6. all of its operations succeed, or none does;                       from here on it is remembered, and paid for.
+
+Before the transactions the engine's own rows are kept (``elections/``), and then what is due is done
+(``market/agenda.py``); after them the proposer of the block gets the fees and the reward, and the indexes of the views
+are updated (``market/features/indexes/``).
+
+Rule by rule in Python is slow. So a block is executed in runs: the core executes transfers, locks, releases, standing
+offers, instructions, trading orders and plain calls of programs by the same rules, those about holders, permissions and
+calendars included, until it meets a transaction that it cannot decide; that one is executed here, over the same tree,
+and the core resumes after it. It runs scheduled tasks in the same way. The result is that of strict order,
+which ``execute_block_in_python`` shows to the tests.
+
+During a market-wide stop the core executes no transaction, and rule 6 refuses business with ``market_stopped``.
+
+The proofs of confidential legs are verified in one batch before the first transaction.
+
+By which rules a block is executed its header says (``rules_in_force.py``); by which parameters, the state after its
+parent (``parameters_in_force.py``). ``capacity.py`` lists the causes of ``block_full``, and
+``escrow/claims.py`` has the only trace that it can leave.
+
+From rules version 5 on, an unexpected error in rule 4 or 6 refuses the transaction with ``internal_fault``, unless it
+has to stop the node (``containment.py``).
+
+Nothing here reads a clock: header and chainspec are arguments. A parent version is only read; a failure in the middle
+(there is none that a block could cause, if its engine found the header in order) drops the branch and leaves the parent
+as it was.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import field, replace
+from types import MappingProxyType
+from typing import Final
+
+from p2pledger import core
+from p2pledger.engine.ledger import elections
+from p2pledger.engine.ledger.books import Books, Readable
+from p2pledger.engine.ledger.capacity import DueBudget, block_limits
+from p2pledger.engine.ledger.chainspec import Chainspec
+from p2pledger.engine.ledger.elections.stake_total import advance_total
+from p2pledger.engine.ledger.gas import GAS_PER_WORK, GasBudget
+from p2pledger.engine.ledger.parameters_in_force import block_gas, capacity_terms, spec_in_force
+from p2pledger.engine.ledger.receipts import Receipt
+from p2pledger.engine.ledger.rule import BlockContext, Refused, require_account
+from p2pledger.engine.ledger.rules_in_force import require_known
+from p2pledger.engine.ledger.tables import Account, Issued, ReplayRow, Table, engine_key, replay_key
+from p2pledger.market.agenda import NOTHING_DUE, DueDone, run_due
+from p2pledger.market.catalogue import RULES
+from p2pledger.market.conditions.membership import require_may_sign
+from p2pledger.market.conditions.reorganisations import require_none_closed
+from p2pledger.market.containment import (
+    BULK_OPERATIONS,
+    Fault,
+    contain,
+    has_local_cause,
+    is_compiled,
+    is_rule_fault,
+    require_default_interpreter,
+)
+from p2pledger.market.execution.restarts import execute_restart
+from p2pledger.market.execution.surcharges import Guarding, Surcharges, guarding_of
+from p2pledger.market.features.confidential.legs import verify_ahead
+from p2pledger.market.features.drafts.rules import signed_before
+from p2pledger.market.features.escrow.claims import claim_deferred, fulfilments_in, only_claims
+from p2pledger.market.features.exchange.order_rules import forget_finished_orders
+from p2pledger.market.features.governance.seats import voters_of
+from p2pledger.market.features.indexes.maintenance import update_indexes
+from p2pledger.market.features.offers.ended import forget_ended_offers
+from p2pledger.market.features.orders.stop import require_open
+from p2pledger.market.features.programs.receipts import runs_in, stored
+from p2pledger.market.features.settlement.fails.waiting import schedule_funded
+from p2pledger.market.features.validators.elastic import count_block
+from p2pledger.market.holdings.backlog import note_backdated
+from p2pledger.market.holdings.due import next_due_ms
+from p2pledger.market.holdings.stop import is_stopped
+from p2pledger.market.sweep import next_work_ms
+from p2pledger.primitives.chain.activation import FIRST_RULES
+from p2pledger.primitives.chain.blocks import Header
+from p2pledger.primitives.chain.capacity import AttestLatency
+from p2pledger.primitives.chain.parameters import Parameters
+from p2pledger.primitives.chain.transactions import Report, SignedTransaction, Transaction, Unstake
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.chain.work import costs_in
+from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.market.drafts import ExecuteDraft
+from p2pledger.primitives.market.governance import CastVote, Propose, WithdrawProposal
+from p2pledger.primitives.market.programs import MAX_GAS, gas_limit_of
+from p2pledger.primitives.names import account_of_key
+from p2pledger.primitives.policies import Policy
+from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason
+
+__all__ = ["Outcome", "Simulation", "execute_block", "execute_block_in_python", "reward_at", "simulate"]
+
+
+_MAX_FORGOTTEN: Final = 65_536
+_BLOCK_FULL: Final = Reason.BLOCK_FULL.to_bytes(2, "big") + WHOLE_TRANSACTION.to_bytes(2, "big")
+_NO_RULES: Final[Mapping[int, str]] = MappingProxyType({})
+_NOTHING_TOLD: Final[Mapping[int, tuple[object, ...]]] = MappingProxyType({})
+
+
+@dataclass(frozen=True, slots=True)
+class Outcome:
+    """What a block did. Its roots stand in the header of the next block.
+
+    ``ids`` holds 32 bytes a transaction and ``codes`` 4 (code, then operation, two bytes each, big-endian), in the
+    order of execution over all batches. ``rules`` names what refused a transaction, by its index, where a rule of the
+    market did. ``due`` is the result of the scheduled tasks; if they had any cost, the block changed the state even if
+    it has no transaction.
+    """
+
+    version: core.Version
+    ids: bytes
+    codes: bytes
+    state_root: bytes
+    receipts_root: bytes
+    rules: Mapping[int, str] = field(default_factory=lambda: _NO_RULES)
+    due: DueDone = NOTHING_DUE
+    told: Mapping[int, tuple[object, ...]] = field(default_factory=lambda: _NOTHING_TOLD)
+    """By index, for each transaction that was executed here and not in bulk, what its rules told beside the rows that
+    they wrote. ``report.py`` makes the report of a block from it."""
+    dealings: tuple[tuple[int, bytes, bytes], ...] = ()
+    """What the core told of instructions, offers and trades (``Branch.dealings_written`` and ``dealings_moved``),
+    each time behind the number of transactions before those that it counts."""
+    faults: tuple[Fault, ...] = ()
+    """The faults that were contained, in scheduled tasks and then in transactions. Each is a bug."""
+    calls: tuple[tuple[int, bytes], ...] = ()
+    """The core's records of calls of programs (``programs/bulk.py``), each time after a number as in ``dealings``."""
+
+    def __len__(self) -> int:
+        """The number of transactions."""
+        return len(self.ids) // 32
+
+    @property
+    def roots(self) -> tuple[bytes, bytes]:
+        """State root and receipts root, as they must stand in a child's header."""
+        return self.state_root, self.receipts_root
+
+    def receipt(self, index: int) -> Receipt:
+        if not 0 <= index < len(self):
+            raise IndexError(index)
+        code, operation = self.codes[4 * index : 4 * index + 2], self.codes[4 * index + 2 : 4 * index + 4]
+        return Receipt(
+            self.ids[32 * index : 32 * index + 32], int.from_bytes(code, "big"), int.from_bytes(operation, "big")
+        )
+
+    def rules_of(self, start: int, count: int) -> Mapping[int, str]:
+        """The rules that were named for ``count`` transactions from ``start`` on, counted from there."""
+        if not self.rules:
+            return _NO_RULES
+        return {index - start: rule for index, rule in self.rules.items() if start <= index < start + count}
+
+    def receipts(self) -> Iterator[Receipt]:
+        return (self.receipt(index) for index in range(len(self)))
+
+
+@dataclass(frozen=True, slots=True)
+class Simulation:
+    """The receipt that a transaction would get, and exactly where: on which version, at which height and block time.
+
+    ``generation`` names the version in this process, ``state_root`` names its contents everywhere. ``rule`` names what
+    would refuse it, where a rule of the market does.
+    """
+
+    receipt: Receipt
+    height: int
+    time_ms: int
+    generation: int
+    state_root: bytes
+    rule: str = ""
+
+
+def execute_block(parent: core.Version, batches: Sequence[core.Columns], *, header: Header, spec: Chainspec) -> Outcome:
+    """Executes the batches of the block of ``header`` on the state after its parent.
+
+    The batches must have passed ``core.scan_batch`` under the limits of the chainspec and the check of all their
+    signatures: what is malformed never gets here. The header must have been found in order by the engine (its slot,
+    proposer and proof): PeerFault, before anything is executed, where the engine's own rows show that it is not.
+    NodeStopped ``unknown_rules`` where this program does not know the rules of the block.
+    """
+    return _execute(parent, batches, header, spec, in_bulk=True)
+
+
+def execute_block_in_python(
+    parent: core.Version, batches: Sequence[core.Columns], *, header: Header, spec: Chainspec
+) -> Outcome:
+    """Execute a block without the core's bulk path: the reference implementation for tests."""
+    return _execute(parent, batches, header, spec, in_bulk=False)
+
+
+def _execute(
+    parent: core.Version, batches: Sequence[core.Columns], header: Header, spec: Chainspec, *, in_bulk: bool
+) -> Outcome:
+    require_known(header.protocol_version, header.height)
+    spec, terms = spec_in_force(spec, parent, header.protocol_version), capacity_terms(parent)
+    gas, most_work = GasBudget(block_gas(spec, terms), len({each.maker for each in batches})), terms.block_work
+    place = BlockContext(header.height, header.time_ms, spec, header.protocol_version, gas=gas)
+    if place.has(Gate.FAULTS_ARE_CONTAINED):
+        require_default_interpreter()
+    parameters = spec.parameters
+    window, least_fee, limit_bytes = parameters.replay_window, parameters.least_fee, parameters.max_transaction_bytes
+    with parent.branch() as branch:
+        elections.open_block(branch, header, spec)
+        # An expired transaction is refused by its height alone. Each block forgets more than it adds.
+        limit = _MAX_FORGOTTEN + sum(batch.count for batch in batches) if place.has(Gate.PAGED_EXPIRY) else None
+        branch.delete_below(Table.REPLAY, place.height.to_bytes(8, "big"), limit)
+        forget_finished_orders(branch, place, limit)
+        if place.has(Gate.OFFERS_KEEP_THEIR_TERMS):
+            forget_ended_offers(branch, place, limit or _MAX_FORGOTTEN)
+        if spec.restarted is not None and (restart := spec.restarted.restart_at(header.height)):
+            execute_restart(parent, branch, restart, spec.restarted)
+        due = run_due(branch, place, in_bulk=in_bulk)
+        faults = _Faults([*due.faults], in_bulk and is_compiled(branch))
+        all_codes: list[bytes] = []
+        rules: dict[int, str] = {}
+        told: dict[int, tuple[object, ...]] = {}
+        dealings: list[tuple[int, bytes, bytes]] = []
+        calls: list[tuple[int, bytes]] = []
+        chain_id = int.from_bytes(spec.network_id, "big")
+        done = 0
+        fees = 0
+        works = [sum(columns.work(costs_in(place.rules_version))) if most_work else 0 for columns in batches]
+        block_work = sum([work for work in works if work <= most_work])
+        budget = DueBudget(parameters.due_per_block - due.cost) if most_work else None
+        surcharges = None
+        if block_work and place.has(Gate.SURCHARGES):
+            surcharges = Surcharges(branch, batches, max_work := block_limits(parent).work, block_work)
+            gas.fit_into(max_work - block_work)
+        fitting = [columns for columns, work in zip(batches, works, strict=True) if work <= most_work]
+        decoded = verify_ahead(Books(branch), place, () if due.defers_transactions else fitting)
+        for columns, work in zip(batches, works, strict=True):
+            codes = bytearray(4 * columns.count)
+            at, gas.maker = 0, columns.maker
+            if work > most_work or due.defers_transactions:
+                codes, at = bytearray(_BLOCK_FULL * columns.count), columns.count if work > most_work else 0
+            claims = fulfilments_in(columns) if due.defers_transactions else None
+            while at < columns.count:
+                if claims is not None:
+                    at = next(claims, columns.count)
+                elif in_bulk and not is_stopped(branch):
+                    mode = 0 if surcharges is None else surcharges.mode(columns.maker)
+                    at = branch.execute_plain(
+                        *(columns, at, place.height, window, least_fee, codes, place.time_ms, place.rules_version),
+                        *(mode, place.matches.left, gas.for_core(chain_id)),
+                    )
+                    count, used, emitted, records = branch.calls_run
+                    if count:
+                        gas.count_calls(count, used, emitted)
+                        calls.append((done, records))
+                    place.matches.left = branch.matches_left
+                    for index, rule in branch.rules_named:
+                        rules[done + index] = rule
+                    if branch.dealings_written or branch.dealings_moved:
+                        dealings.append((done, branch.dealings_written, branch.dealings_moved))
+                if at < columns.count:
+                    # The core's scan has validated its encoding already; PeerFault here would mean that two scanners
+                    # differ.
+                    known_id, data = columns.ids[32 * at : 32 * at + 32], columns.transaction(at)
+                    signed = decoded.get(data) if decoded else None
+                    signed = signed or SignedTransaction.decode(data, limit_bytes=limit_bytes, known_id=known_id)
+                    guarding = guarding_of(Books(branch), signed.transaction) if surcharges else Guarding.UNGUARDED
+                    lacks_room = surcharges and guarding and not surcharges.has_room(columns.maker)
+                    if lacks_room or (claims is not None and not only_claims(branch, signed)):
+                        receipt, books, paid, rule = _deferred(signed), None, 0, ""
+                    else:
+                        receipt, books, paid, rule = _execute_one(branch, signed, place, budget, faults)
+                        if surcharges:
+                            surcharges.charge(columns.maker, signed.transaction, guarding, succeeded=receipt.succeeded)
+                    if receipt.code == Reason.BLOCK_FULL:
+                        try:
+                            books = claim_deferred(branch, signed, place)
+                        except Exception as error:
+                            faults.contain(error, signed, place)
+                    if books is not None:
+                        books.post(branch)
+                    told[done + at] = () if books is None else tuple(books.told)
+                    if rule:
+                        rules[done + at] = rule
+                    fees += paid
+                    codes[4 * at : 4 * at + 2] = receipt.code.to_bytes(2, "big")
+                    codes[4 * at + 2 : 4 * at + 4] = receipt.operation.to_bytes(2, "big")
+                    at += 1
+            all_codes.append(bytes(codes))
+            done += columns.count
+        last = Books(branch)
+        schedule_funded(last, place)
+        if not is_stopped(branch):
+            note_backdated(last, place, next_due_ms(branch))
+        last.post(branch)
+        _pay_proposer(branch, header, parameters, fees + branch.fees_taken)
+        # One maker can spend only half of the budget, and that must count as a full block.
+        block_work += 2 * surcharges.spent if surcharges else 0
+        block_work += gas.spent // GAS_PER_WORK if most_work else 0
+        count_block(parent, branch, place, sum(len(columns.data) for columns in batches), block_work)
+        version = branch.commit()
+    version, index_faults = update_indexes(parent, version, place, in_bulk=in_bulk)
+    faults.found.extend(index_faults)
+    ids = b"".join([columns.ids for columns in batches])
+    joined = b"".join(all_codes)
+    named = MappingProxyType(rules) if rules else _NO_RULES
+    roots = version.root(), core.receipts_root(ids, joined)
+    return Outcome(version, ids, joined, *roots, named, due, told, tuple(dealings), tuple(faults.found), tuple(calls))
+
+
+def _deferred(signed: SignedTransaction) -> Receipt:
+    return Receipt(signed.id, int(Reason.BLOCK_FULL), WHOLE_TRANSACTION)
+
+
+def reward_at(height: int, parameters: Parameters) -> int:
+    """The native money that the block of this height brings into being, unless too much of it is there already."""
+    if not parameters.halving_blocks:
+        return parameters.block_reward
+    return parameters.block_reward >> (height // parameters.halving_blocks)
+
+
+def _pay_proposer(branch: core.Branch, header: Header, parameters: Parameters, fees: int) -> None:
+    """The fees and the reward of a block, to the account of its proposer's key."""
+    reward = reward_at(header.height, parameters)
+    if reward:
+        row = branch.get(Table.ENGINE, engine_key(0))
+        issued = 0 if row is None else Issued.decode(row).amount
+        reward = min(reward, U64_MAX - issued)
+        branch.put(Table.ENGINE, engine_key(0), Issued(issued + reward).encode())
+    if not fees + reward:
+        return
+    account, books = account_of_key(header.proposer), Books(branch)
+    if books.account(account) is None:
+        books.put_account(account, Account(Policy.of(header.proposer)))
+    books.put_native(account, books.native(account) + fees + reward)
+    books.post(branch)
+
+
+def simulate(
+    version: core.Version,
+    signed: SignedTransaction | bytes,
+    *,
+    height: int,
+    time_ms: int,
+    spec: Chainspec,
+    rules_version: int = FIRST_RULES,
+) -> Simulation:
+    """The receipt that ``execute_block`` gives this transaction alone in a block of the same version, height and time.
+
+    What is due by then is done first, as there; nothing is written. Signatures are not checked here, as in execution:
+    authority follows from which signatures are present, so one may ask what would happen if somebody signed. PeerFault
+    where bytes are no transaction.
+    """
+    if not isinstance(signed, SignedTransaction):
+        signed = SignedTransaction.decode(signed, limit_bytes=spec.parameters.max_transaction_bytes)
+    spec = spec_in_force(spec, version, rules_version)
+    gas = GasBudget(block_gas(spec, capacity_terms(version)), is_trial=True)
+    place = BlockContext(height, time_ms, spec, rules_version, gas=gas)
+    # Sooner or later a block has some left for it.
+    budget = DueBudget(place.spec.parameters.due_per_block) if capacity_terms(version).block_work else None
+    due_ms, faults = next_work_ms(version), _Faults([], core_declines=True)  # A forecast cannot fork the chain.
+    is_due = due_ms is not None and due_ms <= time_ms
+    reads_total = spec.engine == "pos" and place.has(Gate.LAST_STAKE_STAYS)
+    reads_total = reads_total and any(isinstance(each, Unstake) for each in signed.transaction.operations)
+    if not is_due and not reads_total:
+        receipt, _, _, rule = _execute_one(version, signed, place, budget, faults)
+    else:
+        with version.branch() as branch:
+            if reads_total:
+                advance_total(branch, spec.parameters.difficulty_window)
+            receipt, rule = _deferred(signed), ""
+            if not is_due or not run_due(branch, place).defers_transactions or only_claims(branch, signed):
+                receipt, _, _, rule = _execute_one(branch, signed, place, budget, faults)
+    return Simulation(receipt, height, time_ms, version.generation, version.root(), rule)
+
+
+@dataclass(frozen=True, slots=True)
+class _Faults:
+    """The contained faults of a block. ``core_declines``: the compiled core has seen each transaction first."""
+
+    found: list[Fault]
+    core_declines: bool
+
+    def contain(self, error: Exception, signed: SignedTransaction, place: BlockContext) -> tuple[Reason, int, str]:
+        """Return the refusal for a fault, or raise the error if it has to stop the node."""
+        is_bulk = all(type(operation) in BULK_OPERATIONS for operation in signed.transaction.operations)
+        self.found.append(contain(error, place, "transaction", signed.id, is_final=self.core_declines or not is_bulk))
+        return Reason.INTERNAL_FAULT, WHOLE_TRANSACTION, ""
+
+
+def _execute_one(
+    state: Readable, signed: SignedTransaction, place: BlockContext, budget: DueBudget | None, faults: _Faults
+) -> tuple[Receipt, Books | None, int, str]:
+    """The rules for one transaction: its receipt; books of what it changes, or None where it leaves no trace; its fee;
+    and the name of the rule that refuses it, where one is named.
+    """
+    transaction, parameters = signed.transaction, place.spec.parameters
+
+    def refused(reason: Reason, operation: int = WHOLE_TRANSACTION, rule: str = "") -> tuple[Receipt, None, int, str]:
+        return Receipt(signed.id, int(reason), operation), None, 0, rule
+
+    # No block orders an operation before its rules are in force: this is the answer to who asks what it would do.
+    if any(operation.needed_rules() > place.rules_version for operation in transaction.operations):
+        return refused(Reason.NOT_IN_FORCE)
+
+    # Rule 1: validity.
+    if transaction.valid_until < place.height:
+        return refused(Reason.EXPIRED)
+    if transaction.valid_until > place.height + parameters.replay_window:
+        return refused(Reason.TOO_FAR_AHEAD)
+
+    # Rule 2: replay.
+    remembered = replay_key(transaction.valid_until, signed.id)
+    if state.get(Table.REPLAY, remembered) is not None:
+        return refused(Reason.DUPLICATE)
+
+    # Rule 3: the fee that the payer allows.
+    fee = parameters.least_fee * len(transaction.operations)
+    if fee and _is_free_vote(state, transaction, place, fee):
+        fee = 0
+    if fee > transaction.max_fee:
+        if not _is_duty(state, transaction, place):
+            return refused(Reason.FEE_TOO_LOW)
+        fee = 0
+
+    # Rule 4: authority, on the state before the transaction: nothing has been written into these books yet.
+    books = Books(state)
+    books.signed = signed
+    try:
+        reason, at, rule = _judge_authority(books, signed, place)
+    except Exception as error:
+        reason, at, rule = faults.contain(error, signed, place)
+    if reason is not Reason.OK:
+        return refused(reason, at, rule)
+
+    # Rule 5: the fee that the payer has.
+    money = books.native(transaction.fee_payer) if fee else 0
+    if money < fee:
+        return refused(Reason.CANNOT_PAY_FEE)
+    if gas := gas_limit_of(transaction.operations):
+        if gas > MAX_GAS:
+            return refused(Reason.PROGRAM_LIMIT, rule=f"a transaction has at most {MAX_GAS} gas")
+        if not place.gas.admit(gas):
+            return refused(Reason.BLOCK_FULL)
+
+    # Rule 6: all or nothing, but for the fee. Whatever comes of it, it is remembered until it expires.
+    if fee:
+        books.put_native(transaction.fee_payer, money - fee)
+    budget_left = 0 if budget is None else budget.left
+    try:
+        reason, at, rule = _execute_operations(books, signed, place, budget)
+    except Exception as error:
+        if not place.has(Gate.FAULTS_ARE_CONTAINED) and not place.is_rerun and is_rule_fault(error):
+            if budget is not None:
+                budget.left = budget_left
+            return _execute_one(state, signed, replace(place, is_rerun=True), budget, faults)
+        reason, at, rule = faults.contain(error, signed, place)
+    if reason is Reason.BLOCK_FULL or books.is_deferred:
+        return refused(Reason.BLOCK_FULL, at)
+    runs = runs_in(books.told, has_failed=reason is not Reason.OK) if gas else ()
+    if reason is not Reason.OK:
+        books = Books(state)
+        books.told += runs
+        if fee:
+            books.put_native(transaction.fee_payer, money - fee)
+    row = ReplayRow(place.height, int(reason), at, rule, tuple(map(stored, runs)) if runs else ())
+    books.write(Table.REPLAY, remembered, row.encode())
+    return Receipt(signed.id, int(reason), at), books, fee, rule
+
+
+def _is_duty(state: Readable, transaction: Transaction, place: BlockContext) -> bool:
+    """Whether a validator's node attests or reports. No fee may silence it, and its key may have no money."""
+    first, *others = transaction.operations
+    if not place.has(Gate.FREE_VALIDATOR_REPORTS) or others or not isinstance(first, AttestLatency | Report):
+        return False
+    seats = Books(state).validators_in_force(place.spec.epoch_of(place.height)).members
+    return any(account_of_key(seat.key) == transaction.fee_payer for seat in seats)
+
+
+def _is_free_vote(state: Readable, transaction: Transaction, place: BlockContext, fee: int) -> bool:
+    """Whether a voter proposes or votes without the money for the fee. No fee may leave a network unable to vote."""
+    first, *others = transaction.operations
+    if not place.has(Gate.FREE_VOTES) or others or not isinstance(first, Propose | CastVote | WithdrawProposal):
+        return False
+    books = Books(state)
+    is_poor = first.by == transaction.fee_payer and books.native(first.by) < fee
+    return is_poor and any(voter.account == first.by for voter in voters_of(books, place))
+
+
+def _judge_authority(books: Books, signed: SignedTransaction, place: BlockContext) -> tuple[Reason, int, str]:
+    """Whether everybody has signed who must: the fee payer, then for each operation those whom its rule names."""
+    try:
+        _require_authority(books, signed.transaction.fee_payer, signed.signers)
+    except Refused as refusal:
+        return _refusal_at(WHOLE_TRANSACTION, refusal, place)
+    by_draft: tuple[bytes, ...] = ()
+    for index, operation in enumerate(signed.transaction.operations):
+        try:
+            for account in RULES[type(operation)].must_sign(books, operation):
+                require_may_sign(books, account, operation, signed.transaction.operations)
+                if account not in by_draft:
+                    _require_authority(books, account, signed.signers)
+            if type(operation) is ExecuteDraft:
+                by_draft = signed_before(books, signed.transaction.operations, index, operation.draft)
+        except Refused as refusal:
+            return _refusal_at(index, refusal, place)
+    return Reason.OK, 0, ""
+
+
+def _require_authority(books: Books, account: bytes, signers: Sequence[bytes]) -> None:
+    if not require_account(books, account).policy.satisfied_by(signers):
+        raise Refused(Reason.UNAUTHORISED)
+
+
+def _execute_operations(
+    books: Books, signed: SignedTransaction, place: BlockContext, budget: DueBudget | None
+) -> tuple[Reason, int, str]:
+    """The operations in order, into the books, up to the first that fails."""
+    taken = 0
+    for index, operation in enumerate(signed.transaction.operations):
+        try:
+            require_open(books, operation)
+            if budget is not None:
+                taken = budget.take(books, operation, taken, place.rules_version)
+            try:
+                RULES[type(operation)].execute(books, operation, place)
+            except Exception as error:
+                if isinstance(error, Refused) or is_rule_fault(error):
+                    require_none_closed(books)  # A mix of old and new units may be the cause.
+                raise
+            require_none_closed(books)
+        except Refused as refusal:
+            return _refusal_at(index, refusal, place)
+    books.encode_rows()
+    return Reason.OK, 0, ""
+
+
+def _refusal_at(index: int, refusal: Refused, place: BlockContext) -> tuple[Reason, int, str]:
+    """A refusal that masks an error of this machine is no result: other nodes may execute the transaction."""
+    if (refusal.__context__ or refusal.__cause__) and place.has(Gate.FAULTS_ARE_CONTAINED) and has_local_cause(refusal):
+        raise refusal
+    return refusal.reason, index, refusal.rule

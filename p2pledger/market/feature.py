@@ -1,0 +1,251 @@
+"""The declaration of a feature: everything that block execution, views and reports need to know about it.
+
+Each folder of ``features/`` exports one ``Feature``, and ``catalogue.py`` lists them. No field has a default, so a new
+feature has to decide what it adds to each report. docs/internals/adding-a-feature.md is the guide.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping
+from enum import Enum, auto
+from typing import Any, Final, Generic, Literal, Protocol, TypeAlias
+
+from p2pledger.engine.ledger.books import Books, Readable, Row, RowT
+from p2pledger.engine.ledger.rule import BlockContext, Rule
+from p2pledger.engine.ledger.tables import Table
+from p2pledger.market.conditions.reorganisations import Change
+from p2pledger.market.holdings.due import DueKind
+from p2pledger.market.holdings.movement import Movement
+from p2pledger.market.reading.access import Reading
+from p2pledger.market.reading.causes import ExecutedBlock, Explanation, Original
+from p2pledger.market.reading.indexes import Index
+from p2pledger.market.reading.readers import Tells
+from p2pledger.primitives.codec import Fields
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.market.buckets import Bucket
+from p2pledger.primitives.responses.views import TaskLine
+from p2pledger.primitives.schema.forms import Form, Operation
+
+
+class Handler(Protocol):
+    """Runs one scheduled task and returns its cost, in units of one settled leg. It must not refuse."""
+
+    def __call__(self, books: Books, place: BlockContext, reference: bytes, /) -> int: ...
+
+
+class Withdraw(Protocol):
+    """Ends an encumbrance and frees all of its units, so that a regulatory order can take some of them."""
+
+    def __call__(self, books: Books, place: BlockContext, reference: bytes, /) -> None: ...
+
+
+class PassTitle(Protocol):
+    """Records that an amount of the encumbered units now belongs to the target. The caller moves the units."""
+
+    def __call__(
+        self, books: Books, reference: bytes, source: bytes, target: bytes, amount: int, asset: bytes, /
+    ) -> None: ...
+
+
+@dataclass(frozen=True, slots=True)
+class Encumbrancer:
+    """A kind of object that holds units of an account in a bucket, under its 32-byte reference.
+
+    ``name``        the word for it in positions and account statements
+    ``table``       the table of its row
+    ``withdraw``    how a regulatory order ends it; None if it is a prior right, which the order respects
+    ``pass_title``  how it records a new owner of its units; None if its row names no owner
+    ``takers``      the accounts that receive something in exchange for the units; None if there is no exchange
+    ``key``         the key of its row, given the reference
+    """
+
+    name: str
+    bucket: Bucket
+    table: Table
+    withdraw: Withdraw | None = None
+    pass_title: PassTitle | None = None
+    takers: Callable[[Books, bytes], Iterable[bytes]] | None = None
+    key: Callable[[bytes], bytes] = bytes
+
+
+@dataclass(frozen=True, slots=True)
+class View:
+    """A query over one version of the state. ``respond`` reads the ``arguments`` in order from its ``Fields``, and
+    returns a frozen dataclass.
+
+    ``audience`` states who gets an answer in a closed network. ``respond`` enforces it through ``Reading.scope``.
+    """
+
+    name: str
+    respond: Callable[[Reading, Fields], object]
+    arguments: Form
+    audience: Tells
+
+
+@dataclass(frozen=True, slots=True)
+class StatusEvents:
+    """Reports changes of a kind of row as events of the ``accounts`` concerned. Account statements name their lines
+    after these events. The row's table needs a ``DealingKind``."""
+
+    row: type[Row]
+    status: Callable[[Any], str]
+    accounts: Callable[[Books, bytes, Any], Iterable[bytes]]
+
+
+@dataclass(frozen=True, slots=True)
+class MovementCauses:
+    """Explains the feature's movements for statements, events and exports (``market/history/causes.py``).
+
+    ``explain``    (block, movement, account): the business cause from the side of one account
+    ``purposes``   the types of the records that its rules attach to movements as their ``Purpose``
+    ``reference``  (block, identifier): the reference that all sides gave to one of its records, else empty
+    ``original``   (block, identifier): the instruction that the feature replaced by this one, else None
+    """
+
+    explain: Callable[[ExecutedBlock, Movement, bytes], Explanation]
+    purposes: tuple[type, ...] = ()
+    reference: Callable[[ExecutedBlock, bytes], str] | None = None
+    original: Callable[[ExecutedBlock, bytes], Original | None] | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Receivable:
+    """An entry of the exposure report, in smallest units. ``secured`` is collateral, and ``conditional`` is set aside
+    for a claim that may arise; the other columns are debts.
+
+    ``creditor_name`` replaces the name of the creditor's party.
+    """
+
+    creditor: bytes
+    debtor: bytes
+    asset: bytes
+    column: Literal["trades", "payments", "loans", "overdue", "secured", "conditional"]
+    amount: int
+    creditor_name: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class CashFlow:
+    """An entry of the cash ladder, in smallest units: positive if received, negative if paid.
+
+    A ``day`` in the past counts as today. The ladder drops flows of securities, and lists those that are not
+    ``is_agreed`` without adding them to the balance.
+    """
+
+    asset: bytes
+    day: int
+    amount: int
+    source: str
+    is_agreed: bool = True
+
+
+@dataclass(frozen=True, slots=True)
+class UnknownFlows:
+    """Names a contract or a bond whose later cash flows depend on a value that is not published yet."""
+
+    reference: bytes
+    kind: Literal["contract", "bond"] = "contract"
+
+
+LONG_AGO_MS: Final = 1
+"""The finish time of a row that may retire at once."""
+ROW_COST: Final = 32
+"""The cost of a row that Python reads or retires, in the units of the sweep's budget."""
+
+
+@dataclass(frozen=True, slots=True)
+class Retention:
+    """A kind of row that leaves the state once it is finished and the retention period has passed (``sweep.py``).
+
+    ``finished_ms``  (books, key, row): when it finished. None while it is open or needed. 0 if the time is unknown: the
+                     period then counts from when the sweep first saw the row with this value. It writes nothing
+    ``retire``       (books, place, key, row): deletes it, its dependants and its index rows, and returns the cost in
+                     rows. It may do a bounded part, and is then called again. If it writes nothing, the row stays
+                     until a later pass
+    ``is_in_core``   ``Branch.sweep`` visits most of these rows. Reading one costs 1 instead of ``ROW_COST``, and
+                     ``retire`` returns its cost in those units
+    """
+
+    row: type[Row]
+    finished_ms: Callable[[Books, bytes, Any], int | None]
+    retire: Callable[[Books, BlockContext, bytes, Any], int]
+    is_in_core: bool = False
+
+
+class Stage(Enum):
+    """When a reorganisation visits a feature's rows (``features/corporate_actions/reorganising.py``)."""
+
+    CHECK = auto()
+    """first, also for a voluntary one: a refusal makes it lapse. Only for objects that no holder can create at will"""
+    CANCEL = auto()
+    """before the positions are counted: ends resting business. The reorganisation may still lapse"""
+    PREPARE = auto()
+    """it will take effect, and the positions are still old. They must stay as they are"""
+    RESTATE = auto()
+    """the positions are new: rewrites the rows that guards read"""
+    FOLLOW = auto()
+    """last: rewrites all other rows, and may move units"""
+
+
+@dataclass(frozen=True, slots=True)
+class Follower(Generic[RowT]):
+    """A kind of row that holds quantities or prices of an asset, and so must follow its reorganisation.
+
+    ``visit``   (books, place, change, key, row): called once for each row whose key or value contains the asset's 16
+                bytes or its name, in key order. It checks that the row is open and concerns ``change.asset``. It may do
+                a bounded part and return True to be called again. Except in CHECK it must not refuse (see
+                ``move.force``). If it writes rows in new units that would be visited later, it calls ``change.skip``
+    ``prefix``  the prefix of an asset's rows, if their keys allow it; otherwise all rows of the kind are scanned
+    """
+
+    row: type[RowT]
+    stage: Stage
+    visit: Callable[[Books, BlockContext, Change, bytes, RowT], bool | None]
+    prefix: Callable[[bytes], bytes] | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Busy:
+    """Delays a mandatory reorganisation of an asset while scheduled tasks finish their work on it. It must be cheap."""
+
+    is_busy: Callable[[Books, bytes], bool]
+
+
+@dataclass(frozen=True, slots=True)
+class NotApplicable:
+    """States why a feature has nothing to declare in a field."""
+
+    why: str
+
+
+Invariant: TypeAlias = Callable[[Readable], Iterable[object]]
+"""Yields one finding for each inconsistency in a state. It may read every row."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Feature:
+    """One feature of the ledger.
+
+    ``tasks`` and ``cash_ladder`` get the accounts of one party, which the reader is entitled to read. ``exposure``
+    covers all parties, so it must check each entry against ``Reading.scope``.
+    """
+
+    name: str
+    rows: tuple[type[Row], ...]
+    rules: Mapping[type[Operation], Rule[Any]]
+    scheduled_tasks: Mapping[DueKind, Handler]
+    views: tuple[View, ...]
+    indexes: tuple[Index[Any], ...]
+    invariants: tuple[Invariant, ...]
+    encumbrancers: tuple[Encumbrancer, ...] | NotApplicable
+    tasks: Callable[[Reading, set[bytes]], Iterable[TaskLine]] | NotApplicable
+    statement: tuple[StatusEvents | MovementCauses, ...] | NotApplicable
+    exposure: Callable[[Reading], Iterable[Receivable]] | NotApplicable
+    cash_ladder: Callable[[Reading, set[bytes]], Iterable[CashFlow | UnknownFlows]] | NotApplicable
+    retention: tuple[Retention, ...] | NotApplicable
+    reorganisation: tuple[Follower[Any] | Busy, ...] | NotApplicable
+
+
+def direction(accounts: set[bytes], receiver: bytes, payer: bytes) -> int:
+    """Return 1 for a payment into these accounts, -1 for one out of them, and 0 for any other."""
+    return (receiver in accounts) - (payer in accounts)

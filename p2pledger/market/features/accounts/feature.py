@@ -1,0 +1,36 @@
+"""The declaration of the feature accounts."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from p2pledger.engine.ledger.queries import check_conservation
+from p2pledger.engine.ledger.tables import Account, Asset, FinalityRow, Holding, Lock, Register, Table
+from p2pledger.market.feature import (
+    Encumbrancer,
+    Feature,
+    NotApplicable,
+)
+from p2pledger.market.features.accounts.causes import CAUSES
+from p2pledger.market.features.accounts.rules import RULES
+from p2pledger.market.holdings.buckets import Encumbrance
+from p2pledger.primitives.market.buckets import Bucket
+
+_IMMEDIATE: Final = NotApplicable("its operations take effect at once, and leave nothing owed")
+
+ACCOUNTS: Final = Feature(
+    name="accounts",
+    rows=(Account, Asset, Holding, Lock, Encumbrance, Register, FinalityRow),
+    rules=RULES,
+    scheduled_tasks={},
+    views=(),
+    indexes=(),
+    invariants=(check_conservation,),
+    encumbrancers=(Encumbrancer("controller", Bucket.LOCKED, Table.ACCOUNTS),),
+    tasks=_IMMEDIATE,
+    statement=(CAUSES,),
+    exposure=_IMMEDIATE,
+    cash_ladder=_IMMEDIATE,
+    retention=NotApplicable("accounts and assets are standing data, and empty holdings are deleted"),
+    reorganisation=NotApplicable("holdings, locks and encumbrances are the positions that it converts"),
+)

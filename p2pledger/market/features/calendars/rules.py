@@ -1,0 +1,157 @@
+"""The rules that set a calendar, and close or reopen a day at short notice."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from types import MappingProxyType
+from typing import Any, Final
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext, Refused, Rule
+from p2pledger.market.conditions import permissions
+from p2pledger.market.conditions.calendars import (
+    CalendarRow,
+    ClosedDay,
+    calendar_key,
+    require_calendar,
+    weekday_of,
+)
+from p2pledger.market.conditions.membership import acting_for
+from p2pledger.market.features.calendars.rows import put_calendar
+from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.calendars import AS_ON_OTHER_DAYS, CloseDay, ReopenDay, SetCalendar
+from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.text.dates import day_text
+
+__all__ = ["RULES"]
+
+_MOST_CLOSED: Final = 64
+"""Days that one calendar has closed at short notice, without those that are over for a year."""
+_REMEMBERED_DAYS: Final = 366
+
+
+class SetCalendarRule:
+    """Creates or replaces a calendar.
+
+    who may     an operator, a depository or a venue; afterwards only the calendar's creator
+    signed by   by
+    needs       at least one business weekday; opening before cut-off, with settlement between them; a plain name; extra
+                working days that fall on a weekend and are not holidays; half-days with an earlier cut-off than usual,
+                and settlement between opening and cut-off
+    changes     the calendar and its version; locked instructions keep their times, and closed days stay closed
+    refuses     not_permitted, bad_calendar
+    """
+
+    def must_sign(self, books: Books, operation: SetCalendar) -> Iterator[bytes]:
+        yield operation.by
+
+    def execute(self, books: Books, operation: SetCalendar, place: BlockContext) -> None:
+        permissions.require(books, place, operation.by, operation.code)
+        key = calendar_key(operation.name)
+        present = books.row(CalendarRow, key)
+        if present is not None and acting_for(books, present.owner) != operation.by:
+            raise Refused(Reason.NOT_PERMITTED, present.title)
+        require_sound(operation)
+        row = CalendarRow(
+            operation.by if present is None else present.owner,
+            operation.name,
+            1 if present is None else present.version + 1,
+            operation.utc_offset,
+            operation.weekend,
+            operation.holidays,
+            operation.opening_minute,
+            operation.cut_off_minute,
+            operation.settlement_minute,
+            operation.late,
+            operation.working_days,
+            operation.half_days,
+            operation.offset_changes,
+            () if present is None else present.closed_days,
+        )
+        put_calendar(books, place, row)
+
+
+def require_sound(operation: SetCalendar) -> None:
+    """Refuse a calendar whose times are out of sequence, or name the first day that does not fit the others."""
+    if not operation.opening_minute <= operation.settlement_minute < operation.cut_off_minute or "\0" in operation.name:
+        raise Refused(Reason.BAD_CALENDAR, f"calendar {operation.name}")
+    holidays = set(operation.holidays)
+    for day in operation.working_days:
+        if weekday_of(day) not in operation.weekend:
+            raise Refused(Reason.BAD_CALENDAR, f"working day {day_text(day)} is not at the weekend")
+        if day in holidays:
+            raise Refused(Reason.BAD_CALENDAR, f"working day {day_text(day)} is a holiday too")
+    for half in operation.half_days:
+        if not operation.opening_minute < half.cut_off_minute < operation.cut_off_minute:
+            raise Refused(Reason.BAD_CALENDAR, f"cut-off of half-day {day_text(half.day)}")
+        settlement = half.settlement_minute
+        if settlement != AS_ON_OTHER_DAYS and not operation.opening_minute <= settlement < half.cut_off_minute:
+            raise Refused(Reason.BAD_CALENDAR, f"settlement of half-day {day_text(half.day)}")
+
+
+class CloseDayRule:
+    """Closes a business day at short notice, for example for a storm.
+
+    who may     the calendar's creator
+    signed by   by
+    needs       a business day of the calendar that has not ended
+    changes     the calendar and its version. Business due on that day, locked or not, moves to the next business day
+                when it falls due. It stays pending, and does not count as a fail
+    refuses     not_permitted, unknown_calendar, wrong_time, bad_calendar
+    """
+
+    def must_sign(self, books: Books, operation: CloseDay) -> Iterator[bytes]:
+        yield operation.by
+
+    def execute(self, books: Books, operation: CloseDay, place: BlockContext) -> None:
+        row = _own_calendar(books, operation, place)
+        if not row.is_business_day(operation.day):
+            raise Refused(Reason.WRONG_TIME, f"{day_text(operation.day)} is closed already")
+        today = row.day_of(place.time_ms)
+        kept = tuple([closed for closed in row.closed_days if closed.day + _REMEMBERED_DAYS >= today])
+        if len(kept) == _MOST_CLOSED:
+            raise Refused(Reason.BAD_CALENDAR, f"{_MOST_CLOSED} days are closed at short notice")
+        closed = tuple(sorted((*kept, ClosedDay(operation.day, operation.reason)), key=lambda one: one.day))
+        _put(books, place, replace(row, closed_days=closed))
+
+
+class ReopenDayRule:
+    """Reopens a day that was closed at short notice.
+
+    who may     the calendar's creator
+    signed by   by
+    needs       a day that was closed at short notice and has not ended
+    changes     the calendar and its version; business that has already moved keeps its new date
+    refuses     not_permitted, unknown_calendar, wrong_time
+    """
+
+    def must_sign(self, books: Books, operation: ReopenDay) -> Iterator[bytes]:
+        yield operation.by
+
+    def execute(self, books: Books, operation: ReopenDay, place: BlockContext) -> None:
+        row = _own_calendar(books, operation, place)
+        if row.closed_day(operation.day) is None:
+            raise Refused(Reason.WRONG_TIME, f"{day_text(operation.day)} was not closed")
+        closed = tuple([one for one in row.closed_days if one.day != operation.day])
+        _put(books, place, replace(row, closed_days=closed))
+
+
+def _own_calendar(books: Books, operation: CloseDay | ReopenDay, place: BlockContext) -> CalendarRow:
+    """The calendar, if it belongs to who signs, and the day is not over there."""
+    permissions.require(books, place, operation.by, operation.code)
+    row = require_calendar(books, operation.calendar)
+    if acting_for(books, row.owner) != operation.by:
+        raise Refused(Reason.NOT_PERMITTED, row.title)
+    if operation.day < row.day_of(place.time_ms):
+        raise Refused(Reason.WRONG_TIME, f"{day_text(operation.day)} is over")
+    return row
+
+
+def _put(books: Books, place: BlockContext, row: CalendarRow) -> None:
+    put_calendar(books, place, replace(row, version=row.version + 1))
+
+
+RULES: Final[Mapping[type[Operation], Rule[Any]]] = MappingProxyType(
+    {SetCalendar: SetCalendarRule(), CloseDay: CloseDayRule(), ReopenDay: ReopenDayRule()}
+)

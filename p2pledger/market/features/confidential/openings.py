@@ -1,0 +1,135 @@
+"""The rules by which notes leave a pool without a leg, and by which its income is passed on."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from p2pledger import core
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext, Refused, require_account
+from p2pledger.market.conditions import permissions
+from p2pledger.market.conditions.pools import Income, PoolStatus, add_income, keeper_of, require_no_pool_account
+from p2pledger.market.features.confidential.lifecycle import is_regulator
+from p2pledger.market.features.confidential.rows import (
+    count,
+    pay_out,
+    require_pool,
+    require_unfrozen,
+    require_unordered,
+    spend,
+    take_out,
+)
+from p2pledger.market.features.confidential.verification import commit
+from p2pledger.market.holdings.buckets import FREE_SPOT
+from p2pledger.market.holdings.movement import Cause, Movement
+from p2pledger.market.move import move
+from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.confidential import (
+    PayPoolIncome,
+    RedeemNotes,
+    WithdrawNote,
+    pool_account,
+    ticket_hash,
+)
+from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.text.dates import DAY_MS
+
+OVERDUE_MS: Final = 30 * DAY_MS
+"""How long after its arrival only the keeper distributes a pool's income."""
+
+
+class WithdrawNoteRule:
+    """Pays a note to the account in its ticket; after a redemption, its money.
+
+    who may     that account; once the pool is closing, also its keeper and its regulator
+    signed by   by
+    needs       the note's ticket, amount and blinder; no freeze of the note, and no order that covers the asset of the
+                account or of its party
+    changes     the note is deleted; the units move from the pool's account. Out of a closing pool only regulatory
+                orders stop them, so that no holder rule or status strands them
+    refuses     unknown_pool, not_permitted, unknown_account, pool_account, unknown_note, order_stops, bad_opening,
+                the guards
+    """
+
+    def must_sign(self, books: Books, operation: WithdrawNote) -> Iterator[bytes]:
+        yield operation.by
+
+    def execute(self, books: Books, operation: WithdrawNote, place: BlockContext) -> None:
+        asset, by, account = operation.asset, operation.by, operation.account
+        pool = require_pool(books, asset)
+        permissions.require(books, place, by, operation.code, asset=asset, amount=operation.amount)
+        is_closing = pool.status is PoolStatus.CLOSING
+        if by != account and not (is_closing and (by == keeper_of(books, asset) or is_regulator(books, pool, by))):
+            raise Refused(Reason.NOT_PERMITTED, "only its owner withdraws a note")
+        require_account(books, account)
+        require_no_pool_account(books, account)
+        row = spend(books, place, asset, operation.note)
+        if row.note.ticket != ticket_hash(account, row.note.key, operation.ticket_salt):
+            raise Refused(Reason.BAD_OPENING, "the ticket")
+        if row.commitment != commit(operation.amount, operation.blinder):
+            raise Refused(Reason.BAD_OPENING, "the amount or the blinder")
+        require_unordered(books, place, asset, account)
+        count(books, asset, notes=-1, offset=operation.blinder, sign=-1)
+        cause = Cause.SETTLEMENT if is_closing else Cause.OWNER
+        pay_out(books, place, asset, operation.amount, account, cause, operation.code)
+
+
+class RedeemNotesRule:
+    """Cancels notes of a redeemed bond, and adds their money to the pool's income.
+
+    who may     the keeper
+    signed by   the asset's depository
+    needs       a pool that a redemption has paid; no freeze of the asset or the notes; their total and summed blinder
+    changes     the notes are deleted; their share of the proceeds becomes income of the redemption
+    refuses     (unknown_register), unknown_pool, not_permitted, bad_pool, unknown_note, order_stops, bad_opening
+    """
+
+    def must_sign(self, books: Books, operation: RedeemNotes) -> Iterator[bytes]:
+        yield keeper_of(books, operation.asset)
+
+    def execute(self, books: Books, operation: RedeemNotes, place: BlockContext) -> None:
+        asset = operation.asset
+        pool = require_pool(books, asset)
+        permissions.require(books, place, keeper_of(books, asset), operation.code, asset=asset, amount=operation.amount)
+        if not pool.redemption:
+            raise Refused(Reason.BAD_POOL, "no redemption has paid the pool")
+        require_unfrozen(books, place, asset)
+        commitments = b"".join([spend(books, place, asset, each).commitment for each in operation.notes])
+        if core.ristretto_sum(commitments) != commit(operation.amount, operation.blinder):
+            raise Refused(Reason.BAD_OPENING, "the amount or the blinder")
+        count(books, asset, notes=-len(operation.notes), offset=operation.blinder, sign=-1)
+        add_income(books, place, asset, pool.redemption, *take_out(books, place, asset, operation.amount), 0)
+
+
+class PayPoolIncomeRule:
+    """Passes on a part of a pool's income.
+
+    who may     the keeper; from 30 days after the income arrived, also the pool's regulator
+    signed by   by
+    needs       so much undistributed income of this action, in this money
+    changes     the money moves from the pool's account; the income's row is deleted with the last of it
+    refuses     unknown_pool, not_permitted, unknown_income, wrong_money, zero_amount, insufficient_free,
+                unknown_account, pool_account, the guards
+    """
+
+    def must_sign(self, books: Books, operation: PayPoolIncome) -> Iterator[bytes]:
+        yield operation.by
+
+    def execute(self, books: Books, operation: PayPoolIncome, place: BlockContext) -> None:
+        asset, by, amount = operation.asset, operation.by, operation.amount
+        pool, key = require_pool(books, asset), Income.key(asset, operation.action)
+        permissions.require(books, place, by, operation.code, asset=asset, amount=amount)
+        if (row := books.row(Income, key)) is None:
+            raise Refused(Reason.UNKNOWN_INCOME)
+        is_overdue = place.time_ms >= row.since_ms + OVERDUE_MS
+        if by != keeper_of(books, asset) and not (is_overdue and is_regulator(books, pool, by)):
+            raise Refused(Reason.NOT_PERMITTED, "the keeper distributes; after 30 days the regulator too")
+        if operation.money != row.money:
+            raise Refused(Reason.WRONG_MONEY)
+        if amount > row.left:
+            raise Refused(Reason.INSUFFICIENT_FREE, "more than is left of the income")
+        require_no_pool_account(books, operation.target)
+        books.put(Income, key, replace(row, left=row.left - amount) if amount < row.left else None)
+        route = pool_account(asset), FREE_SPOT, operation.target, FREE_SPOT
+        move(books, place, Movement(row.money, *route, amount, Cause.OWNER, operation.code))

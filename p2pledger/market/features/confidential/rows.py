@@ -1,0 +1,123 @@
+"""The rows of notes, and the checks and payments that the rules of a pool share."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import ClassVar, Final
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset
+from p2pledger.engine.ledger.tables import NOBODY, AssetFlag, PartRow, Table
+from p2pledger.market.conditions import instruments
+from p2pledger.market.conditions.money import require_usable
+from p2pledger.market.conditions.orders import OrderOver, OrderRow, name_of, orders_over
+from p2pledger.market.conditions.parties import holder_of
+from p2pledger.market.conditions.pools import Pool, PoolFreeze, pool_of, put_pool, store_pool
+from p2pledger.market.features.confidential.verification import number_of, scalar
+from p2pledger.market.holdings.buckets import FREE_SPOT
+from p2pledger.market.holdings.movement import Cause, Movement
+from p2pledger.market.move import move
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.confidential import NewNote, pool_account
+from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.responses.confidential import PoolKeys
+
+_STOPPED: Final = int(AssetFlag.INACTIVE | AssetFlag.UNAPPROVED | AssetFlag.QUARANTINED | AssetFlag.ORDERED)
+
+
+@dataclass(frozen=True, slots=True)
+class NoteRow(PartRow):
+    """An unspent note, under its asset and identifier. ``freezes`` has (order, expiry or 0)."""
+
+    table: ClassVar[Table] = Table.NOTES
+    kind: ClassVar[int] = 1
+
+    note: NewNote
+    commitment: bytes
+    keys: PoolKeys
+    created_height: int
+    created_ms: int
+    freezes: tuple[tuple[bytes, int], ...] = ()
+
+    def freezes_at(self, time_ms: int) -> tuple[tuple[bytes, int], ...]:
+        return tuple([(order, until_ms) for order, until_ms in self.freezes if not 0 < until_ms < time_ms])
+
+
+def require_pool(books: Books, asset: bytes) -> Pool:
+    pool = pool_of(books, asset)
+    if pool is None:
+        raise Refused(Reason.UNKNOWN_POOL, f"{asset_text(asset)} has no pool")
+    return pool
+
+
+def require_note(books: Books, asset: bytes, note: bytes) -> NoteRow:
+    row = books.row(NoteRow, NoteRow.key(asset, note))
+    if row is None:
+        raise Refused(Reason.UNKNOWN_NOTE, f"note {note.hex()[:8]} of {asset_text(asset)}")
+    return row
+
+
+def spend(books: Books, place: BlockContext, asset: bytes, note: bytes) -> NoteRow:
+    """Delete a note that is not frozen, and return it."""
+    row = require_note(books, asset, note)
+    for order, _ in row.freezes_at(place.time_ms):
+        raise Refused(Reason.ORDER_STOPS, name_of(order))
+    books.put(NoteRow, NoteRow.key(asset, note), None)
+    return row
+
+
+def require_tradable(books: Books, place: BlockContext, asset: bytes) -> None:
+    """Apply the guards that concern a whole asset: a transfer of notes is no movement, and so meets none."""
+    if require_asset(books, asset).flags & _STOPPED:
+        instruments.judge(books, asset)
+        require_usable(books, asset)
+        require_unfrozen(books, place, asset)
+
+
+def require_unfrozen(books: Books, place: BlockContext, asset: bytes) -> None:
+    """Refuse while an order freezes the whole asset."""
+    _require_none_stands(books, place, (key[48:] for key, _ in books.rows(OrderOver, NOBODY + asset)))
+
+
+def require_unordered(books: Books, place: BlockContext, asset: bytes, account: bytes) -> None:
+    """Refuse while an order reaches an account, whatever its quantity: only the keeper can count an owner's notes."""
+    _require_none_stands(books, place, orders_over(books, asset, account))
+    for subject in dict.fromkeys((account, holder_of(books, account))):
+        freezes = books.rows(PoolFreeze, PoolFreeze.prefix(subject))
+        _require_none_stands(books, place, (key[33:65] for key, row in freezes if row.asset in (asset, b"")), account)
+
+
+def _require_none_stands(books: Books, place: BlockContext, orders: Iterable[bytes], account: bytes = b"") -> None:
+    """With ``account``, skip orders that name another: a party has the identifier of its first account."""
+    for identifier in orders:
+        order = books.row(OrderRow, identifier)
+        if order is not None and order.stands_at(place.time_ms) and (not account or order.account in (account, b"")):
+            raise Refused(Reason.ORDER_STOPS, name_of(identifier))
+
+
+def count(books: Books, asset: bytes, *, notes: int, offset: bytes, sign: int = 1) -> None:
+    """Add to a pool's number of notes, and to its offset."""
+    pool = require_pool(books, asset)
+    total = scalar(number_of(pool.offset) + sign * number_of(offset))
+    put_pool(books, asset, replace(pool, notes=pool.notes + notes, offset=total))
+
+
+def take_out(books: Books, place: BlockContext, asset: bytes, units: int) -> tuple[bytes, int]:
+    """Subtract units from a pool. Return the asset and amount that they stand for: money, after a redemption."""
+    pool = require_pool(books, asset)
+    if units > pool.units:  # Only a forged proof gets here.
+        raise Refused(Reason.INSUFFICIENT_FREE, "more than the pool holds")
+    share = units and pool.proceeds * units // pool.units
+    store_pool(books, place, asset, replace(pool, units=pool.units - units, proceeds=pool.proceeds - share))
+    return (pool.money, share) if pool.redemption else (asset, units)
+
+
+def pay_out(
+    books: Books, place: BlockContext, asset: bytes, units: int, target: bytes, cause: Cause, operation: int
+) -> None:
+    """Pay units of a pool to an account."""
+    paid, amount = take_out(books, place, asset, units)
+    if amount:
+        move(books, place, Movement(paid, pool_account(asset), FREE_SPOT, target, FREE_SPOT, amount, cause, operation))

@@ -1,0 +1,326 @@
+"""Automatic execution of contracts: interest, redemption and exercise payments.
+
+    running     waiting for the next event in its terms
+    untold      the event is due, but a required price or rate is not published
+    late        a party cannot make a payment
+    ended       as agreed
+    dissolved   by both parties, or because neither could pay
+    defaulted   one party did not pay in time, and the other has its collateral
+
+All events due at one time are computed once (``p2pledger/market/contracts``), summed per asset, and rounded to whole
+smallest units; the fraction carries over to the next payment. The payments are then made atomically. The terms set the
+deadlines for a party that is short:
+
+    until ``gracePeriod`` ends          no consequence
+    from then on                        its collateral is also used to pay
+    until ``delinquencyPeriod`` ends    arrears accrue ``delinquencyRate``, on a 365-day year
+    then                                it defaults, or as a lender has lent that much less (``close_out.py``)
+
+Each side has its own clock for these deadlines, which runs only while that side is at fault (``lateness.py``).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from p2pledger.engine.ledger.books import Books, Mark
+from p2pledger.engine.ledger.rule import BlockContext, Refused
+from p2pledger.market.conditions.reorganisations import changes_since
+from p2pledger.market.contracts.moments import DAY
+from p2pledger.market.contracts.running import Contract, State
+from p2pledger.market.features.contracts.close_out import set_off, wind_up
+from p2pledger.market.features.contracts.forfeiture import close_out, default, exposure_of
+from p2pledger.market.features.contracts.lateness import (
+    advance_clocks,
+    delay_ms,
+    is_at_fault,
+    is_short,
+    outage_ms,
+    patience_of,
+    start_clocks,
+    with_penalties,
+)
+from p2pledger.market.features.contracts.proceeds import has_matured, with_proceeds
+from p2pledger.market.features.contracts.rows import (
+    Clock,
+    ContractOf,
+    ContractRow,
+    ContractStatus,
+    MarginRow,
+    Owed,
+    Pledged,
+    Rest,
+    end,
+    hand_over,
+    pledges_of,
+    require_contract,
+    wake,
+)
+from p2pledger.market.features.contracts.terms import (
+    FAULTS,
+    RETRY_MS,
+    calendar_of,
+    cost_of,
+    named_assets,
+    next_ms,
+    recorded_progress,
+    recorded_rules,
+    unit_of,
+)
+from p2pledger.market.holdings.buckets import FREE_SPOT, Spot, amount_in
+from p2pledger.market.holdings.movement import Cause, Movement, Note, Purpose
+from p2pledger.market.move import move
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.buckets import Bucket
+from p2pledger.primitives.market.contracts import AgreeContract
+from p2pledger.primitives.names import asset_id
+
+__all__ = [
+    "ContractOf",
+    "ContractRow",
+    "ContractStatus",
+    "MarginRow",
+    "Owed",
+    "Pledged",
+    "begin",
+    "close_out",
+    "end",
+    "execute_contract",
+    "exposure_of",
+    "is_short",
+    "pledges_of",
+    "require_contract",
+    "wake",
+]
+
+
+def begin(books: Books, agreed: AgreeContract, contract: Contract, place: BlockContext) -> None:
+    """Writes a new contract, and puts its first moment into the queue."""
+    row = ContractRow(agreed, contract.beginning().encode(), rules_version=recorded_rules(place))
+    existing = [asset for asset in named_assets(contract.terms) if books.asset(asset)]  # None may be converting.
+    if any(changes_since(books, asset) for asset in existing):
+        row = replace(row, basis_ms=place.time_ms)
+    if place.has(Gate.EVENTS_HAPPEN_ONCE):
+        row = replace(row, progress=recorded_progress(row.contract(books, place), State.decode(row.state)))
+    for account in (agreed.by, agreed.other):
+        books.put(ContractOf, ContractOf.key(account, agreed.id), ContractOf())
+    _wait(books, place, agreed.id, row, contract)
+
+
+def _wait(books: Books, place: BlockContext, identifier: bytes, row: ContractRow, contract: Contract) -> None:
+    """For the next moment of the terms. If there is none, it has ended as agreed."""
+    time_ms = next_ms(books, contract, State.decode(row.state))
+    owed_at = row.owed_at if place.has(Gate.CONTRACT_CLOCKS_FOLLOW_FAULT) else 0
+    row = replace(row, status=ContractStatus.RUNNING, owed=(), owed_at=owed_at)
+    if time_ms is None:
+        end(books, place, identifier, row, ContractStatus.ENDED, 0)
+    else:
+        wake(books, identifier, row, max(time_ms, place.time_ms))
+
+
+def execute_contract(books: Books, place: BlockContext, reference: bytes) -> int:
+    """Scheduled task: executes a contract's due events, or retries a payment."""
+    row = books.row(ContractRow, ContractRow.key(reference))
+    if row is None or row.ended_ms:
+        return 1
+    mark, contract, cost = books.mark(), None, 0
+    try:
+        state = State.decode(row.state)
+        contract = row.contract(books, place)
+        row = replace(row, progress=recorded_progress(contract, state), blocked="")
+        time_ms, calendar = next_ms(books, contract, state), calendar_of(books, contract.terms)
+        if not row.owed and (time_ms is None or time_ms > place.time_ms):  # The calendar has changed since.
+            _wait(books, place, reference, row, contract)
+        elif (
+            not row.owed and place.has(Gate.EVENTS_HAPPEN_ONCE) and calendar.closed_day(calendar.day_of(place.time_ms))
+        ):
+            # Closing today has moved the event into the past.
+            wake(books, reference, row, calendar.next_settlement_ms(0, place.time_ms))
+        else:
+            # Nobody is late for as long as a price was missing, or the market was closed.
+            asked_ms = place.time_ms if row.status is ContractStatus.UNTOLD else time_ms or 0
+            if place.has(Gate.CONTRACT_CLOCKS_FOLLOW_FAULT):
+                cost = _attempt(books, place, _with_clocks(books, place, row, contract, asked_ms), contract)
+            else:
+                _settle(books, place, row if row.owed else _stepped(books, place, row, contract, asked_ms), contract)
+    except FAULTS as error:
+        books.back_to(mark)
+        if isinstance(error, InvalidInput) and error.code == "not_observed":
+            wake(books, reference, replace(row, status=ContractStatus.UNTOLD), place.time_ms + RETRY_MS)
+        elif not place.has(Gate.CONTRACT_DEBTS_SURVIVE):
+            end(books, place, reference, row, ContractStatus.DISSOLVED, 0)
+        elif contract is None:  # Its debts are unknown, so it must not end.
+            raise
+        else:  # It was tried to its end when it was agreed, but not with these prices and this calendar.
+            _end_early(books, place, books.mark(), row, row, contract, b"")
+    return cost + cost_of(contract)
+
+
+def _stepped(books: Books, place: BlockContext, row: ContractRow, contract: Contract, asked_ms: int) -> ContractRow:
+    """The contract after its next moment, with the payments of that moment. They are payable since ``asked_ms``."""
+    before = State.decode(row.state)
+    events, state = contract.step(before)
+    books.told.append(Note(row.terms.id, events))
+    if place.has(Gate.EVENTS_HAPPEN_ONCE):
+        row = replace(row, is_continued=before.rank >= 0 and before.time == state.time)
+    exact = {each.asset: each.amount for each in row.rests}
+    for event in events:
+        if event.payoff:
+            asset = asset_id(event.currency)
+            exact[asset] = exact.get(asset, unit_of(books, asset) // 2) + event.payoff
+    amounts, rests = {}, []
+    for asset, payoff in sorted(exact.items()):
+        amounts[asset], rest = divmod(payoff, unit_of(books, asset))
+        rests.append(Rest(asset, rest))
+    # A closed day or a missing price may have held up the previous payment, and this one with it.
+    owed_at = max(state.time, row.owed_at, calendar_of(books, contract.terms).day_of(asked_ms) * DAY)
+    row = replace(row, state=state.encode(), progress=recorded_progress(contract, state))
+    return replace(row.owing(place, row.in_present_units(books, amounts)), owed_at=owed_at, rests=tuple(rests))
+
+
+def _with_clocks(books: Books, place: BlockContext, row: ContractRow, contract: Contract, asked_ms: int) -> ContractRow:
+    """The contract with its open payments, and both clocks brought up to the block's time."""
+    if not row.owed:
+        return start_clocks(books, place, _stepped(books, place, row, contract, asked_ms), asked_ms)
+    if not row.clocks:
+        # Version 4 did not record who was at fault. A side that can pay now may have waited for a quarantine to end.
+        mark = books.mark()
+        short, is_forbidden = _pay(books, place, row, ())
+        books.back_to(mark)
+        late = set() if is_forbidden else short
+        due_ms = calendar_of(books, contract.terms).settlement_ms(row.owed_at // DAY)
+        sides = (row.terms.by, row.terms.other)
+        clocks = [Clock(side, row.next_ms) if side in late else Clock(side, due_ms, True) for side in sides]
+        row = replace(row, clocks=tuple(clocks), tried_ms=row.next_ms)
+    return advance_clocks(books, place, row)
+
+
+def _is_prepaid(books: Books, row: ContractRow, contract: Contract) -> bool:
+    """Whether margin was taken for this payment, the last one, so that nobody needs that money twice."""
+    has_margin = books.row(MarginRow, MarginRow.key(row.terms.id)) is not None
+    return has_margin and contract.due_after(State.decode(row.state)) is None
+
+
+def _attempt(books: Books, place: BlockContext, row: ContractRow, contract: Contract) -> int:
+    """As ``_collect``. If a backlog delayed the task, repeat it with that time on the clocks of the late sides."""
+    mark, queued_ms = books.mark(), delay_ms(books, place, row.next_ms) - outage_ms(books, place, row.next_ms)
+    cost = _collect(books, place, row, contract)
+    after = books.row(ContractRow, ContractRow.key(row.terms.id))
+    if not queued_ms or after is None or after.status is not ContractStatus.LATE:
+        return cost
+    books.back_to(mark)
+    clocks = [
+        old if old.is_stopped or new.is_stopped else replace(old, time_ms=min(old.time_ms + queued_ms, place.time_ms))
+        for old, new in zip(row.clocks, after.clocks, strict=True)
+    ]
+    return cost + _collect(books, place, replace(row, clocks=tuple(clocks)), contract)
+
+
+def _collect(books: Books, place: BlockContext, row: ContractRow, contract: Contract) -> int:
+    """Make the open payments, or apply each side's deadlines. Return the cost beyond that of the terms."""
+    mark, unconverted = books.mark(), row.owed
+    amounts, cost, is_assigned = with_proceeds(books, place, row, row.owed_to_by())
+    row, calendar = row.owing(place, amounts), calendar_of(books, contract.terms)
+    patience = {
+        each.account: patience_of(contract.terms, row.owed_at, calendar.day_of(each.time_ms)) for each in row.clocks
+    }
+    is_prepaid = _is_prepaid(books, row, contract)
+    charged = row.owing(place, with_penalties(books, row, contract.terms, patience))
+    secured = [
+        each
+        for each in charged.owed
+        if is_prepaid or patience[each.payer].is_grace_over or has_matured(books, each.asset)
+    ]
+    short, is_forbidden = _pay(books, place, charged, secured)
+    if not short and not is_forbidden:
+        _wait(books, place, row.terms.id, row, contract)
+        return cost
+    late = set() if is_forbidden else short
+    # A side whose clock was stopped until now gets one more attempt.
+    over = [
+        each.account
+        for each in row.clocks
+        if each.account in late and patience[each.account].is_over and not each.is_stopped
+    ]
+    row = replace(row, clocks=tuple([replace(each, is_stopped=each.account not in late) for each in row.clocks]))
+    if is_assigned:
+        row = replace(row, owed=unconverted)
+    if over and (state := set_off(books, charged, contract)) is not None:
+        books.back_to(mark)
+        _wait(books, place, row.terms.id, replace(row, state=state.encode()), contract)
+    elif over:
+        _end_early(books, place, mark, row, charged, contract, over[0] if len(over) == 1 else b"")
+    else:
+        books.back_to(mark)
+        wake(books, row.terms.id, replace(row, status=ContractStatus.LATE), place.time_ms + RETRY_MS)
+    return cost
+
+
+def _end_early(
+    books: Books,
+    place: BlockContext,
+    mark: Mark,
+    row: ContractRow,
+    charged: ContractRow,
+    contract: Contract,
+    defaulter: bytes,
+) -> None:
+    """Close out ``charged``, which is the row with its penalties, or go back to the mark and record why it waits."""
+    try:
+        status, blocked = ContractStatus.LATE, wind_up(books, place, charged, contract, defaulter)
+    except InvalidInput as error:
+        if error.code != "not_observed":
+            raise
+        status, blocked = ContractStatus.UNTOLD, error.what
+    if blocked:
+        books.back_to(mark)
+        wake(books, row.terms.id, replace(row, status=status, blocked=blocked), place.time_ms + RETRY_MS)
+
+
+def _settle(books: Books, place: BlockContext, row: ContractRow, contract: Contract) -> None:
+    """``_collect`` up to rules version 4, where both sides share the calendar's clock."""
+    reference = row.terms.id
+    patience = patience_of(contract.terms, row.owed_at, calendar_of(books, contract.terms).day_of(place.time_ms))
+    owed = tuple([Owed.of(place, each.asset, each.payer, patience.with_penalty(each.amount)) for each in row.owed])
+    margin, charged = books.row(MarginRow, MarginRow.key(reference)), replace(row, owed=owed)
+    is_secured = patience.is_grace_over or _is_prepaid(books, row, contract)
+    short, is_forbidden = _pay(books, place, charged, owed if is_secured else ())
+    if not short and not is_forbidden:
+        _wait(books, place, reference, row, contract)
+    elif is_forbidden or not patience.is_over:
+        wake(books, reference, replace(row, status=ContractStatus.LATE), place.time_ms + RETRY_MS)
+    elif len(short) > 1:
+        end(books, place, reference, row, ContractStatus.DISSOLVED, 0)
+    elif margin is not None:
+        close_out(books, place, charged, margin.terms, contract, *short)
+    else:
+        default(books, place, reference, row, contract, owed, *short)
+
+
+def _pay(books: Books, place: BlockContext, row: ContractRow, secured: Sequence[Owed]) -> tuple[set[bytes], bool]:
+    """Make all open payments or none; those in ``secured`` come from collateral first.
+
+    Return the sides that are short, and whether a rule about an asset forbids a payment. That is nobody's fault, as
+    when the payee may not hold the asset or money is in quarantine.
+    """
+    mark, short, is_forbidden, purpose = books.mark(), set(), False, Purpose(row, row.terms.id)
+    for each in row.owed:
+        asset, payer, pledged = each.asset, each.payer, 0
+        if each in secured:
+            pledged = min(each.total, amount_in(books, asset, payer, Spot(Bucket.PLEDGED, row.terms.id)))
+        route = payer, FREE_SPOT, row.other(payer), FREE_SPOT
+        rest = Movement(asset, *route, each.total - pledged, Cause.OWNER, 0, purpose, is_owed=True)
+        try:
+            hand_over(books, place, row, asset, payer, pledged, purpose)
+            if rest.amount:
+                move(books, place, rest)
+        except Refused as refusal:
+            if is_at_fault(books, place, rest, refusal):
+                short.add(payer)
+            else:
+                is_forbidden = True
+    if short or is_forbidden:
+        books.back_to(mark)
+    return short, is_forbidden

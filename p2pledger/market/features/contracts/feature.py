@@ -1,0 +1,56 @@
+"""The declaration of the feature contracts."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from p2pledger.engine.ledger.tables import Table
+from p2pledger.market.conditions.published import PublishedValue
+from p2pledger.market.feature import (
+    Encumbrancer,
+    Feature,
+    View,
+)
+from p2pledger.market.features.contracts import indexes, margin, reports, rules, views
+from p2pledger.market.features.contracts.causes import CAUSES
+from p2pledger.market.features.contracts.execution import execute_contract
+from p2pledger.market.features.contracts.invariants import check_contracts
+from p2pledger.market.features.contracts.reorganisation import FOLLOWERS
+from p2pledger.market.features.contracts.retention import RETENTIONS
+from p2pledger.market.features.contracts.rows import (
+    ContractOf,
+    ContractRow,
+    MarginRow,
+    Pledged,
+)
+from p2pledger.market.holdings.due import DueKind
+from p2pledger.market.reading.budget import CURSOR
+from p2pledger.market.reading.readers import Tells
+from p2pledger.primitives.market.buckets import Bucket
+from p2pledger.primitives.schema.fields import (
+    Account,
+    Reference,
+)
+
+CONTRACTS: Final = Feature(
+    name="contracts",
+    rows=(ContractRow, ContractOf, Pledged, PublishedValue, MarginRow),
+    rules={**rules.RULES, **margin.RULES},
+    scheduled_tasks={DueKind.CONTRACT: execute_contract, DueKind.MARGIN: margin.call_margin},
+    views=(
+        View("contracts", views.contracts, (Account("party"),), Tells.OWN),
+        View("contracts_page", views.contracts_page, (Account("party"), CURSOR), Tells.OWN),
+        View("contract", views.contract, (Reference("contract"),), Tells.OWN),
+        View("contracts_with_progress", views.contracts_with_progress, (Account("party"),), Tells.OWN),
+        View("contract_with_progress", views.contract_with_progress, (Reference("contract"),), Tells.OWN),
+    ),
+    indexes=(indexes.OPEN_CONTRACTS, indexes.WAITING_MARGINS),
+    invariants=(check_contracts,),
+    encumbrancers=(Encumbrancer("contract", Bucket.PLEDGED, Table.CONTRACTS, key=ContractRow.key),),
+    tasks=reports.tasks,
+    statement=(CAUSES,),
+    exposure=reports.exposure,
+    cash_ladder=reports.cash_flows,
+    retention=RETENTIONS,
+    reorganisation=FOLLOWERS,
+)

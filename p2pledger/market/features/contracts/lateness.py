@@ -1,0 +1,161 @@
+"""Who is at fault for a failed payment, and the deadlines and penalty that follow.
+
+A side is at fault while it lacks the units for a payment that could otherwise be made. Nobody is at fault during an
+outage. An idle network makes no blocks either, so an outage is a pause between blocks while a task is due
+(``holdings/backlog.py``). The time that a task waits in a backlog counts only for a side that is short afterwards.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Mapping
+from typing import Final
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset
+from p2pledger.engine.ledger.tables import AssetFlag
+from p2pledger.market.conditions import holders
+from p2pledger.market.conditions.parties import holder_of
+from p2pledger.market.contracts.decimals import ONE
+from p2pledger.market.contracts.moments import day_of
+from p2pledger.market.contracts.terms import Terms
+from p2pledger.market.features.contracts.rows import (
+    Clock,
+    ContractRow,
+)
+from p2pledger.market.features.contracts.terms import (
+    RETRY_MS,
+    end_of,
+    unit_of,
+)
+from p2pledger.market.holdings.backlog import backlog_of, pauses_since
+from p2pledger.market.holdings.movement import Movement
+from p2pledger.market.holdings.stop import resumed_ms, stopped_ms
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.names import AssetKind, asset_id
+from p2pledger.primitives.reasons import Reason
+
+_SHORT: Final = frozenset(
+    {Reason.INSUFFICIENT_FREE, Reason.INSUFFICIENT_ALLOCATION, Reason.ORDER_STOPS, Reason.TRANSFER_RESTRICTED}
+)
+"""What a payer has to answer for."""
+_BLOCKED: Final = int(AssetFlag.QUARANTINED | AssetFlag.UNAPPROVED | AssetFlag.ORDERED)
+_YEAR_DAYS: Final = 365
+
+
+@dataclass(frozen=True, slots=True)
+class Patience:
+    """The consequences of a late payment on one day."""
+
+    is_grace_over: bool
+    is_over: bool
+    penalty: int
+    """A fraction of the arrears; ``ONE`` is all of it."""
+
+    def with_penalty(self, amount: int) -> int:
+        return amount + amount * self.penalty // ONE
+
+
+def patience_of(terms: Terms, owed_at: int, today: int) -> Patience:
+    grace = end_of(owed_at, terms.gracePeriod)
+    last = end_of(grace, terms.delinquencyPeriod)
+    days_late = max(0, today - day_of(grace))
+    penalty = max(0, terms.delinquencyRate) * days_late // _YEAR_DAYS
+    return Patience(today >= day_of(grace), today >= day_of(last), penalty)
+
+
+def with_penalties(books: Books, row: ContractRow, terms: Terms, patience: Mapping[bytes, Patience]) -> Counter[bytes]:
+    """Return the open payments with each payer's penalty, signed as in ``ContractRow.owed_to_by``.
+
+    The seller under a forward pays in money, on the agreed price of the late units. Other arrears bear it in kind,
+    except units of a redeemed bond, of which no more can be obtained.
+    """
+    amounts, legs = row.owed_to_by(), dict[bytes, int]()
+    if terms.contractType == "FXOUT" and _is_delivered(terms):
+        legs = {asset_id(terms.currency): terms.notionalPrincipal, asset_id(terms.currency2): terms.notionalPrincipal2}
+    for each in row.owed:
+        sign, penalty = -1 if each.payer == row.terms.by else 1, patience[each.payer].penalty
+        if not penalty:
+            continue
+        monies = [asset for asset in legs if require_asset(books, asset).kind is AssetKind.MONEY]
+        if monies and each.asset not in monies and legs.get(each.asset):
+            value = each.total * unit_of(books, each.asset) * legs[monies[0]] // legs[each.asset]
+            amounts[monies[0]] += sign * (value * penalty // ONE // unit_of(books, monies[0]))
+        elif not require_asset(books, each.asset).flags & AssetFlag.MATURED:
+            amounts[each.asset] += sign * (each.total * penalty // ONE)
+    return amounts
+
+
+def _is_delivered(terms: Terms) -> bool:
+    """Return whether both legs of a forward change hands. Only then are both known to be assets of the ledger."""
+    is_held = terms.terminationDate is None and (terms.purchaseDate or 0) < (terms.maturityDate or 0)
+    return is_held and not terms.settlementCurrency and terms.deliverySettlement != "S"
+
+
+def is_short(books: Books, asset: bytes, refusal: Refused) -> bool:
+    """Whether a refusal is the deliverer's fault. Nobody is to blame for lacking an asset that is blocked for
+    everybody.
+    """
+    return refusal.reason in _SHORT and not require_asset(books, asset).flags & _BLOCKED
+
+
+def is_at_fault(books: Books, place: BlockContext, movement: Movement, refusal: Refused) -> bool:
+    """Return whether the payer's shortage is the only obstacle to a refused movement."""
+    asset, payer, payee = movement.asset, movement.source, movement.target
+    assert payer is not None, "a payment has a payer"
+    assert payee is not None, "a payment has a payee"
+    if not place.has(Gate.CONTRACT_CLOCKS_FOLLOW_FAULT):
+        return is_short(books, asset, refusal)
+    try:
+        holders.judge(books, place, asset, holder_of(books, payee), movement.amount, holder_of(books, payer))
+    except Refused:
+        return False
+    return refusal.reason in _SHORT and not is_blocked(books, asset)
+
+
+def is_blocked(books: Books, asset: bytes) -> bool:
+    """Return whether an asset is quarantined, unapproved, inactive or under an order as a whole."""
+    return bool(require_asset(books, asset).flags & (_BLOCKED | AssetFlag.INACTIVE))
+
+
+def outage_ms(books: Books, place: BlockContext, due_ms: int, *, has_time: bool = False) -> int:
+    """Return the time since the start of a stop, or an outage of over an hour, that hit a task due at ``due_ms``.
+
+    ``has_time``: the deadline is not imminent. A task due after the stop then gets no allowance, or each would add one.
+    """
+    if due_ms and not (has_time and due_ms >= resumed_ms(books)) and (lost_ms := stopped_ms(books, place, due_ms)):
+        return max(lost_ms, place.time_ms - due_ms)
+    pauses = pauses_since(books, place, due_ms, RETRY_MS) if delay_ms(books, place, due_ms) else []
+    return place.time_ms - pauses[0].start_ms if pauses else 0
+
+
+def delay_ms(books: Books, place: BlockContext, due_ms: int) -> int:
+    """Return how late a task that was due at ``due_ms`` runs, in a backlog or after over an hour; else 0."""
+    if not due_ms or not place.has(Gate.CONTRACT_CLOCKS_FOLLOW_FAULT):
+        return 0
+    late_ms = max(0, place.time_ms - due_ms)
+    if lost_ms := stopped_ms(books, place, due_ms):
+        return max(lost_ms, late_ms)
+    return late_ms if late_ms > RETRY_MS or backlog_of(books) is not None else 0
+
+
+def start_clocks(books: Books, place: BlockContext, row: ContractRow, due_ms: int) -> ContractRow:
+    """Set both clocks for a new payment. A side that was still late with the previous one starts with that delay."""
+    before = {each.account: each.time_ms for each in row.clocks}
+    clocks = [
+        Clock(side, max(due_ms, before.get(side, 0)), outage_ms(books, place, due_ms) > 0)
+        for side in (row.terms.by, row.terms.other)
+    ]
+    return replace(row, clocks=tuple(clocks), tried_ms=place.time_ms)
+
+
+def advance_clocks(books: Books, place: BlockContext, row: ContractRow) -> ContractRow:
+    """Add the time since the last attempt, less the delay of this one, to the clocks that were running."""
+    lost_ms = outage_ms(books, place, row.next_ms)
+    run_ms = max(0, place.time_ms - row.tried_ms - delay_ms(books, place, row.next_ms))
+    clocks = [
+        each if each.is_stopped else Clock(each.account, each.time_ms + run_ms, lost_ms > 0) for each in row.clocks
+    ]
+    return replace(row, clocks=tuple(clocks), tried_ms=place.time_ms)

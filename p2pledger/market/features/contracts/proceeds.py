@@ -1,0 +1,48 @@
+"""Cash in place of a redeemed bond that a contract still has to deliver."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Mapping
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext, require_asset
+from p2pledger.engine.ledger.tables import AssetFlag
+from p2pledger.market.conditions.corporate_actions import payable, redeeming_action
+from p2pledger.market.features.contracts.rows import (
+    ContractRow,
+)
+from p2pledger.market.features.obligations.income import assign_unpaid
+from p2pledger.market.holdings.buckets import Spot, amount_in
+from p2pledger.primitives.market.buckets import Bucket
+
+
+def with_proceeds(
+    books: Books, place: BlockContext, row: ContractRow, amounts: Mapping[bytes, int]
+) -> tuple[Counter[bytes], int, bool]:
+    """Replace the units of redeemed bonds that the deliverer no longer has with their redemption money.
+
+    ``amounts`` are signed as in ``ContractRow.owed_to_by``. If the issuer paid only a part, the deliverer's claim for
+    the rest is assigned to the other side. Also return the number of redemptions applied, and whether a claim was
+    assigned: the caller undoes that unless the contract settles or ends.
+    """
+    found, count, is_assigned = Counter(amounts), 0, False
+    for asset, amount in sorted(amounts.items()):
+        if not has_matured(books, asset):
+            continue
+        sign, payer = (1, row.terms.other) if amount > 0 else (-1, row.terms.by)
+        held = books.holding(asset, payer).free + amount_in(books, asset, payer, Spot(Bucket.PLEDGED, row.terms.id))
+        missing = abs(amount) - held
+        action = redeeming_action(books, asset) if missing > 0 else None
+        if action is not None:
+            count += 1
+            found[asset] -= sign * missing
+            proceeds = payable(action.terms, missing)
+            assigned = assign_unpaid(books, place, action, payer, row.other(payer), proceeds)
+            found[action.terms.money] += sign * (proceeds - assigned)
+            is_assigned |= assigned > 0
+    return found, count, is_assigned
+
+
+def has_matured(books: Books, asset: bytes) -> bool:
+    return bool(require_asset(books, asset).flags & AssetFlag.MATURED)

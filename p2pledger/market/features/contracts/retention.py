@@ -1,0 +1,85 @@
+"""When contracts and published values are finished.
+
+A contract is finished when it has ended and left no obligation. A value is read for the days from its own up to the
+next one that was published, so it is finished once nobody needs a day before that next one (``conditions/needed.py``).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext
+from p2pledger.market.conditions.needed import Need, first_needed_day, keep_from, needed
+from p2pledger.market.conditions.published import PublishedValue, newest_value
+from p2pledger.market.conditions.retired import remember
+from p2pledger.market.feature import Retention
+from p2pledger.market.features.contracts.rows import ContractOf, ContractRow
+from p2pledger.market.features.contracts.terms import needs_of_terms
+from p2pledger.market.features.obligations.rows import DebtCause, OwedBy, obligation, obligation_id
+from p2pledger.primitives.text.dates import DAY_MS
+
+_CAUSES: Final = (DebtCause.CONTRACT, DebtCause.COLLATERAL)
+_MAX_ASSETS: Final = 64
+"""A contract stays while a side has debts in more assets than this, whatever caused them."""
+
+
+def _assets_owed(books: Books, debtor: bytes) -> list[bytes]:
+    """Return the assets in which an account has obligations, up to one beyond the limit."""
+    assets: list[bytes] = []
+    after = None
+    while len(assets) <= _MAX_ASSETS and (first := next(books.rows(OwedBy, OwedBy.prefix(debtor), after), None)):
+        assets.append(first[0][33:49])
+        after = OwedBy.key(debtor, assets[-1], b"\xff" * 32)
+    return assets
+
+
+def _contract_finished_ms(books: Books, key: bytes, row: ContractRow) -> int | None:
+    return row.ended_ms or None
+
+
+def _retire_contract(books: Books, place: BlockContext, key: bytes, row: ContractRow) -> int:
+    identifier, cost = key[1:33], 3
+    for side in (row.terms.by, row.terms.other):
+        assets = _assets_owed(books, side)
+        cost += len(assets)
+        debts = (obligation_id(side, row.other(side), each, cause, identifier) for each in assets for cause in _CAUSES)
+        if len(assets) > _MAX_ASSETS or any(obligation(books, each) is not None for each in debts):
+            return cost
+    books.put(ContractRow, key, None)
+    for side in (row.terms.by, row.terms.other):
+        books.put(ContractOf, ContractOf.key(side, identifier), None)
+    remember(books, place, identifier)
+    return cost
+
+
+def _oldest_needed(books: Books, key: bytes) -> PublishedValue | None:
+    """Return the value of this key's series that applies on the first needed day."""
+    return newest_value(books, key[1:65], first_needed_day(books, key[1:33], key[33:65]))
+
+
+def _value_finished_ms(books: Books, key: bytes, row: PublishedValue) -> int | None:
+    if row.day >= needed(books).day:
+        return None
+    kept = _oldest_needed(books, key)
+    return kept.day * DAY_MS if kept is not None and kept.day > row.day else None
+
+
+def _retire_value(books: Books, place: BlockContext, key: bytes, row: PublishedValue) -> int:
+    kept = _oldest_needed(books, key)
+    assert kept is not None, "a value retires only when a later one replaces it"
+    books.put(PublishedValue, key, None)
+    keep_from(books, key[1:65], kept.day)
+    return 2
+
+
+def needs_of_contract(books: Books, place: BlockContext, key: bytes, row: ContractRow) -> Iterator[Need]:
+    if not row.ended_ms:
+        yield from needs_of_terms(books, place, row.terms, row.state, row.progress, row.rules_version, row.exercised)
+
+
+RETENTIONS: Final = (
+    Retention(ContractRow, _contract_finished_ms, _retire_contract),
+    Retention(PublishedValue, _value_finished_ms, _retire_value),
+)

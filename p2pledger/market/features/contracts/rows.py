@@ -1,0 +1,271 @@
+"""The rows of contracts, and the functions that schedule a contract, end it and pass on its collateral."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator, Mapping
+from enum import IntEnum
+from typing import Annotated, ClassVar
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext, Refused
+from p2pledger.engine.ledger.tables import PartRow, Table
+from p2pledger.market.conditions.reorganisations import outturn_since
+from p2pledger.market.conditions.retired import missing
+from p2pledger.market.contracts.running import Contract, State
+from p2pledger.market.contracts.terms import Terms
+from p2pledger.market.features.contracts.terms import (
+    FAULTS,
+    recorded_progress,
+    resumed,
+)
+from p2pledger.market.holdings.buckets import FREE_SPOT, Spot, amount_in
+from p2pledger.market.holdings.due import DueKind, schedule, unschedule
+from p2pledger.market.holdings.movement import Cause, Movement, Purpose
+from p2pledger.market.move import move
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.buckets import Bucket
+from p2pledger.primitives.market.contracts import AgreeContract, AgreeMargin, Eligible
+from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.schema.forms import Formed, since
+
+
+class ContractStatus(IntEnum):
+    """Where a contract stands. The numbers stand in rows."""
+
+    RUNNING = 0
+    UNTOLD = 1
+    LATE = 2
+    ENDED = 3
+    DISSOLVED = 4
+    DEFAULTED = 5
+
+
+@dataclass(frozen=True, slots=True)
+class Owed(Formed):
+    """What one side has to pay to the other."""
+
+    asset: bytes
+    payer: bytes
+    amount: int
+    excess: Annotated[bytes, since(5)] = b""
+    """The part that ``amount`` cannot hold, big-endian."""
+
+    @property
+    def total(self) -> int:
+        return self.amount + int.from_bytes(self.excess, "big")
+
+    @classmethod
+    def of(cls, place: BlockContext, asset: bytes, payer: bytes, total: int) -> Owed:
+        excess = max(0, total - U64_MAX) if place.has(Gate.EXACT_CONTRACT_AMOUNTS) else 0
+        return cls(asset, payer, min(total, U64_MAX), excess.to_bytes((excess.bit_length() + 7) // 8, "big"))
+
+
+@dataclass(frozen=True, slots=True)
+class Clock(Formed):
+    """The time by which one side's deadlines are measured. It advances only while that side is at fault."""
+
+    account: bytes
+    time_ms: int
+    is_stopped: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Rest(Formed):
+    """What is left of an asset below its smallest unit, in 10^-18 of the unit that people name, plus half of that
+    smallest unit: so what was paid so far is always the nearest whole number."""
+
+    asset: bytes
+    amount: int
+
+
+@dataclass(frozen=True, slots=True)
+class ContractRow(PartRow):
+    """A contract under its identifier, and how far it has come. It is kept when it has ended.
+
+    ``next_ms`` is when the ledger looks at it again, 0 if never. ``owed`` is what has not been paid since ``owed_at``,
+    a moment by the clocks of its calendar, which version 5 keeps after the payment. ``exercised`` is the moment at
+    which a right was used, or 0.
+    """
+
+    table: ClassVar[Table] = Table.CONTRACTS
+    kind: ClassVar[int] = 1
+
+    terms: AgreeContract
+    state: bytes
+    status: ContractStatus = ContractStatus.RUNNING
+    next_ms: int = 0
+    owed: tuple[Owed, ...] = ()
+    owed_at: int = 0
+    rests: tuple[Rest, ...] = ()
+    exercised: int = 0
+    ended_ms: int = 0
+    rules_version: Annotated[int, since(5)] = 0
+    """The version under which it was agreed (``terms.running``)."""
+    progress: Annotated[bytes, since(5)] = b""
+    """Says with ``state`` which events have happened (``contracts/progress.py``)."""
+    clocks: Annotated[tuple[Clock, ...], since(5)] = ()
+    """Of both sides, as they stood at ``tried_ms``, the last attempt to pay."""
+    tried_ms: Annotated[int, since(5)] = 0
+    blocked: Annotated[str, since(5)] = ""
+    """Why its close-out waits: a missing value if the status is untold, else collateral that may not pass."""
+    is_continued: Annotated[bool, since(5)] = False
+    """Whether a calendar change moved its latest events to a moment whose payments were made before."""
+    basis_ms: Annotated[int, since(5)] = 0
+    """Its terms count units as they were at this time; 0 if no asset that they name was ever reorganised."""
+
+    def contract(self, books: Books, place: BlockContext) -> Contract:
+        """Return its terms and pending events under today's calendar. InvalidInput if they cannot be computed."""
+        state = State.decode(self.state)
+        return resumed(
+            books, place, self.terms, state, self.progress, self.rules_version, self.exercised, self.basis_ms
+        )
+
+    def in_present_units(self, books: Books, amounts: Mapping[bytes, int]) -> Counter[bytes]:
+        """Convert amounts that its terms compute into the units that exist now."""
+        if not self.basis_ms:
+            return Counter(amounts)
+        found = Counter[bytes]()
+        for asset, amount in amounts.items():
+            for each, units in outturn_since(books, asset, abs(amount), self.basis_ms).items():
+                found[each] += units if amount > 0 else -units
+        return found
+
+    def known_progress(self, books: Books, place: BlockContext) -> bytes:
+        """Return ``progress`` for a projection. For a row of version 4 it is the one that its next task will record."""
+        if self.progress or self.ended_ms or not place.has(Gate.EVENTS_HAPPEN_ONCE):
+            return self.progress
+        try:
+            return recorded_progress(self.contract(books, place), State.decode(self.state))
+        except FAULTS:
+            return b""
+
+    def decoded_terms(self) -> Terms:
+        return Terms.decode(self.terms.terms, self.rules_version or self.terms.rules_version)
+
+    def other(self, account: bytes) -> bytes:
+        """The other side."""
+        return self.terms.other if account == self.terms.by else self.terms.by
+
+    def owed_to_by(self) -> Counter[bytes]:
+        """Return the open payments by asset: positive if ``by`` receives, negative if it pays."""
+        return Counter({each.asset: -each.total if each.payer == self.terms.by else each.total for each in self.owed})
+
+    def owing(self, place: BlockContext, amounts: Mapping[bytes, int]) -> ContractRow:
+        """Return the row with these open payments, signed as in ``owed_to_by``."""
+        owed = [
+            Owed.of(place, asset, self.terms.other if amount > 0 else self.terms.by, abs(amount))
+            for asset, amount in sorted(amounts.items())
+            if amount
+        ]
+        return replace(self, owed=tuple(owed))
+
+
+@dataclass(frozen=True, slots=True)
+class ContractOf(PartRow):
+    """Under an account and a contract of its own: its key says all."""
+
+    table: ClassVar[Table] = Table.CONTRACTS
+    kind: ClassVar[int] = 2
+
+
+@dataclass(frozen=True, slots=True)
+class Pledged(PartRow):
+    """Under a contract, an account and an asset that it has pledged; how much: ENCUMBRANCES."""
+
+    table: ClassVar[Table] = Table.CONTRACTS
+    kind: ClassVar[int] = 3
+
+
+@dataclass(frozen=True, slots=True)
+class MarginRow(PartRow):
+    """Under a contract that runs: its margin agreement, and when it is valued next.
+
+    ``call`` is what a side has failed to pledge, if one has; it defaults on ``default_day``. ``untold`` names the value
+    that the last valuation lacked.
+    """
+
+    table: ClassVar[Table] = Table.CONTRACTS
+    kind: ClassVar[int] = 5
+
+    terms: AgreeMargin
+    next_ms: int = 0
+    call: tuple[Owed, ...] = ()
+    default_day: int = 0
+    untold: str = ""
+    blocked: Annotated[str, since(5)] = ""
+    """Why its close-out waits: collateral that may not pass."""
+    received: Annotated[tuple[Eligible, ...], since(5)] = ()
+    """Outturns of eligible assets, which count as collateral too."""
+
+    @property
+    def eligible(self) -> tuple[Eligible, ...]:
+        return (*self.terms.eligible, *self.received)
+
+
+def require_contract(books: Books, identifier: bytes) -> ContractRow:
+    """One that has not ended; ``unknown_contract``, ``contract_ended``."""
+    row = books.row(ContractRow, ContractRow.key(identifier))
+    if row is None:
+        raise missing(books, identifier, Reason.UNKNOWN_CONTRACT)
+    if row.ended_ms:
+        raise Refused(Reason.CONTRACT_ENDED, rule=f"it is {row.status.name.lower()}")
+    return row
+
+
+def pledges_of(books: Books, identifier: bytes) -> Iterator[tuple[bytes, bytes, int]]:
+    """(account, asset, amount) of all that is pledged for a contract."""
+    for key, _ in books.rows(Pledged, Pledged.prefix(identifier)):
+        account, asset = key[33:65], key[65:81]
+        yield account, asset, amount_in(books, asset, account, Spot(Bucket.PLEDGED, identifier))
+
+
+def _put(books: Books, identifier: bytes, row: ContractRow) -> None:
+    books.put(ContractRow, ContractRow.key(identifier), row)
+
+
+def wake(books: Books, identifier: bytes, row: ContractRow, time_ms: int) -> ContractRow:
+    """Lets the ledger look at a contract at another time."""
+    if row.next_ms:
+        unschedule(books, row.next_ms, DueKind.CONTRACT, identifier)
+    schedule(books, time_ms, DueKind.CONTRACT, identifier)
+    row = replace(row, next_ms=time_ms)
+    _put(books, identifier, row)
+    return row
+
+
+def end(
+    books: Books, place: BlockContext, identifier: bytes, row: ContractRow, status: ContractStatus, operation: int
+) -> None:
+    """Nothing more happens; what is pledged still is its owners' again."""
+    if row.next_ms:
+        unschedule(books, row.next_ms, DueKind.CONTRACT, identifier)
+    if (margin := books.row(MarginRow, MarginRow.key(identifier))) is not None:
+        unschedule(books, margin.next_ms, DueKind.MARGIN, identifier)
+        books.put(MarginRow, MarginRow.key(identifier), None)
+    # The contract has ended before its units are free, for an order may take them then.
+    _put(books, identifier, replace(row, status=status, next_ms=0, ended_ms=place.time_ms))
+    spot = Spot(Bucket.PLEDGED, identifier)
+    for account, asset, amount in list(pledges_of(books, identifier)):
+        books.put(Pledged, Pledged.key(identifier, account, asset), None)
+        if amount:
+            move(books, place, Movement(asset, account, spot, account, FREE_SPOT, amount, Cause.RETURN, operation))
+
+
+def hand_over(
+    books: Books,
+    place: BlockContext,
+    row: ContractRow,
+    asset: bytes,
+    payer: bytes,
+    amount: int,
+    purpose: Purpose | None = None,
+) -> None:
+    """Move pledged units to the other side, or refuse. Without a ``purpose``, statements show a close-out."""
+    if amount:
+        spot, payee = Spot(Bucket.PLEDGED, row.terms.id), row.other(payer)
+        cause = Cause.OWNER if place.has(Gate.COLLATERAL_MEETS_GUARDS) else Cause.SETTLEMENT
+        move(books, place, Movement(asset, payer, spot, payee, FREE_SPOT, amount, cause, 0, purpose))

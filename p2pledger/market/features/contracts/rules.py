@@ -1,0 +1,276 @@
+"""The rules that agree, collateralise, exercise and end contracts, and publish prices and rates."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from types import MappingProxyType
+from typing import Any, Final
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext, Refused, Rule, require_account, require_amount
+from p2pledger.market.conditions import holders, permissions
+from p2pledger.market.conditions.membership import acting_for
+from p2pledger.market.conditions.needed import first_kept_day
+from p2pledger.market.conditions.parties import holder_of
+from p2pledger.market.conditions.published import PublishedValue, published_key, series_of
+from p2pledger.market.conditions.retired import require_not_retired
+from p2pledger.market.contracts.decimals import number_of, number_text
+from p2pledger.market.contracts.moments import DAY
+from p2pledger.market.contracts.running import Contract, State
+from p2pledger.market.contracts.terms import Terms
+from p2pledger.market.features.contracts.execution import begin
+from p2pledger.market.features.contracts.rows import (
+    ContractRow,
+    ContractStatus,
+    Pledged,
+    end,
+    pledges_of,
+    require_contract,
+    wake,
+)
+from p2pledger.market.features.contracts.terms import (
+    calendar_of,
+    judging_terms,
+    require_few_events,
+    require_runs,
+    running,
+)
+from p2pledger.market.holdings.buckets import FREE_SPOT, Spot
+from p2pledger.market.holdings.movement import Cause, Movement
+from p2pledger.market.move import move
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.buckets import Bucket
+from p2pledger.primitives.market.contracts import (
+    AgreeContract,
+    EndContract,
+    ExerciseContract,
+    PublishValue,
+    ReleaseCollateral,
+    SecureContract,
+)
+from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.text.dates import day_text
+
+__all__ = ["RULES"]
+
+_TYPES: Final = frozenset(
+    {"PAM", "LAM", "NAM", "ANN", "LAX", "CLM", "FXOUT", "OPTNS", "FUTUR", "SWPPV", "SWAPS", "CAPFL"}
+)
+"""What two parties can owe each other. Cover for other contracts is pledged; cash and shares are held."""
+_MOST_PLEDGES: Final = 16
+"""Of both sides together: all of them move when a contract ends."""
+
+
+def _refused(what: str) -> Refused:
+    return Refused(Reason.BAD_CONTRACT, rule=what)
+
+
+def _require_side(row: ContractRow, account: bytes) -> None:
+    if account not in (row.terms.by, row.terms.other):
+        raise Refused(Reason.NOT_PERMITTED, rule="only its two sides")
+
+
+class AgreeContractRule:
+    """Creates a contract, which the ledger then executes.
+
+    who may     any account owner
+    signed by   by, then other
+    needs       two accounts; an unused salt; terms of a bilateral contract type that end within 1,000 events; assets of
+                the ledger as currencies; a gracePeriod; no event due before today; a publisher, if prices or rates are
+                needed
+    changes     a new contract, with its first event scheduled
+    refuses     not_permitted, same_account, unknown_account, identifier_used, unknown_calendar, unknown_asset,
+                bad_contract (naming the invalid term)
+    """
+
+    def must_sign(self, books: Books, operation: AgreeContract) -> Iterator[bytes]:
+        yield operation.by
+        yield operation.other
+
+    def execute(self, books: Books, operation: AgreeContract, place: BlockContext) -> None:
+        for account in (operation.by, operation.other):
+            permissions.require(books, place, account, operation.code)
+        if operation.by == operation.other:
+            raise Refused(Reason.SAME_ACCOUNT)
+        for account in (operation.other, *operation.publishers):
+            require_account(books, account)
+        if books.row(ContractRow, ContractRow.key(operation.id)) is not None:
+            raise Refused(Reason.IDENTIFIER_USED)
+        require_not_retired(books, operation.id)
+        with judging_terms():
+            terms = Terms.decode(operation.terms, place.rules_version)
+            if terms.contractType not in _TYPES:
+                raise _refused(f"the ledger executes no {terms.contractType}")
+            require_few_events(terms)
+            contract = running(books, operation, rules_version=place.rules_version)
+            _require_sound(books, operation, contract, place)
+            begin(books, operation, contract, place)
+
+
+def _require_sound(books: Books, operation: AgreeContract, contract: Contract, place: BlockContext) -> None:
+    terms = contract.terms
+    if terms.gracePeriod is None:
+        raise _refused("gracePeriod is missing: how long may a payer be short?")
+    first = contract.due_after(contract.beginning())
+    if first is None:
+        raise _refused("nothing is due")
+    if first // DAY < calendar_of(books, terms).day_of(place.time_ms):
+        raise _refused("statusDate: something was due before today")
+    require_runs(books, operation, contract)
+
+
+class SecureContractRule:
+    """Pledges units as collateral for an account's debts under a contract.
+
+    who may     a side of the contract
+    signed by   by
+    needs       a contract that has not ended; enough free units; a counterparty that may hold them; at most 16 assets
+                pledged by both sides
+    changes     the amount moves from free to pledged
+    refuses     (unknown_contract), contract_ended, not_permitted, bad_contract, ineligible, holder_limit, zero_amount,
+                insufficient_free, the guards
+    """
+
+    def must_sign(self, books: Books, operation: SecureContract) -> Iterator[bytes]:
+        yield operation.by
+
+    def execute(self, books: Books, operation: SecureContract, place: BlockContext) -> None:
+        identifier, account, asset, amount = operation.contract, operation.by, operation.asset, operation.amount
+        row = require_contract(books, identifier)
+        permissions.require(books, place, account, operation.code, asset=asset, amount=amount)
+        _require_side(row, account)
+        pledged = {(owner, each) for owner, each, _ in pledges_of(books, identifier)}
+        if len(pledged | {(account, asset)}) > _MOST_PLEDGES:
+            raise _refused(f"more than {_MOST_PLEDGES} assets are pledged")
+        # Who is secured may get it by himself one day, so he has to be somebody who may hold it.
+        holders.judge(
+            books, place, asset, holder_of(books, row.other(account)), amount, giver=holder_of(books, account)
+        )
+        spot = Spot(Bucket.PLEDGED, identifier)
+        move(books, place, Movement(asset, account, FREE_SPOT, account, spot, amount, Cause.OWNER, operation.code))
+        books.put(Pledged, Pledged.key(identifier, account, asset), Pledged())
+
+
+class ReleaseCollateralRule:
+    """Releases collateral that the counterparty has pledged.
+
+    who may     the secured side
+    signed by   by
+    needs       a contract that has not ended; enough units pledged by the counterparty
+    changes     the amount moves from pledged to its owner's free units
+    refuses     (unknown_contract), contract_ended, not_permitted, zero_amount, insufficient_encumbered
+    """
+
+    def must_sign(self, books: Books, operation: ReleaseCollateral) -> Iterator[bytes]:
+        yield operation.by
+
+    def execute(self, books: Books, operation: ReleaseCollateral, place: BlockContext) -> None:
+        identifier, asset, amount = operation.contract, operation.asset, operation.amount
+        row = require_contract(books, identifier)
+        permissions.require(books, place, operation.by, operation.code, asset=asset, amount=amount)
+        _require_side(row, operation.by)
+        require_amount(amount)
+        owner, spot = row.other(operation.by), Spot(Bucket.PLEDGED, identifier)
+        move(books, place, Movement(asset, owner, spot, owner, FREE_SPOT, amount, Cause.RETURN, operation.code))
+
+
+class ExerciseContractRule:
+    """Exercises a right today: the lender calls a loan, or the buyer exercises an option early.
+
+    who may     the lender under a CLM; the buyer of an OPTNS that is not European
+    signed by   by
+    needs       a running contract whose right is unused, and whose maturity date has not passed; the loan has been paid
+                out, or the option purchased
+    changes     the right is exercised, and the contract continues
+    refuses     (unknown_contract), contract_ended, not_permitted, bad_contract
+    """
+
+    def must_sign(self, books: Books, operation: ExerciseContract) -> Iterator[bytes]:
+        yield operation.by
+
+    def execute(self, books: Books, operation: ExerciseContract, place: BlockContext) -> None:
+        row = require_contract(books, operation.contract)
+        permissions.require(books, place, operation.by, operation.code)
+        terms = Terms.decode(row.terms.terms)
+        is_option = terms.contractType == "OPTNS" and terms.optionExerciseType != "E"
+        if not (is_option or terms.contractType == "CLM"):
+            raise _refused("its terms give nobody such a right")
+        if operation.by != (row.terms.by if terms.contractRole in ("RPA", "BUY") else row.terms.other):
+            raise Refused(Reason.NOT_PERMITTED, rule="the lender, or the buyer of the option")
+        if row.exercised or row.status is not ContractStatus.RUNNING:
+            raise _refused("the right was used" if row.exercised else "a payment is open")
+        day = calendar_of(books, terms).day_of(place.time_ms)
+        # A stop or a missing price keeps a contract running after that date.
+        if terms.maturityDate and day * DAY > terms.maturityDate and place.has(Gate.RIGHTS_END_AT_MATURITY):
+            raise _refused("its maturity date has passed")
+        exercised = max(day * DAY, State.decode(row.state).time + 1)
+        if exercised <= ((terms.purchaseDate if is_option else terms.initialExchangeDate) or 0):
+            raise _refused("nothing was lent or bought yet")
+        wake(books, operation.contract, replace(row, exercised=exercised), place.time_ms)
+
+
+class EndContractRule:
+    """Terminates a contract early.
+
+    who may     both sides together
+    signed by   both sides, starting with the contract's ``by``
+    needs       a contract that has not ended
+    changes     the contract is dissolved, its debts are written off, and its collateral is released
+    refuses     (unknown_contract), contract_ended, not_permitted
+    """
+
+    def must_sign(self, books: Books, operation: EndContract) -> Iterator[bytes]:
+        terms = require_contract(books, operation.contract).terms
+        yield terms.by
+        yield terms.other
+
+    def execute(self, books: Books, operation: EndContract, place: BlockContext) -> None:
+        row = require_contract(books, operation.contract)
+        for account in (row.terms.by, row.terms.other):
+            permissions.require(books, place, account, operation.code)
+        end(books, place, operation.contract, row, ContractStatus.DISSOLVED, operation.code)
+
+
+class PublishValueRule:
+    """Publishes a price or rate for a day.
+
+    who may     any account, or its successor on its behalf; the value applies to contracts that name the publisher
+    signed by   by
+    needs       a number in its shortest form; no other value published for that day
+    changes     the published value
+    refuses     not_permitted, bad_contract, identifier_used (naming the earlier value), retired
+    """
+
+    def must_sign(self, books: Books, operation: PublishValue) -> Iterator[bytes]:
+        yield acting_for(books, operation.by)
+
+    def execute(self, books: Books, operation: PublishValue, place: BlockContext) -> None:
+        permissions.require(books, place, acting_for(books, operation.by), operation.code)
+        value = operation.value
+        try:
+            is_shortest = value.isascii() and number_text(number_of(value)) == value
+        except ValueError:
+            is_shortest = False
+        if not is_shortest:
+            raise _refused("the value is no number in its shortest form, such as 0.018")
+        if operation.day < (first_day := first_kept_day(books, series_of(operation.by, operation.name))):
+            raise Refused(Reason.RETIRED, f"the values before {day_text(first_day)}")
+        key = published_key(operation.by, operation.name, operation.day)
+        said = books.row(PublishedValue, key)
+        if said is not None:
+            raise Refused(Reason.IDENTIFIER_USED, rule=f"for that day {said.value} was published")
+        books.put(PublishedValue, key, PublishedValue(operation.name, operation.day, value))
+
+
+RULES: Final[Mapping[type[Operation], Rule[Any]]] = MappingProxyType(
+    {
+        AgreeContract: AgreeContractRule(),
+        SecureContract: SecureContractRule(),
+        ReleaseCollateral: ReleaseCollateralRule(),
+        ExerciseContract: ExerciseContractRule(),
+        EndContract: EndContractRule(),
+        PublishValue: PublishValueRule(),
+    }
+)

@@ -1,0 +1,284 @@
+"""Automatic bond servicing: the ledger announces each coupon and the redemption from the bond's terms.
+
+The issuer and the depository sign the terms once, as an ACTUS loan (``p2pledger/market/contracts``) for ``per`` units.
+Each payment becomes a corporate action (``servicing.py``) when the previous record date has ended, so holders see the
+next one. The ledger debits the issuer's account on the payment date.
+
+An amortising bond keeps its units: each instalment is an action of the kind AMORTISATION, later coupons accrue on the
+remaining principal, and the redemption pays the rest.
+
+A floating rate is fixed on its reset date, from the publishers named in the terms. Until one publishes, the bond waits
+and they have a task. If a record date passes meanwhile, the payment goes to the holders on the announcement date: the
+earlier register is no longer known.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from fractions import Fraction
+from types import MappingProxyType
+from typing import Annotated, Any, ClassVar, Final
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext, Refused, Rule, require_account, require_amount, require_asset
+from p2pledger.engine.ledger.tables import AssetFlag, PartRow, Table
+from p2pledger.market.conditions import permissions
+from p2pledger.market.conditions.calendars import CalendarRow
+from p2pledger.market.conditions.corporate_actions import (
+    ActionRow,
+    ActionStatus,
+    open_actions_of,
+    require_action,
+)
+from p2pledger.market.contracts.moments import DAY
+from p2pledger.market.contracts.running import Contract, Event, State
+from p2pledger.market.contracts.terms import Terms
+from p2pledger.market.features.contracts.terms import (
+    FAULTS,
+    RETRY_MS,
+    calendar_of,
+    cost_of,
+    judging_terms,
+    next_ms,
+    recorded_progress,
+    recorded_rules,
+    require_few_events,
+    require_runs,
+    resumed,
+    running,
+    unit_of,
+)
+from p2pledger.market.features.corporate_actions import servicing
+from p2pledger.market.holdings.due import DueKind, schedule, unschedule
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, Rounding, ServiceBond
+from p2pledger.primitives.names import AssetKind, asset_id
+from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.schema.forms import Operation, since
+from p2pledger.primitives.text.dates import DAY_MS
+
+__all__ = ["RULES", "BondRow", "service_bond"]
+
+_PAYMENTS: Final = {"IP": ActionKind.INTEREST, "PR": ActionKind.AMORTISATION, "MD": ActionKind.REDEMPTION}
+_TYPES: Final = ("PAM", "LAM", "NAM", "ANN", "LAX")
+FIXINGS: Final = frozenset({"RR", "SC"})
+"""Events that ask a publisher, and so wait for their own day."""
+_NOT_OF_BONDS: Final = ("feeRate", "purchaseDate", "terminationDate", "settlementCurrency")
+_NO_PENALTY: Final = ("delinquencyPeriod", "delinquencyRate")
+STALLED: Final = "its next payment cannot be calculated, or is too large"
+"""``BondRow.untold`` of a bond that waits for new terms."""
+_FINEST: Final = 10**9
+"""Greatest denominator of what ``per`` units get."""
+
+
+@dataclass(frozen=True, slots=True)
+class BondRow(PartRow):
+    """Under an asset: its terms, the state behind the last event that was dealt with, and when the ledger goes on (0:
+    never). ``announced`` counts its corporate actions. ``untold`` names the value that it waits for."""
+
+    table: ClassVar[Table] = Table.CORPORATE_ACTIONS
+    kind: ClassVar[int] = 8
+
+    terms: ServiceBond
+    state: bytes
+    announced: int = 0
+    next_ms: int = 0
+    untold: str = ""
+    rules_version: Annotated[int, since(5)] = 0
+    """The version under which its present terms were signed (``contracts/terms.py``)."""
+    progress: Annotated[bytes, since(5)] = b""
+    """Says with ``state`` which events have happened (``contracts/progress.py``)."""
+
+
+class ServiceBondRule:
+    """Sets or replaces the terms by which the ledger pays a bond's coupons and redeems it.
+
+    who may     an account of the issuer's party, with the asset's depository
+    signed by   by, then the asset's depository
+    needs       a security that has not matured; terms of a PAM (from version 5 on also LAM, NAM, ANN or LAX) in money
+                of the ledger, without fees, purchase or termination, with at most 1,000 events; a publisher, if the
+                rate floats; a first record date that has not ended
+    changes     the bond's terms; actions announced under earlier terms are withdrawn, unless their record date has
+                ended
+    refuses     (unknown_register), not_permitted, unknown_asset, zero_amount, unknown_account, bad_action,
+                unknown_calendar, wrong_money, bad_contract (naming the invalid term)
+    """
+
+    def must_sign(self, books: Books, operation: ServiceBond) -> Iterator[bytes]:
+        yield from servicing.issuer_and_keeper(books, operation)
+
+    def execute(self, books: Books, operation: ServiceBond, place: BlockContext) -> None:
+        asset = operation.asset
+        permissions.require(books, place, operation.by, operation.code, asset=asset)
+        servicing.require_issuer(books, operation)
+        require_amount(operation.per)
+        for publisher in operation.publishers:
+            require_account(books, publisher)
+        servicing.require_redeemable(books, asset)
+        with judging_terms():
+            first = _require_sound(books, operation, place).beginning()
+            state = first.encode()
+            progress = recorded_progress(resumed(books, place, operation, first, b"", place.rules_version), first)
+        servicing.withdraw_drawn(books, place, asset, operation.code)
+        before = books.row(BondRow, BondRow.key(asset)) or BondRow(operation, state)
+        _wake(
+            books,
+            replace(
+                before, terms=operation, state=state, untold="", rules_version=recorded_rules(place), progress=progress
+            ),
+            place.time_ms,
+        )
+
+
+def _require_sound(books: Books, operation: ServiceBond, place: BlockContext) -> Contract:
+    terms = Terms.decode(operation.terms, place.rules_version)
+    if terms.contractType != "PAM" and not place.has(Gate.AMORTISING_BONDS):
+        raise Refused(Reason.BAD_CONTRACT, f"a bond is a PAM, and no {terms.contractType}")
+    if terms.contractType not in _TYPES:
+        raise Refused(Reason.BAD_CONTRACT, f"a bond is one of {', '.join(_TYPES)}")
+    if terms.contractType == "LAX" and "INC" in terms.arrayIncreaseDecrease:
+        raise Refused(Reason.BAD_CONTRACT, "arrayIncreaseDecrease: holders of a bond pay nothing in")
+    for name in _NOT_OF_BONDS + (_NO_PENALTY if place.has(Gate.CONTRACT_TERMS_APPLY) else ()):
+        if getattr(terms, name):
+            raise Refused(Reason.BAD_CONTRACT, f"a bond has no {name}")
+    require_few_events(terms)
+    contract = running(books, operation, rules_version=place.rules_version)
+    first = next((due.time for due in contract.agenda if due.type in _PAYMENTS), None)
+    if first is None:
+        raise Refused(Reason.BAD_CONTRACT, "nothing is due")
+    require_runs(books, operation, contract)
+    if require_asset(books, asset_id(terms.currency)).kind is not AssetKind.MONEY:
+        raise Refused(Reason.WRONG_MONEY)
+    calendar = calendar_of(books, terms)
+    # Under earlier terms the same payment may have had an earlier record date.
+    is_recorded = any(
+        each.is_drawn and each.status is not ActionStatus.ANNOUNCED and each.terms.payment_day >= first // DAY
+        for each in _open_actions(books, operation.asset)
+    )
+    if is_recorded or _record_day(calendar, operation, first // DAY) < calendar.day_of(place.time_ms):
+        raise Refused(Reason.BAD_CONTRACT, "statusDate: the first record day has ended")
+    return contract
+
+
+def _open_actions(books: Books, asset: bytes) -> list[ActionRow]:
+    return [require_action(books, identifier) for identifier in open_actions_of(books, asset)]
+
+
+def _record_day(calendar: CalendarRow, terms: ServiceBond, day: int) -> int:
+    for _ in range(terms.record_days):
+        day -= 1
+        while not calendar.is_business_day(day):
+            day -= 1
+    return day
+
+
+def _wake(books: Books, row: BondRow, time_ms: int) -> None:
+    """Writes the row, and lets the ledger go on at this time; 0: never."""
+    reference = row.terms.asset + bytes(16)
+    unschedule(books, row.next_ms, DueKind.BOND, reference)
+    if time_ms:
+        schedule(books, time_ms, DueKind.BOND, reference)
+    books.put(BondRow, BondRow.key(row.terms.asset), replace(row, next_ms=time_ms))
+
+
+def service_bond(books: Books, place: BlockContext, reference: bytes) -> int:
+    """Scheduled task: fixes a bond's next rate, or announces its next payment."""
+    asset = reference[:16]
+    row = books.row(BondRow, BondRow.key(asset))
+    assert row is not None, "a bond is due that has no terms"
+    if require_asset(books, asset).flags & AssetFlag.MATURED:  # It was called before its time.
+        _wake(books, row, 0)
+        return 1
+    if not servicing.has_room(books, asset):
+        _wake(books, row, place.time_ms + RETRY_MS)
+        return 1
+    contract, mark = None, books.mark()
+    try:
+        state = State.decode(row.state)
+        contract = resumed(books, place, row.terms, state, row.progress, row.rules_version)
+        row = replace(row, progress=recorded_progress(contract, state))
+        _go_on(books, place, replace(row, untold=""), contract)
+    except FAULTS as error:
+        books.back_to(mark)
+        if isinstance(error, InvalidInput) and error.code == "not_observed":
+            _wake(books, replace(row, untold=error.what), place.time_ms + RETRY_MS)
+        # The terms ran to their end when they were signed, but not with these values and this calendar.
+        elif place.has(Gate.CONTRACT_AMOUNTS_FIT):
+            _wake(books, replace(row, untold=STALLED), place.time_ms + DAY_MS)
+        else:
+            _wake(books, row, 0)
+    return cost_of(contract)
+
+
+def _go_on(books: Books, place: BlockContext, row: BondRow, contract: Contract) -> None:
+    """Deals with the next event, if its time has come."""
+    state, calendar = State.decode(row.state), calendar_of(books, contract.terms)
+    ahead = [due for due in contract.agenda if (due.time, due.rank) > (state.time, state.rank) and due.type]
+    if not ahead:
+        _wake(books, row, 0)
+        return
+    if ahead[0].type in FIXINGS:
+        from_ms = next_ms(books, contract, state) or 0
+    elif ahead[0].time > state.time and row.announced:
+        from_ms = calendar.time_ms(_record_day(calendar, row.terms, state.time // DAY) + 1, 0)
+    else:
+        from_ms = 0
+    if ahead[0].type == "MD" and any(
+        each.terms.kind is ActionKind.REDEMPTION for each in _open_actions(books, row.terms.asset)
+    ):
+        # The bond is called. It waits, since the call can still be withdrawn.
+        from_ms = max(from_ms, calendar.next_settlement_ms(0, place.time_ms + 1))
+    if from_ms <= place.time_ms and (done := next_event(contract, state)):
+        event, state, is_payment = done
+        row = replace(row, state=state.encode(), progress=recorded_progress(contract, state))
+        if is_payment:
+            action = action_for(books, place, row, calendar, event)
+            if books.row(ActionRow, ActionRow.key(action.terms.id)) is None:
+                servicing.announce(books, action)
+            row = replace(row, announced=row.announced + 1)
+    _wake(books, row, max(from_ms, place.time_ms))
+
+
+def next_event(contract: Contract, state: State) -> tuple[Event, State, bool] | None:
+    """Return the next event as holders see it, the state after it, and whether it pays. None after the last event."""
+    if (done := contract.next(state)) is None:
+        return None
+    principal, (event, state) = state.notional, done
+    is_deferred = event.type == "PR" and state.notional > principal
+    if is_deferred:  # The instalment does not cover the interest: that part joins the principal, and is not paid.
+        state.accrued -= state.notional - principal
+    is_payment = event.type in _PAYMENTS and not is_deferred
+    return event._replace(payoff=max(0, contract.sign * event.payoff)), state, is_payment
+
+
+def action_for(books: Books, place: BlockContext, row: BondRow, calendar: CalendarRow, event: Event) -> ActionRow:
+    """Return the corporate action that pays an event."""
+    terms, kind, money = row.terms, _PAYMENTS[event.type], asset_id(event.currency)
+    # A payoff is cut after 18 decimals. The nearest small fraction is the exact one again: a third, times 3, is 1.
+    exact = Fraction(event.payoff, unit_of(books, money))
+    if exact > U64_MAX and place.has(Gate.CONTRACT_AMOUNTS_FIT):
+        raise OverflowError(STALLED)
+    amount = exact.limit_denominator(max(1, min(_FINEST, U64_MAX // max(terms.per, int(exact) + 1))))
+    record_day = max(_record_day(calendar, terms, event.time // DAY), calendar.day_of(place.time_ms))
+    action = AnnounceAction(
+        terms.by,
+        hashlib.sha256(terms.asset + row.announced.to_bytes(8, "big")).digest()[:16],
+        kind,
+        terms.asset,
+        terms.per * amount.denominator,
+        money,
+        min(amount.numerator, U64_MAX),
+        record_day,
+        calendar.business_day_from(max(event.time // DAY, record_day + 1)),
+        calendar.name,
+        Rounding.DOWN if kind is ActionKind.REDEMPTION else terms.rounding,
+    )
+    return replace(servicing.row_of(action, calendar), is_drawn=True)
+
+
+RULES: Final[Mapping[type[Operation], Rule[Any]]] = MappingProxyType({ServiceBond: ServiceBondRule()})

@@ -1,0 +1,146 @@
+"""Elections: a holder sets units aside for an option of a reorganisation, and may change that until the deadline."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from math import ceil
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset
+from p2pledger.market.conditions import holders, permissions
+from p2pledger.market.conditions.corporate_actions import ActionStatus, require_action
+from p2pledger.market.conditions.held import holds_on
+from p2pledger.market.conditions.parties import holder_of
+from p2pledger.market.conditions.reorganisations import Change
+from p2pledger.market.features.corporate_actions.positions import Booking, Position, pay_credits
+from p2pledger.market.features.corporate_actions.reorganisation_rows import (
+    Election,
+    election_id,
+    election_spot,
+    put_reorganisation,
+    require_reorganisation,
+)
+from p2pledger.market.holdings.buckets import FREE_SPOT
+from p2pledger.market.holdings.movement import Cause, Movement, Purpose
+from p2pledger.market.move import force, move
+from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.orders import Order
+from p2pledger.primitives.market.reorganisations import AnnounceReorganisation, Elect, ReorganisationKind
+from p2pledger.primitives.reasons import Reason
+
+
+class ElectRule:
+    """Makes, changes or withdraws an election.
+
+    who may     the holder of the units
+    signed by   by
+    needs       a reorganisation of this asset that offers the option, before the end of its record date; enough free
+                units, and free money for the subscription price; an outturn for these units, which the account may hold
+    changes     the units and the money are set aside, in place of the account's earlier election of the option
+    refuses     not_permitted, unknown_action, action_closed, bad_election (naming the reason), insufficient_free,
+                ineligible, holder_limit, the guards
+    """
+
+    def must_sign(self, books: Books, operation: Elect) -> Iterator[bytes]:
+        yield operation.by
+
+    def execute(self, books: Books, operation: Elect, place: BlockContext) -> None:
+        account, asset, units, option = operation.by, operation.asset, operation.units, operation.option
+        permissions.require(books, place, account, operation.code, asset=asset, amount=units)
+        action = require_action(books, operation.action)
+        terms = require_reorganisation(books, operation.action).terms
+        if action.status is not ActionStatus.ANNOUNCED or place.time_ms >= action.record_ms:
+            raise Refused(Reason.ACTION_CLOSED, "the time for elections has ended")
+        _require(asset == terms.asset, "the action concerns another asset")
+        _require(terms.is_elective and option <= terms.options, "the action has no such option")
+        require_asset(books, asset)
+        earlier = books.row(Election, Election.key(election_id(terms.id, account, option)))
+        _require(bool(units) or earlier is not None, "there is no election to withdraw")
+        if earlier is not None:
+            return_election(books, place, earlier, operation.code)
+        if units:
+            _elect(books, place, Change(books, terms, 0, option), operation)
+
+
+def _require(is_met: bool, reason: str) -> None:
+    if not is_met:
+        raise Refused(Reason.BAD_ELECTION, reason)
+
+
+def _elect(books: Books, place: BlockContext, change: Change, operation: Elect) -> None:
+    account, terms, units = operation.by, change.terms, operation.units
+    outturn = change.outturn(units)
+    _require(bool(outturn), "so few units bring nothing")
+    paid = ceil(change.credits(units)[1].amount * change.price)
+    if max(paid, *outturn.values()) > U64_MAX:
+        raise Refused(Reason.OVERFLOW)
+    for asset, amount in outturn.items():
+        holders.judge(books, place, asset, holder_of(books, account), amount, holder_of(books, terms.by))
+        holders.promise(books, asset, account, amount)  # Later elections and transfers must leave room for it.
+    row = Election(terms.id, account, operation.option, units, paid)
+    spot = election_spot(row)
+    for asset, amount in _deposits(terms, row):
+        route, purpose = (account, FREE_SPOT, account, spot), Purpose(row, terms.id)
+        move(books, place, Movement(asset, *route, amount, Cause.OWNER, operation.code, purpose))
+    books.put(Election, Election.key(spot.reference), row)
+    _count(books, row, units)
+
+
+def _deposits(terms: AnnounceReorganisation, row: Election) -> list[tuple[bytes, int]]:
+    return [(terms.asset, row.units), *([(terms.money, row.paid)] if row.paid else [])]
+
+
+def _count(books: Books, election: Election, units: int) -> None:
+    row = require_reorganisation(books, election.action)
+    elected = (each + units * (option == election.option) for option, each in enumerate(row.elected, 1))
+    put_reorganisation(books, replace(row, elected=tuple(elected)))
+
+
+def _withdraw_promises(books: Books, change: Change, row: Election) -> None:
+    for asset, amount in change.outturn(row.units).items():
+        holders.withdraw(books, asset, row.account, amount)
+
+
+def return_election(books: Books, place: BlockContext, row: Election, operation: int = 0) -> None:
+    """Delete an election, and free its units and money."""
+    spot, account = election_spot(row), row.account
+    books.put(Election, Election.key(spot.reference), None)
+    _count(books, row, -row.units)
+    terms = require_reorganisation(books, row.action).terms
+    _withdraw_promises(books, Change(books, terms, 0, row.option), row)
+    for asset, amount in _deposits(terms, row):
+        purpose = Purpose(row, row.action)
+        move(books, place, Movement(asset, account, spot, account, FREE_SPOT, amount, Cause.RETURN, operation, purpose))
+
+
+def withdraw_for_order(books: Books, place: BlockContext, reference: bytes) -> None:
+    """End an election from which a regulatory order takes units."""
+    row = books.row(Election, Election.key(reference))
+    assert row is not None, "units are set aside for an election that has ended"
+    require_asset(books, require_reorganisation(books, row.action).terms.asset)
+    return_election(books, place, row, Order.code)
+
+
+def is_frozen(books: Books, place: BlockContext, terms: AnnounceReorganisation, row: Election) -> bool:
+    """Return whether a regulatory order holds any of an election's units or money."""
+    spot = election_spot(row)
+    return any(holds_on(books, place, asset, row.account, spot) for asset, _ in _deposits(terms, row))
+
+
+def settle_election(books: Books, place: BlockContext, change: Change, row: Election, accepted: int) -> None:
+    """Exchange the accepted units of an election for their outturns, and return the rest."""
+    terms, spot, account = change.terms, election_spot(row), row.account
+    books.put(Election, Election.key(spot.reference), None)
+    _withdraw_promises(books, change, row)
+    purpose = Purpose(Booking(terms, accepted, 0), change.id)
+    is_sold = terms.kind is ReorganisationKind.TENDER
+    for asset, target, amount, cause in (
+        (terms.asset, terms.by if is_sold else None, accepted, Cause.SETTLEMENT if is_sold else Cause.REDEMPTION),
+        (terms.money, terms.by, row.paid, Cause.SETTLEMENT),
+        (terms.asset, account, row.units - accepted, Cause.RETURN),
+    ):
+        if amount:
+            why = Purpose(row, change.id) if cause is Cause.RETURN else purpose
+            force(books, place, Movement(asset, account, spot, target, FREE_SPOT, amount, cause, 0, why))
+    pay_credits(books, place, change, Position(account, FREE_SPOT, accepted), change.credits(accepted))

@@ -1,0 +1,118 @@
+"""The declaration of the feature corporate actions."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from p2pledger.engine.ledger.tables import Table
+from p2pledger.market.conditions.corporate_actions import (
+    ActionOf,
+    ActionRow,
+    ClaimDays,
+    ClosedActions,
+    Entitled,
+    OpenAction,
+    RecordDay,
+    Resumed,
+)
+from p2pledger.market.conditions.reorganisations import (
+    Closure,
+    Converting,
+    EarlierChange,
+    Followed,
+    Involved,
+    Reorganised,
+)
+from p2pledger.market.feature import (
+    Encumbrancer,
+    Feature,
+    View,
+)
+from p2pledger.market.features.corporate_actions import (
+    bonds,
+    elections,
+    forecast,
+    indexes,
+    reorganisation_views,
+    reports,
+    servicing,
+    views,
+)
+from p2pledger.market.features.corporate_actions.causes import CAUSES
+from p2pledger.market.features.corporate_actions.invariants import check_actions, check_reorganisations
+from p2pledger.market.features.corporate_actions.record_dates import end_record_date
+from p2pledger.market.features.corporate_actions.reorganisation_rows import Election, Reorganisation
+from p2pledger.market.features.corporate_actions.reorganisation_rules import AnnounceReorganisationRule
+from p2pledger.market.features.corporate_actions.reorganising import reorganise
+from p2pledger.market.features.corporate_actions.retention import RETENTIONS
+from p2pledger.market.features.corporate_actions.split_bonds import FOLLOWERS
+from p2pledger.market.holdings.due import DueKind, Postponed
+from p2pledger.market.reading.budget import CURSOR
+from p2pledger.market.reading.readers import Tells
+from p2pledger.primitives.market.buckets import Bucket
+from p2pledger.primitives.market.reorganisations import AnnounceReorganisation, Elect
+from p2pledger.primitives.schema.fields import (
+    Account,
+    AssetName,
+    Reference,
+)
+
+CORPORATE_ACTIONS: Final = Feature(
+    name="corporate actions",
+    rows=(
+        ActionRow,
+        ActionOf,
+        RecordDay,
+        OpenAction,
+        Entitled,
+        ClaimDays,
+        ClosedActions,
+        Resumed,
+        bonds.BondRow,
+        Closure,
+        Converting,
+        Involved,
+        Reorganised,
+        EarlierChange,
+        Followed,
+        Reorganisation,
+        Election,
+        Postponed,
+    ),
+    rules={
+        **servicing.RULES,
+        **bonds.RULES,
+        AnnounceReorganisation: AnnounceReorganisationRule(),
+        Elect: elections.ElectRule(),
+    },
+    scheduled_tasks={
+        DueKind.RECORD_DATE: end_record_date,
+        DueKind.RECORD_HOLDERS: servicing.record_holders,
+        DueKind.PAY_HOLDERS: servicing.pay_holders,
+        DueKind.RESUME_ACTIONS: servicing.resume_actions,
+        DueKind.REORGANISE: reorganise,
+        DueKind.BOND: bonds.service_bond,
+    },
+    views=(
+        View("actions", views.actions, (AssetName("asset"),), Tells.PUBLIC),
+        View("actions_page", views.actions_page, (AssetName("asset"), CURSOR), Tells.PUBLIC),
+        View("reorganisation", reorganisation_views.reorganisation, (Reference("action"),), Tells.PUBLIC),
+        View("outturns", reorganisation_views.outturns, (Account("party"), CURSOR), Tells.OWN),
+        View("income", views.income, (Account("party"),), Tells.OWN),
+        View("income_page", views.income_page, (Account("party"), CURSOR), Tells.OWN),
+    ),
+    indexes=(indexes.WAITING_BONDS,),
+    invariants=(check_actions, check_reorganisations),
+    encumbrancers=(
+        Encumbrancer("corporate action", Bucket.PAID_IN, Table.CORPORATE_ACTIONS, key=ActionRow.key),
+        Encumbrancer(
+            "election", Bucket.ESCROWED, Table.CORPORATE_ACTIONS, elections.withdraw_for_order, key=Election.key
+        ),
+    ),
+    tasks=reports.tasks,
+    statement=(CAUSES,),
+    exposure=reports.exposure,
+    cash_ladder=forecast.cash_flows,
+    retention=RETENTIONS,
+    reorganisation=FOLLOWERS,
+)

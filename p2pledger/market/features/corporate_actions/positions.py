@@ -1,0 +1,127 @@
+"""Lists the positions in an asset, and replaces the units of one by their outturns."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Final, NamedTuple
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext
+from p2pledger.engine.ledger.tables import NOBODY, Holding, Lock, Table
+from p2pledger.market.conditions.custody import Beneficiary, allocated
+from p2pledger.market.conditions.omnibus import credit_customer, reallocate
+from p2pledger.market.conditions.reorganisations import Change, Credit
+from p2pledger.market.features.orders.reorganisation import follow_position
+from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, Encumbrance, Spot
+from p2pledger.market.holdings.movement import Cause, Movement, Purpose
+from p2pledger.market.move import force, restate
+from p2pledger.primitives.market.reorganisations import AnnounceReorganisation
+
+_FREE: Final = b"\0" + NOBODY
+_CUSTOMER, _LOCK, _ENCUMBRANCE = b"\1", b"\2", b"\3"
+
+
+class Position(NamedTuple):
+    """Units of an account in one spot, or a customer's share of its free units. ``mark`` orders the positions."""
+
+    mark: bytes
+    spot: Spot
+    units: int
+    customer: bytes = b""
+
+    @property
+    def account(self) -> bytes:
+        return self.mark[:32]
+
+
+class Booking(NamedTuple):
+    """The purpose of a movement, for statements: ``old`` units became ``new`` ones, or brought this ``credit``."""
+
+    terms: AnnounceReorganisation
+    old: int
+    new: int
+    credit: Credit | None = None
+
+
+def positions_after(books: Books, asset: bytes, mark: bytes) -> Iterator[Position]:
+    """Yield the positions after the one with this mark, or all. Each holding has at least one."""
+    has_shares = not books.is_empty(Table.BENEFICIARIES)
+    if mark:
+        yield from _beside_free(books, asset, mark[:32], mark[32:])
+    for key, holding in books.rows(Holding, asset, asset + mark[:32] if mark else None):
+        account = key[16:]
+        shares = allocated(books, account, asset) if has_shares else 0
+        if holding.free > shares:
+            yield free_position(account, holding.free - shares)
+        if shares or holding.locked:
+            yield from _beside_free(books, asset, account, _FREE)
+
+
+def positions_of(books: Books, asset: bytes, account: bytes) -> Iterator[Position]:
+    """Yield the positions of one account."""
+    if (free := books.holding(asset, account).free - allocated(books, account, asset)) > 0:
+        yield free_position(account, free)
+    yield from _beside_free(books, asset, account, _FREE)
+
+
+def _beside_free(books: Books, asset: bytes, account: bytes, after: bytes) -> Iterator[Position]:
+    tag, last = after[:1], after[1:]
+    if tag <= _CUSTOMER:
+        for key, share in books.rows(Beneficiary, account + asset, account + asset + last):
+            yield Position(account + _CUSTOMER + key[48:], FREE_SPOT, share.amount, key[48:])
+    holding = asset + account
+    if tag <= _LOCK:
+        for key, lock in books.rows(Lock, holding, holding + last if tag == _LOCK else None):
+            yield Position(account + _LOCK + key[48:], Spot(Bucket.LOCKED, key[48:]), lock.amount)
+    for key, row in books.rows(Encumbrance, holding, holding + last if tag == _ENCUMBRANCE else None):
+        yield Position(account + _ENCUMBRANCE + key[48:], Spot(row.bucket, key[48:]), row.amount)
+
+
+def is_last_of_account(books: Books, asset: bytes, mark: bytes) -> bool:
+    """Return whether no position of the same account follows the one with this mark."""
+    return not mark or next(_beside_free(books, asset, mark[:32], mark[32:]), None) is None
+
+
+def free_position(account: bytes, units: int) -> Position:
+    return Position(account + _FREE, FREE_SPOT, units)
+
+
+def convert(books: Books, place: BlockContext, change: Change, position: Position, credits: Sequence[Credit]) -> None:
+    """Replace a position by its credits, in its spot."""
+    asset, account, customer = change.asset, position.account, position.customer
+    old, new = position.units, credits[0].amount
+    if customer and new < old:
+        reallocate(books, account, asset, customer, b"", old - new)
+    if new != old:
+        restate(books, place, restatement(change, position, new))
+    if customer and new > old:
+        reallocate(books, account, asset, b"", customer, new - old)
+    pay_credits(books, place, change, position, credits)
+    follow_position(books, place, account, position.spot, customer, old, credits)
+
+
+def restatement(change: Change, position: Position, new: int) -> Movement:
+    """Return the movement that makes a position ``new`` units, which are more or fewer than it has."""
+    asset, account, spot, old = change.asset, position.account, position.spot, position.units
+    purpose = Purpose(Booking(change.terms, old, new), change.id)
+    if new < old:
+        return Movement(asset, account, spot, None, FREE_SPOT, old - new, Cause.REDEMPTION, 0, purpose)
+    return Movement(asset, None, FREE_SPOT, account, spot, new - old, Cause.CREATION, 0, purpose)
+
+
+def delivery(change: Change, position: Position, new: int, credit: Credit) -> Movement:
+    """Return the movement of a credit from the funding to a position that becomes ``new`` units."""
+    purpose = Purpose(Booking(change.terms, position.units, new, credit), change.id)
+    route = change.terms.by, Spot(Bucket.PAID_IN, change.id), position.account, position.spot
+    return Movement(credit.asset, *route, credit.amount, Cause.SETTLEMENT, 0, purpose)
+
+
+def pay_credits(
+    books: Books, place: BlockContext, change: Change, position: Position, credits: Sequence[Credit]
+) -> None:
+    """Deliver all credits but the first from the funding."""
+    for credit in credits[1:]:
+        if credit.amount:
+            force(books, place, delivery(change, position, credits[0].amount, credit))
+            if position.customer:
+                credit_customer(books, position.account, credit.asset, position.customer, credit.amount)

@@ -1,0 +1,75 @@
+"""Redemption: a bond is repaid and its units are destroyed.
+
+No holders are recorded: each unit is itself the claim to its money. The end of the record date fixes the number of
+units in the register (``MaturityGuard``), and so the amount that the issuer pays in. From the payment date the ledger
+processes the holders in batches and exchanges their free units for money.
+
+Encumbered units stay in place: pledged, locked, in escrow, reserved for a trade, or held by an order. Their money waits
+in the bucket PAID_IN, out of reach of the issuer and its creditors, so each right keeps its value and ends by its own
+rules. The ledger retries every business day and pays the holders of freed units.
+"""
+
+from __future__ import annotations
+
+from itertools import islice
+from typing import Final
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext, Refused
+from p2pledger.engine.ledger.tables import Table
+from p2pledger.market.conditions.calendars import require_calendar
+from p2pledger.market.conditions.corporate_actions import ActionRow, holders_behind, payable, payment_for
+from p2pledger.market.conditions.held import disposable
+from p2pledger.market.conditions.omnibus import reallocate, require_unordered
+from p2pledger.market.features.corporate_actions.payout import pay_out
+from p2pledger.market.holdings.buckets import FREE_SPOT
+from p2pledger.market.holdings.movement import Cause, Movement, Purpose
+from p2pledger.market.move import move
+from p2pledger.primitives.frozen_records import replace
+
+__all__ = ["next_round_ms", "redeem_next"]
+
+_DELISTING_MS: Final = 600_000
+"""So long after the record date, delisted books may still be releasing the units of their trading orders."""
+_RETRY_MS: Final = 60_000
+
+
+def redeem_next(
+    books: Books, place: BlockContext, identifier: bytes, row: ActionRow, piece: int
+) -> tuple[ActionRow, int]:
+    """Pays the next holders: (the action as it is then, how many were looked at). After the last one ``paid_to`` is
+    empty again."""
+    terms, asset = row.terms, row.terms.asset
+    holders = list(islice(holders_behind(books, asset, row.paid_to), piece))
+    for account, customer, share in holders:
+        if customer:
+            units = _from_customer(books, place, asset, account, customer, share)
+        else:
+            units = disposable(books, place, asset, account)
+        if not units:
+            continue
+        purpose = Purpose(row, identifier)
+        move(books, place, Movement(asset, account, FREE_SPOT, None, FREE_SPOT, units, Cause.REDEMPTION, 0, purpose))
+        amount = payable(terms, units) if row.total else payment_for(terms, units)
+        row = pay_out(books, place, identifier, row, account, customer, amount)
+    paid_to = holders[-1][0] + holders[-1][1] if len(holders) == piece else b""
+    return replace(row, paid_to=paid_to), len(holders)
+
+
+def next_round_ms(books: Books, place: BlockContext, row: ActionRow) -> int:
+    """When the ledger goes on with units that are left."""
+    if row.paid_to:
+        return place.time_ms
+    if place.time_ms < row.record_ms + _DELISTING_MS and not books.is_empty(Table.ORDER_BOOKS):
+        return place.time_ms + _RETRY_MS
+    return require_calendar(books, row.terms.calendar).next_settlement_ms(0, place.time_ms + 1)
+
+
+def _from_customer(books: Books, place: BlockContext, asset: bytes, account: bytes, customer: bytes, share: int) -> int:
+    """Gives up a customer's share, unless an order reaches it; how many units that were."""
+    try:
+        require_unordered(books, place, account, asset, customer, share)
+    except Refused:
+        return 0
+    reallocate(books, account, asset, customer, b"", share)
+    return share

@@ -1,0 +1,234 @@
+"""Reorganisations in views, tasks and the cash ladder."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from itertools import islice
+from typing import Final
+
+from p2pledger.market.conditions.corporate_actions import ActionRow, ActionStatus, require_action
+from p2pledger.market.conditions.instruments import circulating
+from p2pledger.market.conditions.reorganisations import Change, Involved
+from p2pledger.market.feature import CashFlow
+from p2pledger.market.features.corporate_actions.positions import Position, positions_after, positions_of
+from p2pledger.market.features.corporate_actions.reorganisation_rows import (
+    Election,
+    Reorganisation,
+    Step,
+    election_id,
+)
+from p2pledger.market.holdings.buckets import Bucket, Spot, amount_in
+from p2pledger.market.reading import days
+from p2pledger.market.reading.access import NoView, Reading
+from p2pledger.market.reading.budget import cursor_of, page_of
+from p2pledger.primitives.codec import Fields
+from p2pledger.primitives.market.reorganisations import AnnounceReorganisation, Outturn, ReorganisationKind
+from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.responses.reorganisations import (
+    AssetAmount,
+    OptionLine,
+    OutturnLine,
+    Outturns,
+    ReorganisationStatus,
+)
+from p2pledger.primitives.responses.views import TaskLine
+from p2pledger.primitives.text.amounts import amount_text, decimal_text
+from p2pledger.primitives.text.dates import time_text
+from p2pledger.primitives.text.prices import price_text
+
+_MAX_POSITIONS: Final = 1_000
+"""The positions that a forecast rounds one by one."""
+
+
+def reorganisation(read: Reading, fields: Fields) -> ReorganisationStatus:
+    """A split, merger, tender or other reorganisation: its options, elections, funding and progress."""
+    identifier = fields.binary("action", 32)
+    row = read.books.row(Reorganisation, Reorganisation.key(identifier))
+    if row is None:
+        raise NoView("unknown_record", "there is no such reorganisation")
+    terms, action = row.terms, require_action(read.books, identifier)
+    options = tuple(
+        OptionLine(
+            option, _option_text(terms, option), option == terms.default_option, _decimal(read, terms.asset, units)
+        )
+        for option, units in enumerate(row.elected, 1)
+    )
+    needs = _amounts(read, _needs(read, row))
+    return ReorganisationStatus(
+        identifier, kind_of(terms), terms.asset, terms.by, terms.record_day, action.record_ms, terms.is_elective,
+        options, needs, row.positions, _status(action, row), next_text(read, action, row),
+    )  # fmt: skip
+
+
+def kind_of(terms: AnnounceReorganisation) -> str:
+    return terms.kind.name.lower()
+
+
+def _status(action: ActionRow, row: Reorganisation) -> str:
+    if row.lapsed:
+        return "lapsed"
+    if action.status in (ActionStatus.RECORDED, ActionStatus.PAYING):
+        return "converting"
+    return "done" if action.status is ActionStatus.PAID else action.status.name.lower()
+
+
+def _option_text(terms: AnnounceReorganisation, option: int) -> str:
+    def text(each: Outturn) -> str:
+        more = " more" if terms.kind is ReorganisationKind.STOCK_DIVIDEND else ""
+        prices = [("at", terms.price), ("with fractions paid at", each.fraction_price)]
+        priced = "".join(f" {word} {price_text(price)} {asset_text(terms.money)}" for word, price in prices if price)
+        return f"{price_text(each.new)}{more} {asset_text(each.asset)} for {each.old}{priced}"
+
+    return " and ".join(text(each) for each in terms.outturns if each.option == option)
+
+
+def terms_text(read: Reading, terms: AnnounceReorganisation) -> str:
+    """Describe what holders get, such as ``2 US0378331005@CSDC for 1``."""
+    options = [_option_text(terms, option + 1) for option in range(terms.options)]
+    text = options[0] if len(options) == 1 else "; ".join(f"option {n}: {each}" for n, each in enumerate(options, 1))
+    limit = "for at most" if terms.kind is ReorganisationKind.TENDER else "on"
+    for words, units in ((limit, terms.units), ("if tenders reach", terms.min_units)):
+        text += f", {words} {_units(read, terms.asset, units)} units" if units else ""
+    return text
+
+
+def _default_text(terms: AnnounceReorganisation) -> str:
+    if terms.default_option:
+        return f"other units get option {terms.default_option}"
+    return "other rights lapse" if terms.is_mandatory else "other units are kept"
+
+
+def next_text(read: Reading, action: ActionRow, row: Reorganisation) -> str:
+    """Return the terms, and what happens next or has happened."""
+    terms, when = row.terms, time_text(action.record_ms)
+    announced = f"elect before {when}; {_default_text(terms)}" if terms.is_elective else f"takes effect at {when}"
+    states = {"announced": announced, "converting": "the register is closed", "lapsed": f"lapsed: {row.lapsed}"}
+    state = states.get(_status(action, row))
+    return terms_text(read, terms) + (f"; {state}" if state else "")
+
+
+def _units(read: Reading, asset: bytes, units: int) -> str:
+    return ("-" if units < 0 else "") + amount_text(abs(units), read.decimals(asset))
+
+
+def _decimal(read: Reading, asset: bytes, units: int) -> str:
+    return decimal_text(units, read.decimals(asset))
+
+
+def _amounts(read: Reading, amounts: Mapping[bytes, int]) -> tuple[AssetAmount, ...]:
+    return tuple(AssetAmount(asset, _decimal(read, asset, amount)) for asset, amount in amounts.items() if amount)
+
+
+def _change(read: Reading, terms: AnnounceReorganisation, option: int = 0) -> Change:
+    return Change(read.books, terms, circulating(read.books, terms.asset), option)
+
+
+def _by_default(read: Reading, terms: AnnounceReorganisation, units: int, held: Iterable[Position]) -> Counter[bytes]:
+    """Return the outturns of so many units without an election, which lie in the positions ``held``.
+
+    Each position has its own fraction. Those beyond the limit, and those hidden from the reader, count as one.
+    """
+    change, found = _change(read, terms), Counter[bytes]()
+    for each in islice(held, 0 if terms.kind is ReorganisationKind.PARTIAL_CALL else _MAX_POSITIONS):
+        elections = (election_id(terms.id, each.account, option + 1) for option in range(terms.options))
+        is_elected = each.spot.bucket is Bucket.ESCROWED and each.spot.reference in elections
+        if not is_elected and read.scope.may_read(each.account, terms.asset):
+            found.update(change.outturn(each.units))
+            units -= each.units
+    found.update(change.outturn(max(units, 0)))
+    return found
+
+
+def _needs(read: Reading, row: Reorganisation) -> dict[bytes, int]:
+    if row.step >= Step.FUND:
+        return {each.asset: int.from_bytes(each.amount, "big") for each in row.needs}
+    terms, tendered, needs = row.terms, sum(row.elected), Counter[bytes]()
+    for option, units in enumerate(row.elected, 1):
+        accepted = units * min(terms.units or tendered, tendered) // (tendered or 1)
+        needs.update(_change(read, terms, option).outturn(accepted))
+    if terms.is_mandatory:
+        rest = circulating(read.books, terms.asset) - tendered
+        needs.update(_by_default(read, terms, rest, positions_after(read.books, terms.asset, b"")))
+    return {asset: amount for asset, amount in sorted(needs.items()) if asset != terms.asset}
+
+
+def _announced(read: Reading) -> Iterator[tuple[ActionRow, Reorganisation]]:
+    for key, _ in read.books.rows(Involved):
+        row = read.books.row(Reorganisation, Reorganisation.key(key[17:49]))
+        if row is not None and row.terms.asset == key[1:17] and row.step is Step.WAIT:
+            yield require_action(read.books, key[17:49]), row
+
+
+def _expected(
+    read: Reading, terms: AnnounceReorganisation, account: bytes
+) -> Iterator[tuple[int, int, Counter[bytes]]]:
+    """Yield (option, units, outturns less the subscription money) of an account's elections, then of the rest."""
+    rest = read.books.holding(terms.asset, account).total
+    for option in range(1, terms.options + 1) if rest and terms.is_elective else ():
+        if (row := read.books.row(Election, Election.key(election_id(terms.id, account, option)))) is not None:
+            rest -= row.units
+            found = Counter(_change(read, terms, option).outturn(row.units))
+            found.subtract({terms.money: row.paid} if row.paid else {})
+            yield option, row.units, found
+    if rest and terms.is_mandatory:
+        yield 0, rest, _by_default(read, terms, rest, positions_of(read.books, terms.asset, account))
+    elif rest:
+        yield 0, rest, Counter({terms.asset: rest})
+
+
+def outturns(read: Reading, fields: Fields) -> Outturns:
+    """What announced reorganisations would bring a party's accounts, in pages."""
+    accounts = read.accounts_for("the outturns of", fields.binary("party", 32))
+    lines = (
+        OutturnLine(
+            account, terms.id, kind_of(terms), terms.asset, action.record_ms, option,
+            _decimal(read, terms.asset, units), _amounts(read, found),
+        )
+        for action, row in _announced(read)
+        for terms in [row.terms]
+        for account in accounts
+        for option, units, found in _expected(read, terms, account)
+    )  # fmt: skip
+    return Outturns(*page_of(sorted(lines, key=_position), _position, cursor_of(fields)))
+
+
+def _position(line: OutturnLine) -> bytes:
+    return line.effective_ms.to_bytes(8, "big") + line.action + line.account + bytes((line.option,))
+
+
+def tasks(read: Reading, accounts: Collection[bytes]) -> Iterator[TaskLine]:
+    """Yield the elections that holders may make, and the outturns that an announcing account lacks."""
+    for action, row in _announced(read):
+        terms = row.terms
+        title = f"{kind_of(terms).replace('_', ' ')} of {asset_text(terms.asset)}"
+        for account in sorted(accounts) if terms.is_elective and read.place.time_ms < action.record_ms else ():
+            if [option for option, _, _ in _expected(read, terms, account)] == [0] and account != terms.by:
+                what = f"{title}: {terms_text(read, terms)}; {_default_text(terms)}"
+                yield TaskLine("elect", terms.id, account, action.record_ms, what)
+        if terms.by in accounts:
+            needs = {**dict.fromkeys(_change(read, terms).others, 0), **_needs(read, row)}
+            for asset, need in needs.items():
+                has = _funding(read, terms, asset) + read.books.holding(asset, terms.by).free
+                if has < max(need, 1):
+                    lacks = _units(read, asset, need - has) if need else "cash for fractions in"
+                    what = f"{title} lapses unless {read.called(terms.by)} provides {lacks} {asset_text(asset)}"
+                    yield TaskLine("fund_action", terms.id, terms.by, action.record_ms, what)
+
+
+def _funding(read: Reading, terms: AnnounceReorganisation, asset: bytes) -> int:
+    return amount_in(read.books, asset, terms.by, Spot(Bucket.PAID_IN, terms.id))
+
+
+def cash_flows(read: Reading, accounts: Collection[bytes]) -> Iterator[CashFlow]:
+    """Yield the expected outturns. Those of a tender with limits are not agreed. Subscription money is not free."""
+    for action, row in _announced(read):
+        terms, day = row.terms, days.calendar_of(read.version).day_of(action.record_ms)
+        is_agreed = terms.kind is not ReorganisationKind.TENDER or not (terms.units or terms.min_units)
+        for account in accounts:
+            for _, _, found in _expected(read, terms, account):
+                for asset, amount in (+found).items():
+                    yield CashFlow(asset, day, amount, "income", is_agreed)
+        if terms.by in accounts:
+            for asset, need in _needs(read, row).items():
+                yield CashFlow(asset, day, _funding(read, terms, asset) - need, "issuer")

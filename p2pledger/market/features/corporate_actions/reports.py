@@ -1,0 +1,73 @@
+"""The entries of corporate actions in tasks and exposure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from itertools import chain
+
+from p2pledger.engine.ledger.tables import Holding
+from p2pledger.market.conditions.corporate_actions import ActionStatus, Entitled, payable
+from p2pledger.market.feature import (
+    Receivable,
+)
+from p2pledger.market.features.contracts.views import untold_text
+from p2pledger.market.features.corporate_actions import reorganisation_views
+from p2pledger.market.features.corporate_actions.bonds import STALLED, BondRow
+from p2pledger.market.features.corporate_actions.indexes import WAITING_BONDS
+from p2pledger.market.features.corporate_actions.views import lacking, missing_text, unpaid_actions
+from p2pledger.market.holdings.due import DueKind
+from p2pledger.market.reading.access import Reading
+from p2pledger.primitives.market.actions import ActionKind, AnnounceAction
+from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.responses.views import TaskLine
+
+
+def tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
+    """Yield the payments that an issuer must fund, open elections, and the rates that serviced bonds wait for."""
+    for key, row in read.queued(WAITING_BONDS, accounts, DueKind.BOND):
+        yield from _bond_tasks(read, key[1:17], row, accounts)
+    yield from _funding_tasks(read, accounts)
+    yield from reorganisation_views.tasks(read, accounts)
+
+
+def _funding_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
+    for identifier, row in unpaid_actions(read):
+        if row.terms.by in accounts and lacking(read, row):
+            what = f"{row.terms.kind.name.lower()} of {asset_text(row.terms.asset)}: {missing_text(read, row)}"
+            yield TaskLine("fund_action", identifier, row.terms.by, row.pay_ms, what)
+
+
+def _bond_tasks(read: Reading, asset: bytes, row: BondRow, accounts: set[bytes]) -> Iterator[TaskLine]:
+    if row.untold == STALLED:
+        if row.terms.by in accounts:
+            what = f"{asset_text(asset)} needs new terms: {STALLED}"
+            yield TaskLine("service_bond", asset, row.terms.by, row.next_ms, what)
+    else:
+        what = f"interest of {asset_text(asset)}: {untold_text(read, row.terms.publishers, row.untold, row.next_ms)}"
+        for account in accounts & {row.terms.by, *row.terms.publishers}:
+            operation = "publish_value" if account in row.terms.publishers else "wait"
+            yield TaskLine(operation, asset, account, row.next_ms, what)
+
+
+def exposure(read: Reading) -> Iterator[Receivable]:
+    """Yield each holder's entitlement to an underfunded action whose payment time has passed."""
+    for identifier, row in unpaid_actions(read):
+        if row.status is not ActionStatus.RECORDED or not row.missing or row.pay_ms > read.place.time_ms:
+            continue
+        terms = row.terms
+        wanted = sorted(read.subjects) if read.subjects and terms.by not in read.subjects else [b""]
+        for account, units in chain.from_iterable(_holders(read, identifier, terms, each) for each in wanted):
+            if read.scope.may_read_any((account, terms.by)):
+                amount = payable(terms, units)
+                yield Receivable(account, terms.by, terms.money, "overdue", amount)
+                yield Receivable(
+                    account, terms.by, terms.money, "secured", min(amount, amount * row.paid_in // row.due)
+                )
+
+
+def _holders(read: Reading, identifier: bytes, terms: AnnounceAction, account: bytes) -> Iterator[tuple[bytes, int]]:
+    """Yield the entitled units of one account, or of all if ``account`` is empty."""
+    if terms.kind is ActionKind.REDEMPTION:
+        return ((key[16:], each.total) for key, each in read.books.rows(Holding, terms.asset + account))
+    entitled = read.books.rows(Entitled, Entitled.prefix(identifier, account))
+    return ((key[33:65], each.units) for key, each in entitled if not each.customer)

@@ -1,0 +1,48 @@
+"""A serviced bond follows a split: its terms apply to as many new units as the old ones have become."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext, Refused
+from p2pledger.market.conditions.corporate_actions import (
+    ActionRow,
+    ActionStatus,
+    open_actions_of,
+    put_action,
+    require_action,
+)
+from p2pledger.market.conditions.reorganisations import Change
+from p2pledger.market.feature import Follower, Stage
+from p2pledger.market.features.corporate_actions.bonds import BondRow
+from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.reasons import Reason
+
+
+def _announced(books: Books, asset: bytes) -> Iterator[ActionRow]:
+    """Yield the payments that the ledger has announced for old units, and will make on new ones."""
+    actions = (require_action(books, each) for each in open_actions_of(books, asset))
+    return (each for each in actions if each.is_drawn and each.status is ActionStatus.ANNOUNCED)
+
+
+def _check(books: Books, place: BlockContext, change: Change, key: bytes, row: BondRow) -> None:
+    for per in (row.terms.per, *(each.terms.per for each in _announced(books, change.asset))):
+        if change.is_rescaling and ((per * change.kept).denominator > 1 or per * change.kept > U64_MAX):
+            raise Refused(Reason.BAD_ACTION, f"the bond's terms are for {per} units, which do not split evenly")
+
+
+def _follow(books: Books, place: BlockContext, change: Change, key: bytes, row: BondRow) -> None:
+    if change.is_rescaling:
+        books.put(BondRow, key, replace(row, terms=replace(row.terms, per=change.units(row.terms.per))))
+        for action in list(_announced(books, change.asset)):
+            terms = replace(action.terms, per=change.units(action.terms.per))
+            put_action(books, terms.id, replace(action, terms=terms))
+
+
+FOLLOWERS: Final = (
+    Follower(BondRow, Stage.CHECK, _check, BondRow.prefix),
+    Follower(BondRow, Stage.FOLLOW, _follow, BondRow.prefix),
+)

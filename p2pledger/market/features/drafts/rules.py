@@ -1,0 +1,337 @@
+"""Posted drafts: the ledger collects several accounts' consent to the same operations, until a deadline.
+
+A transaction's signature is valid for a window of heights, which a busy network passes in minutes. So each account
+signs a draft in a fresh transaction of its own, and the ledger records it. The last account sends ``execute_draft``
+followed by the operations. They run as in any transaction, so fees, limits, receipts and reports are unaware of drafts.
+Only the authorisation check calls ``signed_before``.
+
+``sign_draft`` refuses the last signature, so a draft is never complete but unexecuted. A signature counts only while
+the account keeps the policy under which it signed: replacing a stolen key voids the thief's signatures.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from enum import IntEnum
+from typing import Any, ClassVar, Final
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext, Refused, Rule, require_account
+from p2pledger.engine.ledger.tables import PartRow, Table
+from p2pledger.market.conditions import permissions
+from p2pledger.market.conditions.parties import holder_of, require_party
+from p2pledger.market.conditions.reorganisations import converting_asset, register_closed
+from p2pledger.market.holdings.due import DueKind, schedule, unschedule
+from p2pledger.primitives.chain.transactions import decode_operation
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.errors import PeerFault
+from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.drafts import (
+    DRAFT_OPERATIONS,
+    MOST_DRAFT_BYTES,
+    DeclineDraft,
+    ExecuteDraft,
+    PostDraft,
+    SignDraft,
+    encoded,
+)
+from p2pledger.primitives.market.links import AgreeLink
+from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.text.dates import DAY_MS
+
+__all__ = [
+    "KEPT_MS",
+    "MOST_OPEN",
+    "DraftRow",
+    "DraftStatus",
+    "drafts_of",
+    "expire_draft",
+    "rules",
+    "signed_before",
+    "signed_by",
+]
+
+MOST_OPEN: Final = 256
+"""Open drafts that one party has posted. There is no limit for who is asked: a stranger could use it up."""
+KEPT_MS: Final = 7 * DAY_MS
+"""How long the outcome of a draft is kept after its deadline."""
+_MOST_DAYS: Final = 30
+_MOST_ASKED: Final = 16
+
+_MustSign = Callable[[Books, Operation], Iterable[bytes]]
+
+
+class DraftStatus(IntEnum):
+    """The numbers stand in rows."""
+
+    OPEN = 0
+    EXECUTED = 1
+    DECLINED = 2
+    EXPIRED = 3
+
+
+@dataclass(frozen=True, slots=True)
+class DraftRow(PartRow):
+    """A draft, by its identifier. One that has ended keeps only the ``codes`` of its operations."""
+
+    table: ClassVar[Table] = Table.DRAFTS
+    kind: ClassVar[int] = 0
+
+    by: bytes
+    party: bytes
+    """Whose open drafts it counts among."""
+    salt: bytes
+    operations: tuple[bytes, ...]
+    codes: tuple[int, ...]
+    expires_ms: int
+    asked: tuple[bytes, ...]
+    versions: tuple[int, ...]
+    """For each account that is asked, the version of the policy under which it signed; 0: it has not."""
+    status: DraftStatus = DraftStatus.OPEN
+    ended_height: int = 0
+    ended_by: bytes = b""
+    reason: str = ""
+
+    @property
+    def concerned(self) -> tuple[bytes, ...]:
+        return tuple(dict.fromkeys((self.by, *self.asked)))
+
+
+@dataclass(frozen=True, slots=True)
+class AccountDraft(PartRow):
+    """By account and identifier: the draft concerns this account."""
+
+    table: ClassVar[Table] = Table.DRAFTS
+    kind: ClassVar[int] = 1
+
+
+@dataclass(frozen=True, slots=True)
+class OpenDrafts(PartRow):
+    """By party: how many of the drafts that it posted are open."""
+
+    table: ClassVar[Table] = Table.DRAFTS
+    kind: ClassVar[int] = 2
+
+    count: int
+
+
+def drafts_of(books: Books, account: bytes, after: bytes = b"") -> Iterator[tuple[bytes, DraftRow]]:
+    """The drafts that an account has posted or is asked to sign, by identifier."""
+    start = AccountDraft.key(account, after) if after else None
+    for key, _ in books.rows(AccountDraft, AccountDraft.prefix(account), start):
+        yield key[33:65], _require(books, key[33:65])
+
+
+def signed_by(books: Books, row: DraftRow) -> tuple[bytes, ...]:
+    """The accounts whose signatures count."""
+    pairs = zip(row.asked, row.versions, strict=True)
+    return tuple([one for one, version in pairs if version == require_account(books, one).policy.version])
+
+
+def signed_before(books: Books, operations: Sequence[Operation], index: int, draft: bytes) -> tuple[bytes, ...]:
+    """The accounts that need not sign the operations behind the ``execute_draft`` at ``index``."""
+    row = _require_open(books, draft)
+    if index or encoded(operations[1:]) != row.operations:
+        raise Refused(Reason.BAD_DRAFT, "execute_draft comes first, then exactly the draft's operations")
+    return signed_by(books, row)
+
+
+class PostDraftRule:
+    """Posts a draft.
+
+    who may     a party; anybody where operations cost a fee
+    signed by   by
+    needs       a deadline within 30 days; well-formed operations in force, of at most 32,768 bytes together, none of
+                them about drafts; 1 to 16 accounts that must sign them; fewer than 256 open drafts of the party
+    changes     a new draft without signatures; its expiry is scheduled
+    refuses     not_permitted, unknown_party, identifier_used, bad_draft, unknown_account, register_closed, and any
+                refusal that arises in determining the operations' signers
+    """
+
+    def __init__(self, must_sign: _MustSign) -> None:
+        self._must_sign = must_sign
+
+    def must_sign(self, books: Books, operation: PostDraft) -> Iterator[bytes]:
+        yield operation.by
+
+    def execute(self, books: Books, operation: PostDraft, place: BlockContext) -> None:
+        by, identifier, expires_ms = operation.by, operation.id, operation.expires_ms
+        permissions.require(books, place, by, operation.code)
+        if not place.spec.parameters.least_fee:  # Accounts cost nothing then, so only parties can be counted.
+            require_party(books, by)
+        if books.row(DraftRow, DraftRow.key(identifier)) is not None:
+            raise Refused(Reason.IDENTIFIER_USED)
+        if expires_ms < place.time_ms:
+            raise Refused(Reason.BAD_DRAFT, "the deadline has passed by the ledger's clock")
+        if expires_ms > place.time_ms + _MOST_DAYS * DAY_MS:
+            raise Refused(Reason.BAD_DRAFT, f"the deadline is more than {_MOST_DAYS} days ahead")
+        operations = _operations_of(operation, place)
+        asked = tuple(dict.fromkeys([one for each in operations for one in self._must_sign(books, each)]))
+        if not 1 <= len(asked) <= _MOST_ASKED:
+            raise Refused(Reason.BAD_DRAFT, f"a draft asks 1 to {_MOST_ASKED} accounts")
+        party, codes = holder_of(books, by), tuple([each.code for each in operations])
+        row = DraftRow(by, party, operation.salt, operation.operations, codes, expires_ms, asked, (0,) * len(asked))
+        if (converting := converting_asset(books)) and names_asset(row, converting):
+            raise register_closed(converting)
+        _count(books, party, 1)
+        for account in row.concerned:
+            require_account(books, account)
+            books.put(AccountDraft, AccountDraft.key(account, identifier), AccountDraft())
+        books.put(DraftRow, DraftRow.key(identifier), row)
+        schedule(books, expires_ms + 1, DueKind.DRAFT_EXPIRY, identifier)
+
+
+def _operations_of(draft: PostDraft, place: BlockContext) -> list[Operation]:
+    if sum(map(len, draft.operations)) > MOST_DRAFT_BYTES:
+        raise Refused(Reason.BAD_DRAFT, f"a draft has at most {MOST_DRAFT_BYTES} bytes")
+    if len(draft.operations) >= place.spec.parameters.max_operations:
+        raise Refused(Reason.BAD_DRAFT, "too many operations for one transaction")
+    try:
+        operations = [decode_operation(data) for data in draft.operations]
+    except PeerFault:
+        operations = []
+    # One refusal for both: a later program knows operations that this one does not, and has to answer alike.
+    if encoded(operations) != draft.operations or any(one.needed_rules() > place.rules_version for one in operations):
+        raise Refused(Reason.BAD_DRAFT, "an operation is malformed or not in force")
+    if any(isinstance(one, DRAFT_OPERATIONS) for one in operations):
+        raise Refused(Reason.BAD_DRAFT, "a draft cannot be about drafts")
+    return operations
+
+
+class SignDraftRule:
+    """Records an account's signature on a draft.
+
+    who may     an account whose signature the draft needs
+    signed by   by
+    needs       an open draft that also lacks another account's signature
+    changes     the draft has this signature until the account changes its policy
+    refuses     unknown_draft, draft_ended, bad_draft, last_signature
+    """
+
+    def must_sign(self, books: Books, operation: SignDraft) -> Iterator[bytes]:
+        yield operation.by
+
+    def execute(self, books: Books, operation: SignDraft, place: BlockContext) -> None:
+        row = _require_part(books, place, operation.draft, operation.by)
+        if operation.by not in row.asked:
+            raise Refused(Reason.BAD_DRAFT, "the draft does not ask this account")
+        versions = list(row.versions)
+        versions[row.asked.index(operation.by)] = require_account(books, operation.by).policy.version
+        row = replace(row, versions=tuple(versions))
+        if signed_by(books, row) == row.asked:
+            raise Refused(Reason.LAST_SIGNATURE)
+        books.put(DraftRow, DraftRow.key(operation.draft), row)
+
+
+class ExecuteDraftRule:
+    """Ends a draft as executed. If one of its operations is refused, the draft stays open.
+
+    who may     the account that posted the draft, or one whose signature it needs
+    signed by   by; and, for the following operations, every account that has not signed the draft
+    needs       a draft that was open before the transaction and still is; its operations as the rest of the transaction
+    changes     the draft ends
+    refuses     (unknown_draft), (draft_ended), (bad_draft)
+    """
+
+    def must_sign(self, books: Books, operation: ExecuteDraft) -> Iterator[bytes]:
+        yield operation.by
+
+    def execute(self, books: Books, operation: ExecuteDraft, place: BlockContext) -> None:
+        row = _require_part(books, place, operation.draft, operation.by)
+        _end(books, place, operation.draft, replace(row, status=DraftStatus.EXECUTED, ended_by=operation.by))
+
+
+class DeclineDraftRule:
+    """Ends a draft as declined.
+
+    who may     the account that posted the draft, or one whose signature it needs
+    signed by   by
+    needs       an open draft
+    changes     the draft ends, with the reason
+    refuses     unknown_draft, draft_ended
+    """
+
+    def must_sign(self, books: Books, operation: DeclineDraft) -> Iterator[bytes]:
+        yield operation.by
+
+    def execute(self, books: Books, operation: DeclineDraft, place: BlockContext) -> None:
+        row = _require_part(books, place, operation.draft, operation.by)
+        row = replace(row, status=DraftStatus.DECLINED, ended_by=operation.by, reason=operation.reason)
+        _end(books, place, operation.draft, row)
+
+
+def expire_draft(books: Books, place: BlockContext, reference: bytes) -> int:
+    """Scheduled task: expires a draft after its deadline, and later deletes it."""
+    row = _require(books, reference)
+    if row.status is DraftStatus.OPEN:
+        _end(books, place, reference, replace(row, status=DraftStatus.EXPIRED))
+        return 1
+    books.put(DraftRow, DraftRow.key(reference), None)
+    for account in row.concerned:
+        books.put(AccountDraft, AccountDraft.key(account, reference), None)
+    return 1
+
+
+def names_asset(row: DraftRow, asset: bytes) -> bool:
+    """Return whether an open draft names an asset, in a field, in a contract's terms or in a link from its register."""
+    names = asset, asset_text(asset).encode()
+    return any(
+        any(name in data for name in names) or (code == AgreeLink.code and asset[:12] in data and asset[12:] in data)
+        for data, code in zip(row.operations, row.codes, strict=False)
+    )
+
+
+def void_draft(books: Books, place: BlockContext, identifier: bytes, row: DraftRow, reason: str) -> None:
+    """Let an open draft expire at once."""
+    _end(books, place, identifier, replace(row, status=DraftStatus.EXPIRED, reason=f"void after the {reason}"))
+
+
+def _require(books: Books, identifier: bytes) -> DraftRow:
+    row = books.row(DraftRow, DraftRow.key(identifier))
+    if row is None:
+        raise Refused(Reason.UNKNOWN_DRAFT)
+    return row
+
+
+def _require_open(books: Books, identifier: bytes) -> DraftRow:
+    row = _require(books, identifier)
+    if row.status is not DraftStatus.OPEN:
+        raise Refused(Reason.DRAFT_ENDED, row.status.name.lower())
+    return row
+
+
+def _require_part(books: Books, place: BlockContext, identifier: bytes, account: bytes) -> DraftRow:
+    if account not in _require(books, identifier).concerned:
+        raise Refused(Reason.UNKNOWN_DRAFT)
+    row = _require_open(books, identifier)
+    if row.expires_ms < place.time_ms:  # Scheduled tasks may have a backlog.
+        raise Refused(Reason.DRAFT_ENDED, "expired")
+    return row
+
+
+def _end(books: Books, place: BlockContext, identifier: bytes, row: DraftRow) -> None:
+    """The row outlasts its deadline, so the same identifier can never be posted again."""
+    books.put(DraftRow, DraftRow.key(identifier), replace(row, operations=(), ended_height=place.height))
+    _count(books, row.party, -1)
+    unschedule(books, row.expires_ms + 1, DueKind.DRAFT_EXPIRY, identifier)
+    schedule(books, row.expires_ms + KEPT_MS, DueKind.DRAFT_EXPIRY, identifier)
+
+
+def _count(books: Books, party: bytes, change: int) -> None:
+    row = books.row(OpenDrafts, OpenDrafts.key(party))
+    count = change + (0 if row is None else row.count)
+    if count > MOST_OPEN:
+        raise Refused(Reason.BAD_DRAFT, f"a party has at most {MOST_OPEN} open drafts")
+    books.put(OpenDrafts, OpenDrafts.key(party), OpenDrafts(count) if count else None)
+
+
+def rules(must_sign: _MustSign) -> Mapping[type[Operation], Rule[Any]]:
+    """The rules of drafts. ``must_sign`` answers for any operation."""
+    return {
+        PostDraft: PostDraftRule(must_sign),
+        SignDraft: SignDraftRule(),
+        ExecuteDraft: ExecuteDraftRule(),
+        DeclineDraft: DeclineDraftRule(),
+    }

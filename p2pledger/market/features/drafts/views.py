@@ -1,0 +1,78 @@
+"""Posted drafts, for the accounts that posted them or are asked to sign."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from heapq import merge
+from operator import itemgetter
+from typing import Final
+
+from p2pledger.market.conditions.rulebook import name_of
+from p2pledger.market.features.drafts.rules import DraftRow, DraftStatus, drafts_of, signed_by
+from p2pledger.market.reading.access import NoView, Reading, optional
+from p2pledger.primitives.codec import Fields
+from p2pledger.primitives.responses.keys import DraftLine, DraftList
+from p2pledger.primitives.responses.views import TaskLine
+
+__all__ = ["draft_tasks", "posted_draft", "posted_drafts"]
+
+_PAGE_BYTES: Final = 262_144
+_LINE_BYTES: Final = 1_024
+"""What is counted for a line beside its operations."""
+_MOST_NAMED: Final = 3
+
+
+def posted_draft(read: Reading, fields: Fields) -> DraftLine:
+    """A draft on the ledger: its operations, its deadline, who has signed and who is missing."""
+    identifier = fields.binary("draft", 32)
+    row = read.books.row(DraftRow, DraftRow.key(identifier))
+    if row is None or not read.scope.may_read_any(row.concerned):
+        raise NoView("unknown_draft", f"there is no draft {identifier.hex()} that this key may read")
+    return _line(read, identifier, row)
+
+
+def posted_drafts(read: Reading, fields: Fields) -> DraftList:
+    """The drafts on the ledger that a party has posted or is asked to sign, with those that ended lately."""
+    accounts, after = read.accounts_for("the drafts of", fields.binary("party", 32)), optional(fields, "after")
+    lines: list[DraftLine] = []
+    size = 0
+    for identifier, row in merge(*(drafts_of(read.books, one, after) for one in accounts), key=itemgetter(0)):
+        if lines and lines[-1].id == identifier:
+            continue
+        if size >= _PAGE_BYTES:
+            return DraftList(read.place.time_ms, tuple(lines), lines[-1].id)
+        lines.append(_line(read, identifier, row))
+        size += _LINE_BYTES + sum(map(len, row.operations))
+    return DraftList(read.place.time_ms, tuple(lines), b"")
+
+
+def draft_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
+    """Yield the drafts that wait for a signature of these accounts."""
+    for account in sorted(accounts):
+        for identifier, row in drafts_of(read.books, account):
+            if row.status is DraftStatus.OPEN and account in row.asked and account not in signed_by(read.books, row):
+                about = ", ".join(_about(row)[:_MOST_NAMED]) + (", ..." if len(row.codes) > _MOST_NAMED else "")
+                what = f"a draft of {read.called(row.by)} waits for your signature: {about}"
+                yield TaskLine("sign_draft", identifier, account, row.expires_ms, what)
+
+
+def _about(row: DraftRow) -> tuple[str, ...]:
+    return tuple([name_of(code) or str(code) for code in row.codes])
+
+
+def _line(read: Reading, identifier: bytes, row: DraftRow) -> DraftLine:
+    signed = row.asked if row.status is DraftStatus.EXECUTED else signed_by(read.books, row)
+    return DraftLine(
+        identifier,
+        row.status.name.lower(),
+        row.by,
+        row.salt.hex(),
+        _about(row),
+        tuple(map(bytes.hex, row.operations)),
+        row.expires_ms,
+        signed,
+        tuple([one for one in row.asked if one not in signed]),
+        row.ended_height,
+        row.ended_by,
+        row.reason,
+    )

@@ -1,0 +1,30 @@
+"""An escrow follows a reorganisation: it holds all outturns of its units, under the same conditions."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext
+from p2pledger.market.conditions.reorganisations import Change
+from p2pledger.market.feature import Follower, Stage
+from p2pledger.market.features.escrow.rules import EscrowRow, EscrowStatus, give_back
+from p2pledger.market.holdings.buckets import Bucket, Spot
+
+
+def _follow(books: Books, place: BlockContext, change: Change, key: bytes, row: EscrowRow) -> None:
+    contents, spot = row.contents, Spot(Bucket.ESCROWED, key)
+    owners = [owner for asset, owner in contents if asset == change.asset]
+    if not owners:
+        return
+    for owner in owners:
+        contents[change.asset, owner] = 0
+        contents |= {(asset, owner): amount for asset, amount in change.in_spot(books, owner, spot).items()}
+    row = row.holding(contents)
+    if row.parts:
+        books.put(EscrowRow, key, row)
+    else:
+        give_back(books, place, key, row, EscrowStatus.EXPIRED, 0)
+
+
+FOLLOWERS: Final = (Follower(EscrowRow, Stage.FOLLOW, _follow),)

@@ -1,0 +1,258 @@
+"""The rules that enter and cancel trading orders.
+
+An order's work charge covers its first ``INCLUDED_MATCHES``. Further ones draw on the block's ``MatchBudget``, even if
+the transaction fails later. An order that needs more than that, or than ``MAX_MATCHES``, keeps its priority and
+continues in a scheduled task (``uncrossing.py``).
+
+The core executes both operations (``native/exchange/``): keep both in sync.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from p2pledger import core
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext, Refused, require_account, require_amount, require_asset
+from p2pledger.engine.ledger.tables import AccountFlag
+from p2pledger.market.conditions import permissions
+from p2pledger.market.conditions.holders import until_counted
+from p2pledger.market.conditions.retired import day_key
+from p2pledger.market.features.exchange.checks import (
+    asset_being_counted,
+    off_limits,
+    require_may_fill,
+    require_tradable,
+)
+from p2pledger.market.features.exchange.matching import OrderBook, Resting
+from p2pledger.market.features.exchange.rows import (
+    BookRow,
+    FinishedOrder,
+    Immediate,
+    Stage,
+    TradingOrder,
+    finished_order,
+    open_order,
+)
+from p2pledger.market.features.exchange.uncrossing import begin, require_idle
+from p2pledger.market.features.exchange.venue_rules import is_venue_of
+from p2pledger.market.features.settlement.agreement import has_authorised
+from p2pledger.market.features.settlement.credit.commitments import Position
+from p2pledger.market.holdings.due import DueKind, schedule
+from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.trading import (
+    BookPhase,
+    CancelTradingOrder,
+    EnterTradingOrder,
+    Side,
+    TimeInForce,
+    TradingOrderStatus,
+)
+from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.text.amounts import amount_text
+from p2pledger.primitives.text.dates import DAY_MS
+from p2pledger.primitives.text.prices import price_text
+from p2pledger.primitives.text.rates import NO_RATE
+
+INCLUDED_MATCHES: Final = 2
+MAX_MATCHES: Final = 256
+"""Of one order in its own transaction, and so of a fill-or-kill order."""
+ORDERED_MATCH_COST: Final = 8
+"""For an account under a regulatory order, each check may read ``held.MAX_SPOTS`` rows. ``MAX_MATCHES`` still fit a
+block. The core leaves such accounts to Python."""
+MAX_LOCK_MS: Final = DAY_MS
+"""A locked call binds only orders that are younger than this, so that no venue can hold a reserve for ever."""
+_IMMEDIATE: Final = (TimeInForce.IOC, TimeInForce.FOK)
+
+
+def forget_finished_orders(branch: core.Branch, place: BlockContext, limit: int | None) -> None:
+    """Delete the orders that ended before yesterday (UTC). No rule reads them any more."""
+    branch.delete_below(FinishedOrder.table, FinishedOrder.prefix(day_key(place.time_ms, 1)), limit)
+
+
+def _require_open(books: Books, place: BlockContext, identifier: bytes) -> Resting:
+    if (order := open_order(books, identifier)) is not None:
+        return Resting(identifier, order)
+    if (finished := finished_order(books, place.time_ms, identifier)) is not None:
+        raise Refused(Reason.TRADING_ORDER_ENDED, finished.status.name.lower())
+    raise Refused(Reason.UNKNOWN_TRADING_ORDER)
+
+
+def _require_unlocked(book: OrderBook, order: TradingOrder) -> None:
+    if book.row.phase is BookPhase.LOCKED_CALL and book.place.time_ms - order.entered_ms < MAX_LOCK_MS:
+        raise Refused(Reason.BOOK_CLOSED, "a locked call takes no cancellations")
+
+
+class EnterTradingOrderRule:
+    """Enters a bid or an ask, reserves its money or units, and matches it.
+
+    who may     any account owner, or the book's venue for an account that has authorised it, unless that has committed
+                units of the asset to deliver; in a book for members, only these
+    signed by   by
+    needs       an open book; an unused salt; whole lots and ticks within the price limits; enough free money or units;
+                that the account may receive all that it asks for; in a call, a price and no fill-or-kill
+    changes     the reserve moves from free to escrowed; each fill delivers both legs; the rest waits in the book or is
+                released; a replaced order ends; orders that it meets and that may not fill are cancelled
+    refuses     unknown_book, not_permitted, block_full, book_closed, inactive, quarantined, unapproved_money,
+                venue_off, expelled, identifier_used, zero_amount, bad_trading_order, off_limits, wrong_time,
+                unknown_trading_order, trading_order_ended, overflow, insufficient_free, not_filled, self_trade,
+                over_limit, the guards
+    """
+
+    def must_sign(self, books: Books, operation: EnterTradingOrder) -> Iterator[bytes]:
+        yield operation.by
+
+    def execute(self, books: Books, operation: EnterTradingOrder, place: BlockContext) -> None:
+        book, identifier = OrderBook(books, place, operation.book), operation.id
+        row, account = book.row, operation.account or operation.by
+        if account != operation.by:
+            _require_may_sign_for(books, place, operation, row)
+        if row.is_halted or row.phase in (BookPhase.CLOSED, BookPhase.DELISTED):
+            raise Refused(Reason.BOOK_CLOSED, "halted" if row.is_halted else row.phase.name.lower())
+        require_idle(book)
+        require_tradable(books, row)
+        if asset := asset_being_counted(books, row):
+            raise until_counted(books, asset)
+        if open_order(books, identifier) or finished_order(books, place.time_ms, identifier):
+            raise Refused(Reason.IDENTIFIER_USED)
+        ticker, price = book.ticker, _limit_of(operation, row)
+        _require_sound(books, place, operation, row)
+        order = TradingOrder(
+            *(book.id, account, operation.side, price, operation.quantity, 0, 0, ticker.sequence + 1),
+            *(operation.time_in_force, operation.expires_ms, operation.self_trade, place.time_ms),
+            *(account != operation.by, operation.reference, operation.replaces),
+        )
+        book.store_ticker(replace(ticker, sequence=order.sequence))
+        if operation.replaces:
+            order = _replace(book, _require_open(books, place, operation.replaces), order)
+        book.add(identifier, order)
+        require_may_fill(books, place, row, identifier, order, order.remaining, order.price)
+        if row.phase is BookPhase.CONTINUOUS:
+            _match(book, identifier, order)
+            return
+        if order.time_in_force is TimeInForce.IOC:
+            books.put(Immediate, Immediate.key(book.id, identifier), Immediate())
+        if row.phase is BookPhase.BATCH and (order.time_in_force is TimeInForce.IOC or book.is_crossed()):
+            schedule(books, place.time_ms, DueKind.UNCROSS_BOOK, book.id)
+
+
+def _require_may_sign_for(books: Books, place: BlockContext, operation: EnterTradingOrder, row: BookRow) -> None:
+    """An order reserves free units, and a holder that has committed units allows the venue no others."""
+    if operation.by != row.venue or not has_authorised(books, row.venue, operation.account):
+        raise Refused(Reason.NOT_PERMITTED, "only the book's venue signs for an account, with its authority")
+    asset = row.money if operation.side is Side.BUY else row.security
+    commitment = Position(operation.account, asset, row.venue).read(books)
+    if commitment is not None and commitment.is_capped and place.time_ms < commitment.ends_ms:
+        raise Refused(Reason.OVER_LIMIT, f"committed position in {asset_text(asset)}")
+
+
+def _limit_of(operation: EnterTradingOrder, row: BookRow) -> int:
+    """Return the limit of an order. That of a market order without a cap is the book's price limit."""
+    if operation.price % row.tick:
+        raise Refused(Reason.BAD_TRADING_ORDER, f"tick {price_text(row.tick)}")
+    if operation.price:
+        if not row.lowest <= operation.price <= row.highest:
+            raise off_limits(row)
+        return operation.price
+    if operation.time_in_force not in _IMMEDIATE or row.phase is not BookPhase.CONTINUOUS:
+        raise Refused(Reason.BAD_TRADING_ORDER, "without a price: ioc or fok, in continuous trading")
+    if operation.side is Side.BUY and row.price_limit == NO_RATE:
+        raise Refused(Reason.BAD_TRADING_ORDER, "a market buy needs a cap: the book has no price limit")
+    return row.highest if operation.side is Side.BUY else row.lowest
+
+
+def _require_sound(books: Books, place: BlockContext, operation: EnterTradingOrder, row: BookRow) -> None:
+    require_amount(operation.quantity)
+    lot = row.buy_lot if operation.side is Side.BUY and row.buy_lot else row.lot
+    if operation.quantity % lot:
+        raise Refused(Reason.BAD_TRADING_ORDER, f"lot {amount_text(lot, require_asset(books, row.security).decimals)}")
+    if operation.time_in_force is TimeInForce.FOK and row.phase is not BookPhase.CONTINUOUS:
+        raise Refused(Reason.BAD_TRADING_ORDER, "fill-or-kill needs continuous trading")
+    if operation.expires_ms and operation.time_in_force in _IMMEDIATE:
+        raise Refused(Reason.BAD_TRADING_ORDER, "an immediate order has no expiry")
+    if 0 < operation.expires_ms < place.time_ms:
+        raise Refused(Reason.WRONG_TIME, "the expiry has passed")
+
+
+def _replace(book: OrderBook, old: Resting, order: TradingOrder) -> TradingOrder:
+    """End the replaced order, and return the new one with its fills, and with its priority if it has earned that."""
+    before = old.order
+    if (before.book, before.account, before.side) != (order.book, order.account, order.side):
+        raise Refused(Reason.BAD_TRADING_ORDER, "a replacement keeps the book, the account and the side")
+    _require_unlocked(book, before)
+    if 0 < before.expires_ms < book.place.time_ms:
+        raise Refused(Reason.TRADING_ORDER_ENDED, "expired")
+    if order.quantity <= before.filled:
+        raise Refused(Reason.BAD_TRADING_ORDER, "the quantity must be above what has filled")
+    book.finish(old, TradingOrderStatus.REPLACED)
+    keeps_priority = order.price == before.price and order.quantity <= before.quantity
+    sequence = before.sequence if keeps_priority else order.sequence
+    return replace(order, filled=before.filled, value=before.value, sequence=sequence)
+
+
+def _match(book: OrderBook, identifier: bytes, order: TradingOrder) -> None:
+    """Match an incoming order in continuous trading."""
+    books, budget, is_cut_short = book.books, book.place.matches, False
+    rest: TradingOrder | None = order
+    for count, resting in enumerate(book.queue(order.side.opposite)):
+        price = resting.order.price
+        if rest is None or (price > order.price if order.side is Side.BUY else price < order.price):
+            break
+        if count == MAX_MATCHES or (count >= INCLUDED_MATCHES and not budget.take(_match_cost(books, order, resting))):
+            if order.time_in_force is TimeInForce.FOK and count == MAX_MATCHES:
+                raise Refused(Reason.NOT_FILLED, f"fill-or-kill meets at most {MAX_MATCHES} orders")
+            is_cut_short = True
+            break
+        book.match(Resting(identifier, rest), resting)
+        rest = open_order(books, identifier)
+    if order.time_in_force is TimeInForce.FOK:
+        _require_filled(book, identifier, is_cut_short=is_cut_short)
+    elif is_cut_short:
+        if order.time_in_force is TimeInForce.IOC:
+            books.put(Immediate, Immediate.key(book.id, identifier), Immediate())
+        begin(book, Stage.MATCHING)
+    elif rest is not None and order.time_in_force is TimeInForce.IOC:
+        book.finish(Resting(identifier, rest), TradingOrderStatus.CANCELLED, Reason.NOT_FILLED)
+
+
+def _match_cost(books: Books, order: TradingOrder, resting: Resting) -> int:
+    flags = require_account(books, order.account).flags | require_account(books, resting.order.account).flags
+    return ORDERED_MATCH_COST if flags & AccountFlag.ORDERED else 1
+
+
+def _require_filled(book: OrderBook, identifier: bytes, *, is_cut_short: bool) -> None:
+    if is_cut_short:
+        raise Refused(Reason.BLOCK_FULL, "matches of this block")
+    finished = finished_order(book.books, book.place.time_ms, identifier)
+    if finished is None:
+        raise Refused(Reason.NOT_FILLED)
+    if finished.status is not TradingOrderStatus.FILLED:
+        raise Refused(Reason(finished.reason), finished.rule)
+
+
+class CancelTradingOrderRule:
+    """Cancels the rest of a trading order.
+
+    who may     the order's account, or the book's venue
+    signed by   by
+    needs       an open order; no locked call, unless the book is halted or the order is a day old
+    changes     the order ends, and its reserve moves from escrowed to free
+    refuses     unknown_trading_order, trading_order_ended, not_a_participant, block_full, book_closed
+    """
+
+    def must_sign(self, books: Books, operation: CancelTradingOrder) -> Iterator[bytes]:
+        yield operation.by
+
+    def execute(self, books: Books, operation: CancelTradingOrder, place: BlockContext) -> None:
+        permissions.require(books, place, operation.by, operation.code)
+        resting = _require_open(books, place, operation.order)
+        book, order = OrderBook(books, place, resting.order.book), resting.order
+        if operation.by != order.account and not is_venue_of(books, book.row, operation.by):
+            raise Refused(Reason.NOT_A_PARTICIPANT)
+        if not book.row.is_halted:
+            require_idle(book)
+            _require_unlocked(book, order)
+        is_own = operation.by == order.account or order.is_by_venue
+        book.finish(resting, TradingOrderStatus.CANCELLED, rule="" if is_own else "by the venue")

@@ -1,0 +1,132 @@
+"""Changes of a book's phase: by its venue, by its timetable, and at the maturity of its security.
+
+The timetable's task wakes on every day, so that it follows later changes of the calendar. On a day without business
+each entry closes the book. On a half-day, the entries after the cut-off all run at the cut-off. After an outage, the
+missed entries run in their order.
+
+An entry waits for the book's work, except while the book trades: there each block's orders could bring new work, and
+put the entry off for ever. That work then finishes in the new phase.
+"""
+
+from __future__ import annotations
+
+from itertools import islice
+from typing import Final
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext
+from p2pledger.market.conditions.calendars import require_calendar
+from p2pledger.market.features.exchange.matching import OrderBook
+from p2pledger.market.features.exchange.rows import (
+    BookOfSecurity,
+    BookOfSymbol,
+    BookOfVenue,
+    BookRow,
+    Ticker,
+    symbol_key,
+)
+from p2pledger.market.features.exchange.uncrossing import RETRY_MS, begin, next_stage, work_of
+from p2pledger.market.holdings.due import DueKind, schedule, unschedule
+from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.trading import BookPhase
+from p2pledger.primitives.text.dates import DAY_MS
+
+DELISTED_MS: Final = 31 * DAY_MS
+"""A delisted book outlasts the rows of its finished orders, and every posted draft. An order names only the book, whose
+identifier could otherwise stand for another security by the time that the draft executes."""
+_PAGE: Final = 16
+_CLOSED_PHASES: Final = (BookPhase.CLOSED, BookPhase.DELISTED)
+_TRADING_PHASES: Final = (BookPhase.CONTINUOUS, BookPhase.BATCH)
+
+
+def change_phase(book: OrderBook, phase: BookPhase) -> None:
+    """Enter a phase, and begin the auction or the close that this needs."""
+    row = book.row
+    if phase is row.phase:
+        return
+    if row.phase in _CLOSED_PHASES and phase not in _CLOSED_PHASES:
+        ticker = book.ticker
+        book.store_ticker(Ticker(ticker.sequence, ticker.bid_lots, ticker.ask_lots))
+    book.store(replace(row, phase=phase, must_close=row.must_close or phase in _CLOSED_PHASES))
+    if phase is BookPhase.DELISTED:
+        book.books.put(BookOfSecurity, BookOfSecurity.key(row.security, row.venue, book.id), None)
+        book.store(replace(book.row, next_day=0))
+        _wake_at(book, book.place.time_ms + RETRY_MS)
+    has_collected = row.phase.is_call or row.phase is BookPhase.BATCH
+    begin(book, next_stage(book, ends_call=has_collected and not phase.is_call and phase is not BookPhase.DELISTED))
+
+
+def start_timetable(book: OrderBook) -> None:
+    """Enter the phase that a new timetable gives the present time, and schedule its next entry."""
+    if not book.row.timetable:
+        _wake_at(book, 0)
+        return
+    today = require_calendar(book.books, book.row.calendar).day_of(book.place.time_ms)
+    entries = [(day, entry) for day in (today - 1, today) for entry in range(len(book.row.timetable))]
+    _apply(book, *max(each for each in entries if each[0] < today or _time_ms(book, *each) <= book.place.time_ms))
+
+
+def follow_timetable(books: Books, place: BlockContext, reference: bytes) -> int:
+    """Scheduled task: applies the next entry of a timetable, or deletes a delisted book."""
+    book = OrderBook(books, place, reference)
+    row = book.row
+    if row.phase not in _TRADING_PHASES and work_of(book) is not None:
+        _wake_at(book, place.time_ms + RETRY_MS)
+    elif row.phase is BookPhase.DELISTED and not row.next_day:  # Its last order has ended, perhaps after an outage.
+        book.store(replace(row, next_day=(place.time_ms + DELISTED_MS) // DAY_MS))
+        _wake_at(book, place.time_ms + DELISTED_MS)
+    elif row.phase is BookPhase.DELISTED:
+        books.put(BookRow, BookRow.key(reference), None)
+        books.put(Ticker, Ticker.key(reference), None)
+        books.put(BookOfSymbol, BookOfSymbol.key(symbol_key(row.symbol), reference), None)
+        books.put(BookOfVenue, BookOfVenue.key(row.venue, reference), None)
+    elif (time_ms := _time_ms(book, row.next_day, row.next_entry)) > place.time_ms:
+        _wake_at(book, time_ms)
+    else:
+        _apply(book, row.next_day, row.next_entry)
+    return 1
+
+
+def delist_books(books: Books, place: BlockContext, reference: bytes) -> int:
+    """Scheduled task: delists the books of a matured security, so that reserved units are redeemed."""
+    keys = [key for key, _ in islice(books.rows(BookOfSecurity, BookOfSecurity.prefix(reference[:16])), _PAGE)]
+    for key in keys:
+        change_phase(OrderBook(books, place, key[49:]), BookPhase.DELISTED)
+    if len(keys) == _PAGE:
+        schedule(books, place.time_ms, DueKind.DELIST_BOOKS, reference)
+    return max(1, len(keys))
+
+
+def next_phase_ms(book: OrderBook) -> int:
+    """Return the time of the timetable's next entry, or 0. A closed book skips up to a year without business."""
+    row = book.row
+    if row.phase is BookPhase.CLOSED and row.timetable:
+        calendar = require_calendar(book.books, row.calendar)
+        day = next(filter(calendar.is_business_day, range(row.next_day, row.next_day + 366)), row.next_day)
+        if day > row.next_day:
+            return min(_time_ms(book, day, 0), U64_MAX)
+    return 0 if row.phase is BookPhase.DELISTED else row.next_ms
+
+
+def _time_ms(book: OrderBook, day: int, entry: int) -> int:
+    calendar, minute = require_calendar(book.books, book.row.calendar), book.row.timetable[entry].minute
+    cut_off = calendar.minutes_of(day)[1]
+    return calendar.time_ms(day, min(minute, cut_off) if cut_off < calendar.cut_off_minute else minute)
+
+
+def _apply(book: OrderBook, day: int, entry: int) -> None:
+    row = book.row
+    is_business_day = require_calendar(book.books, row.calendar).is_business_day(day)
+    change_phase(book, row.timetable[entry].phase if is_business_day else BookPhase.CLOSED)
+    day, entry = (day, entry + 1) if entry + 1 < len(row.timetable) else (day + 1, 0)
+    book.store(replace(book.row, next_day=max(day, 0), next_entry=entry))
+    _wake_at(book, max(1, _time_ms(book, day, entry)))
+
+
+def _wake_at(book: OrderBook, time_ms: int) -> None:
+    """Move the timetable's task; 0 deletes it."""
+    unschedule(book.books, book.row.next_ms, DueKind.BOOK_TIMETABLE, book.id)
+    book.store(replace(book.row, next_ms=min(time_ms, U64_MAX)))
+    if time_ms:
+        schedule(book.books, time_ms, DueKind.BOOK_TIMETABLE, book.id)

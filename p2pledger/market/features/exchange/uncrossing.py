@@ -1,0 +1,216 @@
+"""The work on a book that may take several blocks: auctions, the rest of a large order, and the close.
+
+One scheduled task runs a page of steps, and schedules itself again. Each step reads or ends one or two orders, and
+costs 1. While the ``Uncrossing`` row exists, the book's orders and cancellations are deferred.
+
+    stage       one step                                                          then
+    MATCHING    matches the best bid and ask, for an order that needed more       CLEARING
+    PRICING     screens the next order, and offsets it (``auction_price.py``)     FILLING
+    FILLING     matches the best bid and ask at the auction price                 PRICING if still crossed, or CLEARING
+    CLEARING    deletes an ``Interest``, or ends an immediate-or-cancel order     ``next_stage``
+    CLOSING     ends a day order, or any order of a delisted book                 ``next_stage``
+
+Screening cancels an order that could not fill completely, so that it does not move the price. That includes one that
+crosses an order of its own party which the search has read before; bids are read first. A fill can still fail, if a
+freeze arrives between two blocks. The book may then stay crossed, and another round prices the rest. After
+``MAX_ROUNDS`` the rest goes through MATCHING.
+
+An obstacle for the whole book, such as a suspended instrument, halts it instead of cancelling its orders.
+
+The core runs the same steps (``native/exchange/``): keep both in sync.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext, Refused
+from p2pledger.market.conditions import holders
+from p2pledger.market.conditions.parties import holder_of
+from p2pledger.market.features.exchange.auction_price import offset, price_of
+from p2pledger.market.features.exchange.checks import asset_being_counted, require_may_fill, require_tradable
+from p2pledger.market.features.exchange.matching import OrderBook, Resting
+from p2pledger.market.features.exchange.rows import (
+    BookRow,
+    Front,
+    Immediate,
+    Interest,
+    Stage,
+    Uncrossing,
+    open_order,
+    position_of,
+)
+from p2pledger.market.features.exchange.terms import with_reference_price
+from p2pledger.market.holdings.due import DueKind, schedule
+from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.trading import BookPhase, Side, TimeInForce, TradingOrderStatus
+from p2pledger.primitives.reasons import Reason
+
+PAGE_STEPS: Final = 32
+RETRY_MS: Final = 1_000
+MAX_ROUNDS: Final = 4
+"""Each round reads the crossing orders again, so orders that vanish one by one could make an auction quadratic."""
+
+
+def work_of(book: OrderBook) -> Uncrossing | None:
+    return book.books.row(Uncrossing, Uncrossing.key(book.id))
+
+
+def require_idle(book: OrderBook) -> None:
+    """Defer a transaction until the book's work is done. One that began the work itself would wait for ever."""
+    if work_of(book) is None:
+        return
+    if (Uncrossing.table, Uncrossing.key(book.id)) in book.books.written():
+        raise Refused(Reason.BOOK_CLOSED, "the book is uncrossing: needs a separate transaction")
+    raise Refused(Reason.BLOCK_FULL, "the book is uncrossing")
+
+
+def begin(book: OrderBook, stage: Stage | None) -> None:
+    """Begin a stage in the next block. Work that is under way finds out what follows when it ends."""
+    if stage is not None and work_of(book) is None:
+        book.books.put(Uncrossing, Uncrossing.key(book.id), Uncrossing(stage))
+        schedule(book.books, book.place.time_ms, DueKind.UNCROSS_BOOK, book.id)
+
+
+def next_stage(book: OrderBook, *, ends_call: bool = False) -> Stage | None:
+    """Return the work that the book needs in its present phase."""
+    row = book.row
+    if (ends_call or row.phase in (BookPhase.CONTINUOUS, BookPhase.BATCH)) and not row.is_halted and book.is_crossed():
+        return Stage.PRICING
+    if not row.phase.is_call and any(book.books.rows(Immediate, Immediate.prefix(book.id))):
+        return Stage.CLEARING
+    return Stage.CLOSING if row.must_close else None
+
+
+def uncross_book(books: Books, place: BlockContext, reference: bytes) -> int:
+    """Scheduled task: runs the next page of a book's work."""
+    if books.row(BookRow, BookRow.key(reference)) is None:
+        return 1
+    book, steps = OrderBook(books, place, reference), 0
+    if asset_being_counted(books, book.row):
+        schedule(books, place.time_ms + RETRY_MS, DueKind.UNCROSS_BOOK, reference)
+        return 1
+    work = work_of(book) or _work_for(next_stage(book))
+    while work is not None and steps < PAGE_STEPS:
+        work, steps = step(book, work), steps + 1
+    books.put(Uncrossing, Uncrossing.key(reference), work)
+    if work is not None:
+        schedule(books, place.time_ms, DueKind.UNCROSS_BOOK, reference)
+    return max(1, steps)
+
+
+def step(book: OrderBook, work: Uncrossing) -> Uncrossing | None:
+    """Run one step, and return the work that is left."""
+    if work.stage is Stage.CLEARING:
+        return _clear(book, work)
+    if work.stage is Stage.CLOSING:
+        return _close(book, work)
+    if not _keeps_trading(book):
+        return Uncrossing(Stage.CLEARING)
+    return _price(book, work) if work.stage is Stage.PRICING else _match(book, work)
+
+
+def _work_for(stage: Stage | None) -> Uncrossing | None:
+    return None if stage is None else Uncrossing(stage)
+
+
+def _keeps_trading(book: OrderBook) -> bool:
+    if book.row.is_halted or book.row.phase is BookPhase.DELISTED:
+        return False
+    try:
+        require_tradable(book.books, book.row)
+    except Refused as refusal:
+        book.store(replace(book.row, is_halted=True, halt_reason=refusal.rule or refusal.reason.title))
+        return False
+    return True
+
+
+def _price(book: OrderBook, work: Uncrossing) -> Uncrossing:
+    side, front = (Side.BUY, work.bid) if work.bid.needs_order else (Side.SELL, work.ask)
+    resting = book.best(side, front.after)
+    if resting is None:
+        front = Front(is_at_end=True)
+    elif (screened := _screen(book, work, resting)) is None:
+        return work
+    else:
+        work, front = screened, Front(position_of(resting.order), resting.order.price, resting.order.remaining)
+    work = replace(work, bid=front) if side is Side.BUY else replace(work, ask=front)
+    if not (work.bid.needs_order or work.ask.needs_order):
+        work = offset(work)
+    if work.bid.needs_order or work.ask.needs_order:
+        return work
+    price = price_of(work, book)
+    return Uncrossing(Stage.FILLING, work.round, low=price, high=price, volume=work.volume)
+
+
+def _screen(book: OrderBook, work: Uncrossing, resting: Resting) -> Uncrossing | None:
+    """Count an order in its party's interest; or end it, and return None."""
+    if book.expire(resting):
+        return None
+    books, order, newcomers = book.books, resting.order, work.newcomers
+    party, is_bid = holder_of(books, order.account), order.side is Side.BUY
+    interest = books.row(Interest, Interest.key(book.id, party))
+    if interest is None or interest.round != work.round:
+        interest = Interest(work.round)
+    try:
+        if 0 < interest.ask_price <= order.price if is_bid else interest.bid_price >= order.price:
+            raise Refused(Reason.SELF_TRADE)
+        bought = interest.bid_quantity if is_bid else 0
+        require_may_fill(books, book.place, book.row, *resting, order.remaining, order.price, bought_before=bought)
+        if is_bid and not bought:
+            newcomers += holders.is_newcomer(books, book.row.security, party, newcomers)
+    except Refused as refusal:
+        book.cancel(resting, refusal)
+        return None
+    if is_bid:
+        bought = min(bought + order.remaining, U64_MAX)
+        interest = replace(interest, bid_price=interest.bid_price or order.price, bid_quantity=bought)
+    else:
+        interest = replace(interest, ask_price=interest.ask_price or order.price)
+    books.put(Interest, Interest.key(book.id, party), interest)
+    return replace(work, newcomers=newcomers)
+
+
+def _match(book: OrderBook, work: Uncrossing) -> Uncrossing:
+    bid, ask = book.best(Side.BUY), book.best(Side.SELL)
+    if bid is None or ask is None or bid.order.price < ask.order.price:
+        return Uncrossing(Stage.CLEARING)
+    if work.stage is Stage.FILLING and not bid.order.price >= work.low >= ask.order.price:
+        return Uncrossing(Stage.PRICING, work.round + 1) if work.round < MAX_ROUNDS else Uncrossing(Stage.MATCHING)
+    book.match(bid, ask, work.low)
+    return work
+
+
+def _clear(book: OrderBook, work: Uncrossing) -> Uncrossing | None:
+    books = book.books
+    for key, _ in books.rows(Interest, Interest.prefix(book.id)):
+        books.put(Interest, key, None)
+        return work
+    for key, _ in books.rows(Immediate, Immediate.prefix(book.id)):
+        books.put(Immediate, key, None)
+        # The identifier of an order that ended days ago may name another one by now.
+        order = open_order(books, key[33:65])
+        if order is not None and order.book == book.id and order.time_in_force is TimeInForce.IOC:
+            book.finish(Resting(key[33:65], order), TradingOrderStatus.CANCELLED, Reason.NOT_FILLED)
+        return work
+    return _work_for(next_stage(book))
+
+
+def _close(book: OrderBook, work: Uncrossing) -> Uncrossing | None:
+    row = book.row
+    if row.must_close:
+        closed = with_reference_price(row, book.ticker.last_price or row.reference_price)
+        book.store(replace(closed, must_close=False))
+        return Uncrossing(Stage.CLOSING)
+    side, front = (Side.SELL, work.ask) if work.bid.is_at_end else (Side.BUY, work.bid)
+    resting = book.best(side, front.after)
+    if resting is None and side is Side.SELL:
+        return _work_for(next_stage(book))
+    if resting is not None and row.phase is BookPhase.DELISTED:
+        book.cancel(resting, Refused(Reason.BOOK_CLOSED, "delisted"))
+    elif resting is not None and resting.order.time_in_force is not TimeInForce.GTC:
+        book.finish(resting, TradingOrderStatus.EXPIRED)
+    front = Front(is_at_end=True) if resting is None else Front(position_of(resting.order))
+    return replace(work, bid=front) if side is Side.BUY else replace(work, ask=front)

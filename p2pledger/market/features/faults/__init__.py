@@ -1,0 +1,1 @@
+"""Parked tasks: scheduled tasks that were undone after a fault in their rule (``market/containment.py``)."""

@@ -1,0 +1,164 @@
+"""The GOVERNANCE rows for proposals and voting rules. Row kinds 0 to 3 belong to ``conditions/``."""
+
+from __future__ import annotations
+
+from typing import Annotated, ClassVar
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.tables import PartRow, Table
+from p2pledger.market.conditions.membership import is_expelled
+from p2pledger.market.holdings.due import DueKind, schedule, unschedule
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.market.changes import DesignateOperator, Method, Question, SetVotingRule
+from p2pledger.primitives.market.governance import Option
+from p2pledger.primitives.responses.governance import ProposalLine, ProposalStatus, VoterLine
+from p2pledger.primitives.schema.forms import since
+
+__all__ = [
+    "BylawRow",
+    "HeightRow",
+    "NumberRow",
+    "OperatorRow",
+    "OptionsRow",
+    "PendingRow",
+    "ProposalRow",
+    "TimerRow",
+    "VotingRuleRow",
+    "counted_voters",
+    "eight",
+    "operator_at",
+    "proposal_numbered",
+    "proposal_of",
+    "put_proposal",
+    "voting_rule",
+]
+
+
+class _Row(PartRow):
+    __slots__ = ()
+    table: ClassVar[Table] = Table.GOVERNANCE
+
+
+@dataclass(frozen=True, slots=True)
+class VotingRuleRow(_Row):
+    """By question."""
+
+    kind: ClassVar[int] = 4
+    rule: SetVotingRule
+
+
+@dataclass(frozen=True, slots=True)
+class OperatorRow(_Row):
+    """There is one at most."""
+
+    kind: ClassVar[int] = 5
+    terms: DesignateOperator
+
+
+@dataclass(frozen=True, slots=True)
+class BylawRow(_Row):
+    """By name."""
+
+    kind: ClassVar[int] = 6
+    name: str
+    text: str
+
+
+@dataclass(frozen=True, slots=True)
+class ProposalRow(_Row):
+    """By number: a proposal or a decree, with the rules and the voters of the block in which it was made."""
+
+    kind: ClassVar[int] = 7
+    line: ProposalLine
+    proposer: bytes
+    options: int
+    rules: tuple[SetVotingRule, ...]
+    voters: tuple[VoterLine, ...]
+    winner: int
+    searched_to: Annotated[bytes, since(5)] = b""
+    """The last party that its enactment has read in search of a remaining regulator."""
+
+
+@dataclass(frozen=True, slots=True)
+class OptionsRow(_Row):
+    """By number. They stand apart, so that a vote does not write them again."""
+
+    kind: ClassVar[int] = 8
+    options: tuple[Option, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class NumberRow(_Row):
+    """By identifier: the number of a proposal. Under zeros: the number of the newest."""
+
+    kind: ClassVar[int] = 9
+    number: int
+
+
+@dataclass(frozen=True, slots=True)
+class PendingRow(_Row):
+    """By proposer and number: what is open or accepted."""
+
+    kind: ClassVar[int] = 10
+
+
+@dataclass(frozen=True, slots=True)
+class TimerRow(_Row):
+    """By time and number: a deadline, or the end of a time lock."""
+
+    kind: ClassVar[int] = 11
+
+
+@dataclass(frozen=True, slots=True)
+class HeightRow(_Row):
+    """By height and number: a proposal that only waits for its height."""
+
+    kind: ClassVar[int] = 12
+
+
+def eight(number: int) -> bytes:
+    """A number as a part of a key."""
+    return number.to_bytes(8, "big")
+
+
+def voting_rule(books: Books, question: Question) -> SetVotingRule:
+    """Until a vote sets another, two thirds of all seats decide. So a genesis needs to say nothing about it."""
+    row = books.row(VotingRuleRow, VotingRuleRow.key(bytes((question,))))
+    return SetVotingRule(question, Method.THRESHOLD) if row is None else row.rule
+
+
+def operator_at(books: Books, time_ms: int) -> DesignateOperator | None:
+    """The designated operator, unless its powers have expired."""
+    row = books.row(OperatorRow, OperatorRow.key())
+    return row.terms if row is not None and time_ms <= row.terms.until_ms else None
+
+
+def proposal_numbered(books: Books, number: int) -> ProposalRow | None:
+    return books.row(ProposalRow, ProposalRow.key(eight(number)))
+
+
+def proposal_of(books: Books, identifier: bytes) -> ProposalRow | None:
+    found = books.row(NumberRow, NumberRow.key(identifier)) if any(identifier) else None
+    return None if found is None else proposal_numbered(books, found.number)
+
+
+def counted_voters(books: Books, row: ProposalRow) -> tuple[VoterLine, ...]:
+    """A member that is expelled while a proposal is open counts no more, even if it has voted."""
+    if row.line.status is not ProposalStatus.OPEN:
+        return row.voters
+    return tuple([voter for voter in row.voters if not is_expelled(books, voter.account)])
+
+
+def put_proposal(books: Books, row: ProposalRow) -> None:
+    """Write a proposal with the timer that its status needs. A scheduled task wakes an idle network for it."""
+    line, number = row.line, eight(row.line.number)
+    books.put(ProposalRow, ProposalRow.key(number), row)
+    books.put(PendingRow, PendingRow.key(row.proposer, number), PendingRow() if line.status.is_pending else None)
+    books.put(HeightRow, HeightRow.key(eight(line.earliest_height), number), None)
+    for time_ms in (line.deadline_ms, line.unlocked_ms):
+        books.put(TimerRow, TimerRow.key(eight(time_ms), number), None)
+        unschedule(books, time_ms, DueKind.PROPOSAL, line.id)
+    if line.status.is_pending:
+        time_ms = line.deadline_ms if line.status is ProposalStatus.OPEN else line.unlocked_ms
+        books.put(TimerRow, TimerRow.key(eight(time_ms), number), TimerRow())
+        schedule(books, time_ms, DueKind.PROPOSAL, line.id)

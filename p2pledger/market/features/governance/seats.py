@@ -1,0 +1,103 @@
+"""Voters, and voted changes to the validator set of the first epoch that is not yet fixed."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Final
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext, Refused
+from p2pledger.engine.ledger.tables import Account, ValidatorsRow
+from p2pledger.market.conditions.membership import is_expelled, require_unexpelled
+from p2pledger.market.conditions.parties import party_named
+from p2pledger.market.features.validators.seats import EPOCHS_AHEAD
+from p2pledger.primitives.chain.validators import Validator, quorum_of
+from p2pledger.primitives.market.changes import SeatValidator
+from p2pledger.primitives.market.lookalikes import name_is_clean
+from p2pledger.primitives.names import account_named, account_of_key
+from p2pledger.primitives.policies import Policy
+from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.responses.governance import VoterLine
+
+__all__ = ["Seats", "voter_of", "voters_of"]
+
+_MOST_SEATS: Final = 1_024
+_FEWEST_TOLERANT: Final = 4
+"""Fewer validators tolerate no fault, and could never grow if the chain had to go on without a new one."""
+
+
+def voter_of(books: Books, seat: Validator) -> bytes:
+    """The account that casts a seat's vote: the member of its name, else that of its key."""
+    member = account_named(seat.name)
+    return member if party_named(books, member) is not None else account_of_key(seat.key)
+
+
+def voters_of(books: Books, place: BlockContext) -> tuple[VoterLine, ...]:
+    """Those of this block, by name."""
+    voters: dict[bytes, VoterLine] = {}
+    for seat in books.validators_in_force(place.spec.epoch_of(place.height)).members:
+        account = voter_of(books, seat)
+        if not is_expelled(books, account):
+            stake = books.staked(seat.key).amount if place.spec.engine in ("pos", "dpos") else seat.weight
+            had = voters.get(account, VoterLine("", account, 0, 0, None))
+            voters[account] = VoterLine(seat.name, account, had.seats + 1, had.stake + stake, None)
+    return tuple(sorted(voters.values(), key=lambda voter: (voter.name, voter.account)))
+
+
+class Seats:
+    """The seats during an option's changes. Only the result is validated, so their order does not matter."""
+
+    def __init__(self, books: Books, place: BlockContext) -> None:
+        self._books, self._place = books, place
+        self._epoch = place.spec.epoch_of(place.height) + EPOCHS_AHEAD
+        self._before = books.validators_in_force(self._epoch).members
+        self._seats = list(self._before)
+
+    def seat(self, change: SeatValidator) -> None:
+        self._require_simplex()
+        require_unexpelled(self._books, [account_named(change.name)])
+        if not name_is_clean(change.name):
+            raise Refused(Reason.BAD_SEATS, "name (printable characters)")
+        if self._books.is_reported(change.key):
+            raise Refused(Reason.BAD_SEATS, "there is evidence against this key")
+        others = [seat for seat in self._seats if seat.name != change.name]
+        self._seats = [*others, Validator(change.key, change.weight, change.name)]
+
+    def unseat(self, name: str) -> None:
+        self._require_simplex()
+        if all(seat.name != name for seat in self._seats):
+            raise Refused(Reason.BAD_SEATS, f"no validator is called {name}")
+        self._seats = [seat for seat in self._seats if seat.name != name]
+
+    def vacate(self) -> None:
+        """Ends the seats of those who are expelled, where the engine lets seats change."""
+        if self._place.spec.engine == "simplex":
+            self._seats = self._voting(self._seats)
+
+    def finish(self) -> int:
+        """Writes the seats. Returns the height from which they serve, or 0 if they are the same."""
+        books, seats = self._books, tuple(sorted(self._seats))
+        present = books.validators_in_force(self._epoch - EPOCHS_AHEAD)
+        if not self._voting(seats) or not self._voting(present.members):
+            raise Refused(Reason.LOCKS_OUT, "no validator would be left to vote")
+        if seats == self._before:
+            return 0
+        if len({seat.key for seat in seats}) < len(seats) or len(seats) > _MOST_SEATS:
+            raise Refused(Reason.BAD_SEATS, f"at most {_MOST_SEATS} seats, each with a key of its own")
+        # Nobody knows yet whether a node runs behind a new key, or whether the key was mistyped.
+        new = [seat.weight for seat in seats if present.signer_of(seat.key) is None]
+        total = sum(seat.weight for seat in seats)
+        if total - sum(new) < quorum_of(total) and not (len(new) == 1 and len(present) < _FEWEST_TOLERANT):
+            raise Refused(Reason.LOCKS_OUT, "the chain would stop without the new keys; seat fewer at once")
+        books.put_seats(self._epoch, ValidatorsRow(seats))
+        for seat in seats:
+            if books.account(account_of_key(seat.key)) is None:
+                books.put_account(account_of_key(seat.key), Account(Policy.of(seat.key)))
+        return self._epoch * self._place.spec.parameters.epoch_blocks + 1
+
+    def _voting(self, seats: Iterable[Validator]) -> list[Validator]:
+        return [seat for seat in seats if not is_expelled(self._books, voter_of(self._books, seat))]
+
+    def _require_simplex(self) -> None:
+        if self._place.spec.engine != "simplex":
+            raise Refused(Reason.WRONG_ENGINE, "only simplex changes its validators by vote")

@@ -1,0 +1,55 @@
+"""Views of proposals, and of a member's pending votes."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from itertools import islice
+
+from p2pledger.market.features.governance.count import condorcet_cycle, preferences_of
+from p2pledger.market.features.governance.rows import (
+    OptionsRow,
+    PendingRow,
+    ProposalRow,
+    counted_voters,
+    eight,
+    proposal_numbered,
+    proposal_of,
+)
+from p2pledger.market.reading.access import PAGE, NoView, Reading, optional
+from p2pledger.primitives.codec import Fields
+from p2pledger.primitives.responses.governance import Proposals, ProposalStatement, ProposalStatus
+from p2pledger.primitives.responses.views import TaskLine
+
+__all__ = ["proposal", "proposals", "vote_tasks"]
+
+
+def proposals(read: Reading, fields: Fields) -> Proposals:
+    """Proposals and decrees after a number."""
+    after = ProposalRow.key(eight(fields.integer("after")))
+    lines = tuple([row.line for _, row in islice(read.books.rows(ProposalRow, after=after), PAGE)])
+    return Proposals(lines, lines[-1].number if len(lines) == PAGE else 0)
+
+
+def proposal(read: Reading, fields: Fields) -> ProposalStatement:
+    """One proposal with its votes, by its number or else by its identifier."""
+    books, number, identifier = read.books, fields.integer("number"), optional(fields, "id")
+    row = proposal_of(books, identifier) if identifier else proposal_numbered(books, number)
+    if row is None:
+        raise NoView("unknown_proposal", f"there is no proposal {identifier.hex() or number}")
+    stored = books.row(OptionsRow, OptionsRow.key(eight(row.line.number)))
+    assert stored is not None, "a proposal has its options"
+    voters = counted_voters(books, row)
+    prefer = preferences_of([(voter.ranking or (), voter.seats) for voter in voters], row.options)
+    return ProposalStatement(row.line, stored.options, row.rules, voters, prefer, condorcet_cycle(prefer), row.winner)
+
+
+def vote_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
+    for key, _ in read.books.rows(PendingRow):
+        row = read.books.row(ProposalRow, ProposalRow.key(key[33:41]))
+        if row is None or row.line.status is not ProposalStatus.OPEN:
+            continue
+        line = row.line
+        for voter in counted_voters(read.books, row):
+            if voter.account in accounts and voter.ranking is None:
+                what = f"proposal {line.number} of {line.by} waits for a vote: {line.title}"
+                yield TaskLine("cast_vote", line.id, voter.account, line.deadline_ms, what)

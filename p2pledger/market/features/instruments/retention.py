@@ -1,0 +1,45 @@
+"""A mirror keeps its newest statement and those of its open break. The others retire, oldest first."""
+
+from __future__ import annotations
+
+from itertools import islice
+from typing import Final
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext
+from p2pledger.market.conditions.needed import keep_from
+from p2pledger.market.feature import Retention
+from p2pledger.market.features.instruments.mirrors import Statement
+
+_MAX_BREAK: Final = 1_024
+"""The statements of a break retire together, so a longer break stays."""
+
+
+def _oldest(books: Books, asset: bytes) -> tuple[list[bytes], int | None]:
+    """Return the keys of the oldest statement, or of the oldest break, and when a later statement superseded them."""
+    keys: list[bytes] = []
+    has_agreed = False
+    for key, row in islice(books.rows(Statement, asset), _MAX_BREAK + 1):
+        if keys and (has_agreed or not row.difference):
+            return keys, row.time_ms
+        keys.append(key)
+        has_agreed = not row.difference
+    return keys, None
+
+
+def _finished_ms(books: Books, key: bytes, row: Statement) -> int | None:
+    if next(books.rows(Statement, key[:16]))[0] != key:
+        return None
+    _, superseded_ms = _oldest(books, key[:16])
+    return None if superseded_ms is None else max(superseded_ms, row.time_ms)
+
+
+def _retire(books: Books, place: BlockContext, key: bytes, row: Statement) -> int:
+    keys, _ = _oldest(books, key[:16])
+    for each in keys:
+        books.put(Statement, each, None)
+    keep_from(books, key[:16], int.from_bytes(keys[-1][16:], "big") + 1)
+    return len(keys)
+
+
+RETENTIONS: Final = (Retention(Statement, _finished_ms, _retire),)

@@ -1,0 +1,20 @@
+"""The business cause of units that cross between registers."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from p2pledger.market.feature import MovementCauses
+from p2pledger.market.holdings.movement import Movement
+from p2pledger.market.reading.causes import (
+    ExecutedBlock,
+    Explanation,
+)
+from p2pledger.primitives.market.business_causes import BusinessCause
+
+
+def explain(block: ExecutedBlock, movement: Movement, account: bytes) -> Explanation:
+    return Explanation(BusinessCause.REGISTER_TRANSFER)
+
+
+CAUSES: Final = MovementCauses(explain)

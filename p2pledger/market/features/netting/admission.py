@@ -1,0 +1,289 @@
+"""Admission of instructions to a netting cycle.
+
+An instruction is validated as for a lock, except that the deliverers need not have the units yet. Netting must not
+bypass a guard that would stop a leg, so an instruction subject to a regulatory order, or in a halted asset, is not
+netted. An unnetted instruction is attempted gross, and that attempt reports the reason for any failure.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from itertools import islice
+from typing import Final
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext, Refused, require_account, require_asset, require_room
+from p2pledger.engine.ledger.tables import AccountFlag, AssetFlag
+from p2pledger.market.conditions import holders
+from p2pledger.market.conditions.calendars import require_calendar
+from p2pledger.market.conditions.instruments import circulating
+from p2pledger.market.conditions.markets import member_of, next_cycle_ms
+from p2pledger.market.conditions.orders import orders_over
+from p2pledger.market.conditions.parties import holder_of
+from p2pledger.market.features.netting.cover import Prices, order_on_cover
+from p2pledger.market.features.netting.cycles import (
+    GATHERING_PIECE,
+    STOPPED,
+    Cycle,
+    Entry,
+    Phase,
+    effect_of,
+    rank_of,
+)
+from p2pledger.market.features.netting.defaults import close_out, waiting_trade
+from p2pledger.market.features.netting.guarantees import novate_within_caps, renewed
+from p2pledger.market.features.netting.novation import MOST_NETTED_LEGS, Trade, has_guarantee
+from p2pledger.market.features.settlement.closures import moved_on
+from p2pledger.market.features.settlement.credit.usage import committed_to, draw_commitments
+from p2pledger.market.features.settlement.rows import (
+    RULES_VERSION,
+    AffirmationRow,
+    InstructionRow,
+    LegRow,
+    Moment,
+    affirmation_key,
+    put_instruction,
+    require_instruction,
+)
+from p2pledger.market.features.settlement.settling import (
+    judge_instruction,
+    mark_settled,
+    settle_due,
+    settle_instruction,
+)
+from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot, amount_in
+from p2pledger.market.holdings.due import Due, DueKind, due_key
+from p2pledger.market.holdings.movement import Cause, Movement
+from p2pledger.market.move import move
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.instructions import Origin
+from p2pledger.primitives.reasons import Reason
+
+__all__ = ["as_locked", "enter", "gather", "is_nettable", "settle_against_cap", "withdraw_promises"]
+
+_NOT_NETTED: Final = STOPPED | int(AssetFlag.MATURED | AssetFlag.ORDERED | AssetFlag.RESTRICTED)
+_COUNTED: Final = int(AssetFlag.HOLDERS)
+_ORDERED: Final = int(AccountFlag.ORDERED)
+
+
+def is_nettable(books: Books, place: BlockContext, trade: Trade) -> bool:
+    """Whether nothing but missing units could keep an instruction from settling at this time."""
+    if len(trade.legs) > MOST_NETTED_LEGS:
+        return False
+    try:
+        is_guarded = judge_instruction(books, place, trade.row, trade.legs)
+    except Refused:
+        return False
+    if not is_guarded:
+        return True
+    is_stopped = any(require_asset(books, leg.asset).flags & _NOT_NETTED for leg in trade.legs)
+    return not is_stopped and not _is_ordered(books, trade.legs)
+
+
+def _is_ordered(books: Books, legs: Sequence[LegRow]) -> bool:
+    """Whether an order over an account reaches what it gives."""
+    return any(
+        require_account(books, leg.giver).flags & _ORDERED and orders_over(books, leg.asset, leg.giver) for leg in legs
+    )
+
+
+def as_locked(books: Books, row: InstructionRow, judged_ms: int, irrevocable: Moment) -> InstructionRow:
+    """The row with what a lock writes into it."""
+    calendar = require_calendar(books, row.calendar)
+    day = calendar.day_of(judged_ms)
+    return replace(
+        row,
+        effective_day=day,
+        settle_from_ms=calendar.opening_ms(day),
+        irrevocable=irrevocable,
+        rules_version=RULES_VERSION,
+        calendar_version=calendar.version,
+        due_kind=0,
+    )
+
+
+# Both net -------------------------------------------------------------------------------------------------------------
+
+
+def gather(cycle: Cycle) -> None:
+    """Phase: takes the market's instructions out of the queue. All are validated as of the start of the close."""
+    books, until = cycle.books, cycle.row.until_ms.to_bytes(8, "big")
+    judged = replace(cycle.place, time_ms=cycle.row.closing.time_ms)
+    if cycle.place.has(Gate.SHORT_GATHERING):
+        cycle.budget = min(cycle.budget, GATHERING_PIECE)
+    for key in [key for key, _ in islice(books.rows(Due, after=cycle.row.cursor), cycle.budget)]:
+        if key[:8] > until:
+            break
+        trade = waiting_trade(books, cycle.market, key)
+        if trade is not None and not close_out(books, cycle.place, cycle.market, trade):
+            _admit(cycle, judged, trade)
+        cycle.cost += 1 if trade is None else len(trade.legs)
+        if cycle.is_spent:
+            cycle.row = replace(cycle.row, cursor=key)
+            return
+    cycle.begin(Phase.PAYING_IN)
+
+
+def _admit(cycle: Cycle, judged: BlockContext, trade: Trade) -> None:
+    books, row = cycle.books, moved_on(cycle.books, trade.row)
+    if judged.time_ms > row.expires_ms:
+        row = renewed(books, cycle.place, cycle.market, trade._replace(row=row))
+    if row is not trade.row:
+        trade = trade._replace(row=row)
+    if is_nettable(books, judged, trade) and (_settles_committed(cycle, trade) or enter(cycle, trade)):
+        return
+    if row.due_ms > cycle.place.time_ms:
+        return  # The cycle closes early, and the instruction keeps its time.
+    if _is_stopped_by_a_side(cycle, judged, trade) and (sides := novate_in(cycle, trade)):
+        cycle.row = replace(cycle.row, novated=cycle.row.novated + 1)
+        for side in sides.values():
+            cycle.cost += len(side.legs)
+            _admit(cycle, judged, side)
+        return
+    books.put(Due, due_key(row.due_ms, DueKind(row.due_kind), trade.identifier), None)
+    stored = require_instruction(books, trade.identifier)
+    if (later := renewed(books, cycle.place, cycle.market, trade._replace(row=stored))) != stored:
+        put_instruction(books, trade.identifier, later)
+    settle_due(books, cycle.place, trade.identifier)
+
+
+def novate_in(cycle: Cycle, trade: Trade) -> dict[bytes, Trade]:
+    """Novates a trade at today's prices, as ``novate_within_caps``."""
+    books, place, market = cycle.books, cycle.place, cycle.market
+    return novate_within_caps(books, place, market, trade, Prices(books, market, place.time_ms))
+
+
+def _settles_committed(cycle: Cycle, trade: Trade) -> bool:
+    """Tries a trade with committed units gross. In the cycle an older trade could get them."""
+    books, (identifier, row, _) = cycle.books, trade
+    if row.origin is not Origin.VENUE or not committed_to(books, identifier, row):
+        return False
+    mark = books.mark()
+    try:
+        settle_instruction(books, cycle.place, identifier, row, 0)
+    except Refused:
+        books.back_to(mark)
+        return False
+    return True
+
+
+def _is_stopped_by_a_side(cycle: Cycle, judged: BlockContext, trade: Trade) -> bool:
+    """Whether a guaranteed trade is in order, except that a member holds it back or is under an order."""
+    books, row = cycle.books, trade.row
+    if not has_guarantee(books, cycle.market, trade):
+        return False
+    givers = dict.fromkeys(leg.giver for leg in trade.legs)
+    said = [books.row(AffirmationRow, affirmation_key(trade.identifier, giver)) for giver in givers]
+    holds = sum(each.held for each in said if each is not None)
+    try:
+        judge_instruction(books, judged, replace(row, holds=row.holds - holds), trade.legs)
+    except Refused:
+        return False
+    return holds > 0 or _is_ordered(books, trade.legs)
+
+
+def enter(cycle: Cycle, trade: Trade, *, is_forecast: bool = False) -> bool:
+    """Moves an instruction from the queue into the cycle. False, and nothing changed, where a limit forbids that."""
+    books, (identifier, row, legs) = cycle.books, trade
+    # A mark copies the journal, which in a forecast holds the whole cycle.
+    is_reversible = not is_forecast and cycle.place.has(Gate.COMMITTED_THROUGH_CYCLE)
+    mark = books.mark() if is_reversible and committed_to(books, identifier, row) else None
+    if not _promise(books, cycle.place, legs):
+        return False
+    if not cycle.add(legs):
+        withdraw_promises(books, legs)
+        return False
+    if mark is None:
+        draw_commitments(books, cycle.place, identifier, row, 0)
+    elif not cycle.pay_in_committed(identifier, row):
+        books.back_to(mark)
+        return False
+    rank, entry = rank_of(identifier, row), Entry(tuple(legs))
+    cycle.put_entry(rank, entry)
+    cycle.index(rank, entry, True)
+    cycle.row = replace(cycle.row, entered=cycle.row.entered + 1)
+    books.put(Due, due_key(row.due_ms, DueKind(row.due_kind), identifier), None)
+    put_instruction(books, identifier, replace(row, due_kind=int(DueKind.CYCLE)))
+    return True
+
+
+def _promise(books: Books, place: BlockContext, legs: Sequence[LegRow]) -> bool:
+    """Counts what legs bring towards the limits of holders. What they take is not deducted: it may be removed."""
+    for index, leg in enumerate(legs):
+        if require_asset(books, leg.asset).flags & _COUNTED:
+            holder = holder_of(books, leg.taker)
+            try:
+                # Nobody needs to have these units. A sum that stopped at 2^64 would lose other promises with them.
+                require_room(
+                    holders.sum_of(books, leg.asset, holder).promised + leg.amount, circulating(books, leg.asset)
+                )
+                # The deliverer may stay a holder through other trades, so an account that holds nothing stands in for
+                # it.
+                holders.judge(books, place, leg.asset, holder, leg.amount, b"\xff" * 32)
+            except Refused:
+                withdraw_promises(books, legs[:index])
+                return False
+            holders.promise(books, leg.asset, leg.taker, leg.amount)
+    return True
+
+
+def withdraw_promises(books: Books, legs: Sequence[LegRow]) -> None:
+    for leg in legs:
+        if require_asset(books, leg.asset).flags & _COUNTED:
+            holders.withdraw(books, leg.asset, leg.taker, leg.amount)
+
+
+# Cash net -------------------------------------------------------------------------------------------------------------
+
+
+def settle_against_cap(cycle: Cycle, trade: Trade) -> bool:
+    """Delivers the securities and books the cash in the open cycle. False, and nothing changed, where it cannot."""
+    books, place, market, (identifier, row, legs) = cycle.books, cycle.place, cycle.market, trade
+    cash = [leg for leg in legs if leg.asset == market.money]
+    if not cash or not _is_within_caps(cycle, cash) or not is_nettable(books, place, trade):
+        return False
+    mark = books.mark()
+    try:
+        draw_commitments(books, place, identifier, row, 0)
+        _deliver(books, place, trade, market.money)
+        if not cycle.add(cash):
+            raise Refused(Reason.OVERFLOW)
+    except Refused:
+        books.back_to(mark)
+        return False
+    cycle.put_entry(rank_of(identifier, row), Entry(tuple(cash)))
+    cycle.row = replace(cycle.row, entered=cycle.row.entered + 1)
+    if not cycle.row.due_ms:
+        cycle.set_due(next_cycle_ms(books, require_calendar(books, market.name), 0, place.time_ms))
+    cycle.save()
+    locked = as_locked(books, row, place.as_of_ms, Moment(place.height, place.time_ms))
+    mark_settled(books, place, identifier, locked, legs)
+    return True
+
+
+def _is_within_caps(cycle: Cycle, cash: Sequence[LegRow]) -> bool:
+    """Whether all who pay or are paid are members, and no debit would grow beyond its cap or its cover."""
+    books, market = cycle.books, cycle.market
+    if require_asset(books, market.money).flags & _COUNTED:
+        return False
+    for position, amount in effect_of(cash).items():
+        account, debit = position[16:], -cycle.net(position).net - amount
+        member = member_of(books, market, account)
+        if member is None or member.is_in_default or (amount < 0 and debit > member.cap):
+            return False
+        if amount < 0 < debit and order_on_cover(books, cycle.place, market, account):
+            return False
+        needs_prices = amount < 0 and debit > amount_in(books, market.money, account, market.cover_spot)
+        if needs_prices and debit > Prices(books, market, cycle.place.time_ms).cover_value(account):
+            return False
+    return True
+
+
+def _deliver(books: Books, place: BlockContext, trade: Trade, money: bytes) -> None:
+    """Moves all legs but those in the money, by way of the instruction's spot, so that statements name it."""
+    spot = Spot(Bucket.SETTLING, trade.identifier)
+    for leg in trade.legs:
+        if leg.asset != money:
+            move(books, place, Movement(leg.asset, leg.giver, FREE_SPOT, leg.giver, spot, leg.amount, Cause.OWNER, 0))
+            move(books, place, Movement(leg.asset, leg.giver, spot, leg.taker, FREE_SPOT, leg.amount, Cause.OWNER, 0))

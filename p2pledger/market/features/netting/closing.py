@@ -1,0 +1,346 @@
+"""The scheduled tasks of netting. A cycle closes phase by phase, in steps of bounded cost.
+
+    gathering    instructions leave the queue and are added to the nets           both net (``admission.py``)
+    paying in    each net debit is reserved, up to the account's balance
+    removing     instructions leave until every net debit is paid in              both net (``removal.py``)
+    restoring    removed instructions that now fit return                         both net
+    covering     cover pays a debtor's shortfall, and the rest stays owed         cash net
+    paying out   the paid-in units go to the net creditors
+    confirming   each instruction is marked as settled, or is recycled            both net
+
+Transactions run between the steps, so a cycle relies only on reserved units. No unit changes hands before every net
+debit is paid in. Paid-in units are out of reach of their owner and of later regulatory orders, so paying out cannot
+fail halfway.
+
+An open cycle in mode "both net" has only its own row: its instructions wait in the queue, and the first one due starts
+the close. An idle market costs no work.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping
+from itertools import groupby, islice
+from types import MappingProxyType
+from typing import Final
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset
+from p2pledger.market.conditions.calendars import require_calendar
+from p2pledger.market.conditions.corporate_actions import RecordDay, require_action
+from p2pledger.market.conditions.markets import MarketRow, market_key_of, market_of, next_cycle_ms
+from p2pledger.market.conditions.omnibus import in_proportion
+from p2pledger.market.conditions.reorganisations import Converting
+from p2pledger.market.features.netting.admission import as_locked, gather, settle_against_cap, withdraw_promises
+from p2pledger.market.features.netting.cover import Prices, add_debt, debt_of, share_cover
+from p2pledger.market.features.netting.cycles import Cycle, CycleRow, Entry, Net, Phase, cycle_id
+from p2pledger.market.features.netting.debts import carry
+from p2pledger.market.features.netting.defaults import advance_default, close_out, require_default
+from p2pledger.market.features.netting.guarantees import renewed
+from p2pledger.market.features.netting.novation import Trade
+from p2pledger.market.features.netting.removal import remove, restore
+from p2pledger.market.features.settlement.closures import is_postponed, moved_on
+from p2pledger.market.features.settlement.fails.outages import as_of_cut_off, note_delay
+from p2pledger.market.features.settlement.rows import NEVER, InstructionRow, Moment, legs_of, require_instruction
+from p2pledger.market.features.settlement.settling import LegRefused, fail_after_part, mark_settled, settle_due
+from p2pledger.market.holdings.backlog import MIN_PAUSE_MS
+from p2pledger.market.holdings.buckets import FREE_SPOT
+from p2pledger.market.holdings.due import DueKind, schedule
+from p2pledger.market.holdings.movement import Cause, Movement
+from p2pledger.market.holdings.stop import CURE_MS, STOP_KEY, MarketStop, stopped_ms
+from p2pledger.market.move import move
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.netting import NettingMode
+from p2pledger.primitives.reasons import Reason
+
+__all__ = ["begin_closing", "close_cycle", "close_out_member", "pay_out_before_record_days", "settle_or_net"]
+
+
+def settle_or_net(books: Books, place: BlockContext, reference: bytes) -> int:
+    """Scheduled task: settles or nets a due instruction, as its market requires. A locked one settles gross."""
+    row = books.row(InstructionRow, reference)
+    market = None if row is None or row.is_locked or not row.is_open else market_of(books, row.calendar)
+    if row is None or market is None:
+        return settle_due(books, place, reference)
+    if is_postponed(books, place, reference, row):
+        return 1
+    cycle = Cycle(books, place, market)
+    if cycle.is_closing or market.mode is NettingMode.BOTH:
+        # It keeps its turn in the queue, and lends it to the cycle.
+        schedule(books, row.due_ms, DueKind(row.due_kind), reference)
+        if not cycle.is_closing:
+            begin_closing(cycle, row.due_ms)
+        return _advance(cycle)
+    if market.mode is NettingMode.CASH:
+        trade = Trade(reference, moved_on(books, row), legs_of(books, reference))
+        cycle.place = as_of_cut_off(books, place, market.name, row.due_ms)
+        if close_out(books, place, market, trade) or settle_against_cap(cycle, trade):
+            return row.leg_count
+    return settle_due(books, place, reference)
+
+
+def close_cycle(books: Books, place: BlockContext, reference: bytes) -> int:
+    """Scheduled task: one step of closing a market's cycle."""
+    market = books.row(MarketRow, market_key_of(reference))
+    assert market is not None, "the state is broken: a cycle has no market"
+    cycle = Cycle(books, place, market)
+    if not cycle.is_closing:
+        calendar = require_calendar(books, market.name)
+        if not calendar.is_business_day(calendar.day_of(place.time_ms)) or cycle.is_held():
+            cycle.set_due(next_cycle_ms(books, calendar, 0, place.time_ms + 1))
+            cycle.save()
+            return 1
+        if (funded_ms := _funding_end_ms(cycle)) > place.time_ms:
+            note_delay(books, place, market.name, cycle.row.due_ms)
+            cycle.set_due(funded_ms)
+            cycle.save()
+            return 1
+        begin_closing(cycle, cycle.row.due_ms)
+    return _advance(cycle)
+
+
+def _funding_end_ms(cycle: Cycle) -> int:
+    """Return until when debtors may fund a cycle after a market-wide stop: for an hour, but not past the cut-off."""
+    books, place = cycle.books, cycle.place
+    stop = books.row(MarketStop, STOP_KEY)
+    if stop is None or not stopped_ms(books, place, cycle.row.due_ms):
+        return 0
+    calendar = require_calendar(books, cycle.market.name)
+    end_ms, cut_off_ms = stop.resumed_ms + CURE_MS, calendar.cut_off_ms(calendar.day_of(place.time_ms))
+    return end_ms if stop.resumed_ms > cut_off_ms else min(end_ms, cut_off_ms - MIN_PAUSE_MS)
+
+
+def close_out_member(books: Books, place: BlockContext, reference: bytes) -> int:
+    """Scheduled task: one step of a default. A cycle that is closing, or has the member's cash, closes first."""
+    default = require_default(books, reference)
+    market = market_of(books, default.market)
+    assert market is not None, "the state is broken: a default has no market"
+    if books.row(Converting, Converting.key()) is not None:  # The queue lacks the trades that are postponed.
+        schedule(books, place.time_ms + 1_000, DueKind.DEFAULT, reference)
+        return 1
+    cycle = Cycle(books, place, market)
+    if not cycle.is_closing and cycle.net(market.money + default.account).net:
+        if cycle.is_held():
+            schedule(books, max(cycle.row.due_ms, place.time_ms + 1), DueKind.DEFAULT, reference)
+            return 1
+        begin_closing(cycle, place.time_ms)
+    cost = _advance(cycle) if cycle.is_closing else advance_default(books, place, market, reference)
+    if require_default(books, reference).ended == NEVER:
+        schedule(books, default.declared.time_ms, DueKind.DEFAULT, reference)
+    return cost
+
+
+def begin_closing(cycle: Cycle, due_ms: int) -> None:
+    """Begins the close of an open cycle whose instructions are due at this time. The caller saves it."""
+    place, due_ms = cycle.place, min(due_ms, U64_MAX)
+    if cycle.market.mode is NettingMode.BOTH:
+        place = as_of_cut_off(cycle.books, place, cycle.market.name, due_ms)
+    cycle.row = replace(cycle.row, closing=Moment(place.height, place.as_of_ms), until_ms=max(due_ms, place.as_of_ms))
+    cycle.set_due(max(1, min(due_ms, place.time_ms)))
+    if cycle.market.mode is NettingMode.BOTH:
+        cycle.row = replace(cycle.row, phase=Phase.GATHERING, cursor=due_ms.to_bytes(8, "big") + bytes(33))
+    else:
+        cycle.begin(Phase.PAYING_IN)
+
+
+def _advance(cycle: Cycle) -> int:
+    # Its item is back in the queue before gathering reads that, as in the core, which never takes it out.
+    cycle.set_due(cycle.row.due_ms)
+    _PHASES[cycle.row.phase](cycle)
+    cycle.save()
+    return cycle.cost
+
+
+def _pay_in(cycle: Cycle) -> None:
+    page = cycle.page(Net, cycle.budget)
+    for key, row in page:
+        if not cycle.pay_in(key[21:69], row):
+            cycle.set_short(key[21:69], True)
+    cycle.cost += len(page)
+    if cycle.is_spent:
+        cycle.row = replace(cycle.row, cursor=page[-1][0])
+    else:
+        cycle.begin(Phase.REMOVING if cycle.market.mode is NettingMode.BOTH else Phase.COVERING)
+
+
+def _cover(cycle: Cycle) -> None:
+    """One debtor's shortfall falls on all creditors in proportion, and they get its cover for it."""
+    books, place, market, position = cycle.books, cycle.place, cycle.market, cycle.first_short()
+    if position is None:
+        cycle.begin(Phase.PAYING_OUT)
+        return
+    cycle.set_short(position, False)
+    if cycle.pay_in(position):
+        return
+    debtor, row = position[16:], cycle.net(position)
+    shortfall = row.outstanding - row.paid_in
+    cycle.put_net(position, replace(row, covered=shortfall))
+    credits = {key[37:69]: net.outstanding for key, net in books.rows(Net, Net.prefix(cycle.id)) if net.net > 0}
+    claims = {creditor: part for creditor, part in in_proportion(credits, shortfall).items() if part}
+    before = {creditor: debt_of(books, market, debtor, creditor).balance for creditor in claims}
+    for creditor, part in claims.items():
+        net = cycle.net(market.money + creditor)
+        cycle.put_net(market.money + creditor, replace(net, covered=net.covered + part))
+        add_debt(books, market, debtor, creditor, part)
+    cycle.cost += len(credits) + share_cover(books, place, market, debtor, claims, Prices(books, market, place.time_ms))
+    if place.has(Gate.CLEARING_DEBTS_STAY):
+        for creditor, balance in before.items():
+            carry(books, place, market, debtor, creditor, debt_of(books, market, debtor, creditor).balance - balance)
+
+
+def _pay_out(cycle: Cycle) -> None:
+    for payer, payee in _payments(cycle, b"", cycle.row.cursor, cycle.row.payee):
+        cycle.cost += 1
+        if cycle.is_spent:
+            cycle.row = replace(cycle.row, cursor=payer, payee=payee)
+            return
+    if cycle.market.mode is NettingMode.BOTH:
+        cycle.begin(Phase.CONFIRMING)
+    else:
+        _end(cycle)
+
+
+def _payments(cycle: Cycle, asset: bytes, payer: bytes, payee: bytes) -> Iterator[tuple[bytes, bytes]]:
+    """Pays out one asset, or all. After each step it yields the keys of the last payer and payee that are done.
+
+    Debtors pay creditors in the order of their positions. Nets add up to zero in each asset, so both reach the next
+    asset together.
+    """
+    books, place, prefix = cycle.books, cycle.place, Net.prefix(cycle.id, asset)
+    payees = books.rows(Net, prefix, payee or None)
+    target, credit = b"", Net()
+    for key, debit in books.rows(Net, prefix, payer or None):
+        moved, account = key[21:37], key[37:69]
+        while debit.net < 0 and debit.outstanding:
+            if credit.net <= 0 or not credit.outstanding:
+                if target:
+                    payee = target
+                    yield payer, payee
+                target, credit = next(payees)
+                continue
+            assert target[21:37] == moved, "the nets of an asset do not add up to zero"
+            amount = min(debit.outstanding, credit.outstanding)
+            move(
+                books,
+                place,
+                Movement(
+                    moved, account, cycle.spot, target[37:69], FREE_SPOT, amount, Cause.SETTLEMENT, 0, cycle.purpose
+                ),
+            )
+            debit = replace(debit, paid_in=debit.paid_in - amount, paid=debit.paid + amount)
+            credit = replace(credit, paid=credit.paid + amount)
+            books.put(Net, key, debit)
+            books.put(Net, target, credit)
+        if debit.paid_in:  # It was paid in for instructions that were removed later.
+            move(
+                books,
+                place,
+                Movement(moved, account, cycle.spot, account, FREE_SPOT, debit.paid_in, Cause.RETURN, 0, cycle.purpose),
+            )
+            books.put(Net, key, replace(debit, paid_in=0))
+            if key == target:  # The same row is being paid as a creditor.
+                credit = replace(credit, paid_in=0)
+        payer = key
+        yield payer, payee
+
+
+def pay_out_before_record_days(books: Books, place: BlockContext) -> None:
+    """Completes the pay-out of each asset whose record date ends with this block, so no register shows half a cycle.
+
+    ``finish_pay_outs`` replaces it from rules version 5 on.
+    """
+    assets: list[bytes] = []
+    for key, _ in books.rows(RecordDay):
+        if int.from_bytes(key[1:9], "big") > place.time_ms:
+            break
+        assets.append(require_action(books, key[9:41]).terms.asset)
+    for _, market in list(books.rows(MarketRow)) if assets else ():
+        cycle = Cycle(books, place, market)
+        if cycle.row.phase >= Phase.PAYING_OUT:
+            for asset in dict.fromkeys(assets):
+                list(_payments(cycle, asset, b"", b""))
+            cycle.row = replace(cycle.row, is_before_record=True)
+            cycle.save()
+
+
+def finish_pay_outs(books: Books, place: BlockContext, budget: int) -> bool:
+    """Advance the cycles that are paying out, because a record date has passed. Return whether all have paid out."""
+    for _, market in list(books.rows(MarketRow)):
+        cycle = Cycle(books, place, market)
+        if cycle.row.phase >= Phase.PAYING_OUT:
+            cycle.row = replace(cycle.row, is_before_record=True)
+            cycle.save()
+        while cycle.row.phase is Phase.PAYING_OUT:
+            if budget <= 0:
+                return False
+            cycle.cost = 0
+            budget -= max(1, _advance(cycle))
+    return True
+
+
+def _confirm(cycle: Cycle) -> None:
+    books, place, irrevocable = cycle.books, cycle.place, cycle.row.irrevocable
+    settled = replace(place, time_ms=irrevocable.time_ms) if cycle.row.is_before_record else place
+    # A piece has only settled instructions or only removed ones, so that the core can do the first kind.
+    entries = islice(books.rows(Entry, Entry.prefix(cycle.id), cycle.row.cursor or None), cycle.budget)
+    page = next((list(run) for _, run in groupby(entries, lambda found: found[1].is_removed)), [])
+    if not page:
+        _end(cycle)
+        return
+    for key, entry in page:
+        identifier = key[29:61]
+        row = require_instruction(books, identifier)
+        cycle.index(key[21:61], entry, False)
+        withdraw_promises(books, entry.legs)
+        if entry.is_removed:
+            row = replace(renewed(books, place, cycle.market, Trade(identifier, row, entry.legs)), due_kind=0, due_ms=0)
+            note_delay(books, place, row.calendar, cycle.row.due_ms)
+            attempted = as_of_cut_off(books, place, row.calendar, cycle.row.closing.time_ms)
+            cycle.cost += fail_after_part(books, attempted, identifier, row, _refusal(cycle, entry))
+        else:
+            locked = as_locked(books, row, cycle.row.closing.time_ms, irrevocable)
+            mark_settled(books, settled, identifier, locked, entry.legs)
+        cycle.cost += len(entry.legs)
+        if cycle.is_spent:
+            break
+    cycle.row = replace(cycle.row, cursor=key)
+
+
+def _refusal(cycle: Cycle, entry: Entry) -> LegRefused:
+    """Why an instruction was removed: a guard that has come to object to the short leg, else missing units."""
+    books, leg = cycle.books, entry.legs[entry.short_leg]
+    rule = f"{'gridlock in' if entry.is_gridlocked else 'removed from'} cycle {cycle.market.cycle}"
+    refusal = Refused(Reason.INSUFFICIENT_FREE, rule)
+    if books.holding(leg.asset, leg.giver).free >= leg.amount:
+        trial = Movement(leg.asset, leg.giver, FREE_SPOT, leg.giver, cycle.spot, leg.amount, Cause.OWNER, 0)
+        mark = books.mark()
+        try:
+            move(books, cycle.place, trial)
+        except Refused as objection:
+            refusal = objection
+        books.back_to(mark)
+    return LegRefused(refusal, entry.short_leg, require_asset(books, leg.asset).kind)
+
+
+def _end(cycle: Cycle) -> None:
+    """The cycle is closed, and the next one opens."""
+    books, place, market = cycle.books, cycle.place, replace(cycle.market, cycle=cycle.market.cycle + 1)
+    cycle.begin(Phase.CLOSED)
+    cycle.set_due(0)
+    cycle.row = replace(cycle.row, closed=Moment(place.height, place.time_ms))
+    books.put(MarketRow, MarketRow.key(market.id), market)
+    books.put(CycleRow, CycleRow.key(cycle_id(market, market.cycle)), CycleRow(place.time_ms))
+
+
+_PHASES: Final[Mapping[Phase, Callable[[Cycle], None]]] = MappingProxyType(
+    {
+        Phase.GATHERING: gather,
+        Phase.PAYING_IN: _pay_in,
+        Phase.REMOVING: remove,
+        Phase.RESTORING: restore,
+        Phase.COVERING: _cover,
+        Phase.PAYING_OUT: _pay_out,
+        Phase.CONFIRMING: _confirm,
+    }
+)

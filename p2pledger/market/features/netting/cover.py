@@ -1,0 +1,235 @@
+"""Cover: the collateral that a member pledges to its market, its value, and its distribution to creditors.
+
+Cover counts toward a cap at a fresh price less the haircut. Creditors receive it in kind at the latest price, however
+old and without a haircut: a close cannot wait for a publisher.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from fractions import Fraction
+from math import ceil
+from typing import Annotated, ClassVar, Final
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset
+from p2pledger.engine.ledger.tables import PartRow, Table
+from p2pledger.market.conditions import holders
+from p2pledger.market.conditions.calendars import require_calendar
+from p2pledger.market.conditions.held import holds_on
+from p2pledger.market.conditions.markets import MarketRow, Member
+from p2pledger.market.conditions.omnibus import in_proportion
+from p2pledger.market.conditions.orders import OrderRow, attachments_of
+from p2pledger.market.conditions.parties import holder_of
+from p2pledger.market.conditions.published import Published
+from p2pledger.market.conditions.reorganisations import changes_since, converting_asset
+from p2pledger.market.conditions.valuation import Valuation
+from p2pledger.market.holdings.buckets import FREE_SPOT, amount_in
+from p2pledger.market.holdings.movement import Cause, Movement
+from p2pledger.market.move import move
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.contracts import Eligible
+from p2pledger.primitives.schema.forms import since
+from p2pledger.primitives.text.rates import NO_RATE
+
+__all__ = ["Debt", "Prices", "add_debt", "cover_of", "end_membership", "order_on_cover", "share_cover"]
+
+_ANY_AGE: Final = 2**32
+
+
+@dataclass(frozen=True, slots=True)
+class Debt(PartRow):
+    """Under a market, a member that did not perform and a creditor, in the market's money: what the creditor is
+    ``owed``, what it ``owes`` in return, and what it has ``recovered`` from the cover. ``unsecured`` is the part of
+    ``owed`` that arose after a regulatory order had reached the cover. ``carried`` and ``carried_gain`` are the parts
+    of ``owed`` and ``owes`` that became obligations (``debts.py``).
+    """
+
+    table: ClassVar[Table] = Table.NETTING
+    kind: ClassVar[int] = 9
+
+    owed: int = 0
+    owes: int = 0
+    recovered: int = 0
+    unsecured: int = 0
+    carried: Annotated[int, since(5)] = 0
+    carried_gain: Annotated[int, since(5)] = 0
+
+    @property
+    def balance(self) -> int:
+        """The claim that is neither recovered nor an obligation; negative if the creditor owes."""
+        return self.owed - self.recovered - self.carried - self.owes + self.carried_gain
+
+    @property
+    def loss(self) -> int:
+        return max(0, self.balance)
+
+
+@dataclass(frozen=True, slots=True)
+class CoverOutturn(PartRow):
+    """Under a market and an asset that a reorganisation has put into its cover. No more of it can be posted."""
+
+    table: ClassVar[Table] = Table.SHARED
+    kind: ClassVar[int] = 202
+
+    haircut: int
+
+
+def debt_of(books: Books, market: MarketRow, debtor: bytes, creditor: bytes) -> Debt:
+    return books.row(Debt, Debt.key(market.id, debtor, creditor)) or Debt()
+
+
+def add_debt(
+    books: Books,
+    market: MarketRow,
+    debtor: bytes,
+    creditor: bytes,
+    owed: int,
+    recovered: int = 0,
+    *,
+    is_secured: bool = True,
+) -> None:
+    """``owed`` is negative where the creditor owes."""
+    key = Debt.key(market.id, debtor, creditor)
+    row = books.row(Debt, key) or Debt()
+    unsecured = row.unsecured + (0 if is_secured else max(0, owed))
+    sums = (row.owed + max(0, owed), row.owes + max(0, -owed), row.recovered + recovered, unsecured)
+    books.put(Debt, key, Debt(*[min(each, U64_MAX) for each in (*sums, row.carried, row.carried_gain)]))
+
+
+def haircuts_of(books: Books, market: MarketRow) -> dict[bytes, int]:
+    """Return the haircut of each asset that counts as cover, the money first."""
+    haircuts = {market.money: NO_RATE, **{each.asset: each.haircut for each in market.eligible}}
+    for key, row in books.rows(CoverOutturn, CoverOutturn.prefix(market.id)):
+        haircuts.setdefault(key[17:33], row.haircut)
+    return haircuts
+
+
+def cover_of(books: Books, market: MarketRow, account: bytes) -> list[tuple[bytes, int, int]]:
+    """(asset, units, haircut) of what an account has pledged, the money first."""
+    spot, haircuts = market.cover_spot, haircuts_of(books, market)
+    if (converting := converting_asset(books)) in haircuts:
+        require_asset(books, converting)  # The spot may hold none of it, and outturns that are not listed yet.
+    listed = haircuts.items()
+    return [(asset, units, haircut) for asset, haircut in listed if (units := amount_in(books, asset, account, spot))]
+
+
+def order_on_cover(books: Books, place: BlockContext, market: MarketRow, account: bytes) -> tuple[int, bytes] | None:
+    """Return (height, identifier) of the oldest regulatory order that waits for units of an account's cover.
+
+    Older claims rank before it. Newer ones must not, or a member could trade its frozen cover away to a friend.
+    """
+    if books.is_empty(Table.ORDERS):
+        return None
+    spot, found = market.cover_spot, []
+    for asset, _, _ in cover_of(books, market, account):
+        found += [held.order for held in holds_on(books, place, asset, account, spot)]
+        for identifier, _, _, over in attachments_of(books, place, account, asset):
+            found += [identifier for each in over.attached if each.spot == spot]
+    return min(((row.entered_height, each) for each in found if (row := books.row(OrderRow, each))), default=None)
+
+
+class Prices:
+    """Prices in the money of a market, on the day of a time."""
+
+    def __init__(self, books: Books, market: MarketRow, time_ms: int) -> None:
+        self._books, self._market = books, market
+        self._day = require_calendar(books, market.name).day_of(time_ms)
+        self._newest: dict[bytes, Fraction | None] = {}
+
+    def _price(self, asset: bytes, haircut: int, age: int) -> Fraction | None:
+        told = Published(books=self._books, publishers=self._market.publishers, greatest_age=age)
+        outturn = self._books.row(CoverOutturn, CoverOutturn.key(self._market.id, asset))
+        received = () if outturn is None else (Eligible(asset, outturn.haircut),)
+        try:
+            return Valuation(self._books, told, self._market.money, self._day, received).price(asset, haircut)
+        except InvalidInput:
+            return None
+
+    def fresh(self, asset: bytes, haircut: int = NO_RATE) -> Fraction | None:
+        """None where the price is stale."""
+        return self._price(asset, haircut, self._market.greatest_age)
+
+    def newest(self, asset: bytes) -> Fraction | None:
+        """None where no price was ever published."""
+        if asset not in self._newest:
+            fresh = self.fresh(asset)
+            self._newest[asset] = self._price(asset, NO_RATE, _ANY_AGE) if fresh is None else fresh
+        return self._newest[asset]
+
+    def before(self, asset: bytes, record_ms: int) -> Fraction | None:
+        """Return the newest price of the units as they were before the reorganisation with this record date."""
+        changes = changes_since(self._books, asset, record_ms - 1)
+        day = min([self._day, *(each.terms.record_day for each in changes[:1])])
+        told = Published(books=self._books, publishers=self._market.publishers, greatest_age=_ANY_AGE)
+        try:
+            return Valuation(self._books, told, self._market.money, day, is_historic=True).price(asset)
+        except InvalidInput:
+            return None
+
+    def cover_value(self, account: bytes) -> int:
+        """What the cover of an account counts for. Units with a stale price count for nothing."""
+        cover = cover_of(self._books, self._market, account)
+        return sum(int(units * (self.fresh(asset, haircut) or 0)) for asset, units, haircut in cover)
+
+
+def share_cover(
+    books: Books, place: BlockContext, market: MarketRow, debtor: bytes, claims: Mapping[bytes, int], prices: Prices
+) -> int:
+    """Pays claims from cover, asset by asset, in proportion where it is too little. Returns the cost.
+
+    A claim that can be met is rounded up to whole units. Units that a creditor may not hold are offered to the others.
+    """
+    left, cost = dict(claims), len(claims)
+    for asset, units, _ in cover_of(books, market, debtor):
+        price = prices.newest(asset)
+        if not price:
+            continue
+        creditors = list(left)
+        for _ in range(2):
+            wanted = {creditor: ceil(left[creditor] / price) for creditor in creditors}
+            parts, barred = in_proportion(wanted, min(units, sum(wanted.values()))), set()
+            for creditor, part in parts.items():
+                if not part:
+                    continue
+                cost += 1
+                if not _may_hold(books, place, asset, debtor, creditor, part):
+                    barred.add(creditor)
+                    continue
+                passed = Movement(asset, debtor, market.cover_spot, creditor, FREE_SPOT, part, Cause.SETTLEMENT, 0)
+                move(books, place, passed)
+                worth = min(left[creditor], int(part * price))
+                left[creditor] -= worth
+                add_debt(books, market, debtor, creditor, 0, worth)
+            creditors = [creditor for creditor in creditors if left[creditor] and creditor not in barred]
+            units = amount_in(books, asset, debtor, market.cover_spot)
+            if not barred or not creditors:
+                break
+    return cost
+
+
+def _may_hold(books: Books, place: BlockContext, asset: bytes, debtor: bytes, creditor: bytes, units: int) -> bool:
+    if place.has(Gate.COVER_OBEYS_HOLDER_RULES):
+        try:
+            holders.judge(books, place, asset, holder_of(books, creditor), units, holder_of(books, debtor))
+        except Refused:
+            return False
+    return True
+
+
+def end_membership(
+    books: Books, place: BlockContext, market: MarketRow, account: bytes, operation: int, *, keeps_cover: bool = False
+) -> None:
+    """Removes a member, and returns the rest of its cover unless that still secures a debt."""
+    for asset, units, _ in [] if keeps_cover else cover_of(books, market, account):
+        move(
+            books,
+            place,
+            Movement(asset, account, market.cover_spot, account, FREE_SPOT, units, Cause.RETURN, operation),
+        )
+    books.put(Member, Member.key(market.id, account), None)
+    books.put(MarketRow, MarketRow.key(market.id), replace(market, members=market.members - 1))

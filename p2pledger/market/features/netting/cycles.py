@@ -1,0 +1,391 @@
+"""The rows of a netting cycle, and ``Cycle``, through which one step reads and writes them.
+
+A *position* is an asset and an account (48 bytes). An instruction's *rank* is its entry height and its identifier (40
+bytes), so the oldest sorts first. ``CycleRow``, ``Net`` and ``Entry`` remain as the cycle's record. ``Short``,
+``Gives`` and ``Brings`` exist only during the close; a market closes one cycle at a time.
+
+The core gathers and confirms plain instructions itself (``native/market/netting.c``): keep both in sync.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from enum import IntEnum
+from itertools import islice
+from typing import Annotated, ClassVar, Final, TypeVar
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.parameters_in_force import KEYS
+from p2pledger.engine.ledger.rule import BlockContext, Refused, require_account, require_asset
+from p2pledger.engine.ledger.tables import AssetFlag, ParameterRow, PartRow, Table
+from p2pledger.market.conditions.custody import allocated
+from p2pledger.market.conditions.debts import reserved_for_debts
+from p2pledger.market.conditions.held import holds_on
+from p2pledger.market.conditions.markets import MarketRow, has_defaulted
+from p2pledger.market.conditions.money import holds_locked_trades
+from p2pledger.market.features.settlement.credit.usage import draw_for_cycle, drawn_for_cycle, recommit
+from p2pledger.market.features.settlement.rows import NEVER, InstructionRow, LegRow, Moment, require_instruction
+from p2pledger.market.holdings.buckets import FREE_SPOT
+from p2pledger.market.holdings.due import DueKind, schedule, unschedule
+from p2pledger.market.holdings.movement import Cause, Movement, Purpose
+from p2pledger.market.move import move
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.hashing import OBJECT_TAG, tagged_hash
+from p2pledger.primitives.market.netting import NettingMode
+from p2pledger.primitives.schema.forms import since
+
+__all__ = [
+    "PIECE",
+    "STOPPED",
+    "Brings",
+    "Cycle",
+    "CycleRow",
+    "Entry",
+    "Gives",
+    "Net",
+    "Phase",
+    "Short",
+    "available",
+    "cycle_id",
+    "effect_of",
+    "piece_of",
+    "rank_of",
+]
+
+RowT = TypeVar("RowT", bound=PartRow)
+
+STOPPED: Final = int(AssetFlag.INACTIVE | AssetFlag.UNAPPROVED | AssetFlag.QUARANTINED)
+"""Flags of an asset that nobody can pay in."""
+PIECE: Final = 256
+"""The cost after which a piece of work ends, unless a block allows less."""
+GATHERING_PIECE: Final = 8
+"""The same for gathering, from rules version 5 on. The core leaves a whole piece to Python if one instruction in it is
+unusual, so long pieces would let a few held trades take a whole market off the bulk path."""
+_INVERTED: Final = bytes(range(255, -1, -1))
+
+
+class Phase(IntEnum):
+    """Where a cycle stands. From PAYING_OUT on nothing can change its result. The numbers stand in rows."""
+
+    OPEN = 0
+    GATHERING = 1
+    PAYING_IN = 2
+    REMOVING = 3
+    RESTORING = 4
+    COVERING = 5
+    PAYING_OUT = 6
+    CONFIRMING = 7
+    CLOSED = 8
+
+
+@dataclass(frozen=True, slots=True)
+class CycleRow(PartRow):
+    """Under a market and a number (4 bytes).
+
+    ``cursor`` is the last key that the phase is done with; ``payee`` is a second one, for reviewing removals and for
+    paying out. The cycle gathers what is due up to ``until_ms``. ``due_ms`` names its item in the queue (0: none).
+    ``is_before_record``: a record date ended after it became ``irrevocable``, and it counts as settled before that.
+    """
+
+    table: ClassVar[Table] = Table.NETTING
+    kind: ClassVar[int] = 3
+
+    opened_ms: int
+    phase: Phase = Phase.OPEN
+    closing: Moment = NEVER
+    irrevocable: Moment = NEVER
+    closed: Moment = NEVER
+    entered: int = 0
+    removed: int = 0
+    novated: int = 0
+    gridlocked: int = 0
+    until_ms: int = 0
+    due_ms: int = 0
+    cursor: bytes = b""
+    payee: bytes = b""
+    is_before_record: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Net(PartRow):
+    """Under a cycle and a position: what all instructions that entered give and take, and the part of removed ones.
+
+    ``paid_in`` lies in the pay-in spot. Of the net, ``paid`` has changed hands, and ``covered`` was not paid and became
+    a claim on cover. ``recommitted`` was paid in as committed units, and has left with removed instructions.
+    """
+
+    table: ClassVar[Table] = Table.NETTING
+    kind: ClassVar[int] = 4
+
+    gives: int = 0
+    takes: int = 0
+    removed_gives: int = 0
+    removed_takes: int = 0
+    paid_in: int = 0
+    paid: int = 0
+    covered: int = 0
+    recommitted: Annotated[int, since(5)] = 0
+
+    @property
+    def net(self) -> int:
+        """What the account gets; negative where it owes."""
+        return self.takes - self.removed_takes - self.gives + self.removed_gives
+
+    @property
+    def outstanding(self) -> int:
+        """What of the net has still to change hands."""
+        return abs(self.net) - self.paid - self.covered
+
+
+@dataclass(frozen=True, slots=True)
+class Entry(PartRow):
+    """The netted legs, under a cycle and a rank. If it is removed, the deliverer of ``short_leg`` was short."""
+
+    table: ClassVar[Table] = Table.NETTING
+    kind: ClassVar[int] = 5
+
+    legs: tuple[LegRow, ...]
+    is_removed: bool = False
+    short_leg: int = 0
+    is_gridlocked: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Short(PartRow):
+    """Under a market and a position that may have paid in less than it owes."""
+
+    table: ClassVar[Table] = Table.NETTING
+    kind: ClassVar[int] = 6
+
+
+@dataclass(frozen=True, slots=True)
+class Gives(PartRow):
+    """Under a market, the hash of a position and an inverted rank: what takes units from it, the newest first."""
+
+    table: ClassVar[Table] = Table.NETTING
+    kind: ClassVar[int] = 7
+
+
+@dataclass(frozen=True, slots=True)
+class Brings(PartRow):
+    """Under a market, the hash of a position and a rank: what is removed and would bring it units, the oldest first."""
+
+    table: ClassVar[Table] = Table.NETTING
+    kind: ClassVar[int] = 8
+
+
+_NO_NET: Final = Net()
+_NET_PADDING: Final = bytes(12)
+_GIVES: Final = Gives().encode()
+_BRINGS: Final = Brings().encode()
+
+
+def cycle_id(market: MarketRow, number: int) -> bytes:
+    return market.id + number.to_bytes(4, "big")
+
+
+def rank_of(identifier: bytes, row: InstructionRow) -> bytes:
+    return row.entry.height.to_bytes(8, "big") + identifier
+
+
+def piece_of(books: Books) -> int:
+    """The cost after which one piece of work ends. The core reads the same row, which a vote may have just changed."""
+    budget = books.row(ParameterRow, KEYS["due_per_block"])
+    assert budget is not None, "the state is broken: a parameter is missing"
+    return min(PIECE, budget.value)
+
+
+def effect_of(legs: Sequence[LegRow]) -> dict[bytes, int]:
+    """position -> what these legs bring it; negative where they take from it."""
+    effect: dict[bytes, int] = {}
+    for leg in legs:
+        source, target = leg.asset + leg.giver, leg.asset + leg.taker
+        effect[source] = effect.get(source, 0) - leg.amount
+        effect[target] = effect.get(target, 0) + leg.amount
+    return effect
+
+
+def available(books: Books, place: BlockContext, position: bytes, cause: Cause = Cause.OWNER) -> int:
+    """What a position can pay in: its free units, less those of customers, orders and creditors."""
+    asset, account = position[:16], position[16:]
+    free, flags = books.holding(asset, account).free, require_asset(books, asset).flags
+    if not free or (flags & STOPPED and cause is Cause.OWNER):
+        return 0
+    if flags or require_account(books, account).flags:
+        held = sum(each.amount for each in holds_on(books, place, asset, account, FREE_SPOT) if each.stay)
+        free -= max(held, allocated(books, account, asset))
+        if cause is Cause.OWNER:
+            free = max(min(free, 0), free - reserved_for_debts(books, place, account, asset))
+    return free
+
+
+class Cycle:
+    """The newest cycle of a market during one piece of work. ``save`` writes ``row``; all else is written at once."""
+
+    def __init__(self, books: Books, place: BlockContext, market: MarketRow) -> None:
+        self.books, self.place, self.market = books, place, market
+        self.id, self.spot = cycle_id(market, market.cycle), market.pay_in_spot
+        self.purpose = Purpose(market)
+        row = books.row(CycleRow, CycleRow.key(self.id))
+        assert row is not None, "the state is broken: a market has no cycle"
+        self.row = row
+        self.cost, self.budget = 0, piece_of(books)
+        # Cash that is netted alone pays for trades that are final: no new use that a quarantine would forbid.
+        self._cause = Cause.SETTLEMENT if market.mode is NettingMode.CASH else Cause.OWNER
+        self._nets = Net.prefix(self.id)
+        self._gives, self._brings = Gives.prefix(market.id), Brings.prefix(market.id)
+
+    @property
+    def is_closing(self) -> bool:
+        return self.row.phase is not Phase.OPEN
+
+    @property
+    def is_spent(self) -> bool:
+        return self.cost >= self.budget
+
+    def save(self) -> None:
+        self.books.put(CycleRow, CycleRow.key(self.id), self.row)
+
+    def begin(self, phase: Phase) -> None:
+        self.row = replace(self.row, phase=phase, cursor=b"", payee=b"")
+        if phase is Phase.PAYING_OUT:
+            self.row = replace(self.row, irrevocable=Moment(self.place.height, self.place.time_ms))
+
+    def set_due(self, time_ms: int) -> None:
+        """Moves its item in the queue to this time; 0 takes it out."""
+        unschedule(self.books, self.row.due_ms, DueKind.CYCLE, self.spot.reference)
+        self.row = replace(self.row, due_ms=min(time_ms, U64_MAX))
+        if time_ms:
+            schedule(self.books, time_ms, DueKind.CYCLE, self.spot.reference)
+
+    def page(self, kind: type[RowT], count: int) -> list[tuple[bytes, RowT]]:
+        """Its next nets or entries behind the cursor."""
+        return list(islice(self.books.rows(kind, kind.prefix(self.id), self.row.cursor or None), max(1, count)))
+
+    # Nets
+
+    def net(self, position: bytes) -> Net:
+        return self.books.row(Net, self._nets + position + _NET_PADDING) or _NO_NET
+
+    def put_net(self, position: bytes, row: Net) -> None:
+        self.books.put(Net, self._nets + position + _NET_PADDING, row)
+
+    def add(self, legs: Sequence[LegRow], sign: int = 1) -> bool:
+        """Counts legs in the nets, or with -1 takes them out. False, and nothing written, if a sum would overflow."""
+        nets: dict[bytes, Net] = {}
+        for leg in legs:
+            source, target, amount = leg.asset + leg.giver, leg.asset + leg.taker, sign * leg.amount
+            giver, taker = nets.get(source) or self.net(source), nets.get(target) or self.net(target)
+            if max(giver.gives, taker.takes) + amount > U64_MAX:
+                return False
+            nets[source] = replace(giver, gives=giver.gives + amount)
+            nets[target] = replace(taker, takes=taker.takes + amount)
+        for position, row in nets.items():
+            self.put_net(position, row)
+        return True
+
+    def room(self, position: bytes) -> int:
+        """How much more a position could give in this cycle."""
+        row = self.net(position)
+        return row.net + row.paid_in + available(self.books, self.place, position, self._cause)
+
+    def pay_in(self, position: bytes, row: Net | None = None) -> bool:
+        """Reserves what a position owes, as far as it has it. Returns whether all of it is paid in."""
+        row = row or self.net(position)
+        missing = -row.net - row.paid_in
+        if missing <= 0:
+            return True
+        amount = min(missing, available(self.books, self.place, position, self._cause))
+        if amount:
+            asset, account = position[:16], position[16:]
+            movement = Movement(asset, account, FREE_SPOT, account, self.spot, amount, self._cause, 0, self.purpose)
+            try:
+                move(self.books, self.place, movement)
+            except Refused:
+                return False
+            self.put_net(position, replace(row, paid_in=row.paid_in + amount))
+        return amount == missing
+
+    def pay_in_committed(self, identifier: bytes, row: InstructionRow) -> bool:
+        """Pays in a trade's committed units, so that their owner cannot spend them. On False the caller rolls back."""
+        for position, amount in draw_for_cycle(self.books, self.place, identifier, row).items():
+            asset, account, net = position[:16], position[16:], self.net(position)
+            try:
+                move(
+                    self.books,
+                    self.place,
+                    Movement(asset, account, FREE_SPOT, account, self.spot, amount, Cause.OWNER, 0, self.purpose),
+                )
+            except Refused:
+                return False
+            recommitted = max(0, net.recommitted - amount)
+            self.put_net(position, replace(net, paid_in=net.paid_in + amount, recommitted=recommitted))
+        return True
+
+    def return_committed(self, identifier: bytes) -> None:
+        """Reverses ``pay_in_committed`` for a trade that leaves the nets."""
+        drawn = drawn_for_cycle(self.books, identifier)
+        for position, amount in drawn.items():
+            asset, account, net = position[:16], position[16:], self.net(position)
+            move(
+                self.books,
+                self.place,
+                Movement(asset, account, self.spot, account, FREE_SPOT, amount, Cause.RETURN, 0, self.purpose),
+            )
+            self.put_net(position, replace(net, paid_in=net.paid_in - amount, recommitted=net.recommitted + amount))
+            self.set_short(position, True)
+        if drawn:
+            recommit(self.books, self.place, identifier, require_instruction(self.books, identifier))
+
+    def is_held(self) -> bool:
+        """Whether a quarantine keeps this cash cycle open: it holds locked trades, or a debtor cannot obtain money."""
+        books, money = self.books, self.market.money
+        if holds_locked_trades(books, money):
+            return True
+        is_quarantined = require_asset(books, money).flags & AssetFlag.QUARANTINED
+        if not is_quarantined or not self.place.has(Gate.QUARANTINE_SPARES_COVER):
+            return False
+        short = (key[37:69] for key, _ in books.rows(Net, self._nets) if self.room(key[21:69]) < 0)
+        return any(not has_defaulted(books, self.market, account) for account in short)
+
+    def set_short(self, position: bytes, on: bool) -> None:
+        self.books.put(Short, Short.key(self.market.id, position), Short() if on else None)
+
+    def first_short(self) -> bytes | None:
+        return next((key[17:65] for key, _ in self.books.rows(Short, Short.prefix(self.market.id))), None)
+
+    # Entries
+
+    def entry(self, rank: bytes) -> Entry:
+        row = self.books.row(Entry, Entry.key(self.id, rank))
+        assert row is not None, "the state is broken: a cycle has lost an instruction"
+        return row
+
+    def put_entry(self, rank: bytes, row: Entry | None) -> None:
+        self.books.put(Entry, Entry.key(self.id, rank), row)
+
+    def index(self, rank: bytes, entry: Entry, on: bool) -> None:
+        """Lists an entry in ``Brings`` if it is removed, else in ``Gives``; or takes it out of there."""
+        for position, amount in effect_of(entry.legs).items():
+            if entry.is_removed and amount > 0:
+                self.books.write(Table.NETTING, self._brings + _hashed(position) + rank, _BRINGS if on else None)
+            elif not entry.is_removed and amount < 0:
+                key = self._gives + _hashed(position) + rank.translate(_INVERTED)
+                self.books.write(Table.NETTING, key, _GIVES if on else None)
+
+    def newest_giving(self, position: bytes) -> bytes:
+        """The rank of the newest instruction that takes units from a position with a net debit."""
+        key, _ = next(self.books.rows(Gives, self._gives + _hashed(position)))
+        return key[41:].translate(_INVERTED)
+
+    def oldest_bringing(self, position: bytes, count: int) -> list[bytes]:
+        """The ranks of the oldest removed instructions that would bring units to a position."""
+        return [key[41:] for key, _ in islice(self.books.rows(Brings, self._brings + _hashed(position)), count)]
+
+
+def _hashed(position: bytes) -> bytes:
+    """A key has no room for both a position and a rank."""
+    return tagged_hash(OBJECT_TAG, position)[:24]

@@ -1,0 +1,68 @@
+"""Clearing debts that cover has not paid, as obligations.
+
+A ``Debt`` row is the record of a member's claims. Its unpaid part is *carried* into an obligation, which the ledger
+collects. So the amount collected is the amount carried, less the amounts still open or written off.
+"""
+
+from __future__ import annotations
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext
+from p2pledger.market.conditions.markets import MarketRow, default_id, written_off
+from p2pledger.market.features.netting.cover import Debt, debt_of
+from p2pledger.market.features.obligations.rows import DebtCause, obligation, obligation_id, owe, reduce
+from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.frozen_records import replace
+
+
+def _claim_id(market: MarketRow, member: bytes, creditor: bytes) -> bytes:
+    return obligation_id(member, creditor, market.money, DebtCause.CLEARING, market.cover_spot.reference)
+
+
+def _open_amount(books: Books, identifier: bytes) -> int:
+    row = obligation(books, identifier)
+    return 0 if row is None else row.amount
+
+
+def open_claim(books: Books, market: MarketRow, member: bytes, creditor: bytes) -> int:
+    """Return the open amount of a member's obligation to a creditor."""
+    return _open_amount(books, _claim_id(market, member, creditor))
+
+
+def open_gain(books: Books, market: MarketRow, member: bytes, creditor: bytes) -> int:
+    """Return the open amount of a counterparty's obligation to pay the member its gain from a close-out."""
+    reference = default_id(market, member)
+    return _open_amount(books, obligation_id(creditor, member, market.money, DebtCause.CLEARING, reference))
+
+
+def collected(books: Books, market: MarketRow, member: bytes, creditor: bytes) -> int:
+    """Return the part of a claim that the member has paid or set off as an obligation."""
+    identifier = _claim_id(market, member, creditor)
+    unpaid = _open_amount(books, identifier) + written_off(books, identifier)
+    return max(0, debt_of(books, market, member, creditor).carried - unpaid)
+
+
+def has_unpaid_claims(books: Books, market: MarketRow, member: bytes) -> bool:
+    debts = books.rows(Debt, Debt.prefix(market.id, member))
+    return any(debt.carried and open_claim(books, market, member, key[49:]) for key, debt in debts)
+
+
+def carry(books: Books, place: BlockContext, market: MarketRow, member: bytes, creditor: bytes, amount: int) -> None:
+    """Turn part of a recorded claim into an obligation. A negative amount is a gain, which the creditor owes."""
+    key, debt = Debt.key(market.id, member, creditor), debt_of(books, market, member, creditor)
+    if amount > 0:
+        books.put(Debt, key, replace(debt, carried=min(debt.carried + amount, U64_MAX)))
+        owe(books, place, member, creditor, market.money, amount, DebtCause.CLEARING, market.cover_spot.reference)
+    elif amount < 0:
+        books.put(Debt, key, replace(debt, carried_gain=min(debt.carried_gain - amount, U64_MAX)))
+        owe(books, place, creditor, member, market.money, -amount, DebtCause.CLEARING, default_id(market, member))
+
+
+def recall_claims(books: Books, market: MarketRow, member: bytes) -> None:
+    """Turn a member's open obligations back into claims, so that they share in its cover at its default."""
+    for key, debt in list(books.rows(Debt, Debt.prefix(market.id, member))):
+        identifier = _claim_id(market, member, key[49:])
+        if (row := obligation(books, identifier)) is not None:
+            amount = min(row.amount, debt.carried)
+            reduce(books, identifier, row, amount)
+            books.put(Debt, key, replace(debt, carried=debt.carried - amount))

@@ -1,0 +1,209 @@
+"""Member default: its open trades are closed out, and its creditors share its cover.
+
+Final and locked trades stand. Every other agreed trade among members in which it delivers is cancelled and valued at
+published prices: a creditor's claim is its lost receipts less its deliveries, over all its trades with the member.
+Under a central counterparty the other sides remain open, and the central counterparty holds the claim. Claims
+that the cover does not pay become obligations, and so do the gains of counterparties.
+
+Every open instruction has a scheduled task, so the close-out scans the task queue in batches.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from fractions import Fraction
+from itertools import islice
+from typing import ClassVar
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext
+from p2pledger.engine.ledger.tables import PartRow, Table
+from p2pledger.market.conditions.calendars import calendar_key
+from p2pledger.market.conditions.markets import DEFAULT_KIND, MarketRow, default_id, has_defaulted, member_of
+from p2pledger.market.features.netting.cover import (
+    Debt,
+    Prices,
+    add_debt,
+    debt_of,
+    end_membership,
+    order_on_cover,
+    share_cover,
+)
+from p2pledger.market.features.netting.cycles import piece_of
+from p2pledger.market.features.netting.debts import carry, recall_claims
+from p2pledger.market.features.netting.guarantees import (
+    CLOSED_OUT,
+    account_facing,
+    has_sides,
+    novate_within_caps,
+    replacement_cost,
+    set_cost,
+)
+from p2pledger.market.features.netting.novation import Trade, is_among_members
+from p2pledger.market.features.settlement.agreement import close
+from p2pledger.market.features.settlement.former_legs import former_legs
+from p2pledger.market.features.settlement.rows import (
+    NEVER,
+    InstructionRow,
+    IsoReason,
+    LegRow,
+    Moment,
+    Processing,
+    legs_of,
+)
+from p2pledger.market.holdings.due import Due, DueKind
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.frozen_records import replace
+
+__all__ = ["CLOSED_OUT", "DefaultRow", "advance_default", "close_out", "default_id", "require_default", "waiting_trade"]
+
+
+@dataclass(frozen=True, slots=True)
+class DefaultRow(PartRow):
+    """Under ``default_id``. ``unpriced`` counts trades that gave no claim because an asset never had a price."""
+
+    table: ClassVar[Table] = Table.NETTING
+    kind: ClassVar[int] = DEFAULT_KIND
+
+    market: str
+    account: bytes
+    declared: Moment
+    ended: Moment = NEVER
+    closed_out: int = 0
+    unpriced: int = 0
+    cursor: bytes = b""
+
+
+def require_default(books: Books, identifier: bytes) -> DefaultRow:
+    row = books.row(DefaultRow, DefaultRow.key(identifier))
+    assert row is not None, "the state is broken: a default has no row"
+    return row
+
+
+def waiting_trade(books: Books, market: MarketRow, due_key: bytes) -> Trade | None:
+    """The instruction of an item in the queue, if it is one of this market, matched and not locked."""
+    if due_key[8] not in (DueKind.SETTLE, DueKind.RECYCLE):
+        return None
+    identifier = due_key[9:]
+    row = books.row(InstructionRow, identifier)
+    if row is None or not row.is_open or row.is_locked or calendar_key(row.calendar) != market.id:
+        return None
+    return Trade(identifier, row, legs_of(books, identifier))
+
+
+def close_out(books: Books, place: BlockContext, market: MarketRow, trade: Trade) -> bool:
+    """Closes a trade out if a member in default gives in it. Returns whether it did."""
+    failed = [leg.giver for leg in trade.legs if _is_in_default(books, market, leg.giver)]
+    if not failed:
+        return False
+    debtor, debts_stay = failed[0], place.has(Gate.CLEARING_DEBTS_STAY)
+    if debts_stay:
+        # All trades between two failed members are netted in the close-out that runs first.
+        failed += [leg.taker for leg in trade.legs if _is_in_default(books, market, leg.taker)]
+        defaults = {default_id(market, account): account for account in failed}
+        debtor = defaults[min(defaults, key=lambda each: (require_default(books, each).declared.time_ms, each))]
+    if trade.row.affirmed != trade.row.participants or not is_among_members(books, market, trade.legs):
+        return False
+    identifier = default_id(market, debtor)
+    default = require_default(books, identifier)
+    is_priced = True
+    # A trade that was made later gives no claim: the member could hand its cover to a friend.
+    if trade.row.entry.height <= default.declared.height:
+        prices = Prices(books, market, default.declared.time_ms)
+        if sides := novate_within_caps(books, place, market, trade, prices):
+            for side in sides.values():
+                close_out(books, place, market, side)
+            return True
+        if debts_stay and account_facing(market, trade.legs) == debtor:
+            if replacement_cost(prices, trade.legs, debtor) is None:
+                return False  # It stays open until it settles or has a price.
+            set_cost(books, market, debtor, trade.identifier, None)
+        is_priced = _note_claims(books, place, market, trade, default)
+    close(books, trade.identifier, trade.row, Processing.CANCELLED, IsoReason.CANS, CLOSED_OUT)
+    default = replace(default, closed_out=default.closed_out + 1, unpriced=default.unpriced + (not is_priced))
+    books.put(DefaultRow, DefaultRow.key(identifier), default)
+    return True
+
+
+def _is_in_default(books: Books, market: MarketRow, account: bytes) -> bool:
+    member = member_of(books, market, account)
+    return member is not None and member.is_in_default
+
+
+def _priced_legs(books: Books, prices: Prices, trade: Trade, debtor: bytes) -> list[tuple[LegRow, Fraction]] | None:
+    """Return the debtor's legs with their prices. Until outturns have prices, the legs that they replaced count."""
+    former = former_legs(books, trade.identifier, trade.row)
+    for record_ms in (0, *sorted({each.until_ms for each in former}, reverse=True)):
+        legs = [each.leg for each in former if each.until_ms == record_ms] if record_ms else trade.legs
+        priced = []
+        for leg in (each for each in legs if debtor in (each.giver, each.taker)):
+            if (price := prices.before(leg.asset, record_ms) if record_ms else prices.newest(leg.asset)) is None:
+                break
+            priced.append((leg, price))
+        else:
+            return priced
+    return None
+
+
+def _note_claims(books: Books, place: BlockContext, market: MarketRow, trade: Trade, default: DefaultRow) -> bool:
+    """Writes what it costs the other members to replace a trade. False where a price is missing."""
+    debtor, prices = default.account, Prices(books, market, default.declared.time_ms)
+    if (priced := _priced_legs(books, prices, trade, debtor)) is None:
+        return False
+    worth: dict[bytes, Fraction] = {}
+    for leg, price in priced:
+        other, units = (leg.taker, leg.amount) if leg.giver == debtor else (leg.giver, -leg.amount)
+        worth[other] = worth.get(other, 0) + units * price
+
+    def note(failed: bytes, creditor: bytes, owed: int) -> None:
+        order = order_on_cover(books, place, market, failed)
+        add_debt(books, market, failed, creditor, owed, is_secured=order is None or trade.row.entry.height < order[0])
+
+    for other, owed in worth.items():
+        if other == market.central_counterparty or member_of(books, market, other):
+            note(debtor, other, int(owed))
+            # Where both have failed, the trade is closed out once and counts for both.
+            if not place.has(Gate.CLEARING_DEBTS_STAY) and _is_in_default(books, market, other):
+                note(other, debtor, -int(owed))
+    return True
+
+
+def advance_default(books: Books, place: BlockContext, market: MarketRow, identifier: bytes) -> int:
+    """One piece of a close-out; the last one shares the cover. Returns its cost."""
+    row, budget, cost = require_default(books, identifier), piece_of(books), 0
+    keys = [key for key, _ in islice(books.rows(Due, after=row.cursor or None), budget)]
+    for key in keys:
+        trade = waiting_trade(books, market, key)
+        if trade is not None:
+            close_out(books, place, market, trade)
+        cost += 1 if trade is None else len(trade.legs)
+        if cost >= budget:
+            books.put(DefaultRow, DefaultRow.key(identifier), replace(require_default(books, identifier), cursor=key))
+            return cost
+    debts_stay = place.has(Gate.CLEARING_DEBTS_STAY)
+    if debts_stay:
+        recall_claims(books, market, row.account)
+    debts = books.rows(Debt, Debt.prefix(market.id, row.account))
+    claims = {key[49:]: max(0, debt.loss - debt.unsecured) for key, debt in debts}
+    cost += share_cover(books, place, market, row.account, claims, Prices(books, market, row.declared.time_ms))
+    is_owing = debts_stay and _carry_balances(books, place, market, row.account)
+    end_membership(books, place, market, row.account, 0, keeps_cover=is_owing)
+    ended = replace(require_default(books, identifier), ended=Moment(place.height, place.time_ms), cursor=b"")
+    books.put(DefaultRow, DefaultRow.key(identifier), ended)
+    return cost
+
+
+def _carry_balances(books: Books, place: BlockContext, market: MarketRow, account: bytes) -> bool:
+    """Turn the balances of a close-out into obligations. Return whether the rest of the cover still secures a debt."""
+    is_owing = has_sides(books, market, account)
+    for key, debt in list(books.rows(Debt, Debt.prefix(market.id, account))):
+        other = key[49:]
+        is_owing |= debt.balance > debt.unsecured
+        if debt.balance < 0 and _is_in_default(books, market, other):
+            # The gain is a claim on the other's cover. A close-out begun under earlier rules has recorded some of it.
+            add_debt(books, market, other, account, max(0, -debt.balance - debt_of(books, market, other, account).loss))
+            books.put(Debt, key, replace(debt, carried_gain=min(debt.carried_gain - debt.balance, U64_MAX)))
+        elif debt.balance > 0 or not has_defaulted(books, market, other):
+            carry(books, place, market, account, other, debt.balance)
+    return is_owing

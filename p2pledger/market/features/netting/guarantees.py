@@ -1,0 +1,225 @@
+"""The central counterparty's exposure to each member, and the life of the trades between them.
+
+A *side* is an agreed trade between the central counterparty and one account, usually the result of a novation. Its
+*replacement cost* is the value of the account's deliveries less that of its receipts, at the newest published prices.
+A member's *exposure* is the sum of the positive replacement costs of its open sides, plus its unpaid debt to the
+central counterparty. Gains do not offset losses, because a member can choose which of its sides to settle.
+
+A trade is novated only if every member's exposure then stays within its cap. A side does not expire, and if it is
+cancelled, its replacement cost becomes an obligation.
+
+Settlement knows nothing of this, so the core settles a side like any other trade. Instead, a scheduled task reviews
+each side just before each cycle: it revalues an open side, and releases one that has ended.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from fractions import Fraction
+from itertools import islice
+from typing import ClassVar, Final
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext
+from p2pledger.engine.ledger.tables import PartRow, Table
+from p2pledger.market.conditions.calendars import require_calendar
+from p2pledger.market.conditions.markets import MarketRow, has_defaulted, market_of, member_of, next_cycle_ms
+from p2pledger.market.conditions.parties import holder_of
+from p2pledger.market.features.netting.cover import Prices, add_debt, debt_of, order_on_cover, share_cover
+from p2pledger.market.features.netting.debts import carry, open_claim
+from p2pledger.market.features.netting.novation import MOST_NETTED_LEGS, Trade, has_guarantee, novate
+from p2pledger.market.features.settlement.agreement import close
+from p2pledger.market.features.settlement.fails.parts import link_piece
+from p2pledger.market.features.settlement.market_claims import agreed_parties
+from p2pledger.market.features.settlement.rows import (
+    InstructionRow,
+    IsoReason,
+    LegRow,
+    Processing,
+    expiry_ms,
+    legs_of,
+    require_instruction,
+)
+from p2pledger.market.holdings.due import DueKind, schedule
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.instructions import Origin
+
+CLOSED_OUT: Final = "closed out after the default of a member"
+_MAX_REVIEWS: Final = 64
+"""The sides that one operation reviews. Further ones keep the value of their last scheduled review."""
+
+
+@dataclass(frozen=True, slots=True)
+class Guarantee(PartRow):
+    """Under a market, an account and a side: its replacement cost at the last review, or 0 if that was negative."""
+
+    table: ClassVar[Table] = Table.NETTING
+    kind: ClassVar[int] = 11
+
+    cost: int
+
+
+@dataclass(frozen=True, slots=True)
+class GuaranteeSum(PartRow):
+    """Under a market and an account: the big-endian sum of its ``Guarantee`` rows. A sum of 0 has no row."""
+
+    table: ClassVar[Table] = Table.NETTING
+    kind: ClassVar[int] = 12
+
+    total: bytes
+
+
+def guaranteed_cost(books: Books, market: MarketRow, account: bytes) -> int:
+    row = books.row(GuaranteeSum, GuaranteeSum.key(market.id, account))
+    return 0 if row is None else int.from_bytes(row.total, "big")
+
+
+def has_sides(books: Books, market: MarketRow, account: bytes = b"") -> bool:
+    """Return whether an account, or without one any account, has a side that is not released."""
+    return any(books.rows(Guarantee, Guarantee.prefix(market.id, account)))
+
+
+def exposure_to(books: Books, market: MarketRow, account: bytes) -> int:
+    """Return the central counterparty's exposure to an account, in the market's money."""
+    central = market.central_counterparty
+    if not central:
+        return 0
+    unpaid = max(0, debt_of(books, market, account, central).balance) + open_claim(books, market, account, central)
+    return guaranteed_cost(books, market, account) + unpaid
+
+
+def replacement_cost(prices: Prices, legs: Sequence[LegRow], account: bytes) -> int | None:
+    """Return the value of an account's deliveries less its receipts; None if an asset never had a price."""
+    cost = Fraction()
+    for leg in legs:
+        if account in (leg.giver, leg.taker):
+            price = prices.newest(leg.asset)
+            if price is None:
+                return None
+            cost += price * (leg.amount if leg.giver == account else -leg.amount)
+    return int(cost)
+
+
+def set_cost(books: Books, market: MarketRow, account: bytes, side: bytes, cost: int | None) -> None:
+    """Record the replacement cost of a side. None releases the side."""
+    key = Guarantee.key(market.id, account, side)
+    before, after = books.row(Guarantee, key), None if cost is None else Guarantee(min(max(0, cost), U64_MAX))
+    if before != after:
+        total = guaranteed_cost(books, market, account) + (after.cost if after else 0) - (before.cost if before else 0)
+        books.put(Guarantee, key, after)
+        encoded = GuaranteeSum(total.to_bytes((total.bit_length() + 7) // 8, "big"))
+        books.put(GuaranteeSum, GuaranteeSum.key(market.id, account), encoded if total else None)
+
+
+def novate_within_caps(
+    books: Books, place: BlockContext, market: MarketRow, trade: Trade, prices: Prices
+) -> dict[bytes, Trade]:
+    """Novate a guaranteed trade and return each account's side. Return none, and change nothing, beyond a cap.
+
+    Without a published price, a venue's trade counts at its own price. Two members could agree on any price, so their
+    own trade is then not guaranteed.
+    """
+    if not has_guarantee(books, market, trade):
+        return {}
+    if not place.has(Gate.GUARANTEE_WITHIN_CAP):
+        return novate(books, market, trade)
+    agreed = agreed_parties(books, trade.row, trade.legs)
+    if any(leg.asset != market.money and holder_of(books, leg.taker) not in agreed for leg in trade.legs):
+        return {}  # As a counterparty, the receiver would owe market claims on a trade that it never agreed to.
+    costs: dict[bytes, int] = {}
+    for account in dict.fromkeys(leg.giver for leg in trade.legs):
+        cost, member = replacement_cost(prices, trade.legs, account), member_of(books, market, account)
+        if member is None or (cost is None and trade.row.origin is not Origin.VENUE):
+            return {}
+        costs[account] = max(0, cost or 0)
+        if exposure_to(books, market, account) + costs[account] > member.cap:
+            return {}
+        order = order_on_cover(books, place, market, account) if costs[account] else None
+        if order is not None and order[0] <= trade.row.entry.height:
+            return {}  # The order comes before this claim on the cover.
+    sides = novate(books, market, trade, own_references=True)
+    for account, side in sides.items():
+        link_piece(books, side.identifier, trade.identifier)
+        set_cost(books, market, account, side.identifier, costs.get(account, 0))
+        _schedule_review(books, place, market, side.identifier)
+    return sides
+
+
+def account_facing(market: MarketRow, legs: Sequence[LegRow]) -> bytes | None:
+    """Return the other account if all legs are between the central counterparty and one account."""
+    accounts = {account for leg in legs for account in (leg.giver, leg.taker)}
+    others = accounts - {market.central_counterparty}
+    return others.pop() if len(others) == 1 < len(accounts) and len(legs) <= MOST_NETTED_LEGS else None
+
+
+def renewed(books: Books, place: BlockContext, market: MarketRow, trade: Trade) -> InstructionRow:
+    """Return the row of a failing trade for the caller to write; a side gets a later expiry.
+
+    A side that was agreed directly, or novated under an earlier rules version, counts toward the exposure from now on.
+    """
+    identifier, row, legs = trade
+    account = account_facing(market, legs) if place.has(Gate.CLEARING_DEBTS_STAY) else None
+    if account is None or row.affirmed != row.participants:
+        return row
+    if books.row(Guarantee, Guarantee.key(market.id, account, identifier)) is None:
+        if row.by != market.central_counterparty and member_of(books, market, account) is None:
+            return row
+        cost = replacement_cost(Prices(books, market, place.time_ms), legs, account)
+        set_cost(books, market, account, identifier, cost or 0)
+        _schedule_review(books, place, market, identifier)
+    calendar = require_calendar(books, market.name)
+    return replace(row, expires_ms=max(row.expires_ms, expiry_ms(calendar, calendar.day_of(place.time_ms))))
+
+
+def _schedule_review(books: Books, place: BlockContext, market: MarketRow, side: bytes) -> None:
+    closes_ms = next_cycle_ms(books, require_calendar(books, market.name), 0, place.time_ms + 2)
+    schedule(books, min(closes_ms, U64_MAX) - 1, DueKind.REVIEW_GUARANTEE, side)
+
+
+def review_guarantee(books: Books, place: BlockContext, reference: bytes) -> int:
+    """Scheduled task: reviews one side. The cost is the number of its legs."""
+    row, legs = books.row(InstructionRow, reference), legs_of(books, reference)
+    if row is None:
+        return 1  # It was released, and retired while this task was delayed.
+    market = market_of(books, row.calendar)
+    assert market is not None, "the state is broken: a side has no market"
+    account = account_facing(market, legs)
+    if account is None or books.row(Guarantee, Guarantee.key(market.id, account, reference)) is None:
+        return 1
+    if _review(books, place, market, account, Trade(reference, row, legs)):
+        _schedule_review(books, place, market, reference)
+    return len(legs)
+
+
+def review_sides(books: Books, place: BlockContext, market: MarketRow, account: bytes) -> None:
+    """Bring an account's exposure up to date before an operation that depends on it."""
+    for key, _ in list(islice(books.rows(Guarantee, Guarantee.prefix(market.id, account)), _MAX_REVIEWS)):
+        side = key[49:]
+        _review(books, place, market, account, Trade(side, require_instruction(books, side), legs_of(books, side)))
+
+
+def _review(books: Books, place: BlockContext, market: MarketRow, account: bytes, side: Trade) -> bool:
+    """Revalue or release a side, and return whether it is still open."""
+    (identifier, row, legs), central = side, market.central_counterparty
+    prices = Prices(books, market, place.time_ms)
+    cost = replacement_cost(prices, legs, account)
+    is_closed_out = member_of(books, market, account) is None and has_defaulted(books, market, account)
+    if row.is_open:
+        if cost is None:
+            return True
+        if not is_closed_out or row.is_locked or row.due_kind == DueKind.CYCLE:
+            set_cost(books, market, account, identifier, cost)
+            return True
+        close(books, identifier, row, Processing.CANCELLED, IsoReason.CANS, CLOSED_OUT)
+    set_cost(books, market, account, identifier, None)
+    if cost and (row.is_open or row.processing is Processing.CANCELLED):
+        add_debt(books, market, account, central, cost)
+        before = debt_of(books, market, account, central).recovered
+        if is_closed_out and cost > 0 and order_on_cover(books, place, market, account) is None:
+            share_cover(books, place, market, account, {central: cost}, prices)
+        recovered = debt_of(books, market, account, central).recovered - before
+        carry(books, place, market, account, central, cost - recovered)
+    return False

@@ -1,0 +1,28 @@
+"""Invariants of netting."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator
+
+from p2pledger.engine.ledger.books import Books, Readable
+from p2pledger.market.conditions.markets import MarketRow, Member
+from p2pledger.market.features.netting.cycles import Net, cycle_id
+from p2pledger.market.features.netting.guarantees import Guarantee, GuaranteeSum
+
+
+def check_netting(state: Readable) -> Iterator[str]:
+    """Check the sums of guarantees, each market's count of members, and that its newest nets sum to zero."""
+    books, costs = Books(state), Counter[bytes]()
+    for key, guarantee in books.rows(Guarantee):
+        costs[key[1:49]] += guarantee.cost
+    if costs != Counter({key[1:49]: int.from_bytes(row.total, "big") for key, row in books.rows(GuaranteeSum)}):
+        yield "an exposure of a central counterparty is not the sum of its guarantees"
+    for _, market in books.rows(MarketRow):
+        if market.members != sum(1 for _ in books.rows(Member, Member.prefix(market.id))):
+            yield f"market {market.name} has miscounted its members"
+        sums = Counter[bytes]()
+        for key, net in books.rows(Net, Net.prefix(cycle_id(market, market.cycle))):
+            sums[key[21:37]] += net.net
+        if any(sums.values()):
+            yield f"the nets of cycle {market.cycle} of {market.name} do not sum to zero"

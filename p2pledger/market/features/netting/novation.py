@@ -1,0 +1,138 @@
+"""Novation: a central counterparty takes each side of a trade among members.
+
+While all sides perform, its positions cancel out in every net, so no rows are written for them. When one side fails,
+the trade is replaced by one instruction for each account, with the central counterparty opposite in every leg. These
+are ordinary instructions: each settles, fails and is recycled independently.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from functools import partial
+from typing import Final, NamedTuple
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import require_asset
+from p2pledger.market.conditions.markets import MarketRow, member_of
+from p2pledger.market.conditions.parties import holder_of
+from p2pledger.market.features.settlement.agreement import close, with_participant
+from p2pledger.market.features.settlement.credit.usage import pass_credit
+from p2pledger.market.features.settlement.fails.parts import pass_consent
+from p2pledger.market.features.settlement.former_legs import FormerLeg, former_legs, put_former_legs
+from p2pledger.market.features.settlement.rows import (
+    AffirmationRow,
+    InstructionRow,
+    IsoReason,
+    LegRow,
+    Processing,
+    Settlement,
+    affirmation_key,
+    leg_key,
+    put_instruction,
+    reference_of_side,
+    with_due,
+)
+from p2pledger.market.holdings.due import DueKind
+from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.instructions import Leg, Origin, legs_digest, terms_digest
+from p2pledger.primitives.market.netting import SetNetting
+from p2pledger.primitives.names import AssetKind, object_id
+
+__all__ = ["MOST_NETTED_LEGS", "NOVATED", "Trade", "is_among_members", "is_guaranteed", "novate", "side_id"]
+
+MOST_NETTED_LEGS: Final = 32
+"""An instruction with more legs settles gross."""
+NOVATED: Final = "replaced by trades with the central counterparty"
+
+
+class Trade(NamedTuple):
+    """A principal instruction with its legs."""
+
+    identifier: bytes
+    row: InstructionRow
+    legs: Sequence[LegRow]
+
+
+def is_among_members(books: Books, market: MarketRow, legs: Sequence[LegRow]) -> bool:
+    """Whether everybody who gives has agreed to the terms of the market."""
+    return all(leg.giver == market.central_counterparty or member_of(books, market, leg.giver) for leg in legs)
+
+
+def is_guaranteed(books: Books, market: MarketRow, legs: Sequence[LegRow]) -> bool:
+    """Whether the central counterparty stands between the sides: members trade securities in the market's money."""
+    central = market.central_counterparty
+    if not central or len(legs) > MOST_NETTED_LEGS or any(central in (leg.giver, leg.taker) for leg in legs):
+        return False
+    kinds = [require_asset(books, leg.asset).kind for leg in legs if leg.asset != market.money]
+    return 0 < len(kinds) < len(legs) and AssetKind.MONEY not in kinds and is_among_members(books, market, legs)
+
+
+def has_guarantee(books: Books, market: MarketRow, trade: Trade) -> bool:
+    """As ``is_guaranteed``, by the legs that were agreed: a transformation neither ends a guarantee nor gives one."""
+    agreed = [each.leg for each in former_legs(books, trade.identifier, trade.row) if not each.from_ms]
+    return len(trade.legs) <= MOST_NETTED_LEGS and is_guaranteed(books, market, agreed or trade.legs)
+
+
+def side_id(instruction: bytes, account: bytes) -> bytes:
+    """The identifier of the instruction that replaces an account's side of a trade."""
+    return object_id(SetNetting.code, account, instruction)
+
+
+def _former_side(former: Sequence[FormerLeg], account: bytes, central: bytes) -> Iterator[FormerLeg]:
+    for each in former:
+        if account == each.leg.giver:
+            yield replace(each, leg=replace(each.leg, taker=central))
+        elif account == each.leg.taker:
+            yield replace(each, leg=replace(each.leg, giver=central))
+
+
+def novate(books: Books, market: MarketRow, trade: Trade, *, own_references: bool = False) -> dict[bytes, Trade]:
+    """Replaces a guaranteed trade; returns the side of each account. They are due when the trade was.
+
+    With ``own_references``, a side of a matched pair keeps the reference of its own half, not that of the principal.
+    """
+    central, row = market.central_counterparty, trade.row
+    legs_by_account: dict[bytes, list[LegRow]] = {}
+    for leg in trade.legs:
+        legs_by_account.setdefault(leg.giver, []).append(replace(leg, taker=central))
+        legs_by_account.setdefault(leg.taker, []).append(replace(leg, giver=central))
+    terms = terms_digest(row.trade_day, row.settle_day, row.calendar)
+    pair = books.row(InstructionRow, row.pair) if own_references and row.pair else None
+    sides: dict[bytes, Trade] = {}
+    former = former_legs(books, trade.identifier, row)
+    for account, legs in legs_by_account.items():
+        identifier = side_id(trade.identifier, account)
+        said = books.row(AffirmationRow, affirmation_key(trade.identifier, account)) or AffirmationRow()
+        books.put(AffirmationRow, affirmation_key(identifier, account), AffirmationRow(True, said.held))
+        for index, leg in enumerate(legs):
+            books.put(LegRow, leg_key(identifier, index), leg)
+        side = replace(
+            row,
+            by=central,
+            origin=Origin.PARTY,
+            counterparty=account,
+            reference=reference_of_side(row, pair, account, partial(holder_of, books)),
+            leg_count=len(legs),
+            legs_there=len(legs),
+            legs_digest=legs_digest([Leg(leg.giver, leg.taker, leg.asset, leg.amount) for leg in legs], terms),
+            settlement=Settlement.PENDING,
+            reason=IsoReason.PREA if said.held else IsoReason.CYCL,
+            rule="",
+            participants=1,
+            affirmed=1,
+            holds=int(said.held),
+            cancels=0,
+            pair=b"",
+            due_kind=0,
+        )
+        side = with_participant(books, identifier, side, central, affirmed=True)
+        side = with_due(books, identifier, side, DueKind.SETTLE, row.due_ms)
+        put_instruction(books, identifier, side)
+        own = [at for at, leg in enumerate(trade.legs) if account in (leg.giver, leg.taker)]
+        given = {at: number for number, at in enumerate(own) if legs[number].giver == account}
+        pass_credit(books, trade.identifier, row, identifier, given)
+        put_former_legs(books, identifier, _former_side(former, account, central))
+        pass_consent(books, trade.identifier, row, account, identifier, account)
+        sides[account] = Trade(identifier, side, legs)
+    close(books, trade.identifier, row, Processing.CANCELLED, IsoReason.CANS, NOVATED)
+    return sides

@@ -1,0 +1,66 @@
+"""How netting follows a reorganisation.
+
+The trades of an open cycle wait in the queue, and are transformed like all others. A cycle that has begun to close
+over the asset finishes first, in the old units. Debts and caps are amounts of money, and stay.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext
+from p2pledger.market.conditions.markets import MarketRow, market_key_of
+from p2pledger.market.conditions.reorganisations import Change
+from p2pledger.market.conditions.valuation import with_outturns
+from p2pledger.market.feature import Busy, Follower, Stage
+from p2pledger.market.features.netting.cover import CoverOutturn, add_debt, haircuts_of
+from p2pledger.market.features.netting.cycles import Net, cycle_id
+from p2pledger.market.features.netting.debts import carry
+from p2pledger.market.features.netting.guarantees import Guarantee, review_guarantee, set_cost
+from p2pledger.market.features.settlement.rows import Processing, legs_of, require_instruction
+from p2pledger.market.holdings.buckets import Bucket, Encumbrance
+from p2pledger.primitives.market.contracts import Eligible
+
+
+def _is_in_cycle(books: Books, asset: bytes) -> bool:
+    """Only a closing cycle has nets in a security."""
+    return any(any(books.rows(Net, Net.prefix(cycle_id(row, row.cycle), asset))) for _, row in books.rows(MarketRow))
+
+
+def _keep_as_cover(books: Books, place: BlockContext, change: Change, key: bytes, row: Encumbrance) -> None:
+    """The outturns of cover stay cover."""
+    market = books.row(MarketRow, market_key_of(key[48:])) if row.bucket is Bucket.PLEDGED else None
+    if market is not None:
+        listed = [Eligible(*each) for each in haircuts_of(books, market).items()]
+        for each in with_outturns(books, change, market.money, listed, ()):
+            books.put(CoverOutturn, CoverOutturn.key(market.id, each.asset), CoverOutturn(each.haircut))
+
+
+def _is_cancelled_in(books: Books, side: bytes, asset: bytes) -> bool:
+    is_cancelled = require_instruction(books, side).processing is Processing.CANCELLED
+    return is_cancelled and any(leg.asset == asset for leg in legs_of(books, side))
+
+
+def _review_cancelled(books: Books, place: BlockContext, change: Change, key: bytes, row: Guarantee) -> None:
+    """A cancelled side is never transformed, so it is valued while the prices are those of its units."""
+    if _is_cancelled_in(books, key[49:], change.asset):
+        review_guarantee(books, place, key[49:])
+
+
+def _release_cancelled(books: Books, place: BlockContext, change: Change, key: bytes, row: Guarantee) -> None:
+    """A side that could not be transformed ends at the cost of its last review."""
+    market, account = books.row(MarketRow, MarketRow.key(key[1:17])), key[17:49]
+    if market is not None and _is_cancelled_in(books, key[49:], change.asset):
+        set_cost(books, market, account, key[49:], None)
+        if row.cost:
+            add_debt(books, market, account, market.central_counterparty, row.cost)
+            carry(books, place, market, account, market.central_counterparty, row.cost)
+
+
+FOLLOWERS: Final = (
+    Busy(_is_in_cycle),
+    Follower(Guarantee, Stage.CANCEL, _review_cancelled, lambda _: Guarantee.prefix()),
+    Follower(Encumbrance, Stage.PREPARE, _keep_as_cover, bytes),
+    Follower(Guarantee, Stage.FOLLOW, _release_cancelled, lambda _: Guarantee.prefix()),
+)

@@ -1,0 +1,48 @@
+"""A debt in a reorganised asset becomes debts of its outturns. One in rights that lapse ends with them.
+
+The new debts arise before the positions convert, so the debt guard reserves the debtor's outturns as they arrive.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext
+from p2pledger.market.conditions.debts import Collection, collect_at, collection_id, reserve
+from p2pledger.market.conditions.reorganisations import Change
+from p2pledger.market.feature import Follower, Stage
+from p2pledger.market.features.obligations.rows import Obligation, claim_income, owe, set_amount
+from p2pledger.primitives.frozen_records import replace
+
+
+def _keep_retained(books: Books, place: BlockContext, change: Change, key: bytes, row: Obligation) -> None:
+    """Let retained collateral secure the new debts too, before the old one ends."""
+    if change.asset in row.secures:
+        books.put(Obligation, key, replace(row, secures=tuple(dict.fromkeys((*row.secures, *change.others)))))
+
+
+def _convert(books: Books, place: BlockContext, change: Change, key: bytes, row: Obligation) -> None:
+    if row.asset != change.asset:
+        return
+    identifier = key[1:33]
+    row, outturn = claim_income(books, place, identifier, row), change.outturn(row.amount)
+    set_amount(books, identifier, row, outturn.pop(change.asset, 0))
+    for asset, amount in outturn.items():
+        terms = row.cause, row.reference, row.customer
+        owe(books, place, row.debtor, row.creditor, asset, amount, *terms, secures=row.secures)
+
+
+def _restart_queue(books: Books, place: BlockContext, change: Change, key: bytes, row: Collection) -> None:
+    """Drop an unfinished pass, whose sums are in old units, and reserve the debtor's new ones."""
+    if row.asset == change.asset:
+        queue = replace(row, rounds=0, after=b"", distribution=())
+        collect_at(books, collection_id(row.debtor, row.asset), queue, place.time_ms)
+        reserve(books, row.debtor, row.asset)
+
+
+FOLLOWERS: Final = (
+    Follower(Obligation, Stage.PREPARE, _keep_retained),
+    Follower(Obligation, Stage.PREPARE, _convert),
+    Follower(Collection, Stage.RESTATE, _restart_queue),
+)

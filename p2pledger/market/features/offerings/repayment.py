@@ -1,0 +1,136 @@
+"""The repayment of a stake, delivery versus payment against the securities whose price it is.
+
+Without the delivery, a majority could pass its securities to a friend and vote its money back. Money whose securities
+are not delivered stays set aside. It must not lapse to the issuer, or a founder could get it by buying the securities.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from dataclasses import dataclass, field
+from fractions import Fraction
+from functools import partial
+from math import ceil, floor
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext
+from p2pledger.market.conditions.corporate_actions import payment_for, redeeming_action
+from p2pledger.market.conditions.debts import reserved_for_debts
+from p2pledger.market.conditions.held import disposable
+from p2pledger.market.conditions.reorganisations import outturn_since
+from p2pledger.market.features.obligations.income import issuer_debt_id
+from p2pledger.market.features.obligations.rows import listed, obligation, reduce
+from p2pledger.market.features.offerings.rows import (
+    CampaignRow,
+    OfferingRow,
+    Subscription,
+    free,
+    free_all,
+    lead_spot_of,
+    spot_of,
+)
+from p2pledger.market.holdings.buckets import FREE_SPOT
+from p2pledger.market.holdings.movement import Cause, Movement
+from p2pledger.market.move import move
+from p2pledger.primitives.frozen_records import replace
+
+
+@dataclass(slots=True)
+class Dues:
+    """What allotted units have become through reorganisations and redemptions.
+
+    ``debts`` are the investor's claims on the issuer from an underfunded redemption, by obligation. ``is_pending``:
+    such a claim has yet to arise, because the investor's bonds are not redeemed yet.
+    """
+
+    assets: Counter[bytes] = field(default_factory=Counter)
+    debts: Counter[bytes] = field(default_factory=Counter)
+    is_pending: bool = False
+
+
+def _outturns(books: Books, row: OfferingRow, account: bytes, units: int, kept: int) -> Counter[bytes]:
+    """A partial call takes an investor's share of it rounded down or up. The units that it holds show which."""
+    since = partial(outturn_since, books, row.terms.security, time_ms=row.opened_ms)
+    found = since(units, round_calls=floor)
+    is_short = any(books.holding(asset, account).total < found[asset] for asset in found.keys() - {row.terms.money})
+    if is_short:
+        found = since(units, round_calls=ceil)
+    return found - since(kept, round_calls=ceil if is_short else floor) if kept else found
+
+
+def due_back(books: Books, row: OfferingRow, account: bytes, units: int, kept: int = 0) -> Dues:
+    """Return what an investor must give for the repayment of so many allotted units, less ``kept`` of them."""
+    dues = Dues()
+    for asset, amount in _outturns(books, row, account, units, kept).items():
+        if (action := redeeming_action(books, asset)) is None:
+            dues.assets[asset] += amount
+            continue
+        proceeds, debt_id = payment_for(action.terms, amount), issuer_debt_id(action, account)
+        unpaid, debt = action.unpaid_part(proceeds), obligation(books, debt_id)
+        owed = min(unpaid, 0 if debt is None else debt.amount)  # The issuer may have paid the rest since.
+        dues.is_pending |= owed < unpaid and books.holding(asset, account).total > 0
+        dues.assets[action.terms.money] += proceeds - owed
+        dues.debts[debt_id] += owed
+    return Dues(+dues.assets, +dues.debts, dues.is_pending)
+
+
+def with_claim(row: OfferingRow, campaign: CampaignRow, stake: Subscription, share: int) -> Subscription:
+    """Return a stake that claims its share of the unreleased money, against the same part of its securities.
+
+    They are rounded to the nearest unit, or the buyer of a single share could keep it for its upfront part.
+    """
+    stakes = campaign.stakes(row)
+    return replace(stake, withheld=share, unreturned=(2 * stake.awarded * campaign.rest(row) + stakes) // (2 * stakes))
+
+
+def repay(
+    books: Books,
+    place: BlockContext,
+    identifier: bytes,
+    row: OfferingRow,
+    campaign: CampaignRow,
+    stake: Subscription,
+    operation: int,
+) -> tuple[CampaignRow, Subscription]:
+    """Repay as much of a claim as the investor can deliver for. Return both rows; the caller stores them.
+
+    Money that the investor has received for the securities, as in a takeover, is set off and goes to the issuer. If it
+    covers the claim, the investor delivers nothing. A part is always of whole allotted units, and delivers the
+    difference between the dues before and after it, so that claims in pieces add up to one claim.
+
+    A scheduled task (``operation`` 0) sets off only beside a delivery, which shows that the investor got the money.
+    Otherwise a founder could buy the securities, take them over at any price, and so pay itself.
+    """
+    terms, account, spot, units = row.terms, stake.account, spot_of(identifier), stake.unreturned
+    dues = due_back(books, row, account, units)
+    if dues.is_pending:
+        return campaign, stake
+    received = min(dues.assets.pop(terms.money, 0), stake.withheld)
+    if received == stake.withheld:
+        dues = Dues()
+    if received and not (operation or dues.assets or dues.debts):
+        return campaign, stake
+    usable: dict[bytes, int] = {}
+    for asset in dues.assets:
+        if account == campaign.lead_account:
+            free_all(books, place, asset, account, lead_spot_of(identifier), operation)
+        usable[asset] = disposable(books, place, asset, account) - reserved_for_debts(books, place, account, asset)
+    kept = units - min([units, *(units * max(0, usable[asset]) // due for asset, due in dues.assets.items())])
+    part = Fraction(units - kept, units) if kept else Fraction(1)
+    returned = due_back(books, row, account, units, kept).assets if kept else dues.assets
+    deliveries = {asset: returned[asset] for asset in usable if returned[asset]}
+    settled, set_off = floor(stake.withheld * part), floor(received * part)
+    if not settled or any(amount > usable[asset] for asset, amount in deliveries.items()):
+        return campaign, stake
+    for debt_id, owed in dues.debts.items():
+        reduce(books, debt_id, listed(books, debt_id), ceil(owed * part))
+    for asset, amount in deliveries.items():
+        move(books, place, Movement(asset, account, FREE_SPOT, terms.by, spot, amount, Cause.SETTLEMENT, operation))
+        free(books, place, asset, terms.by, spot, amount, operation)
+    if repaid := settled - set_off:
+        move(
+            books, place, Movement(terms.money, terms.by, spot, account, FREE_SPOT, repaid, Cause.SETTLEMENT, operation)
+        )
+    free(books, place, terms.money, terms.by, spot, set_off, operation)
+    stake = replace(stake, repaid=stake.repaid + repaid, withheld=stake.withheld - settled, unreturned=kept)
+    return replace(campaign, waived=campaign.waived + set_off), stake

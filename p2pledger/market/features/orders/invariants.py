@@ -1,0 +1,66 @@
+"""Invariants of regulatory orders and of the rows and flags they affect. For checks, not for clients."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from p2pledger._moved import moved_names
+from p2pledger.engine.ledger.books import Books, Readable
+from p2pledger.engine.ledger.queries import rows
+from p2pledger.engine.ledger.tables import NOBODY, Account, AccountFlag, Asset, AssetFlag, Table
+from p2pledger.market.conditions.orders import EVERY_ASSET, OrderOver, OrderRow, OrderStatus, name_of
+from p2pledger.market.conditions.parties import party_of
+from p2pledger.market.holdings.buckets import Spot, amount_in
+from p2pledger.primitives.market.buckets import Bucket
+
+__all__ = ["check_orders"]
+
+if not TYPE_CHECKING:
+    __getattr__ = moved_names(__name__)
+
+
+def check_orders(version: Readable) -> list[str]:
+    """What is wrong with the orders, in sentences; an empty list means that nothing is.
+
+    Each row of ORDERS_OVER is one that a standing order lists, and each that is listed is there; no more units are
+    waited for in a spot than lie there; accounts and assets are flagged exactly where an order reaches them.
+    """
+    books = Books(version)
+    findings: list[str] = []
+    over = dict(books.rows(OrderOver))
+    listed = set()
+    for identifier, order in books.rows(OrderRow):
+        if order.over and order.status is not OrderStatus.STANDING:
+            findings.append(f"{name_of(identifier)} has ended and still reaches something")
+        listed |= {subject + asset + identifier for subject, asset in order.over}
+    if listed != set(over):
+        findings.append(
+            f"{len(listed ^ set(over))} rows lie over something without being listed, or the other way round"
+        )
+
+    expiring = {identifier for identifier, order in books.rows(OrderRow) if order.expires_ms}
+    waited: dict[tuple[bytes, bytes, Spot], int] = {}
+    for key, row in over.items():
+        account, asset = key[:32], key[32:48]
+        if key[48:] in expiring:  # It may have lapsed while its task waits in a backlog, and a state has no time.
+            continue
+        for item in row.attached:
+            # For any asset an order waits for proceeds alone; and what it waits for in a settlement may have settled.
+            if asset != EVERY_ASSET and item.spot.bucket is not Bucket.SETTLING:
+                place = (account, asset, item.spot)
+                waited[place] = waited.get(place, 0) + item.amount
+    for (account, asset, spot), amount in waited.items():
+        if amount > amount_in(books, asset, account, spot):
+            findings.append(f"orders wait for {amount} units in a spot of {account.hex()} that has fewer")
+
+    own = {key[:32] for key, row in over.items() if row.reaches_account}
+    wide = {key[:32] for key, row in over.items() if row.reaches_all}
+    everybody = {key[32:48] for key, row in over.items() if key[:32] == NOBODY}
+    for account, data in rows(version, Table.ACCOUNTS):
+        reached = account in own or party_of(books, account) in wide
+        if bool(Account.decode(data).flags & AccountFlag.ORDERED) != reached:
+            findings.append(f"account {account.hex()} is {'not ' if reached else ''}flagged")
+    for asset, data in rows(version, Table.ASSETS):
+        if bool(Asset.decode(data).flags & AssetFlag.ORDERED) != (asset in everybody):
+            findings.append(f"asset {asset.hex()} is {'not ' if asset in everybody else ''}flagged")
+    return findings

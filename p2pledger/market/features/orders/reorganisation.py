@@ -1,0 +1,278 @@
+"""Regulatory orders follow a reorganisation into every outturn, in the block in which the outturn arrives.
+
+    an order over an asset that ...     afterwards
+    holds all units, or those that      holds the outturns of the held units, cash for fractions included, like a
+    were there when it was made         partial freeze of that quantity. The holder's other units of them stay free
+    holds a quantity, whenever it       holds that quantity in each outturn, rounded up, and the cash for fractions of
+    arrives                             the held units
+    takes a quantity of later credits   takes the outturns of that quantity
+    waits for encumbered units          waits for the same share of each outturn in that spot
+    reaches an omnibus customer         reaches the customer's shares in the outturns
+    freezes all holders                 stops every reorganisation that pays in another asset or ends the units
+
+An order that catches all later credits also catches those of a security among the outturns, so units that are on their
+way do not escape it. A freeze does so only if the holder had none of that security, which it must leave free.
+
+Orders over all assets need no change. Only the outturns' registers stay open, so their holds are written together with
+each position (``follow_position``). The rows of the asset itself are restated at the end.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from math import ceil
+from typing import ClassVar, Final
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset
+from p2pledger.engine.ledger.tables import NOBODY, AccountFlag, PartRow, Table
+from p2pledger.market.conditions.omnibus import Seizing
+from p2pledger.market.conditions.orders import (
+    EVERYTHING,
+    Attachment,
+    OrderOver,
+    OrderRow,
+    change_over,
+    name_of,
+    over_key,
+    rows_over,
+)
+from p2pledger.market.conditions.parties import accounts_of
+from p2pledger.market.conditions.reorganisations import Change, Credit
+from p2pledger.market.feature import Busy, Follower, Stage
+from p2pledger.market.holdings.buckets import Bucket, Spot
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.names import AssetKind
+from p2pledger.primitives.reasons import Reason
+
+_MAX_ROWS: Final = 512
+"""A freeze of a party that has more rows than this freezes the outturn in all of the party's accounts."""
+
+
+@dataclass(frozen=True, slots=True)
+class Restated(PartRow):
+    """Under a subject and an order, during a conversion: how many old units of the order's quantity and of its base
+    have been converted, and how many new units they have become."""
+
+    table: ClassVar[Table] = Table.SHARED
+    kind: ClassVar[int] = 207
+
+    old_held: int = 0
+    new_held: int = 0
+    old_base: int = 0
+    new_base: int = 0
+
+
+def _share(amount: int, part: int, whole: int) -> int:
+    """Return a share of an amount, rounded against the holder."""
+    return -(-amount * part // whole)
+
+
+def _over(books: Books, subject: bytes, asset: bytes, identifier: bytes) -> OrderOver:
+    return books.row(OrderOver, over_key(subject, asset, identifier)) or OrderOver()
+
+
+def _added(quantity: int, more: int) -> int:
+    """Return a sum that is unlimited only if ``quantity`` is."""
+    return quantity if quantity == EVERYTHING else min(quantity + more, EVERYTHING - 1)
+
+
+def _standing(books: Books, place: BlockContext, identifier: bytes) -> OrderRow | None:
+    order = books.row(OrderRow, identifier)
+    return order if order is not None and order.stands_at(place.time_ms) else None
+
+
+def _is_claim(over: OrderOver) -> bool:
+    """Return whether a row holds a fixed quantity, whenever the units arrive."""
+    return 0 < over.all_hold < EVERYTHING or (0 < over.holds < EVERYTHING and over.base == EVERYTHING)
+
+
+# Each position
+
+
+def follow_position(
+    books: Books,
+    place: BlockContext,
+    account: bytes,
+    spot: Spot,
+    customer: bytes,
+    units: int,
+    credits: Sequence[Credit],
+) -> None:
+    """Extend the orders over a position of so many old units to its credits, which it has just received."""
+    if books.is_empty(Table.ORDERS_OVER):
+        return
+    asset = credits[0].asset
+    for identifier, subject, order, over in _orders_naming(books, place, asset, account):
+        _follow_hold(books, place, identifier, subject, order, over, account, spot, units, credits)
+    if spot.bucket is not Bucket.FREE:
+        _follow_attachments(books, place, account, spot, units, credits)
+    for identifier, _, _, _ in _orders_naming(books, place, asset, customer) if customer else ():
+        for each, amount, *_ in credits[1:]:
+            if amount and _over(books, customer, each, identifier).is_empty:
+                # Any row over a customer stops its share. With a base of 0 it holds none of its own account's units.
+                change_over(books, place, identifier, customer, each, OrderOver(holds=amount, base=0))
+
+
+def _orders_naming(
+    books: Books, place: BlockContext, asset: bytes, account: bytes
+) -> list[tuple[bytes, bytes, OrderRow, OrderOver]]:
+    """Return (identifier, subject, order, row) of the orders over this one asset of an account or of its party."""
+    if (row := books.account(account)) is None or not row.flags & AccountFlag.ORDERED.value:
+        return []
+    return [
+        (identifier, subject, order, over)
+        for identifier, subject, named, over in rows_over(books, asset, account)
+        if named == asset and subject != NOBODY and (order := _standing(books, place, identifier))
+    ]
+
+
+def _follow_hold(
+    books: Books,
+    place: BlockContext,
+    identifier: bytes,
+    subject: bytes,
+    order: OrderRow,
+    over: OrderOver,
+    account: bytes,
+    spot: Spot,
+    units: int,
+    credits: Sequence[Credit],
+) -> None:
+    """Count a position toward an order's quantity and base. Free units come first, as when orders are served."""
+    holds = min(over.holds, over.base) if subject == account else 0
+    if not (quantity := over.all_hold or holds):
+        return
+    key, new = Restated.key(subject, identifier), credits[0].amount
+    done = books.row(Restated, key) or Restated()
+    is_reached = spot.bucket in ((Bucket.FREE,) if order.takes else order.buckets)
+    held = min(units, quantity - done.old_held) if is_reached else 0
+    based = min(units, over.base - done.old_base)
+    sums = done.old_held + held, done.new_held + _share(new, held, units)
+    books.put(Restated, key, Restated(*sums, done.old_base + based, done.new_base + _share(new, based, units)))
+    for credit in credits[1:]:
+        amount = _share(credit.amount, held, units)
+        if not amount or (_is_claim(over) and not credit.fraction):  # ``_extend_claim`` has added these.
+            continue
+        if over.all_hold == EVERYTHING and len(order.over) > _MAX_ROWS:
+            wide = replace(_over(books, subject, credit.asset, identifier), all_hold=EVERYTHING)
+            change_over(books, place, identifier, subject, credit.asset, wide)
+            continue
+        row = _over(books, account, credit.asset, identifier)
+        if row.holds:
+            holds, base = _added(row.holds if row.base else 0, amount), _added(row.base, amount)
+        else:
+            holds, base = amount, books.holding(credit.asset, account).total
+        change_over(books, place, identifier, account, credit.asset, replace(row, holds=holds, base=base))
+
+
+def _follow_attachments(
+    books: Books, place: BlockContext, account: bytes, spot: Spot, units: int, credits: Sequence[Credit]
+) -> None:
+    """Give the orders that wait for a spot's units their shares of its credits. No unit goes to two orders."""
+    asset, seen = credits[0].asset, 0
+    for key, over in list(books.rows(OrderOver, account + asset)):
+        identifier, waited = key[48:], sum(each.amount for each in over.attached if each.spot == spot)
+        if not waited or _standing(books, place, identifier) is None:
+            continue
+        before, seen = seen, min(units, seen + waited)
+        for index, credit in reversed(list(enumerate(credits))):  # The asset last: an order without rows is executed.
+            row = _over(books, account, credit.asset, identifier)
+            earlier = [each for each in row.attached if each.spot == spot and index]
+            amount = _share(credit.amount, seen, units) - _share(credit.amount, before, units)
+            amount += sum(each.amount for each in earlier)
+            reserved = max([credit.amount + each.reserved for each in earlier], default=credit.amount)
+            attached = [each for each in row.attached if each.spot != spot]
+            attached += [Attachment(spot, amount, reserved)] if amount else []
+            change_over(books, place, identifier, account, credit.asset, replace(row, attached=tuple(attached)))
+
+
+# Followers
+
+
+def _check(books: Books, place: BlockContext, change: Change, key: bytes, over: OrderOver) -> None:
+    if (change.others or not change.kept) and _standing(books, place, key[48:]):
+        raise Refused(Reason.ORDER_STOPS, f"{name_of(key[48:])} freezes all holders")
+
+
+def _extend_claim(books: Books, place: BlockContext, change: Change, key: bytes, over: OrderOver) -> None:
+    subject, identifier = key[:32], key[48:]
+    if key[32:48] != change.asset or not _is_claim(over):
+        return
+    for asset, ratio in change.ratios.items():
+        if asset == change.asset:
+            continue
+        row = _over(books, subject, asset, identifier)
+        if over.all_hold:
+            row = replace(row, all_hold=_added(row.all_hold, ceil(over.all_hold * ratio)))
+        else:
+            row = replace(row, holds=_added(row.holds, ceil(over.holds * ratio)), base=EVERYTHING)
+        change_over(books, place, identifier, subject, asset, row)
+
+
+def _securities(books: Books, change: Change) -> list[bytes]:
+    return [asset for asset in change.others if require_asset(books, asset).kind is not AssetKind.MONEY]
+
+
+def _extend_freeze(books: Books, place: BlockContext, change: Change, key: bytes, over: OrderOver) -> None:
+    subject, identifier = key[:32], key[48:]
+    if key[32:48] != change.asset or not (over.all_hold == EVERYTHING or over.holds == over.base == EVERYTHING):
+        return
+    for asset in _securities(books, change):
+        accounts = accounts_of(books, subject) if over.all_hold else (subject,)
+        if not any(books.holding(asset, account).total for account in accounts):
+            row = _over(books, subject, asset, identifier)
+            row = (
+                replace(row, all_hold=EVERYTHING) if over.all_hold else replace(row, holds=EVERYTHING, base=EVERYTHING)
+            )
+            change_over(books, place, identifier, subject, asset, row)
+
+
+def _restate(books: Books, place: BlockContext, change: Change, key: bytes, over: OrderOver) -> None:
+    subject, identifier = key[:32], key[48:]
+    if key[32:48] != change.asset:
+        return
+    done = books.row(Restated, Restated.key(subject, identifier)) or Restated()
+
+    def restated(quantity: int, old: int = 0, new: int = 0) -> int:
+        if quantity == EVERYTHING:
+            return quantity if change.kept else 0
+        return _added(new, ceil(max(0, quantity - old) * change.kept))
+
+    holds, base = restated(over.holds), over.base
+    if 0 < base < EVERYTHING and over.holds:
+        base = min(restated(base, done.old_base, done.new_base), books.holding(change.asset, subject).total)
+        holds = holds if over.holds == EVERYTHING else restated(over.holds, done.old_held, done.new_held)
+    elif base == EVERYTHING and holds:  # A partial call may have drawn less than the share of the held units.
+        holds = max(holds, done.new_held)
+    all_hold = max(restated(over.all_hold), done.new_held) if over.all_hold else 0
+    takes = over.all_take or over.takes
+    outturn = change.outturn(takes)
+    if takes == EVERYTHING:
+        outturn = dict.fromkeys(_securities(books, change), EVERYTHING) | {change.asset: restated(takes)}
+    takes = outturn.pop(change.asset, 0)
+    for asset, amount in outturn.items():
+        row = _over(books, subject, asset, identifier)
+        row = _taking(row, over, min((row.all_take or row.takes) + amount, EVERYTHING))
+        change_over(books, place, identifier, subject, asset, row)
+    row = replace(over, holds=holds, base=base if holds else EVERYTHING, all_hold=all_hold)
+    change_over(books, place, identifier, subject, change.asset, _taking(row, over, min(takes, EVERYTHING)))
+
+
+def _taking(row: OrderOver, like: OrderOver, amount: int) -> OrderOver:
+    return replace(row, all_take=amount) if like.all_take else replace(row, takes=amount)
+
+
+def _forget(books: Books, place: BlockContext, change: Change, key: bytes, row: Restated) -> None:
+    books.put(Restated, key, None)
+
+
+FOLLOWERS: Final = (
+    Busy(lambda books, asset: any(books.rows(Seizing))),
+    Follower(OrderOver, Stage.CHECK, _check, lambda asset: NOBODY + asset),
+    Follower(OrderOver, Stage.PREPARE, _extend_claim),
+    Follower(OrderOver, Stage.PREPARE, _extend_freeze),
+    Follower(OrderOver, Stage.RESTATE, _restate),
+    Follower(Restated, Stage.RESTATE, _forget, lambda asset: Restated.prefix()),
+)

@@ -1,0 +1,341 @@
+"""The rules that issue and appeal regulatory orders.
+
+``conditions/powers.py`` gives a power's effect on a unit, ``conditions/held.py`` computes holds, and ``seizure.py``
+seizes.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from types import MappingProxyType
+from typing import Any, Final
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext, Refused, Rule, require_account, require_asset
+from p2pledger.engine.ledger.tables import NOBODY, Table
+from p2pledger.market.conditions import permissions
+from p2pledger.market.conditions.held import parts_to_hold
+from p2pledger.market.conditions.orders import (
+    EVERY_ASSET,
+    EVERYTHING,
+    MAX_ACCOUNTS_TOGETHER,
+    AppealRow,
+    NativeFreeze,
+    OrderOver,
+    OrderRow,
+    OrderStatus,
+    accounts_under,
+    change_over,
+    end_order,
+    name_of,
+)
+from p2pledger.market.conditions.parties import accounts_of, has_role, party_of
+from p2pledger.market.conditions.pools import cover_notes, require_no_pool_account
+from p2pledger.market.conditions.powers import TABLE, Outcome
+from p2pledger.market.conditions.reorganisations import converting_asset
+from p2pledger.market.conditions.retired import missing, require_not_retired
+from p2pledger.market.features.orders.limits import OrderLimits
+from p2pledger.market.features.orders.seizure import holdings_in, subject_of, take_all
+from p2pledger.market.features.orders.sums import begin_summing
+from p2pledger.market.holdings.due import DueKind, schedule
+from p2pledger.market.holdings.stop import STOP_KEY, MarketStop, current_stop
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.buckets import Bucket
+from p2pledger.primitives.market.orders import Appeal, Order, Power
+from p2pledger.primitives.market.parties import Role
+from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.schema.forms import Operation
+
+__all__ = ["RULES", "expire_order"]
+
+_MOST_SPREAD: Final = 512
+"""The maximum number of holdings in a freeze that does not catch later credits."""
+_ACCOUNTS_A_UNIT: Final = 16
+_MOST_APPEALS: Final = 64
+"""The maximum number of appeals against one order."""
+
+
+class OrderRule:
+    """Issues or lifts a regulatory order on the holdings of a party, an account or all holders.
+
+    who may     two regulators that are different parties
+    signed by   authority, then approver
+    needs       a scope: a party, an account (of that party, if both are named), an asset, or one asset of a party or
+                account; without a party or account, only a freeze that catches later credits.
+                *freeze*: no quantity. *partial freeze*: an asset and a quantity. *clawback*, *forced transfer*: a
+                target outside the scope; an asset if there is a quantity. *release*: the order to lift, which must be
+                in force, and no terms of its own.
+                The expiry and the appeal deadline are in the future, or 0.
+    changes     each unit in scope, by the table of powers (docs/market/regulatory-orders.md); the order; the flags of
+                the affected accounts or asset, while the order applies; its expiry is scheduled
+    refuses     not_permitted, second_approver, identifier_used, order_expired, bad_order (naming the invalid field),
+                unknown_party, unknown_account, unknown_asset, unknown_order, order_ended, out_of_reach (naming bucket
+                and power), order_short, order_too_wide, pool_account
+    """
+
+    def must_sign(self, books: Books, operation: Order) -> Iterator[bytes]:
+        yield operation.authority
+        yield operation.approver
+
+    def execute(self, books: Books, operation: Order, place: BlockContext) -> None:
+        asset = operation.asset or None
+        permissions.require(books, place, operation.authority, operation.code, asset=asset, amount=operation.quantity)
+        require_approver(books, operation.authority, operation.approver)
+        identifier = operation.id
+        if books.row(OrderRow, identifier) is not None:
+            raise Refused(Reason.IDENTIFIER_USED)
+        require_not_retired(books, identifier)
+        for moment in (operation.expires_ms, operation.appeal_until_ms):
+            if moment and moment < place.time_ms:
+                raise Refused(Reason.ORDER_EXPIRED)
+        _require_fitting(operation)
+        _require_scope(books, operation)
+        order = OrderRow(
+            operation.power,
+            operation.authority,
+            operation.approver,
+            operation.party,
+            operation.account,
+            operation.asset,
+            operation.quantity,
+            operation.document,
+            place.height,
+            place.time_ms,
+            operation.expires_ms,
+            operation.appeal_until_ms,
+            operation.consumes,
+            operation.catches_later,
+            operation.target,
+            operation.lifts,
+            only=operation.only,
+        )
+        if order.power is Power.RELEASE:
+            _lift(books, place, identifier, order)
+            return
+        books.put(OrderRow, identifier, order)
+        if order.expires_ms:
+            schedule(books, min(order.expires_ms + 1, U64_MAX), DueKind.ORDER_EXPIRY, identifier)
+        limits = OrderLimits(books, place)
+        if not order.takes:
+            begin_summing(books, place)
+            _freeze(books, place, identifier, order)
+            limits.require_room(_require_order(books, identifier))
+            return
+        effects = take_all(books, place, identifier, order, limits)
+        order = replace(_require_order(books, identifier), effects=effects)
+        limits.require_room(order)
+        books.put(OrderRow, identifier, order)
+        if not order.over and order.status is OrderStatus.STANDING:
+            end_order(books, place, identifier, order, OrderStatus.EXECUTED)
+
+
+def _require_order(books: Books, identifier: bytes) -> OrderRow:
+    row = books.row(OrderRow, identifier)
+    if row is None:
+        raise missing(books, identifier, Reason.UNKNOWN_ORDER)
+    return row
+
+
+def require_approver(books: Books, authority: bytes, approver: bytes) -> None:
+    """Require two different regulators that are not accounts of the same party."""
+    if not has_role(books, approver, Role.REGULATOR):
+        raise Refused(Reason.SECOND_APPROVER)
+    if party_of(books, approver) == party_of(books, authority):
+        raise Refused(Reason.SECOND_APPROVER)
+
+
+def _require_fitting(operation: Order) -> None:
+    """Require consistent fields, independently of the state; ``bad_order`` names the inconsistency."""
+
+    def require(fits: bool, what: str) -> None:
+        if not fits:
+            raise Refused(Reason.BAD_ORDER, rule=what)
+
+    power = operation.power
+    require(len(set(operation.consumes)) == len(operation.consumes), "a bucket twice")
+    if operation.only:
+        require(power in (Power.CLAWBACK, Power.FORCED_TRANSFER), "only a seizure names locks and encumbrances")
+        require(bool(operation.account and operation.asset), "locks and encumbrances need an account and an asset")
+        require(not operation.catches_later, "a seizure of named locks and encumbrances catches no later credits")
+        require(len(set(operation.only)) == len(operation.only), "a lock or encumbrance twice")
+    if power is Power.RELEASE:
+        terms = (
+            operation.party, operation.account, operation.asset, operation.quantity, operation.target,
+            operation.expires_ms, operation.appeal_until_ms, operation.consumes, operation.catches_later,
+        )  # fmt: skip
+        require(bool(operation.lifts), "a release names the order that it lifts")
+        require(not any(terms), "a release has no terms of its own")
+        return
+    somebody = bool(operation.party or operation.account)
+    require(not operation.lifts, "only a release lifts an order")
+    require(somebody or bool(operation.asset), "no scope")
+    if power in (Power.FREEZE, Power.PARTIAL_FREEZE):
+        require(not operation.target, "a freeze has no target")
+        named = operation.consumes or tuple(Bucket)
+        later = any(TABLE[bucket, power] is Outcome.EFFECTIVE_WHEN_ENCUMBRANCE_ENDS for bucket in named)
+        require(not later or Bucket.FREE in named, "what is held when it is free needs the free bucket")
+    if power is Power.FREEZE:
+        require(not operation.quantity, "a freeze has no quantity")
+    elif power is Power.PARTIAL_FREEZE:
+        require(bool(operation.quantity), "no quantity")
+    else:
+        require(bool(operation.target), "no target")
+    require(not operation.quantity or bool(operation.asset), "a quantity of no asset")
+    if not somebody:
+        require(power is Power.FREEZE and operation.catches_later, "over everybody there is only a lasting freeze")
+
+
+def _require_scope(books: Books, operation: Order) -> None:
+    """Require that the named party, account and asset exist, and that the target is outside the scope."""
+    require_no_pool_account(books, operation.account, operation.target)
+    if operation.party and books.read(Table.PARTIES, operation.party) is None:
+        raise Refused(Reason.UNKNOWN_PARTY)
+    if operation.account:
+        require_account(books, operation.account)
+        if operation.party and party_of(books, operation.account) != operation.party:
+            raise Refused(Reason.BAD_ORDER, rule="the account is not the party's")
+    if operation.asset:
+        require_asset(books, operation.asset)
+    if operation.target:
+        require_account(books, operation.target)
+        if operation.target == operation.account:
+            raise Refused(Reason.BAD_ORDER, rule="the target is in the scope")
+        if not operation.account and party_of(books, operation.target) == operation.party:
+            raise Refused(Reason.BAD_ORDER, rule="the target is in the scope")
+
+
+def _lift(books: Books, place: BlockContext, identifier: bytes, release: OrderRow) -> None:
+    lifted = _require_order(books, release.lifts)
+    if not lifted.stands_at(place.time_ms):
+        raise Refused(Reason.ORDER_ENDED, rule=name_of(release.lifts))
+    end_order(books, place, release.lifts, lifted, OrderStatus.LIFTED)
+    if (stop := current_stop(books)) is not None and stop.order == release.lifts:
+        books.put(MarketStop, STOP_KEY, replace(stop, until_ms=place.time_ms))
+        schedule(books, place.time_ms + 1, DueKind.ORDER_EXPIRY, stop.order)  # It asks for the block that resumes.
+    done = replace(release, status=OrderStatus.EXECUTED, ended_height=place.height, ended_ms=place.time_ms)
+    books.put(OrderRow, identifier, done)
+
+
+def _freeze(books: Books, place: BlockContext, identifier: bytes, order: OrderRow) -> None:
+    """Write one row for the subject if later credits are caught, else one row for each existing holding."""
+    quantity = order.quantity or EVERYTHING
+    if order.party or order.account:
+        subject, all_accounts = subject_of(order)
+        if all_accounts:
+            under = accounts_under(books, subject)
+            if quantity < EVERYTHING and len(under) > MAX_ACCOUNTS_TOGETHER:
+                raise Refused(Reason.ORDER_TOO_WIDE)
+        is_staked = place.spec.engine in ("pos", "dpos") and place.has(Gate.FROZEN_MONEY_CANNOT_STAKE)
+        if is_staked and not order.asset and Bucket.FREE in order.buckets:
+            books.put(NativeFreeze, NativeFreeze.key(subject, identifier), NativeFreeze(all_accounts, order.expires_ms))
+    else:
+        subject, all_accounts = NOBODY, True
+    if order.catches_later:
+        row = OrderOver(all_hold=quantity) if all_accounts else OrderOver(holds=quantity)
+        change_over(books, place, identifier, subject, order.asset or EVERY_ASSET, row)
+        return
+    holdings = dict(holdings_in(books, order))
+    if order.asset or converting_asset(books) not in holdings:
+        _spread(books, place, identifier, order, holdings)
+    elif sum(map(len, holdings.values())) > _MOST_SPREAD:
+        raise Refused(Reason.ORDER_TOO_WIDE)
+    else:  # The balances are a mix of old and new units, so it holds everything until they can be read.
+        row = OrderOver(all_hold=quantity) if all_accounts else OrderOver(holds=quantity)
+        change_over(books, place, identifier, subject, EVERY_ASSET, row)
+        schedule(books, place.time_ms, DueKind.SPREAD_FREEZE, identifier)
+
+
+def spread_freeze(books: Books, place: BlockContext, reference: bytes) -> int:
+    """Scheduled task: limits a freeze that was made during a conversion to the holdings that exist after it."""
+    order = books.row(OrderRow, reference)
+    if order is None or not order.stands_at(place.time_ms):
+        return 1
+    if converting := converting_asset(books):
+        require_asset(books, converting)  # This postpones the task.
+        return 1
+    mark = books.mark()
+    try:
+        change_over(books, place, reference, subject_of(order)[0], EVERY_ASSET, OrderOver())
+        _spread(books, place, reference, order, dict(holdings_in(books, order)))
+    except Refused as refusal:
+        if refusal.reason is Reason.ORDER_TOO_WIDE:  # It goes on holding everything.
+            books.back_to(mark)
+    return _MOST_SPREAD
+
+
+def _spread(
+    books: Books, place: BlockContext, identifier: bytes, order: OrderRow, holdings: Mapping[bytes, list[bytes]]
+) -> None:
+    quantity, spread = order.quantity or EVERYTHING, 0
+    for asset, accounts in holdings.items():
+        is_all = quantity == EVERYTHING
+        parts = dict.fromkeys(accounts, EVERYTHING) if is_all else parts_to_hold(books, place, order, asset, accounts)
+        spread += len(parts)
+        if spread > _MOST_SPREAD:
+            raise Refused(Reason.ORDER_TOO_WIDE)
+        for account, amount in parts.items():
+            row = OrderOver(holds=amount, base=books.holding(asset, account).total)
+            change_over(books, place, identifier, account, asset, row)
+    if not cover_notes(books, identifier, subject_of(order)[0], order.asset) and not spread:
+        raise Refused(Reason.ORDER_SHORT)
+
+
+class AppealRule:
+    """Records an appeal against an order. The appeal does not suspend the order, which only regulators can lift.
+
+    who may     the affected party or account; for an order on all holders, the asset's issuer and any holder; for a
+                market-wide stop, any party
+    signed by   party
+    needs       an order that is in force, or is executed and has an appeal deadline; that deadline has not passed; no
+                earlier appeal by the same party
+    changes     the order has one more appeal
+    refuses     unknown_order, not_permitted, order_ended, bad_appeal
+    """
+
+    def must_sign(self, books: Books, operation: Appeal) -> Iterator[bytes]:
+        yield operation.party
+
+    def execute(self, books: Books, operation: Appeal, place: BlockContext) -> None:
+        identifier, party = operation.order, operation.party
+        order = _require_order(books, identifier)
+        permissions.require(books, place, party, operation.code)
+        can_be = order.stands_at(place.time_ms) or (order.status is OrderStatus.EXECUTED and order.appeal_until_ms)
+        if not can_be:
+            raise Refused(Reason.ORDER_ENDED, rule=name_of(identifier))
+        if order.appeal_until_ms and place.time_ms > order.appeal_until_ms:
+            raise Refused(Reason.BAD_APPEAL, rule="the time for appeals has passed")
+        if not _concerns(books, order, party):
+            raise Refused(Reason.BAD_APPEAL, rule="the order does not concern the party")
+        if any(appeal.party == party for appeal in order.appeals) or len(order.appeals) >= _MOST_APPEALS:
+            raise Refused(Reason.BAD_APPEAL, rule="it was appealed against")
+        appeal = AppealRow(party, operation.document, place.height, place.time_ms)
+        books.put(OrderRow, identifier, replace(order, appeals=(*order.appeals, appeal)))
+
+
+def _concerns(books: Books, order: OrderRow, party: bytes) -> bool:
+    if order.account:
+        return party in (order.account, party_of(books, order.account))
+    if order.party:
+        return party == order.party or party_of(books, party) == order.party
+    if not order.asset:
+        return order.is_market_stop and party_of(books, party) == party
+    asset = require_asset(books, order.asset)
+    return party == asset.issuer or any(
+        books.holding(order.asset, account).total for account in {party, *accounts_of(books, party)}
+    )
+
+
+def expire_order(books: Books, place: BlockContext, reference: bytes) -> int:
+    """Scheduled task: expires an order. The cost is the number of its rows, and a part of its party's accounts."""
+    order = books.row(OrderRow, reference)
+    if order is None or order.status is not OrderStatus.STANDING:
+        return 1
+    end_order(books, place, reference, order, OrderStatus.EXPIRED)
+    is_wide = order.party and not order.account and place.has(Gate.BOUNDED_ORDERS)
+    accounts = sum(1 for _ in accounts_of(books, order.party)) if is_wide else 0
+    return max(1, len(order.over)) + accounts // _ACCOUNTS_A_UNIT
+
+
+RULES: Final[Mapping[type[Operation], Rule[Any]]] = MappingProxyType({Order: OrderRule(), Appeal: AppealRule()})

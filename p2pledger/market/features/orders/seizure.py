@@ -1,0 +1,243 @@
+"""Seizure: applies a clawback or forced transfer bucket by bucket, following ``conditions/powers.py``.
+
+``take_all`` visits the buckets in the sequence that the order names, and every spot in each. The outcomes are:
+
+    effective now                      the owner's own pending action (a queued payment) is cancelled; the units go to
+                                       the target
+    effective when encumbrance ends    the order attaches: units that return from the spot go to the target
+                                       (``conditions/order_guard.py``); units that the prior right takes are lost
+    attaches to proceeds               likewise, and the order holds the same share, rounded up, of the holder's
+                                       receipts in that settlement, in any account of the same party
+    transfers subject to prior right   title passes to the target; the controller, or the escrow and its conditions,
+                                       remain
+    refused                            the whole order is refused
+
+An encumbrance that gives no one a right, such as a standing offer, is withdrawn whatever its bucket's outcome. Each
+feature declares its encumbrances and how they yield (``market/feature.py``).
+
+Two orders never attach to the same encumbered units.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from itertools import islice, product
+from typing import Final
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset
+from p2pledger.engine.ledger.tables import Asset
+from p2pledger.market.conditions.omnibus import require_no_seizure
+from p2pledger.market.conditions.order_guard import catchable
+from p2pledger.market.conditions.orders import (
+    EVERY_ASSET,
+    EVERYTHING,
+    Attachment,
+    Effect,
+    OrderOver,
+    OrderRow,
+    OrderStatus,
+    accounts_under,
+    attached_to,
+    change_over,
+    end_order,
+    over_key,
+    taking,
+)
+from p2pledger.market.conditions.parties import holder_of
+from p2pledger.market.conditions.powers import TABLE, Outcome
+from p2pledger.market.conditions.programs import programs_last
+from p2pledger.market.feature import Encumbrancer
+from p2pledger.market.features.orders.limits import OrderLimits
+from p2pledger.market.features.orders.shares import begin_seizing
+from p2pledger.market.holdings.buckets import FREE_SPOT, Spot, amount_in
+from p2pledger.market.holdings.movement import Cause, Movement, Purpose
+from p2pledger.market.lookup import encumbrancer_of
+from p2pledger.market.move import move
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.buckets import Bucket
+from p2pledger.primitives.market.orders import Order
+from p2pledger.primitives.reasons import Reason
+
+__all__ = ["holdings_in", "subject_of", "take_all", "take_free"]
+
+_MOST_LOOKS: Final = 65_536
+"""Most holdings that one order looks at: accounts times assets."""
+_MOST_EFFECTS: Final = 512
+"""Most spots from which one order takes."""
+
+
+def subject_of(order: OrderRow) -> tuple[bytes, bool]:
+    """Whom an order with a party or an account is about, and whether with all accounts."""
+    return (order.account, False) if order.account else (order.party, True)
+
+
+def holdings_in(books: Books, order: OrderRow) -> Iterator[tuple[bytes, list[bytes]]]:
+    """(asset, accounts that hold something of it) in the scope of an order over a party or an account.
+
+    ``order_too_wide`` where more would have to be looked at than one operation may.
+    """
+    subject, all_accounts = subject_of(order)
+    accounts = accounts_under(books, subject) if all_accounts else [subject]
+    assets = [order.asset] if order.asset else [asset for asset, _ in islice(books.rows(Asset), _MOST_LOOKS + 1)]
+    if len(accounts) * len(assets) > _MOST_LOOKS:
+        raise Refused(Reason.ORDER_TOO_WIDE)
+    for asset in assets:
+        if holding := [account for account in accounts if books.holding(asset, account).total]:
+            yield asset, holding
+
+
+def take_all(
+    books: Books, place: BlockContext, identifier: bytes, order: OrderRow, limits: OrderLimits | None = None
+) -> tuple[Effect, ...]:
+    """Takes what the order takes now, attaches it to what it has to wait for, and says what it did.
+
+    ``out_of_reach`` (naming bucket and power) where it meets a cell that refuses; ``order_short`` where less is in
+    reach than its quantity and it does not catch later credits; ``order_too_wide``.
+    """
+    effects: list[Effect] = []
+    waits: dict[tuple[bytes, bytes], list[Attachment]] = {}
+    left, limits = order.quantity or EVERYTHING, limits or OrderLimits(books, place)
+    # Without this, more units can be attached than a spot holds, and the negative rest cannot be stored.
+    is_exact = place.has(Gate.EXPIRED_ORDERS_YIELD) or place.is_rerun
+    named = _named_spots(books, order)
+    for asset, accounts in list(holdings_in(books, order)):
+        require_asset(books, asset)  # It may be converting.
+        for account in accounts if is_exact else ():
+            _end_expired(books, place, asset, account)
+        attached = {account: attached_to(books, asset, account) for account in accounts}
+        for group, bucket in product(programs_last(books, accounts), order.buckets):
+            for account in group:
+                spots = _amounts(books, order, named, bucket) if named else limits.spots(asset, account, bucket)
+                for spot, reserved in spots if left else ():
+                    part = min(left, reserved - attached[account].get(spot, 0))
+                    if not part or (part < 0 and is_exact):
+                        continue
+                    part, prior = _reach(books, place, identifier, order, asset, account, spot, part, limits)
+                    if prior is not None:
+                        for receiver in _receivers(books, order, account, asset, spot, prior):
+                            waits.setdefault(receiver, []).append(Attachment(spot, part, reserved))
+                    left -= part if order.quantity else 0
+                    if part:
+                        effects.append(Effect(account, asset, bucket, TABLE[bucket, order.power], part))
+                    if len(effects) > _MOST_EFFECTS:
+                        raise Refused(Reason.ORDER_TOO_WIDE)
+                    if not left and is_exact:
+                        break
+    for (account, asset), attachments in waits.items():
+        change_over(books, place, identifier, account, asset, OrderOver(attached=tuple(attachments)))
+    if order.catches_later and left:
+        _catch(books, place, identifier, order, left)
+    elif (order.quantity and left) or not effects:
+        raise Refused(Reason.ORDER_SHORT)
+    return tuple(effects)
+
+
+def _named_spots(books: Books, order: OrderRow) -> list[Spot]:
+    """Return the spots that an order names, in its sequence. ``order_short`` if a reference has none in its buckets."""
+    named = []
+    for reference in order.only:
+        spots = [Spot(bucket, reference) for bucket in order.buckets if bucket is not Bucket.FREE]
+        if not (found := [spot for spot in spots if amount_in(books, order.asset, order.account, spot)]):
+            raise Refused(Reason.ORDER_SHORT, rule=f"no units under {reference.hex()[:16]}")
+        named += found
+    return named
+
+
+def _amounts(books: Books, order: OrderRow, named: list[Spot], bucket: Bucket) -> Iterator[tuple[Spot, int]]:
+    """Yield the named spots of a bucket with their present amounts."""
+    for spot in named:
+        if spot.bucket is bucket:
+            yield spot, amount_in(books, order.asset, order.account, spot)
+
+
+def _end_expired(books: Books, place: BlockContext, asset: bytes, account: bytes) -> None:
+    """End the expired orders that are attached to a holding, whose expiry tasks still wait in the queue."""
+    for key, over in list(books.rows(OrderOver, account + asset)):
+        order = books.row(OrderRow, key[48:]) if over.attached else None
+        if order is not None and not order.stands_at(place.time_ms):
+            end_order(books, place, key[48:], order, OrderStatus.EXPIRED)
+
+
+def _reach(
+    books: Books,
+    place: BlockContext,
+    identifier: bytes,
+    order: OrderRow,
+    asset: bytes,
+    account: bytes,
+    spot: Spot,
+    amount: int,
+    limits: OrderLimits,
+) -> tuple[int, Encumbrancer | None]:
+    """Takes units of one spot as the table says: (how many it reached, whose prior right the order has to wait for)."""
+    outcome = TABLE[spot.bucket, order.power]
+    if outcome is Outcome.REFUSED:
+        raise Refused(Reason.OUT_OF_REACH, rule=f"{spot.bucket.name.lower()} x {order.power.name.lower()}")
+    if spot == FREE_SPOT:
+        loss = amount - catchable(books, place, asset, account)
+        if loss > 0 and place.has(Gate.PAGED_SEIZURES):  # The house's units do not suffice.
+            require_no_seizure(books, account, asset)
+            if not limits.admits_customers(asset, account):
+                take_free(books, place, order, asset, account, amount - loss, identifier)
+                begin_seizing(books, account, asset, order.target, loss)
+                return amount, None
+        take_free(books, place, order, asset, account, amount, identifier)
+        return amount, None
+    keeper = encumbrancer_of(books, spot)
+    assert keeper is not None, "units are encumbered, and nothing keeps them"
+    if keeper.withdraw is not None:
+        keeper.withdraw(books, place, spot.reference)
+        # Orders that catch what becomes free come first, so less may be left of it.
+        amount = min(amount, catchable(books, place, asset, account))
+        take_free(books, place, order, asset, account, amount, identifier)
+        return amount, None
+    if outcome is Outcome.TRANSFERS_SUBJECT_TO_PRIOR_RIGHT:
+        if keeper.pass_title is not None:
+            keeper.pass_title(books, spot.reference, account, order.target, amount, asset)
+        # What lies on the units stays; a controller who gets them himself holds them free.
+        kept = FREE_SPOT if spot.reference == order.target else spot
+        purpose = Purpose(order, identifier)
+        move(books, place, Movement(asset, account, spot, order.target, kept, amount, Cause.ORDER, Order.code, purpose))
+        return amount, None
+    return amount, keeper
+
+
+def _receivers(
+    books: Books, order: OrderRow, account: bytes, asset: bytes, spot: Spot, prior: Encumbrancer
+) -> Iterator[tuple[bytes, bytes]]:
+    """(account, asset) over which an order waits for units of a spot.
+
+    That is where they lie; and, for proceeds in whatever asset, each other account of the same holder to which the
+    settlement brings something.
+    """
+    yield account, asset
+    if TABLE[spot.bucket, order.power] is Outcome.ATTACHES_TO_PROCEEDS and prior.takers is not None:
+        holder = holder_of(books, account)
+        for taker in sorted({*prior.takers(books, spot.reference)} - {account}):
+            if holder_of(books, taker) == holder:
+                yield taker, EVERY_ASSET
+
+
+def take_free(
+    books: Books,
+    place: BlockContext,
+    order: OrderRow,
+    asset: bytes,
+    account: bytes,
+    amount: int,
+    identifier: bytes = b"",
+) -> None:
+    """Move free units to the target. ``identifier`` names the order in statements."""
+    for movement in taking(books, identifier, order, asset, account, amount):
+        move(books, place, movement)
+
+
+def _catch(books: Books, place: BlockContext, identifier: bytes, order: OrderRow, left: int) -> None:
+    """The rest is taken when it comes."""
+    subject, all_accounts = subject_of(order)
+    asset = order.asset or EVERY_ASSET
+    over = books.row(OrderOver, over_key(subject, asset, identifier)) or OrderOver()
+    more = replace(over, all_take=left) if all_accounts else replace(over, takes=left)
+    change_over(books, place, identifier, subject, asset, more)

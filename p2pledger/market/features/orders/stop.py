@@ -1,0 +1,134 @@
+"""The market-wide stop: a regulatory order that suspends all business, while blocks and governance go on.
+
+A stop is recorded as a freeze without a scope, so it is listed, appealed, lifted and retired like any other order. It
+needs no guard, because units move only in operations and in scheduled tasks, and it suspends both by default:
+
+    operations   all but ``OPEN_OPERATIONS`` are refused, and the core executes none (``execution/transition.py``)
+    tasks        all but ``OPEN_TASKS`` are postponed when they fall due (``agenda.py``)
+
+Afterwards the tasks return to the queue at their original times, before any transaction. The blocks of a stop are not
+recorded in ``holdings/backlog.py``, so the tasks see an outage, for which nobody is at fault.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext, Refused
+from p2pledger.market.conditions import permissions
+from p2pledger.market.conditions.orders import OrderRow, OrderStatus, end_order, name_of
+from p2pledger.market.conditions.retired import require_not_retired
+from p2pledger.market.features.orders.rules import require_approver
+from p2pledger.market.holdings.backlog import backlog_of
+from p2pledger.market.holdings.due import DueKind, resume_postponed, schedule
+from p2pledger.market.holdings.stop import STOP_KEY, MarketStop, current_stop
+from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.orders import MAX_STOP_MS, Power, StopMarket
+from p2pledger.primitives.market.repos import EndRepo
+from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.schema.forms import Operation, operation_name
+from p2pledger.primitives.text.dates import DAY_MS
+
+RESUME_PAGE: Final = 1_024
+MAX_SERIES_MS: Final = 30 * DAY_MS
+"""After stops of this length in all, the market opens for a day."""
+
+OPEN_OPERATIONS: Final = frozenset({
+    # Consensus, governance, and the native money that pays for both.
+    "set_validators", "report", "activate_rules", "attest_latency", "propose", "cast_vote", "withdraw_proposal",
+    "decree", "pay", "stake", "unstake",
+    # Supervision and due process.
+    "stop_market", "order", "appeal", "freeze_notes", "release_notes", "seize_note", "quarantine", "expel_mintette",
+    "set_permission", "drop_permission", "accredit", "trust_issuer", "issue_claim", "revoke_claim", "set_status",
+    # Keys, signatures and information. The operations of a draft are checked like any others.
+    "open", "register_party", "set_policy", "set_recovery", "start_recovery", "cancel_recovery", "order_recovery",
+    "post_draft", "sign_draft", "execute_draft", "decline_draft", "publish_value", "cast_ballot", "appoint_proxy",
+    # Nobody has to meet the reopening with prices from before the stop.
+    "cancel_trading_order", "halt_book", "withdraw_offer", "withdraw_posting", "decline_posting",
+    # Rights with a deadline.
+    "elect", "withdraw_subscription", "withdraw_action", "withdraw_vote",
+    # Notices whose day matters: the claim of a hash lock, an exercise, a call. Their payments wait.
+    "fulfil_escrow", "exercise_contract", "end_repo",
+    # Links would expire without headers. A decided trade waits for its scheduled task.
+    "relay_votes", "relay_validators", "report_fork", "checkpoint_link", "refuse_trade",
+})  # fmt: skip
+"""By none of these do units change hands, except under a regulatory order."""
+
+OPEN_TASKS: Final = frozenset({
+    DueKind.PROPOSAL, DueKind.ORDER_EXPIRY, DueKind.SEIZE_SHARES, DueKind.SPREAD_FREEZE, DueKind.SUM_BUCKETS,
+    DueKind.RECOVERY, DueKind.GUARDIANS, DueKind.DRAFT_EXPIRY, DueKind.INDEX_ROWS, DueKind.FLAG_ASSETS,
+    DueKind.COUNT_VOTERS, DueKind.CLOSE_VOTE, DueKind.FORGET_REFUSAL, DueKind.FORGET_STAKE,
+})  # fmt: skip
+
+
+class StopMarketRule:
+    """Stops all business on the ledger for a limited time. A further stop replaces the one in force.
+
+    who may     two regulators that are different parties
+    signed by   authority, then approver
+    needs       an expiry within the next 7 days, and within 30 days of the last whole day without a stop
+    changes     a new order, whose expiry is scheduled; until it ends, business is refused and its tasks wait
+    refuses     not_permitted, second_approver, identifier_used, order_expired, bad_order
+    """
+
+    def must_sign(self, books: Books, operation: StopMarket) -> Iterator[bytes]:
+        yield operation.authority
+        yield operation.approver
+
+    def execute(self, books: Books, operation: StopMarket, place: BlockContext) -> None:
+        identifier, until_ms, now_ms = operation.id, operation.expires_ms, place.time_ms
+        permissions.require(books, place, operation.authority, operation.code)
+        require_approver(books, operation.authority, operation.approver)
+        if books.row(OrderRow, identifier) is not None:
+            raise Refused(Reason.IDENTIFIER_USED)
+        require_not_retired(books, identifier)
+        if until_ms < now_ms:
+            raise Refused(Reason.ORDER_EXPIRED)
+        if until_ms > now_ms + MAX_STOP_MS:
+            raise Refused(Reason.BAD_ORDER, "a stop lasts at most 7 days")
+        former, stop = current_stop(books), _following(books, MarketStop(identifier, now_ms, until_ms, now_ms))
+        if until_ms > stop.series_ms + MAX_SERIES_MS:
+            raise Refused(Reason.BAD_ORDER, "after 30 days of stops the market opens for a day")
+        if former and (replaced := books.row(OrderRow, former.order)) and replaced.stands_at(now_ms):
+            end_order(books, place, former.order, replaced, OrderStatus.LIFTED)
+        order = OrderRow(
+            Power.FREEZE, operation.authority, operation.approver, party=b"", account=b"", asset=b"", quantity=0,
+            document=operation.document, entered_height=place.height, entered_ms=now_ms, expires_ms=until_ms,
+            appeal_until_ms=0, consumes=(), catches_later=True, target=b"", lifts=b"",
+        )  # fmt: skip
+        books.put(OrderRow, identifier, order)
+        books.put(MarketStop, STOP_KEY, stop)
+        schedule(books, until_ms + 1, DueKind.ORDER_EXPIRY, identifier)
+
+
+def _following(books: Books, stop: MarketStop) -> MarketStop:
+    """Join a new stop to the last one. It must not erase the allowance of tasks that have yet to run."""
+    last, now_ms = books.row(MarketStop, STOP_KEY), stop.began_ms
+    if last is None or (last.resumed_ms and now_ms >= last.resumed_ms + DAY_MS):
+        return stop
+    is_fresh = last.hits(now_ms) or (last.until_ms > last.began_ms and backlog_of(books) is not None)
+    return replace(
+        stop, began_ms=last.began_ms if is_fresh or not last.resumed_ms else now_ms, series_ms=last.series_ms
+    )
+
+
+def require_open(books: Books, operation: Operation) -> None:
+    """Refuse with ``market_stopped`` if a stop suspends this operation."""
+    if (stop := current_stop(books)) is not None and not _is_open(operation):
+        raise Refused(Reason.MARKET_STOPPED, name_of(stop.order))
+
+
+def _is_open(operation: Operation) -> bool:
+    if isinstance(operation, EndRepo) and (operation.release or not operation.by):
+        return False  # Only one side's notice is a right.
+    return operation_name(type(operation)) in OPEN_OPERATIONS
+
+
+def resume_market(books: Books, place: BlockContext, stop: MarketStop) -> bool:
+    """Queue a page of the tasks of a stop that has ended. Return whether business goes on in this block."""
+    if resume_postponed(books, RESUME_PAGE) == RESUME_PAGE:
+        return False
+    books.put(MarketStop, STOP_KEY, replace(stop, resumed_ms=place.time_ms))
+    return True

@@ -1,0 +1,40 @@
+"""The declaration of the feature parties."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from p2pledger.engine.ledger.tables import Party
+from p2pledger.market.conditions.claims import Claim, Trusted
+from p2pledger.market.conditions.custody import Beneficiary
+from p2pledger.market.conditions.holders import Merging
+from p2pledger.market.conditions.lookalikes import Lookalike
+from p2pledger.market.conditions.parties import Owner, PartyAccount
+from p2pledger.market.conditions.permissions import Flagging, Permission
+from p2pledger.market.feature import (
+    Feature,
+    NotApplicable,
+)
+from p2pledger.market.features.parties import claims, indexes, omnibus, permissions, registration
+from p2pledger.market.holdings.due import DueKind
+
+_NO_UNITS: Final = NotApplicable("it records who parties are and what they may do, and moves no units")
+
+PARTIES: Final = Feature(
+    name="parties",
+    rows=(Party, Owner, PartyAccount, Lookalike, Beneficiary, Permission, Claim, Trusted, Flagging, Merging),
+    rules={**registration.RULES, **omnibus.RULES, **permissions.RULES, **claims.RULES},
+    scheduled_tasks={DueKind.FLAG_ASSETS: permissions.flag_assets, DueKind.MERGE_HOLDER: registration.merge_holder},
+    views=(),
+    indexes=(indexes.SHARES,),
+    invariants=(),
+    encumbrancers=_NO_UNITS,
+    tasks=NotApplicable("its operations take effect at once"),
+    statement=_NO_UNITS,
+    exposure=_NO_UNITS,
+    cash_ladder=_NO_UNITS,
+    retention=NotApplicable("parties, their accounts and their claims are standing data"),
+    reorganisation=NotApplicable(
+        "customers' shares are positions, and a permission's amount applies to a class of assets"
+    ),
+)

@@ -1,0 +1,160 @@
+"""The rows of programs. Every key begins with an account, so a closed network knows who may read the row."""
+
+from __future__ import annotations
+
+from enum import IntEnum
+from typing import ClassVar
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import Refused
+from p2pledger.engine.ledger.tables import PartRow, Table
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.reasons import Reason
+
+
+@dataclass(frozen=True, slots=True)
+class ProgramRow(PartRow):
+    """Under a program: what a run needs to know. It stays, like the account. Only a finished program has an heir."""
+
+    table: ClassVar[Table] = Table.PROGRAMS
+    kind: ClassVar[int] = 0
+
+    party: bytes
+    rules_version: int
+    slots: int
+    used_slots: int = 0
+    heir: bytes = b""
+
+
+@dataclass(frozen=True, slots=True)
+class Deployment(PartRow):
+    """Under a program: its description for people."""
+
+    table: ClassVar[Table] = Table.PROGRAMS
+    kind: ClassVar[int] = 1
+
+    by: bytes
+    name: str
+    compiler: str
+    source: bytes
+    abi: bytes
+    height: int
+    time_ms: int
+
+
+class File(IntEnum):
+    """The numbers stand in keys."""
+
+    CODE = 0
+    BYTECODE = 1
+    """the creation code with its arguments, which a reader needs in order to verify the program"""
+    SOURCE = 2
+    ABI = 3
+
+
+@dataclass(frozen=True, slots=True)
+class FileRow(PartRow):
+    """Under a program and a ``File``."""
+
+    table: ClassVar[Table] = Table.PROGRAMS
+    kind: ClassVar[int] = 2
+
+    content: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class Slot(PartRow):
+    """Under a program and a storage key: a value that is not zero."""
+
+    table: ClassVar[Table] = Table.PROGRAMS
+    kind: ClassVar[int] = 3
+
+    value: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class Quota(PartRow):
+    """Under a party: its programs that are not cleared yet, and the slots reserved for them."""
+
+    table: ClassVar[Table] = Table.PROGRAMS
+    kind: ClassVar[int] = 4
+
+    programs: int = 0
+    slots: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class WakeUp(PartRow):
+    """Under a program: its one wake-up. ``asked_by`` made the call that led to it, and hears of a failure.
+
+    ``outage_ms`` is the outage that has delayed it. ``is_admitted``: it has waited for gas, and its turn has come.
+    ``set_ms`` is when the program asked for it.
+    """
+
+    table: ClassVar[Table] = Table.PROGRAMS
+    kind: ClassVar[int] = 5
+
+    at_ms: int
+    asked_by: bytes
+    due_ms: int
+    failures: int = 0
+    failure: str = ""
+    outage_ms: int = 0
+    is_admitted: bool = False
+    set_ms: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class Failing(PartRow):
+    """Under ``asked_by`` and a program whose wake-up has failed."""
+
+    table: ClassVar[Table] = Table.PROGRAMS
+    kind: ClassVar[int] = 6
+
+
+@dataclass(frozen=True, slots=True)
+class Waiting(PartRow):
+    """Under a party, a due time and a program: a wake-up that waits for gas."""
+
+    table: ClassVar[Table] = Table.PROGRAMS
+    kind: ClassVar[int] = 7
+
+
+@dataclass(frozen=True, slots=True)
+class LastAdmitted(PartRow):
+    """A single row, while wake-ups wait: the party whose turn it was last."""
+
+    table: ClassVar[Table] = Table.PROGRAMS
+    kind: ClassVar[int] = 8
+
+    party: bytes
+
+
+def file_key(program: bytes, file: File) -> bytes:
+    return FileRow.key(program, bytes((file,)))
+
+
+def program_of(books: Books, program: bytes) -> ProgramRow | None:
+    return books.row(ProgramRow, ProgramRow.key(program))
+
+
+def require_program(books: Books, program: bytes) -> ProgramRow:
+    """Return a program, finished or not, or refuse with ``unknown_program``."""
+    row = program_of(books, program)
+    if row is None:
+        raise Refused(Reason.UNKNOWN_PROGRAM)
+    return row
+
+
+def require_active(books: Books, program: bytes) -> ProgramRow:
+    """Return a program, or refuse with ``unknown_program`` or ``program_finished``."""
+    row = require_program(books, program)
+    if row.heir:
+        raise Refused(Reason.PROGRAM_FINISHED)
+    return row
+
+
+def deployment_of(books: Books, program: bytes) -> Deployment:
+    row = books.row(Deployment, Deployment.key(program))
+    assert row is not None, "a program has no deployment"
+    return row

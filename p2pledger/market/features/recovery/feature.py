@@ -1,0 +1,38 @@
+"""The declaration of the feature recovery."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from p2pledger.market.conditions.membership import RecoveredRow
+from p2pledger.market.feature import (
+    Feature,
+    NotApplicable,
+    View,
+)
+from p2pledger.market.features.recovery import indexes, porting, reports, rules, views
+from p2pledger.market.features.recovery.causes import CAUSES
+from p2pledger.market.holdings.due import DueKind
+from p2pledger.market.reading.readers import Tells
+from p2pledger.primitives.schema.fields import (
+    Account,
+)
+
+_NO_UNITS: Final = NotApplicable("it changes keys and custodians, and a ported holding moves at once")
+
+RECOVERY: Final = Feature(
+    name="recovery",
+    rows=(rules.GuardiansRow, rules.GuardiansChange, rules.RecoveryRow, RecoveredRow),
+    rules={**porting.RULES, **rules.RULES},
+    scheduled_tasks={DueKind.RECOVERY: rules.complete_recovery, DueKind.GUARDIANS: rules.change_guardians},
+    views=(View("recovery", views.recovery, (Account("account"),), Tells.OWN),),
+    indexes=(indexes.PENDING_RECOVERIES, indexes.GUARDIANS_CHANGES),
+    invariants=(),
+    encumbrancers=_NO_UNITS,
+    tasks=reports.tasks,
+    statement=(CAUSES,),
+    exposure=_NO_UNITS,
+    cash_ladder=_NO_UNITS,
+    retention=NotApplicable("an account keeps only its latest recovery"),
+    reorganisation=NotApplicable("guardians and recoveries name no asset"),
+)

@@ -1,0 +1,98 @@
+"""Porting: an expelled member's customers move their holdings to another custodian without its signature."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from types import MappingProxyType
+from typing import Any, Final
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext, Refused, Rule
+from p2pledger.engine.ledger.tables import NOBODY
+from p2pledger.market.conditions import permissions
+from p2pledger.market.conditions.custody import allocated, is_omnibus
+from p2pledger.market.conditions.membership import is_expelled
+from p2pledger.market.conditions.omnibus import credit_customer, reallocate, require_unordered
+from p2pledger.market.conditions.parties import Owner, holder_of
+from p2pledger.market.conditions.restrictions import is_restricted
+from p2pledger.market.features.parties.registration import require_fitting
+from p2pledger.market.features.recovery.rules import hand_over
+from p2pledger.market.holdings.buckets import FREE_SPOT
+from p2pledger.market.holdings.movement import Cause, Movement
+from p2pledger.market.move import move
+from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.governance import PortAccount, PortHolding
+from p2pledger.primitives.market.parties import Allocate, RegisterAccount
+from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.schema.forms import Operation
+
+__all__ = ["RULES"]
+
+
+class PortAccountRule:
+    """Gives an account a new custodian, and new keys, since the old custodian may hold the present ones.
+
+    who may     the owner of an account whose custodian is expelled
+    signed by   the account's owner, then custodian
+    needs       a custodian and an upper account as for *register_account*
+    changes     the account's custodian and policy; unless it is the party's own account, its guardians and their
+                pending recovery end; no unit moves
+    refuses     bad_custody, not_permitted, program_account
+    """
+
+    def must_sign(self, books: Books, operation: PortAccount) -> Iterator[bytes]:
+        yield holder_of(books, operation.account)
+        yield operation.custodian
+
+    def execute(self, books: Books, operation: PortAccount, place: BlockContext) -> None:
+        account, custodian = operation.account, operation.custodian
+        row = books.row(Owner, account)
+        if row is None or not is_expelled(books, row.custodian):
+            raise Refused(Reason.BAD_CUSTODY, "its custodian is not expelled")
+        permissions.require(books, place, custodian, RegisterAccount.code)
+        require_fitting(books, RegisterAccount(account, row.owner, custodian, row.tier, row.kind, operation.upper))
+        books.put(Owner, account, replace(row, custodian=custodian, upper=operation.upper or NOBODY))
+        hand_over(books, place, account, operation.policy)
+
+
+class PortHoldingRule:
+    """Moves all of a customer's share of one asset out of an omnibus account.
+
+    who may     a customer of an expelled member; any customer, to take a restricted share into its own account
+    signed by   customer, then the owner of the target
+    needs       an omnibus account of such a member or share; as the target, an account of the customer or an omnibus
+                account whose owner may allocate; no regulatory order over the share
+    changes     the units move; in an omnibus account they become the customer's share again
+    refuses     bad_custody, insufficient_allocation, not_permitted, order_stops, the guards except that of holders
+    """
+
+    def must_sign(self, books: Books, operation: PortHolding) -> Iterator[bytes]:
+        yield operation.customer
+        yield holder_of(books, operation.target)
+
+    def execute(self, books: Books, operation: PortHolding, place: BlockContext) -> None:
+        account, customer, asset, target = operation.account, operation.customer, operation.asset, operation.target
+        is_own = holder_of(books, target) == customer
+        may_leave = is_expelled(books, account) or (is_own and is_restricted(books, asset))
+        if not is_omnibus(books, account) or not may_leave:
+            raise Refused(Reason.BAD_CUSTODY, "no omnibus account of an expelled member")
+        if target == account or not (is_own or is_omnibus(books, target)):
+            raise Refused(Reason.BAD_CUSTODY, "the target is not the customer's, nor an omnibus account")
+        share = allocated(books, account, asset, customer)
+        if not share:
+            raise Refused(Reason.INSUFFICIENT_ALLOCATION, "share")
+        if not is_own:
+            permissions.require(books, place, target, Allocate.code, asset=asset, amount=share)
+        require_unordered(books, place, account, asset, customer, share)
+        reallocate(books, account, asset, customer, b"", share)
+        before = books.holding(asset, target).free
+        move(books, place, Movement(asset, account, FREE_SPOT, target, FREE_SPOT, share, Cause.OWNER, operation.code))
+        if not is_own:
+            if books.holding(asset, target).free < before + share:
+                raise Refused(Reason.ORDER_STOPS, "an order would take them from the new custodian")
+            credit_customer(books, target, asset, customer, share)
+
+
+RULES: Final[Mapping[type[Operation], Rule[Any]]] = MappingProxyType(
+    {PortAccount: PortAccountRule(), PortHolding: PortHoldingRule()}
+)

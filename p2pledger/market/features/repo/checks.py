@@ -1,0 +1,109 @@
+"""Preconditions shared by repo rules."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Final
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import (
+    BlockContext,
+    Refused,
+    require_account,
+    require_asset,
+)
+from p2pledger.engine.ledger.tables import AccountFlag, AssetFlag
+from p2pledger.market.conditions import holders
+from p2pledger.market.conditions.calendars import CalendarRow
+from p2pledger.market.conditions.orders import OrderRow, name_of, orders_over
+from p2pledger.market.conditions.parties import holder_of
+from p2pledger.market.conditions.restrictions import require_unrestricted
+from p2pledger.market.conditions.retired import require_not_retired
+from p2pledger.market.features.repo.cover import Pledge, Prices, pledges_of
+from p2pledger.market.features.repo.rows import (
+    AgreementRow,
+    RepoRow,
+    repos_under,
+    require_agreement,
+)
+from p2pledger.primitives.market.repos import (
+    AgreeRepoTerms,
+)
+from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.text.amounts import amount_text
+
+__all__ = [
+    "require",
+    "require_covered",
+    "require_day",
+    "require_eligible",
+    "require_in_force",
+    "require_unordered",
+    "require_unordered_side",
+    "require_unused",
+]
+
+_MOST_DAYS_AHEAD: Final = 36_525
+
+
+def require(fits: object, what: str) -> None:
+    """``bad_repo``, naming what does not fit."""
+    if not fits:
+        raise Refused(Reason.BAD_REPO, what)
+
+
+def require_in_force(books: Books, agreement: bytes) -> AgreementRow:
+    row = require_agreement(books, agreement)
+    require(not row.net_payer, "the master agreement was closed out")
+    return row
+
+
+def require_day(calendar: CalendarRow, place: BlockContext, day: int) -> int:
+    """A business day whose cut-off is still to come; 0 is today."""
+    today = calendar.day_of(place.time_ms)
+    day = day or today
+    require(day <= today + _MOST_DAYS_AHEAD, "the day is more than 100 years ahead")
+    if not calendar.is_business_day(day) or place.time_ms > calendar.cut_off_ms(day):
+        raise Refused(Reason.BAD_REPO, calendar.next_open(day, place.time_ms))
+    return day
+
+
+def require_eligible(
+    books: Books, place: BlockContext, terms: AgreeRepoTerms, giver: bytes, asset: bytes, units: int
+) -> None:
+    """The agreement lists the asset, and the other side may hold it: that side may come to own it."""
+    require(any(each.asset == asset for each in terms.eligible), "the agreement does not list the asset as eligible")
+    require(not require_asset(books, asset).flags & AssetFlag.MATURED, f"{asset_text(asset)} has matured")
+    require_unrestricted(books, asset, "collateral")
+    taker = terms.other if giver == terms.by else terms.by
+    holders.judge(books, place, asset, holder_of(books, taker), units, giver=holder_of(books, giver))
+
+
+def require_covered(prices: Prices, missing: int, what: str) -> None:
+    """``margin_short``, naming the amount."""
+    if missing > 0:
+        decimals = require_asset(prices.books, prices.terms.money).decimals
+        raise Refused(Reason.MARGIN_SHORT, f"{what}: {amount_text(missing, decimals)} short")
+
+
+def require_unordered(books: Books, place: BlockContext, pledges: Iterable[Pledge]) -> None:
+    """An order waits for what a pledge leaves over, so the sides may not enlarge the right that goes before it."""
+    for asset, account in sorted({(each.asset, each.account) for each in pledges}):
+        for identifier in orders_over(books, asset, account):
+            order = books.row(OrderRow, identifier)
+            if order is not None and order.stands_at(place.time_ms):
+                raise Refused(Reason.ORDER_STOPS, name_of(identifier))
+
+
+def require_unused(books: Books, identifier: bytes) -> None:
+    if books.row(RepoRow, RepoRow.key(identifier)) is not None:
+        raise Refused(Reason.IDENTIFIER_USED)
+    require_not_retired(books, identifier)
+
+
+def require_unordered_side(books: Books, place: BlockContext, terms: AgreeRepoTerms, account: bytes) -> None:
+    """No order over an account waits for anything that it has pledged under the agreement."""
+    if require_account(books, account).flags & AccountFlag.ORDERED:
+        pledges = pledges_of(books, terms, repos_under(books, terms.id))
+        require_unordered(books, place, [each for each in pledges if each.account == account])

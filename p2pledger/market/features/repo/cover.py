@@ -1,0 +1,125 @@
+"""Cover: the mutual obligations under an agreement, and the collateral pledged for them.
+
+Margin and close-out use the same sum: margin at published prices less haircuts, close-out at the prices obtained.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from fractions import Fraction
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import (
+    BlockContext,
+    Refused,
+)
+from p2pledger.market.conditions.calendars import require_calendar
+from p2pledger.market.conditions.published import Published
+from p2pledger.market.conditions.valuation import Valuation
+from p2pledger.market.features.repo.rows import (
+    RepoRow,
+    debts_under,
+    received_under,
+)
+from p2pledger.market.holdings.buckets import Bucket, Spot, amount_in
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.market.repos import (
+    AgreeRepoTerms,
+)
+from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.text.rates import NO_RATE
+
+__all__ = ["Pledge", "Prices", "margin_of", "net_debt", "pledges_of", "shortfall"]
+
+
+class Prices:
+    """Today's prices under an agreement, in smallest units. Refuses ``stale_price`` where none is young enough."""
+
+    def __init__(self, books: Books, place: BlockContext, terms: AgreeRepoTerms, *, with_haircuts: bool = True) -> None:
+        self.books, self.place, self.terms = books, place, terms
+        self.day = require_calendar(books, terms.calendar).day_of(place.time_ms)
+        told = Published(books=books, publishers=terms.publishers, greatest_age=terms.greatest_age)
+        received = received_under(books, terms.id)
+        self._valuation = Valuation(books, told, terms.money, self.day, received)
+        self._haircuts = {each.asset: each.haircut for each in (*received, *terms.eligible)} if with_haircuts else {}
+        self._known: dict[bytes, Fraction] = {}
+
+    def of(self, asset: bytes) -> Fraction:
+        if asset not in self._known:
+            self._known[asset] = self._look_up(asset)
+        return self._known[asset]
+
+    def override(self, asset: bytes, price: Fraction) -> None:
+        self._known[asset] = price
+
+    def worth(self, asset: bytes, units: int) -> int:
+        """Rounded down."""
+        return int(units * self.of(asset)) if units else 0
+
+    def worth_of(self, row: RepoRow) -> int:
+        """Return the value of all of a repo's collateral."""
+        return sum(self.worth(asset, units) for asset, units in row.collateral.items())
+
+    def _look_up(self, asset: bytes) -> Fraction:
+        try:
+            return self._valuation.price(asset, self._haircuts.get(asset, NO_RATE))
+        except InvalidInput as error:
+            raise Refused(Reason.STALE_PRICE, error.what) from None
+
+
+@dataclass(frozen=True, slots=True)
+class Pledge:
+    """Units in the bucket PLEDGED."""
+
+    account: bytes
+    asset: bytes
+    reference: bytes
+    units: int
+
+
+def margin_of(books: Books, terms: AgreeRepoTerms) -> list[Pledge]:
+    """What both sides have pledged under the agreement itself, money first."""
+    spot = Spot(Bucket.PLEDGED, terms.id)
+    return [
+        Pledge(account, asset, spot.reference, units)
+        for asset in (terms.money, *(each.asset for each in (*terms.eligible, *received_under(books, terms.id))))
+        for account in (terms.by, terms.other)
+        if (units := amount_in(books, asset, account, spot))
+    ]
+
+
+def pledges_of(books: Books, terms: AgreeRepoTerms, repos: Sequence[RepoRow]) -> list[Pledge]:
+    """The margin, then the collateral of those repos whose title has stayed."""
+    pledged = [row for row in repos if row.is_running and not row.passes_title]
+    return margin_of(books, terms) + [
+        Pledge(row.seller, asset, row.pledged_under, units)
+        for row in pledged
+        for asset, units in row.collateral.items()
+        if units
+    ]
+
+
+def net_debt(prices: Prices, repos: Sequence[RepoRow]) -> tuple[bytes, int]:
+    """(who owes, how much) when cash, interest, equivalent securities and debts are set off against each other."""
+    terms, net = prices.terms, 0
+    for row in repos:
+        if row.is_running:
+            owed = row.amount_due(prices.place, prices.day) - (prices.worth_of(row) if row.passes_title else 0)
+            net += owed if row.seller == terms.by else -owed
+    for debt in debts_under(prices.books, terms.id):
+        if debt.money == terms.money:
+            net += debt.total if debt.payer == terms.by else -debt.total
+    amount = abs(net) if prices.place.has(Gate.EXACT_CONTRACT_AMOUNTS) else min(abs(net), U64_MAX)
+    return terms.by if net > 0 else terms.other, amount
+
+
+def shortfall(prices: Prices, repos: Sequence[RepoRow]) -> tuple[bytes, int]:
+    """(the net debtor, what its pledges do not cover). At most one side is short."""
+    debtor, missing = net_debt(prices, repos)
+    for each in pledges_of(prices.books, prices.terms, repos):
+        if each.account == debtor:
+            missing -= prices.worth(each.asset, each.units)
+    return debtor, max(0, missing)

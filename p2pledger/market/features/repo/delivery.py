@@ -1,0 +1,113 @@
+"""Delivery: the net movements required when repos change, made atomically.
+
+A running repo records the location of its collateral: pledged in the seller's account, or with the buyer. Every event
+consists of the repos before, the repos after, and payments. Only the difference moves, so rolls, pair-offs and
+novations deliver nothing twice, without special rules.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import (
+    BlockContext,
+    Refused,
+)
+from p2pledger.market.features.contracts.lateness import is_at_fault
+from p2pledger.market.features.repo.rows import (
+    DebtRow,
+    Delay,
+    RepoRow,
+)
+from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot
+from p2pledger.market.holdings.movement import Cause, Movement, Purpose
+from p2pledger.market.move import move
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.market.business_causes import BusinessCause
+from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.reasons import Reason
+
+__all__ = ["Delivery"]
+
+
+@dataclass(slots=True)
+class Delivery:
+    """Changes by asset and account, and of pledges by their reference too. ``operation`` is 0 in a scheduled task."""
+
+    operation: int = 0
+    owned: Counter[tuple[bytes, bytes]] = field(default_factory=Counter)
+    pledged: Counter[tuple[bytes, bytes, bytes]] = field(default_factory=Counter)
+    steps: list[tuple[BusinessCause, RepoRow | DebtRow]] = field(default_factory=list)
+    """The events that it settles, for statements. Margin needs none."""
+
+    def transfer(self, asset: bytes, giver: bytes, taker: bytes, amount: int) -> None:
+        """A negative amount goes the other way."""
+        self.owned[asset, giver] -= amount
+        self.owned[asset, taker] += amount
+
+    def pledge(self, asset: bytes, account: bytes, reference: bytes, amount: int) -> None:
+        """A negative amount is released."""
+        self.pledged[asset, account, reference] += amount
+
+    def change(self, cause: BusinessCause, before: RepoRow, *after: RepoRow) -> None:
+        """Adds the collateral that moves when one repo becomes others."""
+        self.steps.append((cause, before))
+        for row, sign in ((before, -1), *((row, 1) for row in after)):
+            for asset, units in row.collateral.items() if row.is_running else ():
+                if row.passes_title:
+                    self.transfer(asset, row.seller, row.buyer, sign * units)
+                else:
+                    self.pledge(asset, row.seller, row.pledged_under, sign * units)
+
+    def make(self, books: Books, place: BlockContext) -> None:
+        """For a transaction: moves everything, or refuses."""
+        for movement in self._movements():
+            move(books, place, movement)
+
+    def attempt(self, books: Books, place: BlockContext) -> Delay | None:
+        """For scheduled tasks: move everything, or move nothing and return the cause and who is short."""
+        mark, why, short, is_forbidden = books.mark(), "", set(), False
+        for movement in self._movements():
+            try:
+                move(books, place, movement)
+            except Refused as refusal:
+                why = why or f"{asset_text(movement.asset)}: {refusal.rule or refusal.reason.title}"
+                if account := _at_fault(books, place, movement, refusal):
+                    short.add(account)
+                else:
+                    is_forbidden = True
+        if not why:
+            return None
+        books.back_to(mark)
+        if is_forbidden and place.has(Gate.CONTRACT_CLOCKS_FOLLOW_FAULT):  # It would fail whatever the sides did.
+            short.clear()
+        return Delay(why, tuple(sorted(short)))
+
+    def _movements(self) -> Iterator[Movement]:
+        """Releases come first and new pledges last, so the same units can serve both."""
+        pledged, code, purpose = sorted(self.pledged.items()), self.operation, Purpose(self)
+        for (asset, account, reference), amount in pledged:
+            if amount < 0:
+                spot = Spot(Bucket.PLEDGED, reference)
+                yield Movement(asset, account, spot, account, FREE_SPOT, -amount, Cause.RETURN, code, purpose)
+        left = dict(sorted(self.owned.items()))
+        for asset, giver in left:
+            for taken, taker in left:
+                if taken == asset and (amount := min(-left[asset, giver], left[asset, taker])) > 0:
+                    left[asset, giver] += amount
+                    left[asset, taker] -= amount
+                    route = giver, FREE_SPOT, taker, FREE_SPOT
+                    yield Movement(asset, *route, amount, Cause.OWNER, code, purpose, is_owed=not code)
+        for (asset, account, reference), amount in pledged:
+            if amount > 0:
+                spot = Spot(Bucket.PLEDGED, reference)
+                yield Movement(asset, account, FREE_SPOT, account, spot, amount, Cause.OWNER, code, purpose)
+
+
+def _at_fault(books: Books, place: BlockContext, movement: Movement, refusal: Refused) -> bytes | None:
+    if refusal.reason is Reason.INELIGIBLE:
+        return movement.target
+    return movement.source if is_at_fault(books, place, movement, refusal) else None

@@ -1,0 +1,51 @@
+"""The declaration of the feature repo."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from p2pledger.engine.ledger.tables import Table
+from p2pledger.market.feature import (
+    Encumbrancer,
+    Feature,
+    View,
+)
+from p2pledger.market.features.repo import close_out, events, indexes, opening, reports, views
+from p2pledger.market.features.repo.causes import CAUSES
+from p2pledger.market.features.repo.income import collect_debt
+from p2pledger.market.features.repo.invariants import check_repos
+from p2pledger.market.features.repo.legs import settle_repo
+from p2pledger.market.features.repo.margin import value_agreement
+from p2pledger.market.features.repo.reorganisation import FOLLOWERS
+from p2pledger.market.features.repo.retention import RETENTIONS
+from p2pledger.market.features.repo.rows import AgreementOf, AgreementRow, DebtRow, RepoRow, RepoUnder
+from p2pledger.market.holdings.due import DueKind
+from p2pledger.market.reading.readers import Tells
+from p2pledger.primitives.market.buckets import Bucket
+from p2pledger.primitives.schema.fields import (
+    Account,
+    Reference,
+)
+
+REPO: Final = Feature(
+    name="repo",
+    rows=(AgreementRow, RepoRow, DebtRow, AgreementOf, RepoUnder),
+    rules={**opening.RULES, **events.RULES, **close_out.RULES},
+    scheduled_tasks={DueKind.REPO: settle_repo, DueKind.REPO_MARGIN: value_agreement, DueKind.REPO_DEBT: collect_debt},
+    views=(
+        View("repos", views.repos, (Account("party"), Reference("after", optional=True)), Tells.OWN),
+        View("repo", views.repo, (Reference("repo"),), Tells.OWN),
+    ),
+    indexes=(indexes.LATE_REPOS, indexes.WAITING_AGREEMENTS, indexes.REPO_DEBTS),
+    invariants=(check_repos,),
+    encumbrancers=(
+        Encumbrancer("repo", Bucket.PLEDGED, Table.REPOS, key=RepoRow.key),
+        Encumbrancer("repo margin", Bucket.PLEDGED, Table.REPOS, key=AgreementRow.key),
+    ),
+    tasks=reports.tasks,
+    statement=(CAUSES,),
+    exposure=reports.exposure,
+    cash_ladder=reports.cash_flows,
+    retention=RETENTIONS,
+    reorganisation=FOLLOWERS,
+)

@@ -1,0 +1,154 @@
+"""Income on collateral: the issuer pays the holder of record, and the ledger passes it on as the repo requires.
+
+Under title transfer the buyer owes the seller the income, even after selling the units (*manufactured income*). Under a
+pledge the seller owes it to the buyer if so agreed. The debt is collected only after the issuer has paid. If the
+issuer paid only a part, the payer passes on its claim for the rest.
+
+Corporate actions are unaware of repos. A repo processes past record dates before any change to it, and once a day, so
+its units are still the ones it had on those dates.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Sequence
+from typing import Final
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import (
+    BlockContext,
+    require_asset,
+)
+from p2pledger.market.conditions.corporate_actions import (
+    ActionRow,
+    ActionStatus,
+    open_actions_of,
+    payable,
+    require_action,
+)
+from p2pledger.market.conditions.reorganisations import old_units_until_ms
+from p2pledger.market.features.contracts.terms import RETRY_MS
+from p2pledger.market.features.obligations.income import assign_unpaid, awaits_claim
+from p2pledger.market.features.obligations.rows import DebtCause, owe
+from p2pledger.market.features.repo.deadlines import delayed, retry_ms
+from p2pledger.market.features.repo.delivery import Delivery
+from p2pledger.market.features.repo.rows import (
+    DebtRow,
+    RepoRow,
+    calendar_under,
+    debt_of,
+    put_debt,
+    repos_under,
+)
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.actions import ActionKind
+from p2pledger.primitives.market.business_causes import BusinessCause
+from p2pledger.primitives.market.repos import (
+    IncomeTo,
+)
+
+__all__ = ["actions_on", "caught_up", "collect_debt", "current_repos", "is_held_back"]
+
+_WHILE_PAYING_MS: Final = 60_000
+
+
+def actions_on(books: Books, repos: Sequence[RepoRow]) -> dict[bytes, list[ActionRow]]:
+    """The open corporate actions of the collateral, by asset."""
+    assets = sorted({asset for row in repos for asset in row.collateral})
+    return {asset: [require_action(books, each) for each in open_actions_of(books, asset)] for asset in assets}
+
+
+def is_held_back(books: Books, place: BlockContext, repos: Sequence[RepoRow]) -> bool:
+    """Return whether a record date of the collateral has passed, and waits for its register to reopen.
+
+    The repos must not change meanwhile: their ``noted_ms`` would pass that date.
+    """
+    assets = {asset for row in repos for asset in row.collateral}
+    closed = {asset: at_ms for asset in assets if (at_ms := old_units_until_ms(books, asset, U64_MAX)) < U64_MAX}
+    return any(
+        at_ms < require_action(books, each).record_ms <= place.time_ms
+        for asset, at_ms in sorted(closed.items())
+        for each in open_actions_of(books, asset)
+    )
+
+
+def caught_up(books: Books, place: BlockContext, repos: Sequence[RepoRow], converted: bytes = b"") -> list[RepoRow]:
+    """Write the debts for record dates that have ended, and return the updated repos.
+
+    The equivalent of a bond that was redeemed in the buyer's hands is its money, which becomes the collateral. A
+    record date that waits for a reorganisation concerns the new units, and counts only for the ``converted`` asset.
+    """
+    if not books.is_reorganising and is_held_back(books, place, repos):
+        return list(repos)
+    actions, found = actions_on(books, repos), []
+    until_ms = {asset: old_units_until_ms(books, asset, place.time_ms) for asset in actions}
+    earned: Counter[tuple[bytes, bytes, bytes, bytes]] = Counter()
+    for before in repos:
+        row = before
+        payer, payee = (row.buyer, row.seller) if row.passes_title else (row.seller, row.buyer)
+        is_passed_on = row.is_running and (row.passes_title or row.income is IncomeTo.BUYER)
+        for asset, action in [(each, action) for each in before.collateral for action in actions[each] if is_passed_on]:
+            held, since_ms, last_ms = before.collateral[asset], before.noted_ms, until_ms[asset]
+            if asset == converted:
+                since_ms, last_ms = last_ms, place.time_ms
+            if action.terms.kind is ActionKind.REDEMPTION:
+                is_paid = action.status in (ActionStatus.PAYING, ActionStatus.PAID)
+                if row.passes_title and is_paid and not awaits_claim(action, row.buyer):
+                    proceeds = _limited(place, payable(action.terms, held))
+                    proceeds -= assign_unpaid(books, place, action, row.buyer, row.seller, proceeds)
+                    money = action.terms.money
+                    units = min(proceeds, U64_MAX - row.collateral.get(money, 0))
+                    # No account holds more money, so the rest cannot be collateral, and is owed at once.
+                    owe(books, place, row.buyer, row.seller, money, proceeds - units, DebtCause.REPO, row.id)
+                    row = replace(row.exchanging(asset, {money: units}), noted_ms=place.time_ms)
+            elif since_ms < action.record_ms <= last_ms:
+                earned[row.agreement, payer, payee, action.terms.id] += held
+                row = replace(row, noted_ms=place.time_ms)
+        if row is not before:
+            books.put(RepoRow, RepoRow.key(row.id), row)
+        found.append(row)
+    for (agreement, payer, payee, identifier), more in earned.items():
+        action = require_action(books, identifier)
+        debt = debt_of(books, agreement, payer, payee, action.terms.money, identifier)
+        units = _limited(place, debt.total_units + more)
+        debt = debt.owing(_limited(place, payable(action.terms, units)), units)
+        put_debt(books, debt, max(action.pay_ms, place.time_ms))
+    return found
+
+
+def _limited(place: BlockContext, amount: int) -> int:
+    """Return an amount, which rules version 4 limits to 64 bits."""
+    return amount if place.has(Gate.EXACT_CONTRACT_AMOUNTS) else min(amount, U64_MAX)
+
+
+def current_repos(books: Books, place: BlockContext, agreement: bytes) -> list[RepoRow]:
+    """The open repos of an agreement, caught up."""
+    return caught_up(books, place, repos_under(books, agreement))
+
+
+def collect_debt(books: Books, place: BlockContext, reference: bytes) -> int:
+    """Scheduled task: pays a debt from the payer's free money, in full or not at all."""
+    debt = books.row(DebtRow, DebtRow.key(reference))
+    assert debt is not None, "a debt is due that nobody owes"
+    require_asset(books, debt.money)  # Rights may be converting.
+    debt = replace(debt, delay=debt.delay.after_outage(books, place, debt.next_ms))
+    if debt.action and (action := require_action(books, debt.action)).status is not ActionStatus.PAID:
+        wait_ms = RETRY_MS if action.missing else _WHILE_PAYING_MS
+        put_debt(books, debt, max(action.pay_ms, place.time_ms + wait_ms))
+        return 1
+    # An amount below the full income shows that an earlier attempt has assigned the unpaid part.
+    if debt.action and action.total and debt.total == payable(action.terms, debt.total_units):
+        assigned = assign_unpaid(books, place, action, debt.payer, debt.payee, debt.total)
+        debt = debt.owing(debt.total - assigned, debt.total_units)
+    delivery = Delivery(steps=[(BusinessCause.REPO_INCOME, debt)])
+    delivery.transfer(debt.money, debt.payer, debt.payee, debt.total)
+    failure, calendar = delivery.attempt(books, place), calendar_under(books, debt.agreement)
+    if failure is None:
+        put_debt(books, debt, 0)
+        return 2
+    if calendar.is_business_day(calendar.day_of(place.time_ms)):
+        debt = replace(debt, delay=delayed(books, place, debt.agreement, debt.delay, failure))
+    put_debt(books, debt, retry_ms(calendar, place, debt.delay))
+    return 2

@@ -1,0 +1,223 @@
+"""Settles the start and end legs of a repo, collateral against cash.
+
+    failed start   retried until its deadline, then cancelled. Interest accrues from the day it settles
+    failed end     retried until it settles. After its deadline the other side may close out. Interest keeps accruing
+                   only while the seller alone is short
+
+Paired-off repos settle atomically. The two halves of a novation attempt that first, so the central counterparty needs
+no assets of its own. If that fails, each half settles separately.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import (
+    BlockContext,
+)
+from p2pledger.market.conditions.calendars import CalendarRow
+from p2pledger.market.features.contracts.lateness import outage_ms
+from p2pledger.market.features.repo.cover import margin_of
+from p2pledger.market.features.repo.deadlines import delayed, retry_ms
+from p2pledger.market.features.repo.delivery import Delivery
+from p2pledger.market.features.repo.income import caught_up, is_held_back
+from p2pledger.market.features.repo.rows import (
+    ON_TIME,
+    Delay,
+    RepoRow,
+    RepoStatus,
+    calendar_under,
+    debts_under,
+    derived_id,
+    put_repo,
+    require_agreement,
+    require_repo,
+    unused_id,
+)
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.business_causes import BusinessCause
+from p2pledger.primitives.market.repos import (
+    RepoKind,
+)
+
+__all__ = ["release_idle_margin", "settle_repo", "step", "with_late_days"]
+
+_COST: Final = 8
+"""Of a try to settle one repo, in settled legs."""
+_WHILE_CLOSED_MS: Final = 60_000
+
+
+def settle_repo(books: Books, place: BlockContext, reference: bytes) -> int:
+    """Scheduled task: runs the next step of a repo, and of its paired repo."""
+    row = require_repo(books, reference)
+    calendar = calendar_under(books, row.agreement)
+    today = calendar.day_of(place.time_ms)
+    row = _after_outage(books, place, calendar, row)
+    day = calendar.business_day_from(today)
+    partners = [_after_outage(books, place, calendar, each) for each in _partner(books, row, day)]
+    group, cost = _after_backlog(books, place, calendar, [row, *partners], day)
+    if today < row.due_day or today != day:
+        put_repo(books, place, group[0], calendar.next_settlement_ms(row.due_day, place.time_ms + 1))
+        return cost + _COST
+    if is_held_back(books, place, group):
+        put_repo(books, place, group[0], place.time_ms + _WHILE_CLOSED_MS)
+        return cost + _COST
+    group = [with_late_days(each, today) for each in caught_up(books, place, group)]
+    cost, failure = cost + _COST * len(group), _attempt(books, place, group, today)
+    if failure and group[-1].agreement != row.agreement:
+        group = group[:1]
+        failure = _attempt(books, place, group, today)
+    if failure:
+        _postpone(books, place, calendar, group, failure)
+    return cost
+
+
+def _after_outage(books: Books, place: BlockContext, calendar: CalendarRow, row: RepoRow) -> RepoRow:
+    """The repo without the time that an outage took from a late side: neither its deadline nor its interest ran."""
+    if outage_ms(books, place, row.next_ms) and row.delay.short == (row.seller,):
+        row = _skipping(row, calendar.day_of(place.time_ms) - calendar.day_of(row.next_ms))
+    return replace(row, delay=row.delay.after_outage(books, place, row.next_ms))
+
+
+def _after_backlog(
+    books: Books, place: BlockContext, calendar: CalendarRow, group: list[RepoRow], day: int
+) -> tuple[list[RepoRow], int]:
+    """Return the repos and the cost of a trial. If a backlog held a late seller's task over midnight and the seller
+    could settle now, its repo bears no interest from the task's day up to ``day``, the first on which it can settle.
+    """
+    if not place.has(Gate.CONTRACT_CLOCKS_FOLLOW_FAULT):
+        return group, 0
+    excused = [
+        _skipping(row, day - calendar.day_of(row.next_ms))
+        if row.delay.short == (row.seller,)
+        and calendar.day_of(row.next_ms) < calendar.day_of(place.time_ms)
+        and not outage_ms(books, place, row.next_ms)
+        else row
+        for row in group
+    ]
+    if excused == group:
+        return group, 0
+    mark = books.mark()
+    failure = _attempt(books, place, [with_late_days(each, day) for each in caught_up(books, place, excused)], day)
+    books.back_to(mark)
+    short = failure.short if failure else ()
+    return [old if old.seller in short else new for old, new in zip(group, excused, strict=True)], _COST * len(group)
+
+
+def _skipping(row: RepoRow, days: int) -> RepoRow:
+    """A late repo with its end so many days later, and no interest for them."""
+    if not row.is_running or row.rate_day or days <= 0:
+        return row
+    return replace(row, end_day=row.end_day + days, owed_day=row.owed_day + days)
+
+
+def with_late_days(row: RepoRow, today: int) -> RepoRow:
+    """The repo with today as its end, if only its seller has kept it from ending."""
+    if row.is_running and row.delay.short == (row.seller,) and not row.rate_day:
+        return replace(row, end_day=max(row.end_day, today))
+    return row
+
+
+def _partner(books: Books, row: RepoRow, today: int) -> list[RepoRow]:
+    other = books.row(RepoRow, RepoRow.key(row.paired_with)) if row.paired_with else None
+    if other is None:  # It has none, or that one has ended and retired.
+        return []
+    changes_rate = any(each.is_running and each.rate_day for each in (row, other))
+    return [other] if other.paired_with == row.id and 0 < other.due_day <= today and not changes_rate else []
+
+
+def step(place: BlockContext, row: RepoRow, today: int, delivery: Delivery, successor: bytes = b"") -> list[RepoRow]:
+    """What a repo becomes by its next step. What has to move for that is added to the delivery.
+
+    ``successor`` is its identifier after a roll or a change of rate; by default the derived one.
+    """
+    successor = successor or derived_id(row.id, b"next")
+    row, repaid = replace(row, delay=ON_TIME, noted_ms=place.time_ms), 0
+    if not row.is_running and 0 < row.end_day < today:
+        after = [replace(row, status=RepoStatus.CANCELLED)]
+    elif not row.is_running:
+        after = [replace(row, status=RepoStatus.RUNNING, start_day=today, owed_day=today)]
+        repaid = 0 if row.repo_kind is RepoKind.PLEDGE else -row.cash
+    elif row.rate_day:
+        day = max(row.rate_day, row.owed_day)
+        after = _renewed(successor, row, day, replace(row.owing(row.amount_due(place, day)), rate=row.next_rate))
+    elif row.roll_to:
+        after = _renewed(
+            successor, row, row.end_day, replace(row.owing(row.cash), end_day=max(row.roll_to, row.end_day))
+        )
+        repaid = row.amount_due(place, today) - row.cash
+    else:
+        after, repaid = [replace(row, status=RepoStatus.ENDED)], row.amount_due(place, today)
+    cause = BusinessCause.REPO_INTEREST if after[1:] else BusinessCause.REPO_CLOSING
+    delivery.change(cause if row.is_running else BusinessCause.REPO_OPENING, row, *after)
+    delivery.transfer(row.money, row.seller, row.buyer, repaid)
+    return after
+
+
+def _renewed(identifier: bytes, old: RepoRow, day: int, new: RepoRow) -> list[RepoRow]:
+    return [
+        replace(old, status=RepoStatus.REPLACED, end_day=day, successors=(identifier,)),
+        replace(new, id=identifier, start_day=day, owed_day=day, rate_day=0, roll_to=0),
+    ]
+
+
+def release_idle_margin(books: Books, agreement: bytes, delivery: Delivery) -> bool:
+    """Adds the return of all margin to a delivery if nothing is owed any more; whether that is so."""
+    row = require_agreement(books, agreement)
+    if row.open_count or debts_under(books, agreement):
+        return False
+    for each in margin_of(books, row.terms):
+        delivery.pledge(each.asset, each.account, each.reference, -each.units)
+    return True
+
+
+def _attempt(books: Books, place: BlockContext, group: Sequence[RepoRow], today: int) -> Delay | None:
+    mark, delivery = books.mark(), Delivery()
+    for row in group:
+        for after in step(place, row, today, delivery, unused_id(books, row.id, b"next")):
+            put_repo(books, place, after)
+    for row in group:
+        _hand_on_partner(books, require_repo(books, row.id))
+    # Margin comes back with the last repurchase, so nobody needs that money twice.
+    for agreement in sorted({row.agreement for row in group}):
+        release_idle_margin(books, agreement, delivery)
+    failure = delivery.attempt(books, place)
+    if failure:
+        books.back_to(mark)
+    return failure
+
+
+def _hand_on_partner(books: Books, row: RepoRow) -> None:
+    """The partner of a repo that was renewed, or the partner's own successor, is paired with the new one."""
+    if row.successors and row.paired_with:
+        partner = books.row(RepoRow, RepoRow.key(row.paired_with))
+        if partner is not None and partner.successors:
+            partner = books.row(RepoRow, RepoRow.key(partner.successors[0]))
+        if partner is not None and partner.paired_with == row.id:
+            books.put(RepoRow, RepoRow.key(partner.id), replace(partner, paired_with=row.successors[0]))
+
+
+def _postpone(
+    books: Books, place: BlockContext, calendar: CalendarRow, group: Sequence[RepoRow], failure: Delay
+) -> None:
+    if place.has(Gate.CONTRACT_CLOCKS_FOLLOW_FAULT):
+        # A seller that becomes the only obstacle owes interest from today, and none for the delay so far.
+        today = calendar.day_of(place.time_ms)
+        group = [
+            _skipping(replace(row, owed_day=min(row.owed_day, row.end_day)), today - row.end_day)
+            if row.is_running and not row.rate_day and failure.short == (row.seller,) != row.delay.short
+            else row
+            for row in group
+        ]
+    rows = [replace(row, delay=delayed(books, place, row.agreement, row.delay, failure)) for row in group]
+    lapsed = [row.id for row in rows if row.delay.is_overdue and not row.is_running]
+    for row in rows:
+        if row.id in lapsed:
+            put_repo(books, place, replace(row, status=RepoStatus.CANCELLED))
+        elif lapsed:  # Alone it moves other amounts, which nobody was late with yet.
+            put_repo(books, place, replace(row, delay=ON_TIME))
+        else:
+            put_repo(books, place, row, retry_ms(calendar, place, row.delay))

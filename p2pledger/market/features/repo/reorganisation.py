@@ -1,0 +1,104 @@
+"""Repos follow a reorganisation: all outturns of the collateral become collateral, and the cash stays as agreed.
+
+A pledge covers what its spot has received. Under a transfer of title, and before the start, the equivalent securities
+are the outturns of the repo's own units, whoever holds them now. A repo that has not started is cancelled if nothing
+replaces its collateral.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext
+from p2pledger.market.conditions.reorganisations import Change
+from p2pledger.market.conditions.valuation import with_outturns
+from p2pledger.market.feature import Follower, Stage
+from p2pledger.market.features.obligations.rows import DebtCause, owe
+from p2pledger.market.features.repo.income import caught_up
+from p2pledger.market.features.repo.rows import (
+    AgreementRow,
+    DebtRow,
+    RepoRow,
+    RepoStatus,
+    put_debt,
+    put_repo,
+    repos_under,
+)
+from p2pledger.market.holdings.buckets import Bucket, Spot
+from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.frozen_records import replace
+
+
+def _accept_outturns(books: Books, place: BlockContext, change: Change, key: bytes, row: AgreementRow) -> None:
+    """Make the outturns count before any margin converts, so that no valuation misses them."""
+    received = with_outturns(books, change, row.terms.money, row.terms.eligible, row.received)
+    books.put(AgreementRow, key, replace(row, received=received))
+
+
+def _follow_repos(books: Books, place: BlockContext, change: Change, key: bytes, row: RepoRow) -> None:
+    """Convert all repos of an agreement at once, because several may share a spot."""
+    if not row.is_open or change.asset not in row.collateral:
+        return
+    repos = repos_under(books, row.agreement)
+    concerned = caught_up(books, place, [each for each in repos if change.asset in each.collateral])
+    spots: defaultdict[tuple[bytes, bytes], list[RepoRow]] = defaultdict(list)
+    converted = []
+    for each in (*concerned, *(each for each in repos if change.asset not in each.collateral)):
+        if each.is_running and not each.passes_title:
+            spots[each.seller, each.pledged_under].append(each)
+        elif change.asset in each.collateral:
+            converted.append(_equivalent(books, place, change, each))
+    for pledges in spots.values():
+        converted += _pledged(books, change, pledges)
+    # The repo earns no income of the outturns' past record dates.
+    converted = [replace(each, noted_ms=place.time_ms) for each in converted]
+    for each in caught_up(books, place, converted, change.asset):
+        change.skip(books, RepoRow, RepoRow.key(each.id))
+        if each.is_open:
+            books.put(RepoRow, RepoRow.key(each.id), each)
+        else:
+            put_repo(books, place, each)
+
+
+def _equivalent(books: Books, place: BlockContext, change: Change, row: RepoRow) -> RepoRow:
+    outturn, others = change.outturn(row.collateral[change.asset]), row.collateral | {change.asset: 0}
+    fitting = {asset: min(units, U64_MAX - others.get(asset, 0)) for asset, units in outturn.items()}
+    after = row.exchanging(change.asset, fitting)
+    if not row.is_running:
+        return after if after.units and fitting == outturn else replace(row, status=RepoStatus.CANCELLED)
+    for asset, units in outturn.items():  # No account holds more, so the rest is owed at once.
+        owe(books, place, row.buyer, row.seller, asset, units - fitting[asset], DebtCause.REPO, row.id)
+    return after
+
+
+def _pledged(books: Books, change: Change, rows: Sequence[RepoRow]) -> Iterator[RepoRow]:
+    """Share what a spot has received among its repos, by their old units."""
+    concerned = [row for row in rows if change.asset in row.collateral]
+    received = change.in_spot(books, rows[0].seller, Spot(Bucket.PLEDGED, rows[0].pledged_under))
+    for asset in received.keys() - {change.asset}:
+        received[asset] -= sum(row.collateral.get(asset, 0) for row in rows)
+    whole, seen = sum(row.collateral[change.asset] for row in concerned) or 1, 0
+    for row in concerned:
+        before, seen = seen, seen + row.collateral[change.asset]
+        shares = {asset: seen * units // whole - before * units // whole for asset, units in received.items()}
+        yield row.exchanging(change.asset, shares)
+
+
+def _follow_income(books: Books, place: BlockContext, change: Change, key: bytes, row: DebtRow) -> None:
+    """Convert manufactured income that is owed in rights. Outturns in other assets become obligations."""
+    if row.money == change.asset:
+        outturn = change.outturn(row.total)
+        kept = outturn.pop(change.asset, 0)
+        put_debt(books, row.owing(kept, row.total_units), row.next_ms if kept else 0)
+        for asset, amount in outturn.items():
+            owe(books, place, row.payer, row.payee, asset, amount, DebtCause.REPO, row.id)
+
+
+FOLLOWERS: Final = (
+    Follower(AgreementRow, Stage.PREPARE, _accept_outturns),
+    Follower(DebtRow, Stage.FOLLOW, _follow_income),
+    Follower(RepoRow, Stage.FOLLOW, _follow_repos),
+)

@@ -1,0 +1,35 @@
+"""A repo is finished when it has ended, was cancelled, replaced or closed out. Its master agreement stays."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext
+from p2pledger.market.conditions.corporate_actions import needs_of_action
+from p2pledger.market.conditions.needed import Need
+from p2pledger.market.conditions.retired import remember
+from p2pledger.market.feature import Retention
+from p2pledger.market.features.repo.rows import DebtRow, RepoRow, repos_under
+
+
+def _finished_ms(books: Books, key: bytes, row: RepoRow) -> int | None:
+    return None if row.is_open else 0
+
+
+def _retire(books: Books, place: BlockContext, key: bytes, row: RepoRow) -> int:
+    """A successor, or the rest of a partial delivery, pledges under this identifier. Orders find that by this row."""
+    others = repos_under(books, row.agreement) if row.pledged_under == row.id and not row.passes_title else []
+    if all(each.pledged_under != row.id for each in others):
+        books.put(RepoRow, key, None)
+        remember(books, place, row.id, row.start_day)
+    return 1 + len(others)
+
+
+def needs_of_debt(books: Books, place: BlockContext, key: bytes, row: DebtRow) -> Iterator[Need]:
+    """Manufactured income is collected by the terms of its corporate action."""
+    return needs_of_action(books, row.action)
+
+
+RETENTIONS: Final = (Retention(RepoRow, _finished_ms, _retire),)

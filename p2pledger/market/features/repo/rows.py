@@ -1,0 +1,406 @@
+"""The rows of REPOS: master agreements, their repos, and money debts."""
+
+from __future__ import annotations
+
+import hashlib
+from collections import Counter
+from collections.abc import Mapping
+from enum import IntEnum
+from itertools import islice
+from typing import Annotated, ClassVar, Final
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import (
+    BlockContext,
+    Refused,
+)
+from p2pledger.engine.ledger.tables import PartRow, Table
+from p2pledger.market.conditions.calendars import CalendarRow, require_calendar
+from p2pledger.market.conditions.retired import is_retired, missing
+from p2pledger.market.features.contracts.lateness import outage_ms
+from p2pledger.market.features.contracts.terms import RETRY_MS
+from p2pledger.market.holdings.due import DueKind, schedule, unschedule
+from p2pledger.market.holdings.stop import CURE_MS, resumed_ms
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.codec import U64_MAX, big_bytes
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.contracts import Eligible
+from p2pledger.primitives.market.repos import (
+    AgreeRepoTerms,
+    IncomeTo,
+    NovatedTerms,
+    RepoKind,
+    agreement_id,
+)
+from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.schema.forms import Formed, since
+from p2pledger.primitives.text.rates import BILLION, NO_RATE
+
+__all__ = [
+    "MOST_OPEN",
+    "ON_TIME",
+    "AgreementOf",
+    "AgreementRow",
+    "DebtRow",
+    "Delay",
+    "RepoRow",
+    "RepoStatus",
+    "RepoUnder",
+    "calendar_under",
+    "debt_of",
+    "debts_under",
+    "derived_id",
+    "put_agreement",
+    "put_debt",
+    "put_repo",
+    "repos_under",
+    "require_agreement",
+    "require_repo",
+]
+
+MOST_OPEN: Final = 256
+"""Open repos under one agreement. A valuation and a close-out read all of them at once."""
+
+
+def split(total: int) -> tuple[int, bytes]:
+    """Return as much of a number as a 64-bit field holds, and the excess in big-endian bytes."""
+    return min(total, U64_MAX), big_bytes(max(0, total - U64_MAX))
+
+
+def _joined(field: int, excess: bytes) -> int:
+    return field + int.from_bytes(excess, "big")
+
+
+class RepoStatus(IntEnum):
+    """Where a repo stands. The numbers stand in rows."""
+
+    PENDING = 0
+    RUNNING = 1
+    ENDED = 2
+    CANCELLED = 3
+    """it never started"""
+    REPLACED = 4
+    """by a roll, a change of rate or a novation"""
+    CLOSED_OUT = 5
+
+
+@dataclass(frozen=True, slots=True)
+class Delay(Formed):
+    """Why something that is due has not happened. ``short`` names who answers for it, if anybody does.
+
+    ``is_overdue`` is set by a try that fails at or after the deadline, never by the clock alone.
+    """
+
+    why: str = ""
+    short: tuple[bytes, ...] = ()
+    deadline_ms: int = 0
+    is_overdue: bool = False
+
+    def is_default_of(self, account: bytes) -> bool:
+        return self.is_overdue and account in self.short
+
+    def after_outage(self, books: Books, place: BlockContext, due_ms: int) -> Delay:
+        """Return the delay with an open deadline postponed by the outage, if any, of a task due at ``due_ms``."""
+        lost_ms = outage_ms(books, place, due_ms, has_time=self.deadline_ms >= resumed_ms(books) + CURE_MS)
+        if not lost_ms or not self.deadline_ms or self.is_overdue:
+            return self
+        return replace(self, deadline_ms=max(self.deadline_ms + lost_ms, place.time_ms + RETRY_MS))
+
+
+ON_TIME: Final = Delay()
+
+
+@dataclass(frozen=True, slots=True)
+class AgreementRow(PartRow):
+    """A master agreement under its identifier.
+
+    ``called`` is the amount of the open margin ``call``. ``untold`` names the price that the last valuation lacked.
+    After a close-out ``net_payer`` owed ``net_sum``, before any collateral was applied.
+    """
+
+    table: ClassVar[Table] = Table.REPOS
+    kind: ClassVar[int] = 1
+
+    terms: AgreeRepoTerms
+    open_count: int = 0
+    next_ms: int = 0
+    call: Delay = ON_TIME
+    called: int = 0
+    untold: str = ""
+    net_payer: bytes = b""
+    net_sum: int = 0
+    excess: Annotated[bytes, since(5)] = b""
+    """Of ``called`` or ``net_sum`` (``split``); at most one of them is set."""
+    received: Annotated[tuple[Eligible, ...], since(5)] = ()
+    """Outturns of eligible securities. They count as collateral, but are not eligible for new business."""
+
+    @property
+    def total(self) -> int:
+        """The whole margin call, or the whole sum of the close-out."""
+        return _joined(self.called or self.net_sum, self.excess)
+
+    def with_call(self, call: Delay, total: int) -> AgreementRow:
+        called, excess = split(total)
+        return replace(self, call=call, called=called, excess=excess)
+
+
+@dataclass(frozen=True, slots=True)
+class Collateral(Formed):
+    """Units of one asset."""
+
+    asset: bytes
+    units: int
+
+
+@dataclass(frozen=True, slots=True)
+class RepoRow(PartRow):
+    """A repo or a pledge under its identifier. It is kept when it has ended."""
+
+    table: ClassVar[Table] = Table.REPOS
+    kind: ClassVar[int] = 2
+
+    id: bytes
+    repo_kind: RepoKind
+    seller: bytes
+    buyer: bytes
+    asset: bytes
+    units: int
+    money: bytes
+    cash: int
+    rate: int
+    year_days: int
+    start_day: int
+    end_day: int
+    income: IncomeTo
+    owed: int
+    """The cash with its interest up to ``owed_day``."""
+    owed_day: int
+    package: bytes
+    """Shared by the pieces of a repo, by its successors, and by repos that were paired off."""
+    pledged_under: bytes
+    """The reference of its pledged units. A successor keeps it, so they never come free in between."""
+    status: RepoStatus = RepoStatus.PENDING
+    next_ms: int = 0
+    noted_ms: int = 0
+    """Record dates that ended up to this time have been processed."""
+    delay: Delay = ON_TIME
+    paired_with: bytes = b""
+    roll_to: int = 0
+    rate_day: int = 0
+    next_rate: int = NO_RATE
+    successors: tuple[bytes, ...] = ()
+    owed_excess: Annotated[bytes, since(5)] = b""
+    outturns: Annotated[tuple[Collateral, ...], since(5)] = ()
+    """Collateral in assets other than ``asset``, which reorganisations have added."""
+
+    @property
+    def collateral(self) -> dict[bytes, int]:
+        """All of its collateral by asset, ``asset`` first."""
+        return {self.asset: self.units} | {each.asset: each.units for each in self.outturns}
+
+    def exchanging(self, asset: bytes, new: Mapping[bytes, int]) -> RepoRow:
+        """Return the repo with other collateral in place of one asset."""
+        merged = Counter[bytes]()
+        for each, units in self.collateral.items():
+            merged.update(new if each == asset else {each: units})
+        first, *others = [Collateral(*each) for each in merged.items() if each[1]] or [
+            Collateral(next(iter(merged), asset), 0)
+        ]
+        return replace(self, asset=first.asset, units=first.units, outturns=tuple(others))
+
+    is_amended: Annotated[bool, since(5)] = False
+    """One of its ``NovatedTerms`` has changed since it was opened. A successor inherits that."""
+
+    @property
+    def total_owed(self) -> int:
+        return _joined(self.owed, self.owed_excess)
+
+    def owing(self, total: int) -> RepoRow:
+        owed, excess = split(total)
+        return replace(self, owed=owed, owed_excess=excess)
+
+    @property
+    def agreement(self) -> bytes:
+        return agreement_id(self.seller, self.buyer, self.money)
+
+    @property
+    def is_open(self) -> bool:
+        return self.status <= RepoStatus.RUNNING
+
+    @property
+    def is_running(self) -> bool:
+        return self.status is RepoStatus.RUNNING
+
+    @property
+    def passes_title(self) -> bool:
+        return self.repo_kind is RepoKind.TITLE_TRANSFER
+
+    @property
+    def due_day(self) -> int:
+        """The day of its next step; 0 if it has none."""
+        if self.is_running:
+            return self.rate_day or self.end_day
+        return self.start_day if self.is_open else 0
+
+    def repurchase_price(self, day: int) -> int:
+        """What the seller owes on a day. Interest is simple, stops at the end day, and is rounded half up."""
+        return min(self._exact_price(day), U64_MAX)
+
+    def amount_due(self, place: BlockContext, day: int) -> int:
+        """Return the repurchase price without its limit of 64 bits, from rules version 5 on."""
+        return self._exact_price(day) if place.has(Gate.EXACT_CONTRACT_AMOUNTS) else self.repurchase_price(day)
+
+    def _exact_price(self, day: int) -> int:
+        days = max(0, min(day, self.end_day or day) - self.owed_day)
+        above, below = self.cash * (self.rate - NO_RATE) * days, BILLION * self.year_days
+        return max(0, self.total_owed + (2 * above + below) // (2 * below))
+
+
+@dataclass(frozen=True, slots=True)
+class DebtRow(PartRow):
+    """Money that one side owes: the income of ``units`` from a corporate ``action``, or what a close-out left
+    under rules version 4. Unlike an obligation, it counts in margin, and missing it is a default.
+
+    Its identifier begins with 16 bytes of the agreement's. It is gone when it is paid.
+    """
+
+    table: ClassVar[Table] = Table.REPOS
+    kind: ClassVar[int] = 3
+
+    id: bytes
+    agreement: bytes
+    payer: bytes
+    payee: bytes
+    money: bytes
+    action: bytes
+    amount: int = 0
+    units: int = 0
+    next_ms: int = 0
+    delay: Delay = ON_TIME
+    excess: Annotated[bytes, since(5)] = b""
+    units_excess: Annotated[bytes, since(5)] = b""
+
+    @property
+    def total(self) -> int:
+        return _joined(self.amount, self.excess)
+
+    @property
+    def total_units(self) -> int:
+        return _joined(self.units, self.units_excess)
+
+    def owing(self, total: int, total_units: int) -> DebtRow:
+        (amount, excess), (units, units_excess) = split(total), split(total_units)
+        return replace(self, amount=amount, excess=excess, units=units, units_excess=units_excess)
+
+
+@dataclass(frozen=True, slots=True)
+class AgreementOf(PartRow):
+    """Under an account and an agreement of its own: its key says all."""
+
+    table: ClassVar[Table] = Table.REPOS
+    kind: ClassVar[int] = 4
+
+
+@dataclass(frozen=True, slots=True)
+class RepoUnder(PartRow):
+    """Under an agreement and an open repo: its key says all."""
+
+    table: ClassVar[Table] = Table.REPOS
+    kind: ClassVar[int] = 5
+
+
+def derived_id(identifier: bytes, label: bytes) -> bytes:
+    """The identifier of something that the ledger makes from another object."""
+    return hashlib.sha256(b"p2pledger repo part" + identifier + label).digest()
+
+
+def unused_id(books: Books, identifier: bytes, label: bytes) -> bytes:
+    """Return ``derived_id`` for a new repo, derived again while it is taken.
+
+    After the duplicate window a salt can be used again, while repos that stem from its first use may still run.
+    """
+    while True:
+        identifier = derived_id(identifier, label)
+        if books.row(RepoRow, RepoRow.key(identifier)) is None and not is_retired(books, identifier):
+            return identifier
+
+
+def require_agreement(books: Books, identifier: bytes) -> AgreementRow:
+    row = books.row(AgreementRow, AgreementRow.key(identifier))
+    if row is None:
+        raise Refused(Reason.UNKNOWN_REPO, "the two have no master agreement in this money")
+    return row
+
+
+def require_repo(books: Books, identifier: bytes) -> RepoRow:
+    row = books.row(RepoRow, RepoRow.key(identifier))
+    if row is None:
+        raise missing(books, identifier, Reason.UNKNOWN_REPO)
+    return row
+
+
+def received_under(books: Books, agreement: bytes) -> tuple[Eligible, ...]:
+    row = books.row(AgreementRow, AgreementRow.key(agreement))
+    return () if row is None else row.received
+
+
+def calendar_under(books: Books, agreement: bytes) -> CalendarRow:
+    return require_calendar(books, require_agreement(books, agreement).terms.calendar)
+
+
+def repos_under(books: Books, agreement: bytes) -> list[RepoRow]:
+    """The open ones, by identifier."""
+    return [require_repo(books, key[33:65]) for key, _ in books.rows(RepoUnder, RepoUnder.prefix(agreement))]
+
+
+def debts_under(books: Books, agreement: bytes) -> list[DebtRow]:
+    """The first ``MOST_OPEN``. Any beyond them are collected all the same, but not netted."""
+    found = islice(books.rows(DebtRow, DebtRow.prefix(agreement[:16])), MOST_OPEN)
+    return [row for _, row in found if row.agreement == agreement]
+
+
+def debt_of(books: Books, agreement: bytes, payer: bytes, payee: bytes, money: bytes, action: bytes = b"") -> DebtRow:
+    """What a side owes for this cause so far, which may be nothing."""
+    identifier = agreement[:16] + derived_id(agreement, payer + action)[:16]
+    return books.row(DebtRow, DebtRow.key(identifier)) or DebtRow(identifier, agreement, payer, payee, money, action)
+
+
+def _requeue(books: Books, kind: DueKind, identifier: bytes, before_ms: int, next_ms: int) -> None:
+    if before_ms:
+        unschedule(books, before_ms, kind, identifier)
+    if next_ms:
+        schedule(books, next_ms, kind, identifier)
+
+
+def put_agreement(books: Books, row: AgreementRow, next_ms: int) -> None:
+    """Writes it, to be valued at a time; 0: never."""
+    _requeue(books, DueKind.REPO_MARGIN, row.terms.id, row.next_ms, next_ms)
+    books.put(AgreementRow, AgreementRow.key(row.terms.id), replace(row, next_ms=next_ms))
+
+
+def put_debt(books: Books, row: DebtRow, next_ms: int) -> None:
+    """Writes it, to be collected at a time; 0 removes it."""
+    _requeue(books, DueKind.REPO_DEBT, row.id, row.next_ms, next_ms)
+    books.put(DebtRow, DebtRow.key(row.id), replace(row, next_ms=next_ms) if next_ms else None)
+
+
+def put_repo(books: Books, place: BlockContext, row: RepoRow, not_before_ms: int = 0) -> None:
+    """Writes a repo and queues its next step. Its agreement counts it, and is valued again."""
+    agreement, before = require_agreement(books, row.agreement), books.row(RepoRow, RepoRow.key(row.id))
+    if before is not None and row.is_open and place.has(Gate.NOVATIONS_STATE_CHANGED_TERMS):
+        has_changed = any(getattr(row, each.name) != getattr(before, each.name) for each in NovatedTerms.form)
+        row = replace(row, is_amended=before.is_amended or has_changed)
+    next_ms = 0
+    if row.due_day:
+        due_ms = require_calendar(books, agreement.terms.calendar).settlement_ms(row.due_day)
+        next_ms = max(due_ms, place.time_ms, not_before_ms)
+    _requeue(books, DueKind.REPO, row.id, before.next_ms if before else 0, next_ms)
+    books.put(RepoRow, RepoRow.key(row.id), replace(row, next_ms=next_ms))
+    opened = row.is_open - (before is not None and before.is_open)
+    if opened:
+        books.put(RepoUnder, RepoUnder.key(row.agreement, row.id), RepoUnder() if row.is_open else None)
+    if agreement.open_count + opened > MOST_OPEN:
+        raise Refused(Reason.BAD_REPO, f"more than {MOST_OPEN} repos would be open under the agreement")
+    call = agreement.call.after_outage(books, place, agreement.next_ms)
+    put_agreement(books, replace(agreement, open_count=agreement.open_count + opened, call=call), place.time_ms)

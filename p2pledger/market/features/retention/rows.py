@@ -1,0 +1,83 @@
+"""The progress of the sweep, its sightings, and its commitment to the rows that a block retired."""
+
+from __future__ import annotations
+
+from hashlib import sha256
+from typing import ClassVar
+
+from p2pledger.engine.ledger.tables import PartRow, Table
+from p2pledger.primitives.deferred import dataclass
+
+
+@dataclass(frozen=True, slots=True)
+class Sweep(PartRow):
+    """The parameters for which the sweep has planned, and when its next pass over each kind of row is due.
+
+    While a round is in progress ``started_ms`` is not 0, and it retires rows that finished by ``before_ms``. Its
+    current pass has reached the key ``after``, and has kept no row that finished before ``earliest_ms``.
+    """
+
+    table: ClassVar[Table] = Table.SHARED
+    kind: ClassVar[int] = 62
+
+    retention_days: int
+    duplicate_window_days: int
+    due_ms: tuple[int, ...]
+    started_ms: int = 0
+    before_ms: int = 0
+    earliest_ms: int = 0
+    after: bytes = b""
+
+
+@dataclass(frozen=True, slots=True)
+class Sighting(PartRow):
+    """Under the hash of a finished row that has no time of its own: the row, and when the sweep first saw it."""
+
+    table: ClassVar[Table] = Table.SHARED
+    kind: ClassVar[int] = 63
+
+    row_table: int
+    row_key: bytes
+    time_ms: int
+
+
+@dataclass(frozen=True, slots=True)
+class RetiredRoot(PartRow):
+    """The latest block that retired rows, their number, and the Merkle root (RFC 9162) over their sorted leaves.
+
+    No record that finished after ``until_ms`` has retired, whatever the retention period was.
+    """
+
+    table: ClassVar[Table] = Table.SHARED
+    kind: ClassVar[int] = 64
+
+    height: int
+    count: int
+    root: bytes
+    until_ms: int
+
+
+@dataclass(frozen=True, slots=True)
+class Remnant(PartRow):
+    """Under a retired instruction of which legs, affirmations or successors are left.
+
+    The successors are its first ``pieces`` parts and allocations, and its ``sides`` with a central counterparty.
+    """
+
+    table: ClassVar[Table] = Table.SHARED
+    kind: ClassVar[int] = 66
+
+    pair: bytes
+    trade_day: int
+    pieces: int = 0
+    sides: tuple[bytes, ...] = ()
+
+
+def leaf_of(table: int, key: bytes, value: bytes) -> bytes:
+    """Return the leaf of a retired row. The table fixes the width of the key."""
+    return bytes((table,)) + key + value
+
+
+def sighting_key(table: int, key: bytes, value: bytes) -> bytes:
+    """A row that changes is sighted anew."""
+    return Sighting.key(sha256(leaf_of(table, key, value)).digest())

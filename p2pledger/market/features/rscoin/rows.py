@@ -1,0 +1,89 @@
+"""The rows of RSCoin. ``scheme`` in a key is the ``scheme_id`` of a base money."""
+
+from __future__ import annotations
+
+from typing import ClassVar, Final
+
+from p2pledger.engine.ledger.tables import PartRow, Table
+from p2pledger.market.holdings.buckets import Bucket, Spot
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.market.rscoin import MintetteAddress, NoteRoot
+
+FLOW_MODULUS: Final = 2**64
+
+
+@dataclass(frozen=True, slots=True)
+class Scheme(PartRow):
+    """By scheme: the current period.
+
+    ``total`` is the sum of the notes under ``roots``, which reflect the first ``included`` of all ``entries``. ``flow``
+    is the sum of all issues less all redemptions, modulo 2^64, and ``included_flow`` that of the included ones. Their
+    differences give the net of any run of entries without reading it. ``expelled`` has the latest expelled keys.
+
+    ``ends_ms`` is the end of the bank's notice, or 0. A scheme that has ended has no mintettes. It keeps its counters,
+    so that a later one repeats no identifier of a period or a note.
+    """
+
+    table: ClassVar[Table] = Table.LEDGER_LINKS
+    kind: ClassVar[int] = 100
+
+    asset: bytes
+    central_bank: bytes
+    period: int = 0
+    opened_ms: int = 0
+    mintettes: tuple[MintetteAddress, ...] = ()
+    roots: tuple[NoteRoot, ...] = ()
+    total: int = 0
+    entries: int = 0
+    included: int = 0
+    flow: int = 0
+    included_flow: int = 0
+    expelled: tuple[bytes, ...] = ()
+    ends_ms: int = 0
+
+    def notes_at(self, flow: int) -> int:
+        """Return the sum of all notes after the entry that has this flow."""
+        return (self.total + flow - self.included_flow) % FLOW_MODULUS
+
+
+@dataclass(frozen=True, slots=True)
+class NoteEntry(PartRow):
+    """By scheme and number: an issue or a redemption, with the scheme's flow after it."""
+
+    table: ClassVar[Table] = Table.LEDGER_LINKS
+    kind: ClassVar[int] = 101
+
+    is_issue: bool
+    note: bytes
+    owner: bytes
+    amount: int
+    flow: int
+
+
+@dataclass(frozen=True, slots=True)
+class RedeemedNote(PartRow):
+    """By scheme and note: the entry that redeemed it. It retires with that entry, when no root has the note."""
+
+    table: ClassVar[Table] = Table.LEDGER_LINKS
+    kind: ClassVar[int] = 102
+
+    entry: int
+
+
+@dataclass(frozen=True, slots=True)
+class MintetteRow(PartRow):
+    """By scheme and key: a mintette that the bank has named, and the offence for which it was expelled, if any."""
+
+    table: ClassVar[Table] = Table.LEDGER_LINKS
+    kind: ClassVar[int] = 103
+
+    offence: str = ""
+
+
+def entry_key(scheme: bytes, number: int) -> bytes:
+    return NoteEntry.key(scheme, number.to_bytes(8, "big"))
+
+
+def reserve_spot(scheme: bytes) -> Spot:
+    """The reserve is paid in: the holders' claims precede any regulatory order against the bank."""
+    return Spot(Bucket.PAID_IN, scheme)

@@ -1,0 +1,408 @@
+"""Completion, affirmation, matching and expiry of an instruction.
+
+**Affirmation.** An instruction's maker agrees by entering it. The counterparty, if named, and every deliverer affirm
+the digest of its dates and legs, each in a separate transaction. Each is a *participant* with a row in AFFIRMATIONS,
+which also holds its hold flag and cancellation request. An account can give a venue standing authorisation, and then
+need not affirm that venue's instructions if they move a security. (That row is also in AFFIRMATIONS, under the venue's
+account.)
+
+    matched when     the counterparty affirms, or enters a matching instruction
+                     no counterparty is named: all participants have affirmed
+                     it comes from a venue: on arrival
+    can be locked    when it is matched, all participants have affirmed, and it is not on hold
+
+**Two matching instructions** merge. The seller's (the receiver of the first cash leg) is the *principal*, since its
+cash amount prevails within the tolerance; without cash, the earlier one is. Every change to the principal is written to
+both rows, and an operation that names either acts on the principal.
+
+**Cancellation** needs only the maker before matching. Afterwards it needs both parties, or all participants if there
+are not exactly two. A locked instruction cannot be cancelled.
+
+The core enters and matches bilateral trades on the same rows (``native/market/instruction_entry.c``): keep both in
+sync.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import Final
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext, Refused, require_account, require_asset, shortened
+from p2pledger.market.conditions.calendars import require_calendar
+from p2pledger.market.conditions.markets import first_attempt_ms, has_defaulted, market_of
+from p2pledger.market.conditions.membership import require_unexpelled
+from p2pledger.market.conditions.parties import holder_of, same_party
+from p2pledger.market.conditions.programs import require_no_program
+from p2pledger.market.conditions.reorganisations import changes_since, converting_asset
+from p2pledger.market.conditions.restrictions import require_deliverable
+from p2pledger.market.conditions.venues import require_on
+from p2pledger.market.features.settlement import match_index, matching
+from p2pledger.market.features.settlement.closures import has_more_time, moved_on
+from p2pledger.market.features.settlement.credit.usage import free_credit, use_commitments, use_limits
+from p2pledger.market.features.settlement.fails.outages import extended, note_delay
+from p2pledger.market.features.settlement.former_legs import forget_former_legs
+from p2pledger.market.features.settlement.match_index import Search
+from p2pledger.market.features.settlement.rows import (
+    AffirmationRow,
+    InstructionRow,
+    IsoReason,
+    LegRow,
+    Matched,
+    Moment,
+    Processing,
+    affirmation_key,
+    leg_key,
+    leg_rule,
+    legs_of,
+    participants_of,
+    put_instruction,
+    require_instruction,
+    require_participant,
+    settlement_day,
+    waiting_reason,
+    with_due,
+)
+from p2pledger.market.holdings.backlog import MIN_PAUSE_MS
+from p2pledger.market.holdings.due import DueKind, schedule
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.instructions import Leg, Origin, legs_digest
+from p2pledger.primitives.names import AssetKind
+from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.text.dates import DAY_MS
+
+__all__ = [
+    "close",
+    "expire_instruction",
+    "match_if_all_agree",
+    "match_instruction",
+    "statement_of",
+    "take_legs",
+    "with_participant",
+]
+
+IN_DEFAULT: Final = "an account has defaulted in this market"
+
+
+def take_legs(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, legs: Sequence[Leg]) -> None:
+    """Adds legs behind those that are there, and enters the instruction with the last one."""
+    if row.legs_there + len(legs) > row.leg_count:
+        raise Refused(Reason.BAD_LEGS, f"{row.leg_count} legs were announced")
+    from_venue = row.origin is Origin.VENUE
+    known: set[bytes] = set()
+    kinds: dict[bytes, AssetKind] = {}
+    for index, leg in enumerate(legs, row.legs_there):
+        try:
+            if leg.amount == 0:
+                raise Refused(Reason.ZERO_AMOUNT)
+            if leg.giver == leg.taker or (from_venue and same_party(books, leg.giver, leg.taker)):
+                raise Refused(Reason.SELF_TRADE)
+            for account in (leg.giver, leg.taker):
+                if account not in known:
+                    require_account(books, account)
+                    require_no_program(books, account)
+                    known.add(account)
+            if leg.asset not in kinds:
+                kinds[leg.asset] = require_asset(books, leg.asset).kind
+                if kinds[leg.asset] is AssetKind.SECURITY:
+                    _require_present_units(books, leg.asset, row.trade_day)
+                if from_venue and kinds[leg.asset] is AssetKind.SECURITY:
+                    require_on(books, leg.asset, holder_of(books, row.by))
+            require_deliverable(books, leg.asset, leg.giver, leg.taker)
+        except Refused as refusal:
+            raise Refused(refusal.reason, leg_rule(index, refusal)) from None
+        books.put(LegRow, leg_key(identifier, index), LegRow(leg.giver, leg.taker, leg.asset, leg.amount))
+    for giver in dict.fromkeys(leg.giver for leg in legs):
+        row = with_participant(
+            books, identifier, row, giver, affirmed=from_venue and has_authorised(books, row.by, giver)
+        )
+    row = replace(row, legs_there=row.legs_there + len(legs), legs_digest=legs_digest(legs, row.legs_digest))
+    if row.legs_there == row.leg_count:
+        _enter(books, place, identifier, row)
+    else:
+        put_instruction(books, identifier, row)
+
+
+def _require_present_units(books: Books, asset: bytes, trade_day: int) -> None:
+    """Refuse a trade from before a reorganisation: nothing says whether its quantity is old or new."""
+    for change in changes_since(books, asset, min(trade_day * DAY_MS, U64_MAX)):
+        if trade_day <= change.terms.record_day:
+            raise Refused(Reason.BAD_VALUE_DATE, f"traded before the {change.title}")
+
+
+def read_converting_assets(books: Books, identifier: bytes) -> None:
+    """Read an instruction's assets during a conversion, so that no rule counts it half way through."""
+    if converting_asset(books):
+        for leg in legs_of(books, identifier):
+            require_asset(books, leg.asset)
+
+
+def with_participant(
+    books: Books, identifier: bytes, row: InstructionRow, account: bytes, *, affirmed: bool
+) -> InstructionRow:
+    """The row with one who must agree, unless he stands there already."""
+    key = affirmation_key(identifier, account)
+    if books.row(AffirmationRow, key) is not None:
+        return row
+    books.put(AffirmationRow, key, AffirmationRow(affirmed))
+    return replace(row, participants=row.participants + 1, affirmed=row.affirmed + affirmed)
+
+
+def has_authorised(books: Books, venue: bytes, account: bytes) -> bool:
+    row = books.row(AffirmationRow, affirmation_key(venue, account))
+    return row is not None and row.affirmed
+
+
+def _enter(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> None:
+    """All legs are there: the instruction is accepted, and finds its counterpart or waits for it."""
+    calendar = require_calendar(books, row.calendar)
+    row = moved_on(books, row)
+    day = settlement_day(calendar, row.effective_day, place.time_ms, place.rules_version)
+    row = replace(
+        row,
+        processing=Processing.ACCEPTED,
+        entry=Moment(place.height, place.time_ms),
+        effective_day=day,
+        settle_from_ms=calendar.opening_ms(day),
+        calendar_version=calendar.version,
+    )
+    if names_defaulter(books, place, identifier, row):
+        # A status, not a refusal: a venue's other trades in the same transaction stand.
+        close(books, identifier, row, Processing.REJECTED, IsoReason.NARR, IN_DEFAULT)
+        return
+    if row.origin is Origin.VENUE:
+        if all(require_asset(books, leg.asset).kind is AssetKind.MONEY for leg in legs_of(books, identifier)):
+            row = _without_authority(books, identifier, row)
+        else:
+            row = use_commitments(books, place, identifier, row)
+        match_instruction(books, place, identifier, row)
+        return
+    if not row.counterparty:
+        match_if_all_agree(books, place, identifier, row)
+        return
+    statement = statement_of(books, identifier, row)
+    is_ordered = place.has(Gate.ORDERED_MATCHING)
+    if is_ordered:
+        found = match_index.take_counterpart(books, place, identifier, statement)
+    elif (found := matching.find(books, statement)) is not None:
+        matching.strike_counterpart(books, found, statement)
+    if found is not None:
+        _join(books, place, identifier, row, found)
+        return
+    (match_index.add if is_ordered else matching.wait)(books, identifier, statement)
+    reason, neighbour = IsoReason.CMIS, (match_index.nearest if is_ordered else matching.nearest)(books, statement)
+    if neighbour is not None:
+        other, text = neighbour
+        reason = IsoReason(text)
+        books.put(InstructionRow, other, replace(require_instruction(books, other), reason=reason))
+    put_instruction(books, identifier, replace(row, reason=reason))
+
+
+def names_defaulter(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> bool:
+    """Return whether an account that delivers or receives in an instruction has defaulted in its market."""
+    market = market_of(books, row.calendar) if place.has(Gate.NO_TRADES_AFTER_DEFAULT) else None
+    if market is None:
+        return False
+    accounts = {account for leg in legs_of(books, identifier) for account in (leg.giver, leg.taker)}
+    return any(has_defaulted(books, market, account) for account in sorted(accounts))
+
+
+def stop_waiting(books: Books, identifier: bytes, row: InstructionRow) -> None:
+    """Remove an unmatched instruction from MATCHING, whichever rules version put it there."""
+    statement = statement_of(books, identifier, row)
+    matching.strike(books, identifier, statement)
+    match_index.remove(books, identifier, statement)
+
+
+def schedule_reindexing(books: Books, place: BlockContext) -> None:
+    """Schedule ``reindex_unmatched`` ahead of other tasks while rows of an earlier rules version are in MATCHING."""
+    if place.has(Gate.ORDERED_MATCHING) and match_index.first_unindexed(books) is not None:
+        schedule(books, 0, DueKind.REINDEX_UNMATCHED, bytes(32))
+
+
+def reindex_unmatched(books: Books, place: BlockContext, reference: bytes) -> int:
+    """Scheduled task: matches one instruction that waited at the upgrade, or moves it into the ordered index.
+
+    Under the digest of two parties, it continues their searches instead.
+    """
+    if any(reference):
+        return _continue_search(books, place, reference)
+    if (first := match_index.first_unindexed(books)) is None:
+        return 1
+    identifier, statement = first[0][32:], first[1]
+    row = require_instruction(books, identifier)
+    matching.strike(books, identifier, statement)
+    if not _join_waiting(
+        books, place, identifier, row, lambda: match_index.take_counterpart(books, place, identifier, statement)
+    ):
+        match_index.add(books, identifier, statement)
+    schedule_reindexing(books, place)
+    return row.leg_count
+
+
+def _continue_search(books: Books, place: BlockContext, parties: bytes) -> int:
+    """One step of the first unfinished search of two parties. The cost is the legs, plus an eighth of a page."""
+    first = next(books.rows(Search, Search.prefix(parties)), None)
+    if first is None:
+        return 1
+    key, search = first
+    identifier, row = search.instruction, books.row(InstructionRow, search.instruction)
+    rest, cost = None, 1
+    if row is not None and row.is_open and row.matched is Matched.UNMATCHED:
+        statement, cost = statement_of(books, identifier, row), row.leg_count + matching.MOST_COUNTERPARTS // 8
+        found, rest = match_index.next_page(books, statement, search)
+        if found is not None and _join_waiting(books, place, identifier, row, lambda: found[0][32:]):
+            match_index.remove(books, found[0][32:], found[1])
+            match_index.remove(books, identifier, statement)
+            rest = None
+    books.put(Search, key, rest)
+    if any(books.rows(Search, Search.prefix(parties))):
+        match_index.schedule_search(books, place, parties)
+    return cost
+
+
+def _join_waiting(
+    books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, find: Callable[[], bytes | None]
+) -> bool:
+    """Match an instruction that has waited with the result of ``find``, unless a rule forbids it now."""
+    mark = books.mark()
+    try:
+        require_unexpelled(books, [row.by, row.counterparty])
+        if names_defaulter(books, place, identifier, row) or (found := find()) is None:
+            return False
+        _join(books, place, identifier, row, found)
+    except Refused:
+        books.back_to(mark)
+        return False
+    return True
+
+
+def _without_authority(books: Books, identifier: bytes, row: InstructionRow) -> InstructionRow:
+    """The row of a venue's instruction about money alone: who gives affirms it, whatever he authorised the venue to.
+
+    No depository admits money to a venue; one that was switched off everywhere could still empty his account.
+    """
+    for account, said in list(participants_of(books, identifier)):
+        if said.affirmed and account != row.by:
+            books.put(AffirmationRow, affirmation_key(identifier, account), replace(said, affirmed=False))
+            row = replace(row, affirmed=row.affirmed - 1)
+    return row
+
+
+def statement_of(books: Books, identifier: bytes, row: InstructionRow) -> matching.Statement:
+    """What an instruction says, as it is compared with others."""
+    legs = legs_of(books, identifier)
+    kinds = {asset: require_asset(books, asset).kind for asset in dict.fromkeys(leg.asset for leg in legs)}
+    return matching.Statement.of(
+        by=row.by,
+        counterparty=row.counterparty,
+        reference=row.reference,
+        trade_day=row.trade_day,
+        settle_day=row.settle_day,
+        calendar=row.calendar,
+        tolerance=row.tolerance,
+        legs=[(Leg(leg.giver, leg.taker, leg.asset, leg.amount), kinds[leg.asset]) for leg in legs],
+    )
+
+
+def match_instruction(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> None:
+    """It is matched: from now on it is due at the settlement times of its calendar, from its day on."""
+    use_limits(books, identifier, row)
+    calendar = require_calendar(books, row.calendar)
+    row = moved_on(books, row)
+    due_ms = first_attempt_ms(books, calendar, row.effective_day, place.time_ms)
+    row = with_due(books, identifier, row, DueKind.SETTLE, due_ms)
+    reason = waiting_reason(calendar, row, place.time_ms)
+    put_instruction(books, identifier, replace(row, matched=Matched.MATCHED, reason=reason, rule=""))
+
+
+def match_if_all_agree(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> None:
+    """Matches it if all participants have affirmed; writes the row in any case."""
+    if row.affirmed == row.participants:
+        match_instruction(books, place, identifier, row)
+    else:
+        put_instruction(books, identifier, replace(row, reason=IsoReason.NMAT))
+
+
+def _join(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, other: bytes) -> None:
+    """Two instructions match: one becomes the principal, the other follows."""
+    other_row = require_instruction(books, other)
+    legs, other_legs = legs_of(books, identifier), legs_of(books, other)
+    mine_counts = _sells(books, row.by, legs) and not _sells(books, other_row.by, other_legs)
+    if mine_counts:
+        principal, head, follower, tail = identifier, row, other, other_row
+    else:
+        principal, head, follower, tail = other, other_row, identifier, row
+    tail = with_due(books, follower, tail, None, 0)
+    same_legs = head.legs_digest == tail.legs_digest
+    for account, said in list(participants_of(books, follower)):
+        # Who instructed agrees to the counterpart within the tolerance; others agreed to the legs that they saw.
+        agrees = account == tail.by or (said.affirmed and same_legs)
+        head = _carry(books, principal, head, account, AffirmationRow(agrees, said.held))
+    books.put(InstructionRow, follower, replace(tail, pair=principal, is_principal=False))
+    head = moved_on(books, head)
+    day = max(head.effective_day, tail.effective_day)
+    calendar = require_calendar(books, head.calendar)
+    head = replace(head, pair=follower, effective_day=day, settle_from_ms=calendar.opening_ms(day))
+    match_instruction(books, place, principal, head)
+
+
+def _sells(books: Books, by: bytes, legs: Sequence[LegRow]) -> bool:
+    """Whether the first cash of these legs goes to this account, or to its party."""
+    for leg in legs:
+        if require_asset(books, leg.asset).kind is AssetKind.MONEY:
+            return same_party(books, by, leg.taker)
+    return False
+
+
+def _carry(
+    books: Books, identifier: bytes, row: InstructionRow, account: bytes, said: AffirmationRow
+) -> InstructionRow:
+    """What a participant said to the follower counts for the principal too."""
+    row = with_participant(books, identifier, row, account, affirmed=False)
+    key = affirmation_key(identifier, account)
+    present = require_participant(books, identifier, account)
+    now = AffirmationRow(present.affirmed or said.affirmed, present.held or said.held, present.cancels)
+    books.put(AffirmationRow, key, now)
+    return replace(
+        row,
+        affirmed=row.affirmed + now.affirmed - present.affirmed,
+        holds=row.holds + now.held - present.held,
+    )
+
+
+def close(
+    books: Books, identifier: bytes, row: InstructionRow, processing: Processing, reason: IsoReason, rule: str = ""
+) -> None:
+    """Ends an instruction that holds no units: it leaves the queue, and is no longer looked for."""
+    read_converting_assets(books, identifier)
+    free_credit(books, identifier, row)
+    forget_former_legs(books, identifier, row)
+    if row.processing is Processing.ACCEPTED and row.matched is Matched.UNMATCHED and row.counterparty:
+        stop_waiting(books, identifier, row)
+    row = with_due(books, identifier, row, None, 0)
+    put_instruction(books, identifier, replace(row, processing=processing, reason=reason, rule=shortened(rule)))
+
+
+def expire_instruction(books: Books, place: BlockContext, reference: bytes) -> int:
+    """Scheduled task: cancels an instruction that is not matched in time, or rejects one that lacks legs."""
+    row = books.row(InstructionRow, reference)
+    if row is None or not row.is_open or row.matched is Matched.MATCHED or has_more_time(books, place, reference, row):
+        return 1
+    if place.has(Gate.NO_FAULT_NO_PENALTY):
+        # A late first run has noted its own delay, which may have been a backlog.
+        was_late = row.due_ms - row.expires_ms > MIN_PAUSE_MS
+        note_delay(books, place, row.calendar, row.due_ms if was_late else row.expires_ms)
+        later = extended(books, row)
+        # This block may have been proposed during an outage. Only the time of the next one shows that.
+        if later.expires_ms >= place.time_ms or row.due_ms == row.expires_ms + 1:
+            due_ms = max(later.expires_ms, place.time_ms) + 1
+            put_instruction(books, reference, with_due(books, reference, later, DueKind.INSTRUCTION_EXPIRY, due_ms))
+            return 1
+    if row.processing is Processing.PENDING:
+        close(books, reference, row, Processing.REJECTED, IsoReason.LATE)
+    else:
+        close(books, reference, row, Processing.CANCELLED, IsoReason.CANS, "not matched in time")
+    return 1

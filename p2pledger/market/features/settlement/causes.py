@@ -1,0 +1,115 @@
+"""The business causes of instructions, venue positions, penalties and market claims."""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.market.conditions.corporate_actions import ActionRow
+from p2pledger.market.feature import MovementCauses
+from p2pledger.market.features.settlement.credit.commitments import Position
+from p2pledger.market.features.settlement.fails.penalty_rows import Penalty
+from p2pledger.market.features.settlement.market_claims import MarketClaim
+from p2pledger.market.features.settlement.rows import InstructionRow, legs_of, reference_of_side
+from p2pledger.market.holdings.buckets import Bucket
+from p2pledger.market.holdings.movement import Cause, Movement
+from p2pledger.market.reading.causes import (
+    Delivery,
+    ExecutedBlock,
+    Explanation,
+    LegCauses,
+    action_text,
+    delivery_of,
+)
+from p2pledger.primitives.market.business_causes import BusinessCause
+from p2pledger.primitives.market.instructions import Origin
+from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.text.dates import day_text
+
+_MADE_REFERENCE: Final = re.compile(r"([0-9a-f]{8})(/[0-9]+)+")
+
+
+def explain(block: ExecutedBlock, movement: Movement, account: bytes) -> Explanation:
+    if movement.purpose is not None:
+        record, identifier = movement.purpose
+        if isinstance(record, Penalty):
+            detail = f"fail in {asset_text(record.asset)} on {day_text(record.day)}"
+            return Explanation(BusinessCause.PENALTY, _own_reference(block, identifier, account), detail, identifier)
+        action = block.row(ActionRow, ActionRow.key(identifier))
+        return Explanation(BusinessCause.MARKET_CLAIM, "", action_text(action), identifier)
+    identifier, is_reserved = movement.spot.reference, bool(movement.target_spot.reference)
+    if movement.spot.bucket is Bucket.COMMITTED:
+        position = block.row(Position, Position.key(identifier))
+        cause = BusinessCause.VENUE_RESERVATION if is_reserved else BusinessCause.VENUE_RELEASE
+        return Explanation(cause, counterparty=position.venue if position else b"")
+    if (terms := block.memo.get(identifier)) is None:
+        terms = block.memo[identifier] = _Terms(block, identifier)
+    if (reference := terms.references.get(account)) is None:
+        whole = block.notes[identifier].identifier if identifier in block.notes else identifier
+        reference = terms.references[account] = _own_reference(block, whole, account)
+    if is_reserved or movement.cause is Cause.RETURN:
+        cause = BusinessCause.SETTLEMENT_RESERVATION if is_reserved else BusinessCause.SETTLEMENT_RELEASE
+        return Explanation(cause, reference, "", identifier, terms.receivers.get((account, movement.asset), b""))
+    return Explanation(terms.take_cause(movement, account), reference, "", identifier)
+
+
+class _Terms:
+    """The causes of an instruction's legs. ``receivers``: by deliverer and asset, leaving out fees if there is more."""
+
+    __slots__ = ("_pending", "receivers", "references")
+
+    def __init__(self, block: ExecutedBlock, identifier: bytes) -> None:
+        legs = _legs_with_causes(block, identifier)
+        self.references: dict[bytes, str] = {}
+        self._pending: dict[tuple[Delivery, bool], list[BusinessCause]] = {}
+        for leg, causes in reversed(legs):
+            for is_receiver in (False, True):
+                self._pending.setdefault((leg, is_receiver), []).append(causes[is_receiver])
+        self.receivers: dict[tuple[bytes, bytes], bytes] = {}
+        for is_fee in (True, False):
+            found: dict[tuple[bytes, bytes], bytes] = {}
+            for leg, (cause, _) in legs:
+                if (cause is BusinessCause.FEE) is is_fee:
+                    key = leg.giver, leg.asset
+                    found[key] = leg.taker if found.get(key, leg.taker) == leg.taker else b""
+            self.receivers |= found
+
+    def take_cause(self, movement: Movement, account: bytes) -> BusinessCause:
+        """Return the cause of the next such leg. Legs move in order; a side's price and fee may differ in no more."""
+        return self._pending[delivery_of(movement), account != movement.source].pop()
+
+
+def _legs_with_causes(block: ExecutedBlock, identifier: bytes) -> list[tuple[Delivery, LegCauses]]:
+    """Classify an instruction's legs. A part or a novated side lacks legs or parties, so its original decides."""
+    row = block.after.row(InstructionRow, identifier)
+    assert row is not None, "a block never retires an instruction that it changes, nor its original"
+    legs = tuple([Delivery(leg.giver, leg.taker, leg.asset) for leg in legs_of(block.after, identifier)])
+    own = block.causes_of(legs, row.by if row.origin is Origin.VENUE else b"")
+    original = block.notes.get(identifier) or (block.original(identifier) if row.counterparty else None)
+    if original is None or row.transformed_ms:
+        return [(leg, own[leg]) for leg in legs]
+    inherited = [causes for _, causes in _legs_with_causes(block, original.identifier)]
+    return [  # A leg within one party is no longer internal once it passes through a central counterparty.
+        (leg, own[leg] if BusinessCause.INTERNAL_TRANSFER in inherited[at] else inherited[at])
+        for leg, at in zip(legs, original.positions, strict=True)
+    ]
+
+
+def _own_reference(block: ExecutedBlock, identifier: bytes, account: bytes) -> str:
+    row = block.row(InstructionRow, identifier)
+    if row is None:
+        return ""
+    pair = block.row(InstructionRow, row.pair) if row.pair else None
+    return given_reference(block.after, reference_of_side(row, pair, account, block.party))
+
+
+def given_reference(books: Books, reference: str) -> str:
+    """Return a reference, unless the ledger made it from the identifier of an original that had none."""
+    if made := _MADE_REFERENCE.fullmatch(reference):
+        originals = books.rows(InstructionRow, bytes.fromhex(made[1]))
+        return "" if any(not row.reference for _, row in originals) else reference
+    return reference
+
+
+CAUSES: Final = MovementCauses(explain, (Penalty, MarketClaim))

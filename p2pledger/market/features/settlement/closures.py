@@ -1,0 +1,94 @@
+"""Unplanned closures: instructions due on a closed day move to the next business day, locked or not.
+
+*close_day* only writes the day into the calendar, however many instructions are due. Each moves lazily: when its
+scheduled task runs on the old day, or when it is entered, matched, locked or settled. So ten thousand instructions cost
+a block no more than ``due_per_block`` allows, and a day reopened in time moves nothing.
+
+    settlement date closed    it settles on the next business day, and records the original date and the reason
+    retry day closed          it waits for the next business day, keeps its shortfall as the reason, and gets one more
+                              day to settle
+    last day closed           the same
+
+A postponement is not a settlement fail: the instruction stays *pending*.
+"""
+
+from __future__ import annotations
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext, shortened
+from p2pledger.market.conditions.calendars import require_calendar
+from p2pledger.market.features.settlement.rows import (
+    InstructionRow,
+    IsoReason,
+    expiry_ms,
+    put_instruction,
+    with_due,
+)
+from p2pledger.market.holdings.due import DueKind, schedule
+from p2pledger.primitives.frozen_records import replace
+
+__all__ = ["foreseen", "has_more_time", "is_postponed", "moved_on"]
+
+
+def moved_on(books: Books, row: InstructionRow) -> InstructionRow:
+    """Return the row moved to the next business day, if its settlement date was closed. Nothing is written."""
+    calendar = require_calendar(books, row.calendar)
+    if not calendar.closed_days:
+        return row
+    day, moved = calendar.moved_on(row.effective_day, row.moved)
+    if day == row.effective_day:
+        return row
+    return replace(
+        row,
+        effective_day=day,
+        settle_from_ms=calendar.opening_ms(day),
+        expires_ms=max(row.expires_ms, expiry_ms(calendar, day)),
+        moved=moved,
+    )
+
+
+def is_postponed(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> bool:
+    """Whether a matched instruction that is due now is so on a closed day: then its next attempt is written for the day
+    after. Its present item has left the queue already."""
+    later = foreseen(books, row)
+    if later.due_ms == row.due_ms or later.due_ms <= place.time_ms:
+        return False
+    schedule(books, later.due_ms, DueKind(later.due_kind), identifier)
+    put_instruction(books, identifier, later)
+    return True
+
+
+def foreseen(books: Books, row: InstructionRow) -> InstructionRow:
+    """The row as it will be when it was due: that of an open instruction that is due on a closed day says already when
+    it is tried instead. Nothing is written."""
+    calendar = require_calendar(books, row.calendar)
+    if not calendar.closed_days or not row.is_open:
+        return row
+    later = moved_on(books, row)
+    closed = calendar.closed_day(calendar.day_of(row.due_ms))
+    if closed is None or row.due_kind not in (DueKind.SETTLE, DueKind.RECYCLE):
+        return later
+    if later is row:
+        later = replace(row, expires_ms=max(row.expires_ms, expiry_ms(calendar, row.effective_day)))
+    waits = row.reason in (IsoReason.FUTU, IsoReason.CYCL)
+    return replace(
+        later,
+        due_ms=calendar.settlement_ms(calendar.business_day_from(closed.day)),
+        reason=IsoReason.FUTU if waits else row.reason,
+        rule=shortened(closed.title) if waits else row.rule,
+    )
+
+
+def has_more_time(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> bool:
+    """Whether an instruction that is not matched has longer, since its last day is closed: then that is written."""
+    calendar = require_calendar(books, row.calendar)
+    if not calendar.closed_days:
+        return False
+    last = calendar.day_of(row.expires_ms)
+    if calendar.closed_day(last) is not None:
+        row = replace(row, expires_ms=calendar.cut_off_ms(calendar.business_day_from(last)))
+    if row.expires_ms < place.time_ms:
+        return False
+    row = with_due(books, identifier, row, DueKind.INSTRUCTION_EXPIRY, row.expires_ms + 1)
+    put_instruction(books, identifier, row)
+    return True

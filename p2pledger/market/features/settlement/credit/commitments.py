@@ -1,0 +1,169 @@
+"""Committed positions: units of one holding set aside for one venue, in the bucket COMMITTED.
+
+A position has three parts:
+
+    used       to be delivered by the venue's open trades; held until those trades end
+    reserved   reserved by the venue for future trades; held until it releases them or the day ends
+    unused     the holder may withdraw them at any time
+
+A position committed by the holder is *capped*: the venue's trades can use only these units. A position created only by
+the venue's reservations is uncapped, and keeps no unused units.
+
+A regulatory order that seizes committed units ends the position and frees all its units. Open trades still count as
+used, so ``used`` may exceed the balance; they settle from free units, or fail.
+"""
+
+from __future__ import annotations
+
+from typing import ClassVar
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext
+from p2pledger.engine.ledger.tables import PartRow, Table
+from p2pledger.market.conditions.calendars import require_calendar
+from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot, amount_in
+from p2pledger.market.holdings.due import DueKind, schedule, unschedule
+from p2pledger.market.holdings.movement import Cause, Movement
+from p2pledger.market.move import move
+from p2pledger.market.reading.indexes import request_indexing
+from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.hashing import OBJECT_TAG, tagged_hash
+from p2pledger.primitives.market.credit import CommitUnits
+from p2pledger.primitives.market.orders import Order
+
+__all__ = ["CommitmentRow", "Position", "end_for_order", "open_position", "return_due", "return_unused"]
+
+
+@dataclass(frozen=True, slots=True)
+class CommitmentRow(PartRow):
+    """CREDIT, under account, asset and venue: the counters of a position. ``peak`` and ``freed`` as of a limit."""
+
+    table: ClassVar[Table] = Table.CREDIT
+    kind: ClassVar[int] = 4
+
+    reference: bytes
+    is_capped: bool = False
+    reserved: int = 0
+    used: int = 0
+    peak: int = 0
+    freed: int = 0
+    ends_ms: int = 0
+    """The first ms at which it takes no new trades."""
+
+    @property
+    def spot(self) -> Spot:
+        return Spot(Bucket.COMMITTED, self.reference)
+
+
+@dataclass(frozen=True, slots=True)
+class Position(PartRow):
+    """Whose units of which asset are set aside for whom. In CREDIT under the reference of their spot."""
+
+    table: ClassVar[Table] = Table.CREDIT
+    kind: ClassVar[int] = 5
+
+    account: bytes
+    asset: bytes
+    venue: bytes
+
+    @property
+    def reference(self) -> bytes:
+        return tagged_hash(OBJECT_TAG, bytes((CommitUnits.code,)) + self.account + self.asset + self.venue)
+
+    def read(self, books: Books) -> CommitmentRow | None:
+        return books.row(CommitmentRow, CommitmentRow.key(self.account, self.asset, self.venue))
+
+    def write(self, books: Books, row: CommitmentRow) -> None:
+        books.put(CommitmentRow, CommitmentRow.key(self.account, self.asset, self.venue), row)
+
+    def units(self, books: Books, row: CommitmentRow) -> int:
+        """All that lies in its spot."""
+        return amount_in(books, self.asset, self.account, row.spot)
+
+    def available(self, books: Books, row: CommitmentRow) -> int:
+        """What is there for new trades: the reserved and the unused part."""
+        return max(0, self.units(books, row) - row.used)
+
+    def unused(self, books: Books, row: CommitmentRow) -> int:
+        return max(0, self.available(books, row) - row.reserved)
+
+    def set_aside(self, books: Books, place: BlockContext, row: CommitmentRow, amount: int, operation: int) -> None:
+        """Moves free units in. Refused as by ``move``."""
+        account = self.account
+        move(books, place, Movement(self.asset, account, FREE_SPOT, account, row.spot, amount, Cause.OWNER, operation))
+
+    def give_back(self, books: Books, place: BlockContext, row: CommitmentRow, amount: int, operation: int) -> None:
+        """Moves units out to the holder's free ones. No guard refuses that."""
+        if amount:
+            asset, account = self.asset, self.account
+            move(books, place, Movement(asset, account, row.spot, account, FREE_SPOT, amount, Cause.RETURN, operation))
+
+
+def new_position(books: Books, place: BlockContext, position: Position) -> CommitmentRow:
+    """Return the first row of a position, for the caller to write."""
+    books.put(Position, Position.key(position.reference), position)
+    request_indexing(books, place, CommitmentRow.table)
+    return CommitmentRow(position.reference)
+
+
+def open_position(
+    books: Books, place: BlockContext, position: Position, calendar_name: str, operation: int
+) -> CommitmentRow:
+    """The row of a position for today, for the caller to write. One that is open keeps its end."""
+    calendar = require_calendar(books, calendar_name)
+    row = position.read(books)
+    if row is None:
+        row = new_position(books, place, position)
+    elif place.time_ms < row.ends_ms:
+        return row
+    else:  # Scheduled tasks may have a backlog, but yesterday's units must not carry over.
+        row = return_unused(books, place, position, row, operation)
+    midnight_ms = calendar.time_ms(calendar.day_of(place.time_ms) + 1, 0)
+    ends_ms = min(max(midnight_ms, place.time_ms + 1), U64_MAX)
+    schedule(books, ends_ms, DueKind.RETURN_COMMITTED, row.reference)
+    return replace(row, ends_ms=ends_ms)
+
+
+def return_unused(
+    books: Books, place: BlockContext, position: Position, row: CommitmentRow, operation: int
+) -> CommitmentRow:
+    """Writes the row. Ends the position if its day is over or nothing keeps it open, and returns what nobody needs."""
+    if place.time_ms >= row.ends_ms or not (row.is_capped or row.reserved):
+        row = _ended(books, row)
+    position.write(books, row)
+    if not row.is_capped:
+        position.give_back(books, place, row, position.unused(books, row), operation)
+    return row
+
+
+def _ended(books: Books, row: CommitmentRow) -> CommitmentRow:
+    unschedule(books, row.ends_ms, DueKind.RETURN_COMMITTED, row.reference)
+    return replace(row, is_capped=False, reserved=0, ends_ms=0)
+
+
+def _named(books: Books, reference: bytes) -> tuple[Position, CommitmentRow]:
+    position = books.row(Position, Position.key(reference))
+    assert position is not None, "the state is broken: committed units belong to no position"
+    row = position.read(books)
+    assert row is not None, "the state is broken: a position has no counters"
+    return position, row
+
+
+def return_due(books: Books, place: BlockContext, reference: bytes) -> int:
+    """Scheduled task: returns unused units when the day ends, or a trade ends without taking them."""
+    return_unused(books, place, *_named(books, reference), 0)
+    return 1
+
+
+def end_position(books: Books, place: BlockContext, position: Position, row: CommitmentRow) -> None:
+    """End a position before its day does. Only the units of its open trades stay."""
+    return_unused(books, place, position, _ended(books, row), 0)
+
+
+def end_for_order(books: Books, place: BlockContext, reference: bytes) -> None:
+    """End a position from which a regulatory order takes units. All of its units become free."""
+    position, row = _named(books, reference)
+    position.write(books, _ended(books, row))
+    position.give_back(books, place, row, position.units(books, row), Order.code)

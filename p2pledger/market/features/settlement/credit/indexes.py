@@ -1,0 +1,30 @@
+"""The indexes of limits and committed positions by grantor. The keys of these rows begin with the other side."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.market.conditions.limits import LimitRow
+from p2pledger.market.features.settlement.credit.commitments import CommitmentRow
+from p2pledger.market.reading.indexes import Index
+from p2pledger.primitives.market.credit import LimitKind
+
+_WIDTH: Final = 54
+"""An account, an asset, and the start of the grantor."""
+
+
+def grantor_of(key: bytes, row: LimitRow | CommitmentRow) -> bytes:
+    """Return the grantor of a limit, or the venue of a committed position."""
+    return row.grantor if isinstance(row, LimitRow) else key[49:]
+
+
+def _grantor_if_other(books: Books, key: bytes, row: LimitRow | CommitmentRow) -> set[bytes]:
+    return {grantor_of(key, row)} - {key[1:33]}
+
+
+GRANTED: Final[tuple[Index[Any], ...]] = (
+    *(Index(25 + kind, LimitRow, _grantor_if_other, _WIDTH, prefix=bytes((kind,))) for kind in sorted(LimitKind)),
+    Index(29, CommitmentRow, _grantor_if_other, _WIDTH),
+)
+"""One index for each kind of row, in key order."""

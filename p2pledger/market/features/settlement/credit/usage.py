@@ -1,0 +1,350 @@
+"""A trade's usage of limits and committed positions, from entry to end.
+
+    event                                effect                                                function
+    a venue's trade is entered           its legs use the deliverers' positions at that venue  use_commitments
+    it is matched and all have affirmed  its legs use limits                                   use_limits
+    it is split or replaced              the new instructions inherit its usage                pass_credit
+    its legs are transformed             each outturn takes over its share of the usage        transform_usage
+    just before its units are taken      its committed units become free units                 draw_commitments
+    it enters a netting cycle            the same, and the amounts are recorded                draw_for_cycle
+    the cycle removes it                 those units are committed again                       recommit
+    it settles or is cancelled           its remaining usage is released                       free_credit
+
+Limits are used only after all consent; otherwise a stranger's instruction could exhaust a credit line. Each leg records
+its usage of each counter and releases exactly that, so a limit set later ignores earlier trades.
+
+The core does the same for common trades (``native/market/credit.c``): keep both in sync.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from typing import Annotated, ClassVar, Final, TypeVar
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext, Refused, require_room
+from p2pledger.engine.ledger.tables import PartRow, Table
+from p2pledger.market.conditions.limits import LimitRow, limit_key, require_within
+from p2pledger.market.features.settlement.credit.commitments import CommitmentRow, Position, new_position
+from p2pledger.market.features.settlement.rows import (
+    AffirmationRow,
+    InstructionRow,
+    LegRow,
+    affirmation_key,
+    leg_key,
+    leg_rule,
+    legs_of,
+    require_participant,
+)
+from p2pledger.market.holdings.buckets import FREE_SPOT, amount_in
+from p2pledger.market.holdings.due import DueKind, schedule
+from p2pledger.market.holdings.movement import Cause, Movement
+from p2pledger.market.move import move
+from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.credit import LimitKind
+from p2pledger.primitives.market.instructions import Origin
+from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.schema.forms import since
+
+__all__ = ["UseRow", "committed_to", "draw_commitments", "free_credit", "pass_credit", "use_commitments", "use_limits"]
+
+_Counted = TypeVar("_Counted", LimitRow, CommitmentRow)
+_KINDS: Final = (LimitKind.CREDIT, LimitKind.VENUE, LimitKind.COUNTERPARTY, LimitKind.TRUST)
+"""The kinds that ``UseRow.limits`` counts. A later kind needs a field of its own, or stored rows would change."""
+
+
+@dataclass(frozen=True, slots=True)
+class UseRow(PartRow):
+    """CREDIT, under the key of a leg: what it uses of its deliverer's position, and of a limit of each kind.
+
+    A row of zeros is not kept.
+    """
+
+    table: ClassVar[Table] = Table.CREDIT
+    kind: ClassVar[int] = 6
+
+    committed: int = 0
+    limits: tuple[int, ...] = (0,) * len(_KINDS)
+    counted_for: Annotated[tuple[bytes, ...], since(4)] = ()
+    """Of a leg that has taken this over: deliverer, receiver and venue of the first one. The core leaves such rows
+    alone.
+    """
+    drawn: Annotated[int, since(5)] = 0
+    """Committed units that a closing cycle has taken. If it removes the trade, they are committed again."""
+
+    def sides(self, row: InstructionRow, leg: LegRow) -> tuple[bytes, ...]:
+        """The deliverer, the receiver and the venue whose counters it uses."""
+        return self.counted_for or (leg.giver, leg.taker, row.by)
+
+
+_NO_USE: Final = UseRow()
+
+
+def _put_use(books: Books, identifier: bytes, index: int, use: UseRow) -> None:
+    books.put(
+        UseRow, UseRow.key(leg_key(identifier, index)), use if use.committed or use.drawn or any(use.limits) else None
+    )
+
+
+def _uses(books: Books, identifier: bytes) -> list[tuple[int, LegRow, UseRow]]:
+    """(number, leg, what it uses) of the legs that use something."""
+    if books.is_empty(Table.CREDIT):
+        return []
+    return [
+        (index, leg, use)
+        for index, leg in enumerate(legs_of(books, identifier))
+        if (use := books.row(UseRow, UseRow.key(leg_key(identifier, index)))) is not None
+    ]
+
+
+def _key_for(kind: LimitKind, row: InstructionRow, leg: LegRow, use: UseRow = _NO_USE) -> bytes:
+    giver, taker, venue = use.sides(row, leg)
+    account = taker if kind is LimitKind.TRUST else giver
+    return limit_key(kind, account, leg.asset, venue if kind is LimitKind.VENUE else taker)
+
+
+def _position_for(books: Books, row: InstructionRow, leg: LegRow, use: UseRow) -> tuple[Position, CommitmentRow]:
+    giver, _, venue = use.sides(row, leg)
+    position = Position(giver, leg.asset, venue)
+    commitment = position.read(books)
+    assert commitment is not None, "the state is broken: a trade uses a position that is not there"
+    return position, commitment
+
+
+def _used(row: _Counted, amount: int) -> _Counted:
+    return replace(row, used=row.used + amount, peak=max(row.peak, row.used + amount))
+
+
+def _freed(row: _Counted, amount: int) -> _Counted:
+    assert amount <= row.used, "the state is broken: a trade frees more than is used"
+    return replace(row, used=row.used - amount, freed=min(row.freed + amount, U64_MAX))
+
+
+def use_commitments(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> InstructionRow:
+    """Charge a venue's new trade to the positions committed to it. Refuses ``over_limit`` beyond a capped one.
+
+    A deliverer whose legs are all covered has agreed by setting the units aside. Returns the row with these
+    affirmations.
+    """
+    if books.is_empty(Table.CREDIT):
+        return row
+    is_covered: dict[bytes, bool] = {}
+    for index, leg in enumerate(legs_of(books, identifier)):
+        position, part = Position(leg.giver, leg.asset, row.by), 0
+        commitment = position.read(books)
+        if commitment is not None and place.time_ms < commitment.ends_ms:
+            part = min(leg.amount, position.available(books, commitment))
+            if commitment.is_capped and part < leg.amount:
+                raise Refused(Reason.OVER_LIMIT, f"leg {index}: committed position in {asset_text(leg.asset)}")
+            if part:
+                position.write(books, replace(_used(commitment, part), reserved=max(0, commitment.reserved - part)))
+                _put_use(books, identifier, index, UseRow(part))
+        is_covered[leg.giver] = is_covered.get(leg.giver, True) and part == leg.amount
+    for giver, covered in is_covered.items():
+        if covered and not (said := require_participant(books, identifier, giver)).affirmed:
+            books.put(AffirmationRow, affirmation_key(identifier, giver), replace(said, affirmed=True))
+            row = replace(row, affirmed=row.affirmed + 1)
+    return row
+
+
+def use_limits(books: Books, identifier: bytes, row: InstructionRow) -> None:
+    """Counts a matched trade against all limits, if its last affirmation has just come; ``over_limit`` beyond one."""
+    if row.affirmed != row.participants or books.is_empty(Table.CREDIT):
+        return
+    for index, leg in enumerate(legs_of(books, identifier)):
+        use = books.row(UseRow, UseRow.key(leg_key(identifier, index))) or _NO_USE
+        try:
+            amounts = tuple([_use_limit(books, identifier, row, leg, kind, use.committed) for kind in _KINDS])
+        except Refused as refusal:
+            raise Refused(refusal.reason, leg_rule(index, refusal)) from None
+        if any(amounts):
+            _put_use(books, identifier, index, UseRow(use.committed, amounts))
+
+
+def _use_limit(
+    books: Books,
+    identifier: bytes,
+    row: InstructionRow,
+    leg: LegRow,
+    kind: LimitKind,
+    committed: int,
+    outturn: UseRow | None = None,
+) -> int:
+    """Count a leg against one limit, and return the amount. An ``outturn`` is owed already, and may exceed it."""
+    key = _key_for(kind, row, leg, outturn or _NO_USE)
+    limit = books.row(LimitRow, key)
+    if limit is None or not limit.is_active or (kind is LimitKind.VENUE and row.origin is not Origin.VENUE):
+        return 0
+    amount = leg.amount - committed if kind is LimitKind.CREDIT else leg.amount
+    if outturn is None:
+        require_within(books, key, limit, amount)
+    amount = min(amount, U64_MAX - limit.used)
+    if kind is LimitKind.TRUST and books.row(AffirmationRow, affirmation_key(identifier, leg.taker)) is None:
+        return 0  # He has no say in this delivery, so it must not block his own trades.
+    books.put(LimitRow, key, _used(limit, amount))
+    return amount
+
+
+def committed_to(books: Books, identifier: bytes, row: InstructionRow) -> dict[tuple[bytes, bytes], int]:
+    """(deliverer, asset) -> the committed units that wait for this trade."""
+    found: dict[tuple[bytes, bytes], int] = {}
+    for _, leg, use in _uses(books, identifier):
+        if use.committed:
+            position, commitment = _position_for(books, row, leg, use)
+            side = leg.giver, leg.asset
+            found[side] = min(found.get(side, 0) + use.committed, position.units(books, commitment))
+    return found
+
+
+def pass_credit(books: Books, identifier: bytes, row: InstructionRow, piece: bytes, taken: Mapping[int, int]) -> None:
+    """Hands what a trade uses to a piece of it, as far as the piece's amounts go. No counter changes; it never refuses.
+
+    ``taken``: the number of a leg of the trade -> the number of the piece's leg that stands for it.
+    """
+    for index, leg, use in _uses(books, identifier):
+        if index not in taken:
+            continue
+        share = books.row(LegRow, leg_key(piece, taken[index]))
+        assert share is not None, "a piece is written before it takes over credit"
+        committed = min(use.committed, share.amount) if share.giver == leg.giver else 0
+        passed = [min(amount, share.amount) for amount in use.limits]
+        passed[LimitKind.CREDIT] = min(passed[LimitKind.CREDIT], share.amount - committed)
+        kept = tuple([amount - part for amount, part in zip(use.limits, passed, strict=True)])
+        _put_use(books, piece, taken[index], UseRow(committed, tuple(passed), use.sides(row, leg)))
+        _put_use(books, identifier, index, replace(use, committed=use.committed - committed, limits=kept))
+
+
+def transform_usage(
+    books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, successors: Sequence[tuple[int, LegRow]]
+) -> None:
+    """Pass a trade's usage to its new legs, each with the number of the present leg that it replaces."""
+    if books.is_empty(Table.CREDIT):
+        return
+    legs, uses = legs_of(books, identifier), {index: use for index, _, use in _uses(books, identifier)}
+    for index, use in uses.items():
+        _add_usage(books, row, legs[index], use, -1)
+        _put_use(books, identifier, index, _NO_USE)
+        if use.committed and (index, legs[index]) not in successors:
+            reference = _position_for(books, row, legs[index], use)[1].reference
+            schedule(books, place.time_ms, DueKind.RETURN_COMMITTED, reference)
+    for number, (index, leg) in enumerate(successors):
+        old, use = legs[index], uses.get(index, _NO_USE)
+        committed, *limits = (each * leg.amount // old.amount for each in (use.committed, *use.limits))
+        if leg.asset == old.asset:
+            use = _add_usage(books, row, leg, replace(use, committed=committed, limits=tuple(limits)), 1)
+        else:
+            committed = committed and _commit_outturn(
+                books, place, *_position_for(books, row, old, use), leg, committed
+            )
+            is_agreed = row.affirmed == row.participants
+            limits = [
+                _use_limit(books, identifier, row, leg, kind, committed, use) if is_agreed else 0 for kind in _KINDS
+            ]
+            use = replace(use, committed=committed, limits=tuple(limits))
+        _put_use(books, identifier, number, use)
+
+
+def _add_usage(books: Books, row: InstructionRow, leg: LegRow, use: UseRow, sign: int) -> UseRow:
+    """Change only the counters' present usage, as far as it fits. Return what was counted."""
+    committed, limits = use.committed, list(use.limits)
+    if committed:
+        position, commitment = _position_for(books, row, leg, use)
+        committed = committed if sign < 0 else min(committed, U64_MAX - commitment.used)
+        position.write(books, replace(commitment, used=commitment.used + sign * committed))
+    for at, kind in enumerate(_KINDS):
+        if limits[at] and (limit := books.row(LimitRow, key := _key_for(kind, row, leg, use))) is not None:
+            limits[at] = limits[at] if sign < 0 else min(limits[at], U64_MAX - limit.used)
+            books.put(LimitRow, key, replace(limit, used=limit.used + sign * limits[at]))
+    return replace(use, committed=committed, limits=tuple(limits))
+
+
+def _commit_outturn(
+    books: Books, place: BlockContext, source: Position, commitment: CommitmentRow, leg: LegRow, wanted: int
+) -> int:
+    """Move an outturn of committed units to the venue's position in its own asset. Return the amount."""
+    position, account = Position(source.account, leg.asset, source.venue), source.account
+    amount = min(wanted, amount_in(books, leg.asset, account, commitment.spot))
+    if not amount:
+        return 0
+    row = position.read(books) or new_position(books, place, position)
+    position.write(books, row)
+    move(books, place, Movement(leg.asset, account, commitment.spot, account, FREE_SPOT, amount, Cause.RETURN, 0))
+    try:  # By way of the free units, where a regulatory order that waits for them takes them.
+        require_room(row.used, amount)
+        move(books, place, Movement(leg.asset, account, FREE_SPOT, account, row.spot, amount, Cause.SETTLEMENT, 0))
+    except Refused:
+        return 0
+    position.write(books, _used(row, amount))
+    return amount
+
+
+def draw_commitments(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, operation: int) -> None:
+    """Makes the committed units of a trade free, for the caller to take them. It never refuses."""
+    for index, leg, use in _uses(books, identifier):
+        if use.committed:
+            position, commitment = _position_for(books, row, leg, use)
+            position.write(books, _freed(commitment, use.committed))
+            _put_use(books, identifier, index, replace(use, committed=0))
+            there = min(use.committed, position.units(books, commitment))
+            position.give_back(books, place, commitment, there, operation)
+
+
+def draw_for_cycle(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> dict[bytes, int]:
+    """As ``draw_commitments``, but reversible. Returns the units by asset and deliverer (48 bytes)."""
+    for index, leg, use in _uses(books, identifier):
+        if use.committed:
+            position, commitment = _position_for(books, row, leg, use)
+            there = min(use.committed, position.units(books, commitment))
+            position.write(books, _freed(commitment, use.committed))
+            _put_use(books, identifier, index, replace(use, committed=0, drawn=there))
+            position.give_back(books, place, commitment, there, 0)
+    return drawn_for_cycle(books, identifier)
+
+
+def drawn_for_cycle(books: Books, identifier: bytes) -> dict[bytes, int]:
+    """Return the committed units that a cycle has taken for a trade, by asset and deliverer (48 bytes)."""
+    found: dict[bytes, int] = {}
+    for _, leg, use in _uses(books, identifier):
+        if use.drawn:
+            found[leg.asset + leg.giver] = found.get(leg.asset + leg.giver, 0) + use.drawn
+    return found
+
+
+def recommit(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> None:
+    """Reverses ``draw_for_cycle`` once the units are free again, unless a regulatory order has reached them."""
+    for index, leg, use in _uses(books, identifier):
+        if use.drawn:
+            position, commitment = _position_for(books, row, leg, use)
+            mark, amount = books.mark(), use.drawn
+            try:
+                # This is no new use, so a quarantine or suspension that began during the close does not stop it.
+                back = Movement(
+                    leg.asset, leg.giver, FREE_SPOT, leg.giver, commitment.spot, amount, Cause.SETTLEMENT, 0
+                )
+                require_room(commitment.used, amount)
+                move(books, place, back)
+            except Refused:
+                books.back_to(mark)
+                amount = 0
+            position.write(books, replace(_used(commitment, amount), freed=max(0, commitment.freed - amount)))
+            _put_use(books, identifier, index, replace(use, committed=amount, drawn=0))
+
+
+def free_credit(books: Books, identifier: bytes, row: InstructionRow) -> None:
+    """Frees all that a trade still uses. It never refuses."""
+    for index, leg, use in _uses(books, identifier):
+        if use.committed:
+            position, commitment = _position_for(books, row, leg, use)
+            position.write(books, _freed(commitment, use.committed))
+            if not commitment.is_capped:  # The time of entry has passed, so the next scheduled task returns the units.
+                schedule(books, row.entry.time_ms, DueKind.RETURN_COMMITTED, commitment.reference)
+        for kind, amount in zip(_KINDS, use.limits, strict=True):
+            if amount:
+                key = _key_for(kind, row, leg, use)
+                limit = books.row(LimitRow, key)
+                assert limit is not None, "the state is broken: a trade uses a limit that is not there"
+                books.put(LimitRow, key, _freed(limit, amount))
+        _put_use(books, identifier, index, _NO_USE)

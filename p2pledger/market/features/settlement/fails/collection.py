@@ -1,0 +1,93 @@
+"""Collects penalties by direct debit, oldest first.
+
+A market's owner sets the rates and names the price publishers, so it could make a penalty arbitrarily large. This gives
+it no power over anyone's money: the ledger debits an account only under that account's own mandate, up to its daily
+limit. The uncollected amount stays owed, and is retried after every cut-off.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from itertools import islice
+from typing import Final
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext, Refused
+from p2pledger.market.conditions.calendars import CalendarRow, require_calendar
+from p2pledger.market.conditions.custody import allocated
+from p2pledger.market.features.settlement.fails.penalty_rows import Debt, Mandate, Penalty, mandate_id
+from p2pledger.market.holdings.buckets import FREE_SPOT
+from p2pledger.market.holdings.due import DueKind, schedule
+from p2pledger.market.holdings.movement import Cause, Movement, Purpose
+from p2pledger.market.move import move
+from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.text.dates import DAY_MS
+
+__all__ = ["after_cut_off_ms", "collect_penalties", "debts_of", "note_debt"]
+
+_DEBTS_AT_ONCE: Final = 64
+
+
+def after_cut_off_ms(calendar: CalendarRow, time_ms: int) -> int:
+    """The first ms after the next cut-off that has not passed."""
+    day = calendar.business_day_from(calendar.day_of(time_ms))
+    while calendar.cut_off_ms(day) < time_ms:
+        day = calendar.business_day_from(day + 1)
+    return calendar.cut_off_ms(day) + 1
+
+
+def note_debt(books: Books, place: BlockContext, calendar: str, instruction: bytes, penalty: Penalty) -> None:
+    """Lists a penalty as unpaid, and has it collected at once if there is a mandate."""
+    identifier = mandate_id(penalty.debtor, calendar, penalty.money)
+    key = Debt.key(identifier, penalty.day.to_bytes(4, "big"), instruction, penalty.leg.to_bytes(2, "big"))
+    books.put(Debt, key, Debt(penalty.key_under(instruction)))
+    mandate = books.row(Mandate, Mandate.key(identifier))
+    if mandate is None:
+        books.put(Mandate, Mandate.key(identifier), Mandate(penalty.debtor, calendar, penalty.money))
+    elif mandate.daily_limit:
+        schedule(books, place.time_ms, DueKind.COLLECT_PENALTIES, identifier)
+
+
+def debts_of(books: Books, mandate: bytes, after: bytes = b"") -> Iterator[tuple[bytes, Debt, Penalty]]:
+    """(key, debt, its penalty), oldest first."""
+    for key, debt in books.rows(Debt, Debt.prefix(mandate), after or None):
+        penalty = books.row(Penalty, debt.penalty)
+        assert penalty is not None, "the state is broken: a debt without its penalty"
+        yield key, debt, penalty
+
+
+def collect_penalties(books: Books, place: BlockContext, reference: bytes) -> int:
+    """Scheduled task: collects a mandate's next debts, the last in part if necessary. The cost is their number."""
+    mandate = books.row(Mandate, Mandate.key(reference))
+    if mandate is None or not mandate.daily_limit:
+        return 1
+    account, money, today = mandate.account, mandate.money, place.time_ms // DAY_MS
+    debited = mandate.debited if mandate.day == today else 0
+    debts = list(islice(debts_of(books, reference, mandate.after), _DEBTS_AT_ONCE))
+    after = debts[-1][0] if len(debts) == _DEBTS_AT_ONCE else b""
+    for key, debt, penalty in debts:
+        free = books.holding(money, account).free - allocated(books, account, money)
+        amount = min(penalty.amount - penalty.paid, mandate.daily_limit - debited, free)
+        if amount <= 0:
+            after = b""
+            break
+        mark, purpose = books.mark(), Purpose(penalty, debt.penalty[1:33])
+        try:
+            move(
+                books,
+                place,
+                Movement(money, account, FREE_SPOT, penalty.creditor, FREE_SPOT, amount, Cause.OWNER, 0, purpose),
+            )
+        except Refused:
+            books.back_to(mark)
+            continue
+        debited += amount
+        books.put(Penalty, debt.penalty, replace(penalty, paid=penalty.paid + amount))
+        if penalty.paid + amount == penalty.amount:
+            books.put(Debt, key, None)
+    books.put(Mandate, Mandate.key(reference), replace(mandate, day=today, debited=debited, after=after))
+    if any(debts_of(books, reference)):
+        calendar = require_calendar(books, mandate.calendar)
+        again_ms = place.time_ms if after else after_cut_off_ms(calendar, place.time_ms)
+        schedule(books, again_ms, DueKind.COLLECT_PENALTIES, reference)
+    return len(debts)

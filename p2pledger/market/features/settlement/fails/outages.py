@@ -1,0 +1,187 @@
+"""Outages: business days on which nobody could cure a fail, because the network made no blocks before the cut-off.
+
+A running network makes a block as soon as a task is due, so a task that runs late proves an outage, unless it waited
+in a backlog (``holdings/backlog.py``). A punctual task proves nothing alone: a block proposed during an outage can
+become final much later, with its old time. But its child is proposed only after that, so the next task is late.
+
+While a penalty or an expiry depends on a day, a *watch* therefore runs every 15 minutes of the day's last hour, and
+once more in the block after the cut-off. A lost day bears no penalty, and counts toward neither expiry nor buy-in.
+"""
+
+from __future__ import annotations
+
+from typing import ClassVar, Final
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext
+from p2pledger.engine.ledger.tables import PartRow, Table
+from p2pledger.market.conditions.calendars import CalendarRow, calendar_key, require_calendar
+from p2pledger.market.features.settlement.fails.settings import fail_rules_of, open_day
+from p2pledger.market.features.settlement.rows import EXPIRY_BUSINESS_DAYS, InstructionRow
+from p2pledger.market.holdings.backlog import MIN_PAUSE_MS, backlog_of, pauses_since
+from p2pledger.market.holdings.due import DueKind, is_scheduled, schedule
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.schema.forms import Formed
+
+_MINUTE_MS: Final = 60_000
+MAX_DELAY_MS: Final = 15 * _MINUTE_MS
+"""A longer pause between blocks, while a task is due, is an outage."""
+WATCHED_MS: Final = 60 * _MINUTE_MS
+_MAX_OUTAGES: Final = 32
+
+
+@dataclass(frozen=True, slots=True)
+class Outage(Formed):
+    first_day: int
+    last_day: int
+
+
+@dataclass(frozen=True, slots=True)
+class Outages(PartRow):
+    """Under a calendar: its latest outages, ascending and disjoint."""
+
+    table: ClassVar[Table] = Table.FAILS
+    kind: ClassVar[int] = 9
+
+    periods: tuple[Outage, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class Watch(PartRow):
+    """Under a calendar and a day (16 bytes each). ``is_last``: the next run is the one after the cut-off.
+
+    ``was_queued``: the previous run waited in a backlog, so blocks were made between the cut-off and ``due_ms``.
+    """
+
+    table: ClassVar[Table] = Table.FAILS
+    kind: ClassVar[int] = 10
+
+    calendar: str
+    day: int
+    due_ms: int
+    is_last: bool = False
+    was_queued: bool = False
+
+
+def _outages_of(books: Books, calendar: CalendarRow) -> tuple[Outage, ...]:
+    row = books.row(Outages, Outages.key(calendar_key(calendar.name)))
+    return () if row is None else row.periods
+
+
+def is_lost(books: Books, calendar: CalendarRow, day: int) -> bool:
+    return any(each.first_day <= day <= each.last_day for each in _outages_of(books, calendar))
+
+
+def running_days_after(books: Books, calendar: CalendarRow, day: int, count: int) -> int:
+    """As ``CalendarRow.business_days_after``, without the days lost to outages."""
+    outages = _outages_of(books, calendar)
+    for _ in range(count + 1):
+        found = calendar.business_day_from(day)
+        for each in outages:
+            if each.first_day <= found <= each.last_day:
+                found = calendar.business_day_from(each.last_day + 1)
+        day = found + 1
+    return day - 1
+
+
+def extended(books: Books, row: InstructionRow) -> InstructionRow:
+    """Return the row with one more business day to settle for each day lost since its settlement date."""
+    calendar = require_calendar(books, row.calendar)
+    outages = _outages_of(books, calendar)
+    if not outages or outages[-1].last_day < row.effective_day:
+        return row
+    last_day = running_days_after(books, calendar, row.effective_day, EXPIRY_BUSINESS_DAYS)
+    return replace(row, expires_ms=max(row.expires_ms, min(calendar.cut_off_ms(last_day), U64_MAX - 1)))
+
+
+def with_another_day(calendar: CalendarRow, place: BlockContext, row: InstructionRow) -> InstructionRow:
+    """Return the row with at least the next business day to settle, because a backlog took its chance."""
+    day = calendar.business_day_from(calendar.day_of(place.time_ms) + 1)
+    return replace(row, expires_ms=max(row.expires_ms, min(calendar.cut_off_ms(day), U64_MAX - 1)))
+
+
+def as_of_cut_off(books: Books, place: BlockContext, name: str, due_ms: int) -> BlockContext:
+    """Return the context of a settlement task that was due at ``due_ms``, with the cut-off that it missed, if any.
+
+    Anybody can cause a backlog, so it must not decide who pays a penalty. Without penalties the cut-off stays strict.
+    """
+    if (backlog := backlog_of(books)) is not None and fail_rules_of(books, name) is not None:
+        calendar = require_calendar(books, name)
+        if (day := open_day(calendar, due_ms)) is not None:
+            cut_off_ms = calendar.cut_off_ms(day)
+            if backlog.first_ms <= cut_off_ms < place.time_ms:
+                return replace(place, cut_off_ms=cut_off_ms)
+    return place
+
+
+def note_delay(books: Books, place: BlockContext, name: str, due_ms: int) -> bool:
+    """Record the days that a calendar lost, if blocks paused since ``due_ms``. Return whether it lost any.
+
+    A short pause across the cut-off counts too: the task might have funded another trade.
+    """
+    if not place.has(Gate.NO_FAULT_NO_PENALTY) or place.time_ms - due_ms <= MIN_PAUSE_MS:
+        return False
+    calendar, has_lost = require_calendar(books, name), False
+    cut_off_ms = calendar.cut_off_ms(calendar.day_of(due_ms))
+    for pause in pauses_since(books, place, due_ms, MIN_PAUSE_MS):
+        if pause.end_ms - pause.start_ms > MAX_DELAY_MS or pause.start_ms + MIN_PAUSE_MS <= cut_off_ms < pause.end_ms:
+            first, last = calendar.day_of(pause.start_ms), calendar.day_of(pause.end_ms)
+            if pause.end_ms <= calendar.cut_off_ms(last) - WATCHED_MS + MAX_DELAY_MS:
+                last -= 1
+            if first <= last:
+                _add_outage(books, calendar, first, last)
+                has_lost = True
+    return has_lost
+
+
+def _add_outage(books: Books, calendar: CalendarRow, first: int, last: int) -> None:
+    kept = []
+    for each in _outages_of(books, calendar):
+        if each.first_day > last + 1 or each.last_day < first - 1:
+            kept.append(each)
+        else:
+            first, last = min(first, each.first_day), max(last, each.last_day)
+    periods = sorted([*kept, Outage(max(0, first), max(0, last))], key=lambda each: each.first_day)
+    books.put(Outages, Outages.key(calendar_key(calendar.name)), Outages(tuple(periods[-_MAX_OUTAGES:])))
+
+
+def _watch_id(calendar: CalendarRow, day: int) -> bytes:
+    return calendar_key(calendar.name) + day.to_bytes(16, "big")
+
+
+def start_watch(books: Books, place: BlockContext, calendar: CalendarRow, day: int) -> None:
+    """Watch the last hour of a day, unless that has begun."""
+    if books.row(Watch, Watch.key(_watch_id(calendar, day))) is None:
+        _schedule_watch(books, place, calendar, Watch(calendar.name, day, 0))
+
+
+def watch_due_ms(books: Books, calendar: CalendarRow, day: int) -> int | None:
+    """Return the time of the next run of a day's watch; None if it has ended."""
+    identifier = _watch_id(calendar, day)
+    watch = books.row(Watch, Watch.key(identifier))
+    return watch.due_ms if watch and is_scheduled(books, watch.due_ms, DueKind.WATCH_CUT_OFF, identifier) else None
+
+
+def _schedule_watch(books: Books, place: BlockContext, calendar: CalendarRow, watch: Watch) -> None:
+    identifier, cut_off_ms = _watch_id(calendar, watch.day), calendar.cut_off_ms(watch.day)
+    times = range(cut_off_ms - WATCHED_MS, cut_off_ms + 1, MAX_DELAY_MS)
+    due_ms = next((each for each in times if each > place.time_ms), place.time_ms + 1)
+    books.put(Watch, Watch.key(identifier), replace(watch, due_ms=due_ms, is_last=due_ms > cut_off_ms))
+    schedule(books, due_ms, DueKind.WATCH_CUT_OFF, identifier)
+
+
+def watch_cut_off(books: Books, place: BlockContext, reference: bytes) -> int:
+    """Scheduled task: one run of a watch."""
+    watch = books.row(Watch, Watch.key(reference))
+    if watch is None:
+        return 1
+    calendar = require_calendar(books, watch.calendar)
+    since_ms = watch.due_ms if watch.was_queued else min(watch.due_ms, calendar.cut_off_ms(watch.day))
+    if note_delay(books, place, watch.calendar, since_ms) or watch.is_last:
+        books.put(Watch, Watch.key(reference), None)
+    else:
+        _schedule_watch(books, place, calendar, replace(watch, was_queued=backlog_of(books) is not None))
+    return 1

@@ -1,0 +1,215 @@
+"""Splitting a trade, and the required consent.
+
+An instruction always settles in full. To settle some of it, a *part* is split off as a separate instruction with the
+same parties and dates. The original keeps its identifier and the remainder. So an open instruction's legs are the
+amounts still owed, and a settled one's are the amounts moved in its block. Market claims, views and reports need
+nothing more.
+
+A trade can be split if it has one securities delivery and otherwise only payments. Each payment of a part is its share
+of the amount still owed, rounded down. The last part carries the remainder, so the parts sum to the trade.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from typing import ClassVar, Final
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset
+from p2pledger.engine.ledger.tables import PartRow, Table
+from p2pledger.market.conditions.custody import allocated
+from p2pledger.market.conditions.debts import unreserved
+from p2pledger.market.features.settlement.credit.usage import committed_to, pass_credit
+from p2pledger.market.features.settlement.former_legs import cut_former_legs
+from p2pledger.market.features.settlement.rows import (
+    AffirmationRow,
+    InstructionRow,
+    LegRow,
+    affirmation_key,
+    leg_key,
+    legs_of,
+    participants_of,
+    require_instruction,
+)
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.fails import part_id
+from p2pledger.primitives.market.instructions import Leg, legs_digest, terms_digest
+from p2pledger.primitives.names import AssetKind
+from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.text.amounts import amount_text
+
+__all__ = [
+    "PartialConsent",
+    "Pieces",
+    "Trade",
+    "add_piece",
+    "cut_off_part",
+    "greatest_part",
+    "pass_consent",
+    "require_consent",
+    "trade_of",
+]
+
+_MOST_LEGS: Final = 16
+_REFERENCE_BYTES: Final = 35
+
+
+@dataclass(frozen=True, slots=True)
+class PartialConsent(PartRow):
+    """Under an account and an instruction, a security, or nothing. The narrowest one counts."""
+
+    table: ClassVar[Table] = Table.FAILS
+    kind: ClassVar[int] = 3
+
+    on: bool
+    least: int
+
+
+@dataclass(frozen=True, slots=True)
+class Pieces(PartRow):
+    """Under an instruction: how many parts and allocations were cut from it, and the units that its parts settled."""
+
+    table: ClassVar[Table] = Table.FAILS
+    kind: ClassVar[int] = 4
+
+    parts: int = 0
+    allocations: int = 0
+    settled: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class PieceOf(PartRow):
+    """Under a part, an allocation or a novated side: its original. It does not retire before that."""
+
+    table: ClassVar[Table] = Table.SHARED
+    kind: ClassVar[int] = 65
+
+    original: bytes
+
+
+def link_piece(books: Books, piece: bytes, original: bytes) -> None:
+    books.put(PieceOf, PieceOf.key(piece), PieceOf(original))
+
+
+@dataclass(frozen=True, slots=True)
+class Trade:
+    """The legs of an instruction that can be cut. ``at`` is the number of its delivery."""
+
+    legs: tuple[LegRow, ...]
+    at: int
+
+    @property
+    def delivery(self) -> LegRow:
+        return self.legs[self.at]
+
+    @property
+    def sides(self) -> list[bytes]:
+        """Who has to agree to a cut: everybody who gives, and who receives the securities."""
+        return list(dict.fromkeys([*(leg.giver for leg in self.legs), self.delivery.taker]))
+
+    def numbers_in_piece(self, quantity: int) -> dict[int, int]:
+        """The number of each leg that has a share in a piece of so many units -> its number in the piece."""
+        shared = [at for at, leg in enumerate(self.legs) if leg.amount * quantity >= self.delivery.amount]
+        return {at: number for number, at in enumerate(shared)}
+
+    def cut(self, quantity: int) -> tuple[list[LegRow], Trade]:
+        """(the legs of so many units, the rest). A fee that rounds to nothing is left to the rest."""
+        shares = [(leg, leg.amount * quantity // self.delivery.amount) for leg in self.legs]
+        piece = [replace(leg, amount=share) for leg, share in shares if share]
+        if len(piece) == 1 < len(self.legs):
+            raise Refused(Reason.BAD_PART, "so few units would be delivered for no money")
+        return piece, Trade(tuple([replace(leg, amount=leg.amount - share) for leg, share in shares]), self.at)
+
+
+def trade_of(books: Books, identifier: bytes, row: InstructionRow, asset: bytes = b"") -> Trade:
+    """``bad_part`` where the instruction cannot be cut, or does not deliver ``asset``."""
+    legs = legs_of(books, identifier) if row.leg_count <= _MOST_LEGS else []
+    found = [at for at, leg in enumerate(legs) if require_asset(books, leg.asset).kind is AssetKind.SECURITY]
+    if len(found) != 1:
+        raise Refused(Reason.BAD_PART, f"parts need one delivery and at most {_MOST_LEGS} legs")
+    if asset not in (b"", legs[found[0]].asset):
+        raise Refused(Reason.BAD_PART, "the trade delivers another security")
+    return Trade(tuple(legs), found[0])
+
+
+def require_consent(
+    books: Books, identifier: bytes, row: InstructionRow, accounts: Iterable[bytes], asset: bytes, quantity: int
+) -> None:
+    """``bad_part`` unless each of these accounts allows a part of this size."""
+    least = 0
+    for account in accounts:
+        keys = (PartialConsent.key(account, scope) for scope in (identifier, row.pair or identifier, asset, b""))
+        said = next(filter(None, (books.row(PartialConsent, key) for key in keys)), None)
+        if said is None or not said.on:
+            raise Refused(Reason.BAD_PART, "not every side allows partial settlement")
+        least = max(least, said.least)
+    if quantity < least:
+        decimals = require_asset(books, asset).decimals
+        raise Refused(Reason.BAD_PART, f"below the least quantity of {amount_text(least, decimals)}")
+
+
+def pass_consent(books: Books, identifier: bytes, row: InstructionRow, side: bytes, piece: bytes, heir: bytes) -> None:
+    """What a side said about parts of a trade holds for ``heir`` in an instruction that replaces it."""
+    for source in filter(None, (row.pair, identifier)):
+        if (said := books.row(PartialConsent, PartialConsent.key(side, source))) is not None:
+            books.put(PartialConsent, PartialConsent.key(heir, piece), said)
+
+
+def greatest_part(
+    books: Books, identifier: bytes, row: InstructionRow, trade: Trade, place: BlockContext | None = None
+) -> int:
+    """The most units, fewer than all, for which every deliverer has its exact share free or committed to the trade.
+
+    With ``place``, units reserved for debts do not count.
+    """
+    given: dict[tuple[bytes, bytes], int] = {}
+    for leg in trade.legs:
+        given[leg.giver, leg.asset] = given.get((leg.giver, leg.asset), 0) + leg.amount
+    most, committed = trade.delivery.amount - 1, committed_to(books, identifier, row)
+    for (giver, asset), needed in given.items():
+        free = books.holding(asset, giver).free if place is None else unreserved(books, place, giver, asset)
+        free -= allocated(books, giver, asset)
+        most = min(most, trade.delivery.amount * (free + committed.get((giver, asset), 0)) // needed)
+    return most
+
+
+def cut_off_part(books: Books, identifier: bytes, row: InstructionRow, trade: Trade, quantity: int) -> bytes:
+    """Writes a part and the rest, and returns the part's identifier. The caller settles it or drops the books."""
+    if not 0 < quantity < trade.delivery.amount:
+        raise Refused(Reason.BAD_PART, "a part is more than nothing and less than what is open")
+    require_consent(books, identifier, row, trade.sides, trade.delivery.asset, quantity)
+    legs, rest = trade.cut(quantity)
+    before = books.row(Pieces, Pieces.key(identifier)) or Pieces()
+    books.put(Pieces, Pieces.key(identifier), Pieces(before.parts + 1, 0, before.settled + quantity))
+    write_legs(books, identifier, row, rest.legs)
+    if row.pair:
+        write_legs(books, row.pair, require_instruction(books, row.pair), rest.legs)
+    part = add_piece(books, identifier, row, before.parts + 1, legs)
+    pass_credit(books, identifier, row, part, trade.numbers_in_piece(quantity))
+    cut_former_legs(books, identifier, row, part, quantity, trade.delivery.amount, {})
+    return part
+
+
+def add_piece(books: Books, identifier: bytes, row: InstructionRow, number: int, legs: Sequence[LegRow]) -> bytes:
+    """Copies an instruction with other legs, outside the queue. Both instructions of a matched pair get their copy."""
+    suffix = f"/{number}"
+    for source in filter(None, (identifier, row.pair)):
+        whole, piece = require_instruction(books, source), part_id(source, number)
+        name = (whole.reference or source.hex()[:8]).encode()[: _REFERENCE_BYTES - len(suffix)].decode(errors="ignore")
+        pair = whole.pair and part_id(whole.pair, number)
+        write_legs(
+            books, piece, replace(whole, reference=name + suffix, pair=pair, cancels=0, due_kind=0, due_ms=0), legs
+        )
+        for account, said in list(participants_of(books, source)):
+            books.put(AffirmationRow, affirmation_key(piece, account), replace(said, cancels=False))
+    return part_id(identifier, number)
+
+
+def write_legs(books: Books, identifier: bytes, row: InstructionRow, legs: Sequence[LegRow]) -> None:
+    """Write one half of an instruction with these legs and their digest."""
+    for index, leg in enumerate(legs):
+        books.put(LegRow, leg_key(identifier, index), leg)
+    terms = terms_digest(row.trade_day, row.settle_day, row.calendar)
+    digest = legs_digest((Leg(leg.giver, leg.taker, leg.asset, leg.amount) for leg in legs), terms)
+    books.put(InstructionRow, identifier, replace(row, leg_count=len(legs), legs_there=len(legs), legs_digest=digest))

@@ -1,0 +1,97 @@
+"""The rows of penalties, direct-debit mandates and unpaid debts."""
+
+from __future__ import annotations
+
+from enum import IntEnum
+from typing import ClassVar
+
+from p2pledger.engine.ledger.tables import PartRow, Table
+from p2pledger.market.conditions.calendars import calendar_key
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.market.fails import AuthorisePenalties
+from p2pledger.primitives.names import object_id
+from p2pledger.primitives.schema.fields import added_in
+
+__all__ = ["Debt", "Mandate", "Penalty", "PenaltyStatus", "day_prefix", "mandate_id"]
+
+
+@added_in(5, "LATE")
+class PenaltyStatus(IntEnum):
+    """See ``penalties.py``."""
+
+    PENDING = 0
+    UNPRICED = 1
+    LAPSED = 2
+    CHARGED = 3
+    LATE = 4
+
+
+@dataclass(frozen=True, slots=True)
+class Penalty(PartRow):
+    """Under an instruction, a day (4 bytes), a leg (2) and the debtor.
+
+    ``is_delivery``: the debtor failed to deliver securities. ``rate`` is encoded, and counts for ``rate_days`` days.
+    ``value`` is the quantity at the reference price; it, ``amount`` and ``paid`` are in ``money``.
+    """
+
+    table: ClassVar[Table] = Table.FAILS
+    kind: ClassVar[int] = 5
+
+    day: int
+    leg: int
+    debtor: bytes
+    creditor: bytes
+    asset: bytes
+    quantity: int
+    is_delivery: bool
+    rate: int
+    rate_days: int
+    money: bytes
+    status: PenaltyStatus = PenaltyStatus.PENDING
+    value: int = 0
+    amount: int = 0
+    paid: int = 0
+
+    def key_under(self, instruction: bytes) -> bytes:
+        return self.key(instruction, self.day.to_bytes(4, "big"), self.leg.to_bytes(2, "big"), self.debtor)
+
+
+def day_prefix(instruction: bytes, day: int) -> bytes:
+    """What the keys of an instruction's penalties for one day begin with."""
+    return Penalty.prefix(instruction, day.to_bytes(4, "big"))
+
+
+@dataclass(frozen=True, slots=True)
+class Mandate(PartRow):
+    """Under ``mandate_id``. An account that owes and has given none has one with a limit of 0.
+
+    ``debited`` was taken on ``day``, which is one of UTC: the owner of a calendar could repeat a day of its own.
+    ``after`` is the key of the last debt that a round of collection has looked at; empty between rounds.
+    """
+
+    table: ClassVar[Table] = Table.FAILS
+    kind: ClassVar[int] = 6
+
+    account: bytes
+    calendar: str
+    money: bytes
+    daily_limit: int = 0
+    day: int = 0
+    debited: int = 0
+    after: bytes = b""
+
+
+def mandate_id(account: bytes, calendar: str, money: bytes) -> bytes:
+    """An account has one mandate for each market and money."""
+    code = AuthorisePenalties.code
+    return object_id(code, object_id(code, account, calendar_key(calendar)), money)
+
+
+@dataclass(frozen=True, slots=True)
+class Debt(PartRow):
+    """Under a mandate, a day (4 bytes), an instruction and a leg (2): the key of a penalty that is not paid in full."""
+
+    table: ClassVar[Table] = Table.FAILS
+    kind: ClassVar[int] = 7
+
+    penalty: bytes

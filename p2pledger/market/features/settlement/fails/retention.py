@@ -1,0 +1,81 @@
+"""When penalties and the other rows of late trades are finished, and which old records late trades may still read.
+
+A penalty is finished when it is paid and its instruction is no longer open: until then it keeps its day from being
+charged twice, and tells who may buy in.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext
+from p2pledger.engine.ledger.tables import PartRow, Table
+from p2pledger.market.conditions.corporate_actions import MarketClaim, needs_of_action
+from p2pledger.market.conditions.needed import EVERY_SUBJECT, Need, needed
+from p2pledger.market.conditions.published import name_digest
+from p2pledger.market.feature import LONG_AGO_MS, Retention
+from p2pledger.market.features.settlement.fails.parts import PartialConsent
+from p2pledger.market.features.settlement.fails.penalty_rows import Penalty, PenaltyStatus
+from p2pledger.market.features.settlement.former_legs import former_legs
+from p2pledger.market.features.settlement.market_claims import LateLeg
+from p2pledger.market.features.settlement.rows import InstructionRow, Settlement, legs_of
+from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.text.dates import DAY_MS
+
+_MAX_LEGS: Final = 256
+"""The survey does not read the legs of a larger instruction, which therefore holds back every asset."""
+_PRICED: Final = (PenaltyStatus.CHARGED, PenaltyStatus.LAPSED)
+
+
+def _is_open(books: Books, instruction: bytes) -> bool:
+    row = books.row(InstructionRow, instruction)
+    return row is not None and row.is_open
+
+
+def _penalty_finished_ms(books: Books, key: bytes, row: Penalty) -> int | None:
+    return 0 if row.status in _PRICED and row.paid == row.amount and not _is_open(books, key[1:33]) else None
+
+
+def _consent_finished_ms(books: Books, key: bytes, row: PartialConsent) -> int | None:
+    """A consent for a security, or for all, is standing data: its scope has at most 16 bytes."""
+    return LONG_AGO_MS if any(key[49:65]) and not _is_open(books, key[33:65]) else None
+
+
+def _delete(books: Books, place: BlockContext, key: bytes, row: PartRow) -> int:
+    books.write(Table.FAILS, key, None)
+    return 1
+
+
+def needs_of_penalty(books: Books, place: BlockContext, key: bytes, row: Penalty) -> Iterator[Need]:
+    """It reads the price of its day, from whichever publishers the market has by then."""
+    if row.status not in _PRICED:
+        yield Need(name_digest(asset_text(row.asset)), row.day)
+
+
+def needs_of_instruction(books: Books, place: BlockContext, key: bytes, row: InstructionRow) -> Iterator[Need]:
+    """A cancelled one counts too: its allocations or novated sides have its dates, and the survey may be past them."""
+    day = min(row.trade_day, row.settle_day)
+    if day >= needed(books).limit_day or row.settlement is Settlement.SETTLED or not row.is_principal:
+        return
+    if row.legs_there > _MAX_LEGS or (row.legs_there < row.leg_count and row.is_open):
+        yield Need(EVERY_SUBJECT, day)
+    else:
+        legs = [*legs_of(books, key), *(each.leg for each in former_legs(books, key, row))]
+        yield from (Need(leg.asset, day) for leg in legs)
+
+
+def needs_of_late_leg(books: Books, place: BlockContext, key: bytes, row: LateLeg) -> Iterator[Need]:
+    """A leg of a trade across ledgers has no dates, only its period."""
+    yield Need(row.asset, min(row.trade_day, row.settle_day) or max(0, row.from_ms // DAY_MS - 2))
+
+
+def needs_of_claim(books: Books, place: BlockContext, key: bytes, row: MarketClaim) -> Iterator[Need]:
+    return needs_of_action(books, key[37:69])
+
+
+RETENTIONS: Final = (
+    Retention(Penalty, _penalty_finished_ms, _delete),
+    Retention(PartialConsent, _consent_finished_ms, _delete),
+)

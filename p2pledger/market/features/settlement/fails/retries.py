@@ -1,0 +1,87 @@
+"""The scheduled task that retries a failing instruction when its units have arrived. See ``waiting.py``."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from itertools import islice
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext, Refused
+from p2pledger.market.conditions.markets import MarketRow, market_of, member_of
+from p2pledger.market.features.settlement.fails.penalties import note_fail
+from p2pledger.market.features.settlement.fails.waiting import (
+    MAX_SAMPLED,
+    Waiting,
+    holding_id,
+    keep_waiting,
+    queue_heads,
+    wait_for_units,
+)
+from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, legs_of, put_instruction, with_due
+from p2pledger.market.features.settlement.settling import settle_instruction, short_leg_of
+from p2pledger.market.holdings.backlog import backlog_of
+from p2pledger.market.holdings.due import DueKind, is_scheduled, schedule
+from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.netting import NettingMode
+from p2pledger.primitives.reasons import Reason
+
+
+def retry_funded(books: Books, place: BlockContext, reference: bytes) -> int:
+    """Scheduled task: takes one funded or outdated instruction off a holding's list, and runs again after its retry.
+
+    The cost is the number of lists examined, plus the legs of a retried instruction.
+    """
+    heads = list(islice(queue_heads(books, reference), MAX_SAMPLED))
+    for cost, (key, waiting) in enumerate(heads, 1):
+        at = _as_of(books, place, reference, waiting.until_ms)
+        is_outdated = at.as_of_ms > waiting.until_ms
+        if is_outdated or waiting.is_funded(books, place):
+            books.put(Waiting, key, None)
+            schedule(books, at.as_of_ms, DueKind.RETRY_FUNDED, reference)
+            if not is_outdated:
+                return cost + _retry(books, at, waiting.instruction)
+            keep_waiting(books, place, waiting)
+            return cost
+    return max(1, len(heads))
+
+
+def _as_of(books: Books, place: BlockContext, holding: bytes, until_ms: int) -> BlockContext:
+    """In a backlog, a list stays valid until the queue reaches the task that deletes it."""
+    backlog = backlog_of(books)
+    if backlog is None or not backlog.first_ms <= until_ms < place.time_ms:
+        return place
+    is_valid = is_scheduled(books, until_ms + 1, DueKind.RETRY_FUNDED, holding)
+    return replace(place, cut_off_ms=until_ms) if is_valid else place
+
+
+def _retry(books: Books, place: BlockContext, identifier: bytes) -> int:
+    row = books.row(InstructionRow, identifier)
+    if row is None or not row.is_open or row.is_locked or row.due_kind != DueKind.RECYCLE:
+        return 0
+    legs, market = legs_of(books, identifier), market_of(books, row.calendar)
+    if market is None or market.mode is not NettingMode.BOTH:
+        # RECYCLE sorts before RETRY_FUNDED, so the attempt precedes the checks that are scheduled here.
+        if row.due_ms > place.as_of_ms:
+            put_instruction(books, identifier, with_due(books, identifier, row, DueKind.RECYCLE, place.as_of_ms))
+    elif _may_settle_gross(books, market, legs):
+        # A RECYCLE task would close a cycle. A gross shortfall blames nobody, since only nets need funding here.
+        mark = books.mark()
+        try:
+            settle_instruction(books, place, identifier, row, 0)
+        except Refused as refusal:
+            books.back_to(mark)
+            attempted = replace(place, time_ms=place.as_of_ms)
+            if (short_leg := short_leg_of(refusal)) is not None:
+                wait_for_units(books, attempted, identifier, row, short_leg)
+            elif refusal.reason is not Reason.TOO_EARLY:  # Units are no longer the obstacle, and nothing will retry.
+                note_fail(books, attempted, identifier, row, None)
+    for holding in dict.fromkeys(holding_id(leg.asset, leg.taker) for leg in legs):
+        schedule(books, place.as_of_ms, DueKind.RETRY_FUNDED, holding)
+    return len(legs)
+
+
+def _may_settle_gross(books: Books, market: MarketRow, legs: Sequence[LegRow]) -> bool:
+    """Trades of the central counterparty or of a member in default are left to the next cycle."""
+    accounts = {account for leg in legs for account in (leg.giver, leg.taker)}
+    members = (member_of(books, market, account) for account in accounts)
+    return market.central_counterparty not in accounts and not any(each and each.is_in_default for each in members)

@@ -1,0 +1,278 @@
+"""The rules for fail settings, penalty mandates, partial settlement and block-trade allocation."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from types import MappingProxyType
+from typing import Any, Final
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext, Refused, Rule, require_account, require_amount, require_asset
+from p2pledger.engine.ledger.tables import instrument_of
+from p2pledger.market.conditions import permissions
+from p2pledger.market.conditions.calendars import calendar_key, require_calendar
+from p2pledger.market.conditions.markets import has_defaulted, market_of, member_of
+from p2pledger.market.conditions.membership import acting_for
+from p2pledger.market.conditions.parties import same_party
+from p2pledger.market.features.settlement.agreement import close, with_participant
+from p2pledger.market.features.settlement.credit.usage import committed_to, pass_credit
+from p2pledger.market.features.settlement.fails.parts import (
+    PartialConsent,
+    Pieces,
+    Trade,
+    add_piece,
+    pass_consent,
+    require_consent,
+    trade_of,
+)
+from p2pledger.market.features.settlement.fails.penalty_rows import Mandate, mandate_id
+from p2pledger.market.features.settlement.fails.settings import CategoryRow, FailRulesRow, fail_rules_of
+from p2pledger.market.features.settlement.former_legs import cut_former_legs
+from p2pledger.market.features.settlement.rows import (
+    InstructionRow,
+    IsoReason,
+    LegRow,
+    Matched,
+    Processing,
+    Settlement,
+    principal_of,
+    put_instruction,
+    require_instruction,
+    require_participant,
+    require_revocable,
+    waiting_reason,
+    with_due,
+)
+from p2pledger.market.features.settlement.settling import settle_part
+from p2pledger.market.holdings.due import DueKind, schedule
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.fails import AllocateBlock, AllowPartial, AuthorisePenalties, SetFailRules, SettlePart
+from p2pledger.primitives.names import AssetKind, asset_text
+from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.text.amounts import amount_text
+from p2pledger.primitives.text.rates import BILLION, NO_RATE
+
+__all__ = ["ALLOCATED", "RULES"]
+
+ALLOCATED: Final = "replaced by its allocations"
+_LEAST_RETRY_MINUTES: Final = 5
+
+
+class SetFailRulesRule:
+    """Sets a market's penalty rates, retries and buy-in day, or replaces them.
+
+    who may     the calendar's creator
+    signed by   by
+    needs       a money, of the same currency as before; publishers that exist; each category once, with a rate from 0%
+                to 1%; securities of these categories; retries at least 5 minutes apart
+    changes     the rules for later attempts to settle; the categories of the securities named
+    refuses     not_permitted, unknown_calendar, unknown_asset, unknown_account, bad_fail_rules
+    """
+
+    def must_sign(self, books: Books, operation: SetFailRules) -> Iterator[bytes]:
+        yield operation.by
+
+    def execute(self, books: Books, operation: SetFailRules, place: BlockContext) -> None:
+        permissions.require(books, place, operation.by, operation.code)
+        calendar, market = require_calendar(books, operation.calendar), calendar_key(operation.calendar)
+        if acting_for(books, calendar.owner) != operation.by:
+            raise Refused(Reason.NOT_PERMITTED, calendar.title)
+        if require_asset(books, operation.money).kind is not AssetKind.MONEY:
+            raise Refused(Reason.BAD_FAIL_RULES, "penalties are paid in money")
+        before = fail_rules_of(books, operation.calendar)
+        if before is not None and instrument_of(before.money) != instrument_of(operation.money):
+            raise Refused(Reason.BAD_FAIL_RULES, "a market keeps the currency of its reference prices")
+        for publisher in operation.publishers:
+            require_account(books, publisher)
+        if 0 < operation.retry_minutes < _LEAST_RETRY_MINUTES:
+            raise Refused(Reason.BAD_FAIL_RULES, f"retries are at least {_LEAST_RETRY_MINUTES} minutes apart")
+        categories = [each.category for each in operation.rates]
+        for each in operation.rates:
+            if categories.count(each.category) > 1:
+                raise Refused(Reason.BAD_FAIL_RULES, f"category {each.category} has two rates")
+            if not NO_RATE <= each.rate <= NO_RATE + BILLION // 100:
+                raise Refused(Reason.BAD_FAIL_RULES, f"{each.category}: a daily rate is 0% to 1%")
+        for named in operation.securities:
+            if require_asset(books, named.asset).kind is not AssetKind.SECURITY:
+                raise Refused(Reason.BAD_FAIL_RULES, f"{asset_text(named.asset)} is no security")
+            if named.category and named.category not in categories:
+                raise Refused(Reason.BAD_FAIL_RULES, f"category {named.category} has no rate")
+            key = CategoryRow.key(market, named.asset)
+            books.put(CategoryRow, key, CategoryRow(named.category) if named.category else None)
+        books.put(FailRulesRow, FailRulesRow.key(market), FailRulesRow(replace(operation, securities=())))
+
+
+class AuthorisePenaltiesRule:
+    """Gives, changes or ends the mandate under which an account's penalties are debited.
+
+    who may     any account owner
+    signed by   account
+    needs       a market with rules for fails; the money of its penalties, or one in which the account has a mandate or
+                debts there
+    changes     the mandate; outstanding penalties are collected in the next block
+    refuses     not_permitted, unknown_calendar, bad_fail_rules
+    """
+
+    def must_sign(self, books: Books, operation: AuthorisePenalties) -> Iterator[bytes]:
+        yield operation.account
+
+    def execute(self, books: Books, operation: AuthorisePenalties, place: BlockContext) -> None:
+        permissions.require(books, place, operation.account, operation.code)
+        calendar, rules = require_calendar(books, operation.calendar), fail_rules_of(books, operation.calendar)
+        if rules is None:
+            raise Refused(Reason.BAD_FAIL_RULES, f"{calendar.title} has no penalties")
+        identifier = mandate_id(operation.account, calendar.name, operation.money)
+        mandate = books.row(Mandate, Mandate.key(identifier))
+        if mandate is None and operation.money != rules.money:
+            raise Refused(Reason.BAD_FAIL_RULES, f"penalties are paid in {asset_text(rules.money)}")
+        mandate = mandate or Mandate(operation.account, calendar.name, operation.money)
+        books.put(Mandate, Mandate.key(identifier), replace(mandate, daily_limit=operation.daily_limit, after=b""))
+        schedule(books, place.time_ms, DueKind.COLLECT_PENALTIES, identifier)
+
+
+class AllowPartialRule:
+    """Allows or forbids partial settlement. A choice for one trade overrides one for a security, which overrides one
+    for all.
+
+    who may     any account owner
+    signed by   account
+    needs       a security, if a minimum quantity is given; if an instruction is named, it must be unlocked and have one
+                delivery, which the account delivers or receives
+    changes     the account's consent, also for trades that are open
+    refuses     not_permitted, unknown_asset, bad_part, unknown_instruction, retired, instruction_closed, irrevocable,
+                not_a_participant
+    """
+
+    def must_sign(self, books: Books, operation: AllowPartial) -> Iterator[bytes]:
+        yield operation.account
+
+    def execute(self, books: Books, operation: AllowPartial, place: BlockContext) -> None:
+        permissions.require(books, place, operation.account, operation.code)
+        scope = operation.asset
+        if scope and require_asset(books, scope).kind is not AssetKind.SECURITY:
+            raise Refused(Reason.BAD_PART, f"{asset_text(scope)} is no security")
+        if operation.least and not scope:
+            raise Refused(Reason.BAD_PART, "a least quantity needs its asset")
+        if operation.instruction:
+            scope, row = principal_of(books, operation.instruction)
+            require_revocable(row)
+            if operation.account not in trade_of(books, scope, row, operation.asset).sides:
+                raise Refused(Reason.NOT_A_PARTICIPANT)
+        consent = PartialConsent(operation.on, operation.least)
+        books.put(PartialConsent, PartialConsent.key(operation.account, scope), consent)
+
+
+class SettlePartRule:
+    """Settles some units of a trade against their share of each payment, rounded down.
+
+    who may     a participant
+    signed by   by
+    needs       an unlocked instruction with one delivery; every side's consent to a part of this size; the requirements
+                of *settle*, for the part
+    changes     the part is a new instruction, settled and final; the original keeps the rest
+    refuses     not_permitted, unknown_instruction, retired, not_a_participant, instruction_closed, irrevocable,
+                bad_part, as *settle*
+    """
+
+    def must_sign(self, books: Books, operation: SettlePart) -> Iterator[bytes]:
+        yield operation.by
+
+    def execute(self, books: Books, operation: SettlePart, place: BlockContext) -> None:
+        permissions.require(books, place, operation.by, operation.code)
+        identifier, row = principal_of(books, operation.instruction)
+        require_participant(books, identifier, operation.by)
+        require_revocable(row)
+        trade = trade_of(books, identifier, row, operation.asset)
+        settle_part(books, place, identifier, row, trade, operation.quantity, operation.code)
+
+
+class AllocateBlockRule:
+    """Replaces a block trade by one instruction for each sub-account, which takes the block account's place in it.
+
+    who may     the buyer or the seller of the block
+    signed by   account, each sub-account, and agreed_by
+    needs       a matched and affirmed instruction with one delivery, neither locked nor failing; quantities that add up
+                to it; each other side's signature. That side's consent to parts of these sizes suffices if all
+                sub-accounts belong to the block account's party and that account is not a member of the market
+    changes     the block is cancelled; each allocation is matched, affirmed, and due when the block was
+    refuses     not_permitted, unknown_instruction, retired, instruction_closed, irrevocable, not_matched, bad_part,
+                not_a_participant, zero_amount, self_trade
+    """
+
+    def must_sign(self, books: Books, operation: AllocateBlock) -> Iterator[bytes]:
+        yield operation.account
+        yield from (each.account for each in operation.allocations)
+        yield from operation.agreed_by
+
+    def execute(self, books: Books, operation: AllocateBlock, place: BlockContext) -> None:
+        permissions.require(books, place, operation.account, operation.code)
+        identifier, row = principal_of(books, operation.instruction)
+        require_revocable(row)
+        if row.matched is not Matched.MATCHED or row.affirmed != row.participants:
+            raise Refused(Reason.NOT_MATCHED, f"{row.affirmed} of {row.participants} have affirmed")
+        if row.settlement is Settlement.FAILING or row.due_kind not in (DueKind.SETTLE, DueKind.RECYCLE):
+            raise Refused(Reason.BAD_PART, "a block is allocated before the ledger tries to settle it")
+        rest = trade_of(books, identifier, row, operation.asset)
+        self._judge(books, operation, identifier, row, rest)
+        if (market := market_of(books, row.calendar)) is not None:
+            accounts = [*rest.sides, *[each.account for each in operation.allocations]]
+            if place.has(Gate.NO_TRADES_AFTER_DEFAULT) and any(has_defaulted(books, market, x) for x in accounts):
+                raise Refused(Reason.BAD_PART, "a side is in default")
+            if place.has(Gate.GUARANTEE_WITHIN_CAP) and row.by == market.central_counterparty and row.by in rest.sides:
+                raise Refused(Reason.BAD_PART, "the central counterparty's trades are not allocated")
+        pieces = books.row(Pieces, Pieces.key(identifier)) or Pieces()
+        reason = waiting_reason(require_calendar(books, row.calendar), row, place.time_ms)
+        for number, allocation in enumerate(operation.allocations, pieces.parts + 1):
+            numbers, whole = rest.numbers_in_piece(allocation.quantity), rest.delivery.amount
+            legs, rest = rest.cut(allocation.quantity)
+            swap = {operation.account: allocation.account}
+            legs = [LegRow(swap.get(x.giver, x.giver), swap.get(x.taker, x.taker), x.asset, x.amount) for x in legs]
+            piece = add_piece(books, identifier, row, number, legs)
+            pass_credit(books, identifier, row, piece, numbers)
+            cut_former_legs(books, identifier, row, piece, allocation.quantity, whole, swap)
+            made = with_participant(books, piece, require_instruction(books, piece), allocation.account, affirmed=True)
+            made = with_due(books, piece, made, DueKind.SETTLE, row.due_ms)
+            put_instruction(books, piece, replace(made, reason=reason))
+            for side in rest.sides:
+                pass_consent(books, identifier, row, side, piece, swap.get(side, side))
+        books.put(Pieces, Pieces.key(identifier), replace(pieces, allocations=len(operation.allocations)))
+        close(books, identifier, row, Processing.CANCELLED, IsoReason.CANI, ALLOCATED)
+
+    def _judge(self, books: Books, operation: AllocateBlock, block: bytes, row: InstructionRow, trade: Trade) -> None:
+        account, delivery = operation.account, trade.delivery
+        if account not in (delivery.giver, delivery.taker):
+            raise Refused(Reason.NOT_A_PARTICIPANT, "the buyer or the seller allocates a block")
+        quantities = [each.quantity for each in operation.allocations]
+        require_amount(min(quantities))
+        if sum(quantities) != delivery.amount:
+            wanted = amount_text(delivery.amount, require_asset(books, delivery.asset).decimals)
+            raise Refused(Reason.BAD_PART, f"allocations must add up to {wanted}")
+        facing = [leg.taker for leg in trade.legs if leg.giver == account]
+        facing += [leg.giver for leg in trade.legs if leg.taker == account]
+        if any(same_party(books, each.account, other) for each in operation.allocations for other in facing):
+            raise Refused(Reason.SELF_TRADE)
+        if row.by not in operation.agreed_by and any(giver == account for giver, _ in committed_to(books, block, row)):
+            raise Refused(Reason.BAD_PART, "the venue signs an allocation that frees committed units")
+        silent = [side for side in trade.sides if side != account and side not in operation.agreed_by]
+        if silent and not all(same_party(books, account, each.account) for each in operation.allocations):
+            raise Refused(Reason.BAD_PART, "the other side signs an allocation to another party")
+        market = market_of(books, row.calendar)
+        members = {side: member_of(books, market, side) for side in trade.sides} if market else {}
+        if any(each and each.is_in_default for each in members.values()):
+            raise Refused(Reason.BAD_PART, "a side is in default")
+        if silent and members.get(account) and any(each.account != account for each in operation.allocations):
+            raise Refused(Reason.BAD_PART, "the other side signs an allocation away from a member's cover")
+        require_consent(books, block, row, silent, delivery.asset, min(quantities))
+
+
+RULES: Final[Mapping[type[Operation], Rule[Any]]] = MappingProxyType(
+    {
+        SetFailRules: SetFailRulesRule(),
+        AuthorisePenalties: AuthorisePenaltiesRule(),
+        AllowPartial: AllowPartialRule(),
+        SettlePart: SettlePartRule(),
+        AllocateBlock: AllocateBlockRule(),
+    }
+)

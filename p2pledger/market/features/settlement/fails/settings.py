@@ -1,0 +1,73 @@
+"""A market's settings for late trades: penalty rates, security categories, retries and buy-ins."""
+
+from __future__ import annotations
+
+from typing import ClassVar, Final
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.tables import PartRow, Table
+from p2pledger.market.conditions.calendars import CalendarRow, calendar_key
+from p2pledger.market.conditions.instruments import class_of
+from p2pledger.market.conditions.markets import market_of, next_cycle_ms
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.market.fails import SetFailRules
+from p2pledger.primitives.market.netting import NettingMode
+
+__all__ = ["CategoryRow", "FailRulesRow", "daily_rate", "fail_rules_of", "next_attempt_ms"]
+
+_MINUTE_MS: Final = 60_000
+
+
+@dataclass(frozen=True, slots=True)
+class FailRulesRow(PartRow):
+    """Under a calendar: its rules, without their ``securities``."""
+
+    table: ClassVar[Table] = Table.FAILS
+    kind: ClassVar[int] = 1
+
+    terms: SetFailRules
+
+
+@dataclass(frozen=True, slots=True)
+class CategoryRow(PartRow):
+    """Under a calendar and a security."""
+
+    table: ClassVar[Table] = Table.FAILS
+    kind: ClassVar[int] = 2
+
+    category: str
+
+
+def fail_rules_of(books: Books, calendar: str) -> SetFailRules | None:
+    """None where the market has set none."""
+    row = books.row(FailRulesRow, FailRulesRow.key(calendar_key(calendar)))
+    return None if row is None else row.terms
+
+
+def daily_rate(books: Books, rules: SetFailRules, asset: bytes) -> int:
+    """The encoded rate of a security: of the category named for it, else the first that fits its CFI, else the last."""
+    named, cfi = books.row(CategoryRow, CategoryRow.key(calendar_key(rules.calendar), asset)), class_of(books, asset)
+    fitting = [each for each in rules.rates if named is not None and each.category == named.category]
+    fitting += [each for each in rules.rates if each.cfi and cfi.startswith(each.cfi)]
+    return (fitting[0] if fitting else rules.rates[-1]).rate
+
+
+def open_day(calendar: CalendarRow, time_ms: int) -> int | None:
+    """Return the business day, if this time lies between its opening and its cut-off."""
+    day = calendar.day_of(time_ms)
+    is_open = calendar.is_business_day(day) and calendar.opening_ms(day) <= time_ms <= calendar.cut_off_ms(day)
+    return day if is_open else None
+
+
+def next_attempt_ms(books: Books, calendar: CalendarRow, day: int, time_ms: int) -> int:
+    """When a trade for ``day`` is tried again that has just failed: at the next retry, cycle or settlement time."""
+    again_ms, today = next_cycle_ms(books, calendar, day, time_ms + 1), calendar.day_of(time_ms)
+    rules = fail_rules_of(books, calendar.name)
+    if rules is None or not rules.retry_minutes or today < day or not calendar.is_business_day(today):
+        return again_ms
+    if (market := market_of(books, calendar.name)) is not None and market.mode is NettingMode.BOTH:
+        return again_ms  # A retry would close a cycle.
+    first_ms, step_ms = calendar.settlement_ms(today), rules.retry_minutes * _MINUTE_MS
+    retry_ms = time_ms + step_ms - (time_ms - first_ms) % step_ms
+    # A retry in the second of the cut-off would mostly run after it.
+    return min(retry_ms, again_ms) if first_ms < retry_ms <= calendar.cut_off_ms(today) - _MINUTE_MS else again_ms

@@ -1,0 +1,150 @@
+"""Views of late trades: a market's rules, a party's penalties, and the resulting tasks."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from operator import attrgetter
+
+from p2pledger.engine.ledger.tables import PART_KEY_WIDTH
+from p2pledger.market.conditions.calendars import calendar_key, require_calendar
+from p2pledger.market.features.settlement.fails.collection import after_cut_off_ms, debts_of
+from p2pledger.market.features.settlement.fails.outages import running_days_after
+from p2pledger.market.features.settlement.fails.penalty_rows import Penalty, PenaltyStatus
+from p2pledger.market.features.settlement.fails.settings import CategoryRow, FailRulesRow, fail_rules_of
+from p2pledger.market.features.settlement.indexes import MANDATES, PENALTIES, UNPRICED_PENALTIES
+from p2pledger.market.features.settlement.rows import InstructionRow, Settlement, legs_of, require_instruction
+from p2pledger.market.holdings.due import DueItem, DueKind
+from p2pledger.market.reading.access import PAGE, NoView, Reading, optional
+from p2pledger.market.reading.budget import Pager
+from p2pledger.market.reading.indexes import EVERYBODY
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.codec import Fields
+from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.responses.fails import CategoryLine, FailRules, Penalties, PenaltyLine
+from p2pledger.primitives.responses.views import TaskLine
+from p2pledger.primitives.text.amounts import amount_text
+from p2pledger.primitives.text.dates import day_text
+from p2pledger.primitives.text.rates import rate_text
+
+__all__ = ["buy_in_tasks", "debt_tasks", "fail_rules", "penalties", "price_tasks"]
+
+
+def fail_rules(read: Reading, fields: Fields) -> FailRules:
+    """What a late trade costs in a market."""
+    calendar = fields.text("calendar", most=16)
+    rules = fail_rules_of(read.books, calendar)
+    if rules is None:
+        raise NoView("no_fail_rules", f"no calendar {calendar} has rules for fails")
+    named: dict[str, list[bytes]] = {}
+    for key, row in read.books.rows(CategoryRow, CategoryRow.prefix(calendar_key(calendar))):
+        named.setdefault(row.category, []).append(key[17:33])
+    categories = tuple(
+        CategoryLine(each.category, rate_text(each.rate), each.cfi, tuple(named.get(each.category, ())))
+        for each in rules.rates
+    )
+    return FailRules(
+        calendar, rules.by, rules.money, rules.publishers, categories, rate_text(rules.cash_rate), rules.greatest_age,
+        rules.buy_in_days, rules.retry_minutes,
+    )  # fmt: skip
+
+
+def penalties(read: Reading, fields: Fields) -> Penalties:
+    """A page of the penalties that a party pays or gets, and of those on the trades that it instructed."""
+    party, after = fields.binary("party", 32), optional(fields, "after", PART_KEY_WIDTH)
+    listed = tuple(read.accounts_for("the penalties of", party))
+    accounts, lines = set(listed), list[PenaltyLine]()
+    pager = Pager(read, 3)
+    rows = (
+        read.indexed(PENALTIES, accounts, after) if read.has_indexes else read.books.rows(Penalty, after=after or None)
+    )
+    for key, penalty in pager.rows(rows):
+        row = require_instruction(read.books, key[1:33])
+        if not accounts.isdisjoint((penalty.debtor, penalty.creditor, row.by)):
+            lines.append(_line(read, key[1:33], row, penalty))
+            if len(lines) == PAGE:
+                return Penalties(listed, tuple(lines), key)
+    return Penalties(listed, tuple(lines), pager.next)
+
+
+def _line(read: Reading, identifier: bytes, row: InstructionRow, penalty: Penalty) -> PenaltyLine:
+    status = "pending" if penalty.status is PenaltyStatus.LATE else penalty.status.name.lower()
+    if penalty.status is PenaltyStatus.CHARGED:
+        status = "paid" if penalty.paid == penalty.amount else "owed"
+    return PenaltyLine(
+        identifier, row.reference, row.calendar, penalty.day, rate_text(penalty.rate), penalty.rate_days,
+        penalty.debtor, penalty.creditor, penalty.asset, read.decimals(penalty.asset), penalty.quantity,
+        penalty.money, read.decimals(penalty.money), penalty.value, penalty.amount, penalty.paid, status,
+    )  # fmt: skip
+
+
+def buy_in_tasks(
+    read: Reading, identifier: bytes, row: InstructionRow, about: str, accounts: set[bytes]
+) -> Iterator[TaskLine]:
+    """Where the seller was last at fault: the buyer's task to buy elsewhere, and the seller's warning."""
+    books = read.books
+    rules = fail_rules_of(books, row.calendar) if row.settlement is Settlement.FAILING else None
+    if rules is None or not rules.buy_in_days:
+        return
+    found = [penalty for _, penalty in books.rows(Penalty, Penalty.prefix(identifier))]
+    late = [each for each in found if each.day == found[-1].day and each.is_delivery]
+    late = [each for each in late if each.debtor in accounts or each.creditor in accounts]
+    if not late:
+        return
+    calendar, legs = require_calendar(books, row.calendar), legs_of(books, identifier)
+    day = running_days_after(books, calendar, row.effective_day, rules.buy_in_days)
+    for each in late:
+        units = f"{_text(read, legs[each.leg].amount, each.asset)} for {about} by the cut-off of {day_text(day)}"
+        if each.creditor in accounts:
+            what = f"unless {read.called(each.debtor)} delivers {units}, buy them elsewhere and cancel it"
+            yield TaskLine("buy_in", identifier, each.creditor, calendar.cut_off_ms(day), what)
+        if each.debtor in accounts:
+            what = f"deliver {units}, or {read.called(each.creditor)} buys them in"
+            yield TaskLine("deliver", identifier, each.debtor, calendar.cut_off_ms(day), what)
+
+
+def unpriced_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
+    """Return the tasks of these accounts as publishers. Other accounts read no penalty."""
+    if not any(accounts.intersection(row.terms.publishers) for _, row in read.books.rows(FailRulesRow)):
+        return iter(())
+    if not read.place.has(Gate.VIEW_INDEXES):
+        return price_tasks(read, read.scheduled(DueKind.ASSESS_PENALTIES), accounts)
+    items, unpriced = [], read.queued(UNPRICED_PENALTIES, {EVERYBODY}, DueKind.ASSESS_PENALTIES)
+    for identifier in {key[1:33]: None for key, _ in unpriced}:
+        calendar = require_calendar(read.books, require_instruction(read.books, identifier).calendar)
+        items.append(DueItem(after_cut_off_ms(calendar, read.place.time_ms), DueKind.ASSESS_PENALTIES, identifier))
+    return price_tasks(read, sorted(items, key=attrgetter("time_ms")), accounts)
+
+
+def price_tasks(read: Reading, items: list[DueItem], accounts: set[bytes]) -> Iterator[TaskLine]:
+    """The reference prices that penalties wait for, each once. They name no trade, which publishers may not read."""
+    missing: dict[tuple[bytes, bytes, int], int] = {}
+    for item in items:
+        row = read.books.row(InstructionRow, item.reference)
+        rules = None if row is None else fail_rules_of(read.books, row.calendar)
+        for publisher in accounts.intersection(rules.publishers if rules else ()):
+            for _, penalty in read.books.rows(Penalty, Penalty.prefix(item.reference)):
+                if penalty.status is PenaltyStatus.UNPRICED:
+                    missing.setdefault((publisher, penalty.asset, penalty.day), item.time_ms)
+    for (publisher, asset, day), time_ms in missing.items():
+        what = f"penalties wait for the price of {asset_text(asset)} on {day_text(day)}"
+        yield TaskLine("publish_value", asset, publisher, time_ms, what)
+
+
+def debt_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
+    """Penalties that an account owes, and why they are not paid."""
+    for key, mandate in read.indexed(MANDATES, accounts):
+        owed = sum(penalty.amount - penalty.paid for _, _, penalty in debts_of(read.books, key[1:33]))
+        if not owed:
+            continue
+        if not mandate.daily_limit:
+            task, why = "authorise_penalties", "there is no mandate to debit them"
+        elif mandate.debited >= mandate.daily_limit:
+            task, why = "authorise_penalties", "the daily limit of the mandate is used up"
+        else:
+            task, why = "cover", "the money is missing or blocked; it is tried after the next cut-off"
+        what = f"penalties of {_text(read, owed, mandate.money)} are owed in {mandate.calendar}: {why}"
+        yield TaskLine(task, key[1:33], mandate.account, 0, what)
+
+
+def _text(read: Reading, amount: int, asset: bytes) -> str:
+    return f"{amount_text(amount, read.decimals(asset))} {asset_text(asset)}"

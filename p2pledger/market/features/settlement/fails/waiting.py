@@ -1,0 +1,142 @@
+"""Failing instructions that wait for units until today's cut-off, in markets with rules for fails.
+
+A failed attempt lists the instruction under the holding that was short. The task ``RETRY_FUNDED`` (``retries.py``)
+checks one holding. It is scheduled
+
+* after the failed attempt, so that it runs when the instructions due at the same time have settled;
+* by a retry, for the holdings that the retry may credit, so that a chain settles link by link;
+* at the end of a block, for the funded ones among a bounded sample of the listed holdings;
+* a minute before the cut-off, for holdings that the samples missed;
+* at the cut-off, for receipts that waited in a backlog, and after it, to delete the rows or follow a later cut-off.
+
+No movement of units reads these rows, so the bulk path is unaffected.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from itertools import chain, islice, takewhile
+from typing import ClassVar, Final
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext, Refused
+from p2pledger.engine.ledger.tables import PartRow, Table
+from p2pledger.market.conditions.calendars import require_calendar
+from p2pledger.market.conditions.custody import allocated
+from p2pledger.market.conditions.debts import unreserved
+from p2pledger.market.features.settlement.credit.usage import committed_to
+from p2pledger.market.features.settlement.fails.parts import Pieces, require_consent, trade_of
+from p2pledger.market.features.settlement.fails.settings import fail_rules_of, open_day
+from p2pledger.market.features.settlement.rows import InstructionRow, legs_of
+from p2pledger.market.holdings.due import DueKind, schedule
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.instructions import Settle
+from p2pledger.primitives.names import object_id
+
+MAX_SAMPLED: Final = 16
+_LAST_CHECK_MS: Final = 60_000
+_MAX_PARTS: Final = 16
+"""An instruction with this many parts waits for its full amount. Two opposite trades could otherwise pass one unit back
+and forth until both are settled."""
+
+
+@dataclass(frozen=True, slots=True)
+class Waiting(PartRow):
+    """Under ``holding_id``, ``until_ms`` (8 bytes), ``needed`` (8) and ``instruction``. The units must be free."""
+
+    table: ClassVar[Table] = Table.FAILS
+    kind: ClassVar[int] = 8
+
+    instruction: bytes
+    asset: bytes
+    account: bytes
+    needed: int
+    until_ms: int
+
+    def is_funded(self, books: Books, place: BlockContext) -> bool:
+        return unreserved(books, place, self.account, self.asset) >= self.needed
+
+
+def holding_id(asset: bytes, account: bytes) -> bytes:
+    return object_id(Settle.code, account, asset)
+
+
+def queue_heads(books: Books, holding: bytes = b"", after: bytes | None = None) -> Iterator[tuple[bytes, Waiting]]:
+    """Yield the instruction that needs least for each holding and cut-off, the earliest cut-off first."""
+    while (head := next(books.rows(Waiting, Waiting.prefix(holding), after), None)) is not None:
+        yield head
+        after = head[0][:41] + b"\xff" * 40
+
+
+def wait_for_units(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, short_leg: int) -> None:
+    """List an instruction under the holding that was short."""
+    if (until_ms := _waits_until_ms(books, place, row)) is None:
+        return
+    legs = legs_of(books, identifier)
+    giver, asset = legs[short_leg].giver, legs[short_leg].asset
+    needed = sum(leg.amount for leg in legs if (leg.giver, leg.asset) == (giver, asset))
+    needed += allocated(books, giver, asset) - committed_to(books, identifier, row).get((giver, asset), 0)
+    free = unreserved(books, place, giver, asset)
+    if _allows_parts(books, identifier, row):
+        needed = min(needed, 2 * free + 1)  # Doubling bounds the retries that end below a minimum quantity.
+    # A retry needs new units, so retries cannot loop.
+    if (needed := max(needed, free + 1)) <= U64_MAX:
+        _add(books, place, Waiting(identifier, asset, giver, needed, until_ms))
+
+
+def retry_released(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> None:
+    """Have a failing instruction retried in the next block, because a hold on it was released."""
+    if (until_ms := _waits_until_ms(books, place, row)) is not None:
+        leg = legs_of(books, identifier)[0]
+        _add(books, place, Waiting(identifier, leg.asset, leg.giver, 0, until_ms))
+
+
+def keep_waiting(books: Books, place: BlockContext, waiting: Waiting) -> None:
+    """List an outdated entry again if a calendar change has moved its day's cut-off to a later time."""
+    row = books.row(InstructionRow, waiting.instruction)
+    until_ms = _waits_until_ms(books, place, row) if row is not None and row.is_open else None
+    if row is not None and until_ms is not None and until_ms > waiting.until_ms:
+        calendar = require_calendar(books, row.calendar)
+        if calendar.day_of(until_ms) == calendar.day_of(waiting.until_ms):
+            _add(books, place, replace(waiting, until_ms=until_ms))
+
+
+def _waits_until_ms(books: Books, place: BlockContext, row: InstructionRow) -> int | None:
+    if not place.has(Gate.RETRY_WHEN_FUNDED) or fail_rules_of(books, row.calendar) is None:
+        return None
+    calendar = require_calendar(books, row.calendar)
+    day = open_day(calendar, place.time_ms)
+    return None if day is None else calendar.cut_off_ms(day)
+
+
+def _allows_parts(books: Books, identifier: bytes, row: InstructionRow) -> bool:
+    try:
+        trade = trade_of(books, identifier, row)
+        require_consent(books, identifier, row, trade.sides, trade.delivery.asset, trade.delivery.amount - 1)
+    except Refused:
+        return False
+    return (books.row(Pieces, Pieces.key(identifier)) or Pieces()).parts < _MAX_PARTS
+
+
+def _add(books: Books, place: BlockContext, waiting: Waiting) -> None:
+    holding, until_ms = holding_id(waiting.asset, waiting.account), min(waiting.until_ms, U64_MAX - 1)
+    key = Waiting.key(holding, until_ms.to_bytes(8, "big"), waiting.needed.to_bytes(8, "big"), waiting.instruction)
+    books.put(Waiting, key, replace(waiting, until_ms=until_ms))
+    for time_ms in (place.time_ms, max(place.time_ms, until_ms - _LAST_CHECK_MS), until_ms, until_ms + 1):
+        schedule(books, time_ms, DueKind.RETRY_FUNDED, holding)
+
+
+def schedule_funded(books: Books, place: BlockContext) -> None:
+    """At the end of a block: schedule a check of each funded holding in a sample that moves with the height."""
+    if not place.has(Gate.RETRY_WHEN_FUNDED) or books.is_empty(Waiting.table):
+        return
+    if next(queue_heads(books), None) is None:
+        return
+    start = Waiting.key(object_id(Settle.code, bytes(32), place.height.to_bytes(16, "big")))
+    wrapped = takewhile(lambda head: head[0] <= start, queue_heads(books))
+    for key, waiting in islice(chain(queue_heads(books, after=start), wrapped), MAX_SAMPLED):
+        if place.time_ms <= waiting.until_ms and waiting.is_funded(books, place):
+            schedule(books, place.time_ms, DueKind.RETRY_FUNDED, key[1:33])

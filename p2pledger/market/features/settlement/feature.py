@@ -1,0 +1,125 @@
+"""The declaration of the feature settlement."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from p2pledger.engine.ledger.tables import PART_KEY_WIDTH, Table
+from p2pledger.market.conditions.limits import LimitRow
+from p2pledger.market.feature import (
+    Encumbrancer,
+    Feature,
+    StatusEvents,
+    View,
+)
+from p2pledger.market.features.settlement import indexes, instruction_rules, reports, settling, views
+from p2pledger.market.features.settlement.agreement import expire_instruction, reindex_unmatched
+from p2pledger.market.features.settlement.causes import CAUSES
+from p2pledger.market.features.settlement.credit import rules as credit_rules
+from p2pledger.market.features.settlement.credit import views as credit_views
+from p2pledger.market.features.settlement.credit.commitments import (
+    CommitmentRow,
+    Position,
+    end_for_order,
+    return_due,
+)
+from p2pledger.market.features.settlement.credit.indexes import GRANTED
+from p2pledger.market.features.settlement.credit.usage import UseRow
+from p2pledger.market.features.settlement.fails import rules as fail_rules
+from p2pledger.market.features.settlement.fails import views as fail_views
+from p2pledger.market.features.settlement.fails.collection import collect_penalties
+from p2pledger.market.features.settlement.fails.outages import Outages, Watch, watch_cut_off
+from p2pledger.market.features.settlement.fails.parts import PartialConsent, Pieces
+from p2pledger.market.features.settlement.fails.penalties import assess_penalties
+from p2pledger.market.features.settlement.fails.penalty_rows import Debt, Mandate, Penalty
+from p2pledger.market.features.settlement.fails.retention import RETENTIONS
+from p2pledger.market.features.settlement.fails.retries import retry_funded
+from p2pledger.market.features.settlement.fails.settings import CategoryRow, FailRulesRow
+from p2pledger.market.features.settlement.fails.waiting import Waiting
+from p2pledger.market.features.settlement.former_legs import FormerLeg
+from p2pledger.market.features.settlement.invariants import check_settlement
+from p2pledger.market.features.settlement.market_claims import LateLeg, MarketClaim, pay_claims
+from p2pledger.market.features.settlement.match_index import Search
+from p2pledger.market.features.settlement.matching import Statement
+from p2pledger.market.features.settlement.reorganisation import FOLLOWERS
+from p2pledger.market.features.settlement.rows import AffirmationRow, InstructionRow, LegRow, takers_of
+from p2pledger.market.holdings.due import DueKind
+from p2pledger.market.reading.access import PAGE
+from p2pledger.market.reading.readers import Tells
+from p2pledger.primitives.market.buckets import Bucket
+from p2pledger.primitives.schema.fields import (
+    Account,
+    Blob,
+    Number,
+    Reference,
+    Text,
+)
+
+_INSTRUCTION: Final = (Reference("instruction"),)
+_PARTY: Final = Account("party", optional=True)
+_PAGE: Final = (Reference("after", optional=True), Number("limit", 0, PAGE))
+_AFTER_KEY: Final = Blob("after", 0, PART_KEY_WIDTH)
+
+SETTLEMENT: Final = Feature(
+    name="settlement",
+    rows=(
+        *(InstructionRow, LegRow, AffirmationRow, Statement, Search, MarketClaim, LateLeg, FormerLeg),
+        *(LimitRow, CommitmentRow, Position, UseRow),
+        *(FailRulesRow, CategoryRow, PartialConsent, Pieces, Penalty, Mandate, Debt, Waiting, Outages, Watch),
+    ),
+    rules={**instruction_rules.RULES, **settling.RULES, **fail_rules.RULES, **credit_rules.RULES},
+    # SETTLE and RECYCLE belong to netting, which passes instructions of gross markets on to ``settling.settle_due``.
+    scheduled_tasks={
+        DueKind.INSTRUCTION_EXPIRY: expire_instruction,
+        DueKind.PAY_CLAIMS: pay_claims,
+        DueKind.RETURN_COMMITTED: return_due,
+        DueKind.ASSESS_PENALTIES: assess_penalties,
+        DueKind.COLLECT_PENALTIES: collect_penalties,
+        DueKind.RETRY_FUNDED: retry_funded,
+        DueKind.WATCH_CUT_OFF: watch_cut_off,
+        DueKind.REINDEX_UNMATCHED: reindex_unmatched,
+    },
+    views=(
+        View("instruction", views.instruction, _INSTRUCTION, Tells.OWN),
+        View("instruction_reasons", views.instruction_reasons, _INSTRUCTION, Tells.OWN),
+        View("forecast", views.forecast, _INSTRUCTION, Tells.OWN),
+        View("instructions", views.instructions, (_PARTY, *_PAGE), Tells.OWN),
+        View(
+            "instruction_list",
+            views.instruction_list,
+            (_PARTY, Account("by", optional=True), Text("reference", 0, 35), *_PAGE),
+            Tells.OWN,
+        ),
+        View("venue_report", views.venue_report, (Account("venue"), *_PAGE), Tells.OWN),
+        View("limits", credit_views.limits, (_PARTY, _AFTER_KEY), Tells.OWN),
+        View("fail_rules", fail_views.fail_rules, (Text("calendar", 1, 16),), Tells.PUBLIC),
+        View("penalties", fail_views.penalties, (Account("party"), _AFTER_KEY), Tells.OWN),
+    ),
+    indexes=(
+        indexes.PARTICIPATIONS,
+        indexes.OPEN_INSTRUCTIONS,
+        indexes.REFERENCES,
+        indexes.SETTLED_INSTRUCTIONS,
+        indexes.OUTCOME_COUNTS,
+        indexes.PENALTIES,
+        indexes.UNPAID_PENALTIES,
+        indexes.UNPRICED_PENALTIES,
+        indexes.MANDATES,
+        indexes.MARKET_CLAIMS,
+        *GRANTED,
+    ),
+    invariants=(check_settlement,),
+    encumbrancers=(
+        Encumbrancer("instruction", Bucket.SETTLING, Table.INSTRUCTIONS, takers=takers_of),
+        Encumbrancer("venue", Bucket.COMMITTED, Table.CREDIT, withdraw=end_for_order, key=Position.key),
+    ),
+    tasks=reports.tasks,
+    statement=(
+        CAUSES,
+        StatusEvents(InstructionRow, reports.status, reports.accounts_concerned),
+    ),
+    exposure=reports.exposure,
+    cash_ladder=reports.cash_flows,
+    retention=RETENTIONS,
+    reorganisation=FOLLOWERS,
+)

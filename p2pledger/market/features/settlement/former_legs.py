@@ -1,0 +1,68 @@
+"""The legs that an open instruction had before each of its transformations (``transformation.py``).
+
+Market claims arise when a trade settles, but concern the units that it owed on each record date. So each former leg
+keeps the period of the record dates for which it counts, and the present legs count after ``transformed_ms``. Parts,
+allocations and novated sides inherit their share. The rows are deleted when the instruction ends.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from typing import ClassVar
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.tables import PartRow, Table
+from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, leg_key
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.frozen_records import replace
+
+
+@dataclass(frozen=True, slots=True)
+class FormerLeg(PartRow):
+    """Under an instruction and a number: a leg for the record dates that end after ``from_ms``, up to ``until_ms``.
+
+    ``redemption`` is the action whose money has replaced it, if that was underfunded.
+    """
+
+    table: ClassVar[Table] = Table.SHARED
+    kind: ClassVar[int] = 201
+
+    leg: LegRow
+    from_ms: int
+    until_ms: int
+    redemption: bytes = b""
+
+
+def former_legs(books: Books, identifier: bytes, row: InstructionRow) -> list[FormerLeg]:
+    """Return an open instruction's former legs, the oldest first."""
+    return [each for _, each in books.rows(FormerLeg, FormerLeg.prefix(identifier))] if row.transformed_ms else []
+
+
+def put_former_legs(books: Books, identifier: bytes, legs: Iterable[FormerLeg]) -> None:
+    for number, each in enumerate(legs):
+        books.put(FormerLeg, FormerLeg.key(leg_key(identifier, number)), each)
+
+
+def forget_former_legs(books: Books, identifier: bytes, row: InstructionRow) -> None:
+    for number in range(len(former_legs(books, identifier, row))):
+        books.put(FormerLeg, FormerLeg.key(leg_key(identifier, number)), None)
+
+
+def cut_former_legs(
+    books: Books,
+    identifier: bytes,
+    row: InstructionRow,
+    piece: bytes,
+    quantity: int,
+    whole: int,
+    heirs: Mapping[bytes, bytes],
+) -> None:
+    """Pass the share of ``quantity`` in ``whole`` to a piece, in which ``heirs`` take the place of some accounts."""
+    passed, kept = [], []
+    for each in former_legs(books, identifier, row):
+        leg, amount = each.leg, each.leg.amount * quantity // whole
+        giver, taker = heirs.get(leg.giver, leg.giver), heirs.get(leg.taker, leg.taker)
+        passed.append(replace(each, leg=LegRow(giver, taker, leg.asset, amount)))
+        kept.append(replace(each, leg=replace(leg, amount=leg.amount - amount)))
+    put_former_legs(books, piece, passed)
+    put_former_legs(books, identifier, kept)

@@ -1,0 +1,118 @@
+"""The indexes of instructions, penalties and market claims.
+
+The core computes the entries of the first five itself (``native/market/instruction_indexes.c``): keep both in sync.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator
+from typing import Final
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.market.conditions.corporate_actions import MarketClaim
+from p2pledger.market.conditions.markets import MarketRow
+from p2pledger.market.features.settlement.fails.penalty_rows import Mandate, Penalty, PenaltyStatus
+from p2pledger.market.features.settlement.rows import (
+    AffirmationRow,
+    InstructionRow,
+    Processing,
+    legs_of,
+    participants_of,
+)
+from p2pledger.market.holdings.due import DueItem, DueKind
+from p2pledger.market.reading.access import Reading
+from p2pledger.market.reading.indexes import EVERYBODY, Index, at_height
+from p2pledger.primitives.hashing import MATCHING_TAG, tagged_hash
+from p2pledger.primitives.market.netting import NettingMode
+
+CORE_TABLES: Final = frozenset({InstructionRow.table, AffirmationRow.table})
+"""The tables whose indexes the compiled core updates."""
+OUTCOMES: Final = ("pending", "failing", "settled", "cancelled")
+"""The counts of a venue's report: the statuses of settlement in their order, then the instructions that ended."""
+_QUEUED: Final = (DueKind.SETTLE, DueKind.RECYCLE, DueKind.INSTRUCTION_EXPIRY)
+"""An open instruction has one scheduled task of these kinds, unless it is in a netting cycle that is closing."""
+
+
+def _accounts_if_open(books: Books, key: bytes, row: InstructionRow) -> Iterator[bytes]:
+    if row.is_open and row.is_principal:
+        yield from (account for account, _ in participants_of(books, key))
+        yield from (account for leg in legs_of(books, key) for account in (leg.giver, leg.taker))
+
+
+def _height_if_settled(books: Books, key: bytes, row: InstructionRow) -> Iterator[bytes]:
+    if row.is_principal and row.final.height:
+        yield at_height(row.final.height)
+
+
+def reference_subject(reference: str) -> bytes:
+    return tagged_hash(MATCHING_TAG, reference.encode())
+
+
+def outcome_of(row: InstructionRow) -> int:
+    """Return the position of an instruction's outcome in ``OUTCOMES``."""
+    return len(OUTCOMES) - 1 if row.processing > Processing.ACCEPTED else int(row.settlement)
+
+
+PARTICIPATIONS: Final = Index(0, AffirmationRow, lambda books, key, row: (key[32:],))
+"""All instructions by participant. The key of an affirmation begins with its instruction."""
+OPEN_INSTRUCTIONS: Final = Index(1, InstructionRow, _accounts_if_open)
+REFERENCES: Final = Index(
+    2, InstructionRow, lambda books, key, row: (reference_subject(row.reference),) if row.reference else ()
+)
+SETTLED_INSTRUCTIONS: Final = Index(3, InstructionRow, _height_if_settled)
+OUTCOME_COUNTS: Final = Index(4, InstructionRow, lambda books, key, row: (row.by + bytes((outcome_of(row),)),), 0)
+
+
+def _sides_and_maker(books: Books, key: bytes, penalty: Penalty) -> Iterator[bytes]:
+    yield from (penalty.debtor, penalty.creditor)
+    if (row := books.row(InstructionRow, key[1:33])) is not None:
+        yield row.by
+
+
+def _sides_if_unpaid(books: Books, key: bytes, penalty: Penalty) -> Iterator[bytes]:
+    if penalty.status is PenaltyStatus.CHARGED and penalty.paid < penalty.amount:
+        yield from (penalty.debtor, penalty.creditor)
+
+
+def _everybody_if_unpriced(books: Books, key: bytes, penalty: Penalty) -> Iterator[bytes]:
+    if penalty.status is PenaltyStatus.UNPRICED:
+        yield EVERYBODY
+
+
+PENALTIES: Final = Index(5, Penalty, _sides_and_maker, 70)
+UNPAID_PENALTIES: Final = Index(6, Penalty, _sides_if_unpaid, 70)
+UNPRICED_PENALTIES: Final = Index(7, Penalty, _everybody_if_unpriced, 70)
+MANDATES: Final = Index(8, Mandate, lambda books, key, row: (row.account,))
+MARKET_CLAIMS: Final = Index(9, MarketClaim, lambda books, key, row: (row.debtor, row.creditor), 68)
+
+
+def open_instructions(read: Reading) -> Iterator[tuple[bytes, InstructionRow]]:
+    """Yield the open instructions in key order, one for a matched pair.
+
+    Without the indexes the queue names them. Only while a netting cycle closes is the whole table read.
+    """
+    if read.has_indexes:
+        rows = read.candidates(OPEN_INSTRUCTIONS, InstructionRow, None)
+    elif _is_cycle_closing(read):
+        rows = read.books.rows(InstructionRow)
+    else:
+        keys = sorted({item.reference for item in read.scheduled(*_QUEUED)})
+        rows = ((key, row) for key in keys if (row := read.books.row(InstructionRow, key)))
+    return ((key, row) for key, row in rows if row.is_open and row.is_principal)
+
+
+def _is_cycle_closing(read: Reading) -> bool:
+    markets = {row.pay_in_spot.reference for _, row in read.books.rows(MarketRow) if row.mode is not NettingMode.CASH}
+    return any(item.reference in markets for item in read.scheduled(DueKind.CYCLE))
+
+
+def queued_instructions(read: Reading, accounts: Collection[bytes]) -> list[DueItem]:
+    """Return the scheduled tasks of the open instructions of these accounts, or of all, the earliest first.
+
+    Without the indexes, the instructions of other accounts are among them.
+    """
+    if not (accounts and read.has_indexes):
+        return read.scheduled(*_QUEUED)
+    rows = read.indexed(OPEN_INSTRUCTIONS, accounts)
+    tasks = sorted((row.due_ms, row.due_kind, key) for key, row in rows if row.due_kind in _QUEUED)
+    return [DueItem(time_ms, DueKind(kind), key) for time_ms, kind, key in tasks]

@@ -1,0 +1,338 @@
+"""The rules that enter, affirm, hold and cancel an instruction before its lock.
+
+``rows.py`` defines the instruction, and ``agreement.py`` its affirmation and matching.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from types import MappingProxyType
+from typing import Any, Final
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext, Refused, Rule, require_account
+from p2pledger.market.conditions import permissions
+from p2pledger.market.conditions.calendars import CalendarRow, require_calendar
+from p2pledger.market.conditions.membership import require_unexpelled
+from p2pledger.market.conditions.parties import has_role, same_party
+from p2pledger.market.conditions.retired import require_in_window, require_not_retired
+from p2pledger.market.features.settlement.agreement import (
+    IN_DEFAULT,
+    close,
+    match_if_all_agree,
+    match_instruction,
+    names_defaulter,
+    read_converting_assets,
+    stop_waiting,
+    take_legs,
+    with_participant,
+)
+from p2pledger.market.features.settlement.credit.usage import use_limits
+from p2pledger.market.features.settlement.fails.waiting import retry_released
+from p2pledger.market.features.settlement.fees import digest_for
+from p2pledger.market.features.settlement.rows import (
+    AffirmationRow,
+    InstructionRow,
+    IsoReason,
+    Matched,
+    Processing,
+    Settlement,
+    affirmation_key,
+    day_refused,
+    expiry_ms,
+    legs_of,
+    principal_of,
+    put_instruction,
+    require_instruction,
+    require_open,
+    require_participant,
+    require_revocable,
+    settlement_day,
+    waiting_reason,
+    with_due,
+)
+from p2pledger.market.holdings.due import DueKind
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.instructions import (
+    AddLegs,
+    Affirm,
+    AuthoriseVenue,
+    Cancel,
+    Instruct,
+    Origin,
+    SetHold,
+    terms_digest,
+)
+from p2pledger.primitives.market.parties import Role
+from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.schema.forms import Operation
+
+__all__ = ["RULES"]
+
+
+class InstructRule:
+    """Enters a settlement instruction, with all or the first of its legs.
+
+    who may     anybody; with origin venue, only a party with that role, in securities admitted to it
+    signed by   by
+    needs       an unused salt; a counterparty other than ``by``; a settlement date that has not passed or, from rules
+                version 5 on and between two parties, one of the last 20 business days; legs between existing accounts;
+                a trade date after the record date of each security's last reorganisation
+    changes     a new instruction with its legs, participants and scheduled task. Once complete, it is accepted and
+                matched with any equal waiting instruction of the counterparty. It is rejected if an account in its legs
+                has defaulted in its market
+    refuses     not_permitted, expelled, identifier_used, before_window, unknown_account, self_trade, unknown_calendar,
+                bad_value_date, late, bad_legs, for each leg: zero_amount, self_trade, unknown_account, unknown_asset,
+                venue_off, over_limit
+    """
+
+    def must_sign(self, books: Books, operation: Instruct) -> Iterator[bytes]:
+        yield operation.by
+
+    def execute(self, books: Books, operation: Instruct, place: BlockContext) -> None:
+        permissions.require(books, place, operation.by, operation.code)
+        require_unexpelled(books, [side for leg in operation.legs for side in (leg.giver, leg.taker)])
+        identifier = operation.id
+        if books.row(InstructionRow, identifier) is not None:
+            raise Refused(Reason.IDENTIFIER_USED)
+        require_not_retired(books, identifier)
+        require_in_window(books, operation.trade_day)
+        origin = operation.origin
+        if origin is Origin.VENUE and not has_role(books, operation.by, Role.VENUE):
+            raise Refused(Reason.NOT_PERMITTED, "venues alone instruct as venues")
+        if operation.counterparty:
+            require_account(books, operation.counterparty)
+            require_unexpelled(books, [operation.counterparty])
+            if same_party(books, operation.by, operation.counterparty):
+                raise Refused(Reason.SELF_TRADE)
+        calendar = require_calendar(books, operation.calendar)
+        day, today = operation.settle_day, calendar.day_of(place.time_ms)
+        if day < today and _may_be_overdue(operation, calendar, place):
+            day = calendar.business_day_from(today)
+        if operation.settle_day < operation.trade_day or day < today:
+            raise day_refused(Reason.BAD_VALUE_DATE, calendar, operation.trade_day, place.time_ms, place.rules_version)
+        day, moved = calendar.moved_on(day)
+        day = settlement_day(calendar, day, place.time_ms, place.rules_version)
+        row = InstructionRow(
+            operation.by,
+            origin,
+            operation.counterparty,
+            operation.reference,
+            operation.trade_day,
+            operation.settle_day,
+            operation.calendar,
+            operation.tolerance,
+            operation.leg_count,
+            legs_digest=terms_digest(operation.trade_day, operation.settle_day, operation.calendar),
+            effective_day=day,
+            settle_from_ms=calendar.opening_ms(day),
+            expires_ms=expiry_ms(calendar, day),
+            calendar_version=calendar.version,
+            moved=moved,
+        )
+        row = with_participant(books, identifier, row, operation.by, affirmed=True)
+        if operation.counterparty:
+            row = with_participant(books, identifier, row, operation.counterparty, affirmed=False)
+        row = with_due(books, identifier, row, DueKind.INSTRUCTION_EXPIRY, row.expires_ms + 1)
+        take_legs(books, place, identifier, row, operation.legs)
+
+
+def _may_be_overdue(operation: Instruct, calendar: CalendarRow, place: BlockContext) -> bool:
+    """Whether an instruction may enter after its settlement date, which it keeps for matching and market claims.
+
+    A venue may not: its instructions need no agreement, and the date decides who is entitled to income.
+    """
+    if not place.has(Gate.PAST_SETTLEMENT_DATES) or operation.origin is not Origin.PARTY or not operation.counterparty:
+        return False
+    day = calendar.moved_on(operation.settle_day)[0]
+    return calendar.is_business_day(day) and place.time_ms <= expiry_ms(calendar, day)
+
+
+class AddLegsRule:
+    """Adds the next legs to an incomplete instruction.
+
+    who may     the instruction's sender
+    signed by   by
+    needs       an incomplete instruction; the number of its next leg; a settlement date that has not passed
+    changes     the legs, the participants; with the last leg the instruction is entered, as under *instruct*
+    refuses     not_permitted, unknown_instruction, retired, not_a_participant, instruction_closed, bad_legs, expelled,
+                for each leg: zero_amount, self_trade, unknown_account, unknown_asset, venue_off; with the last one:
+                bad_value_date, late, over_limit
+    """
+
+    def must_sign(self, books: Books, operation: AddLegs) -> Iterator[bytes]:
+        yield operation.by
+
+    def execute(self, books: Books, operation: AddLegs, place: BlockContext) -> None:
+        permissions.require(books, place, operation.by, operation.code)
+        row = require_instruction(books, operation.instruction)
+        if operation.by != row.by:
+            raise Refused(Reason.NOT_A_PARTICIPANT)
+        require_open(row)
+        if row.processing is not Processing.PENDING or operation.first != row.legs_there:
+            raise Refused(Reason.BAD_LEGS, f"the next leg is {row.legs_there}")
+        require_unexpelled(books, [side for leg in operation.legs for side in (leg.giver, leg.taker)])
+        take_legs(books, place, operation.instruction, row, operation.legs)
+
+
+class AffirmRule:
+    """Affirms all legs of an instruction for one account. It is idempotent.
+
+    who may     a participant: the counterparty, or any deliverer
+    signed by   account
+    needs       an accepted instruction that is not locked; the digest of its dates and all of its legs, which from
+                rules version 5 on may omit other parties' fees
+    changes     the participant's affirmation; the instruction is matched if it was waiting for this one
+    refuses     not_permitted, unknown_instruction, retired, not_a_participant, instruction_closed, irrevocable,
+                bad_legs, bad_netting, expelled, over_limit
+    """
+
+    def must_sign(self, books: Books, operation: Affirm) -> Iterator[bytes]:
+        yield operation.account
+
+    def execute(self, books: Books, operation: Affirm, place: BlockContext) -> None:
+        permissions.require(books, place, operation.account, operation.code)
+        identifier, row = principal_of(books, operation.instruction)
+        said = require_participant(books, identifier, operation.account)
+        require_revocable(row)
+        if row.processing is not Processing.ACCEPTED:
+            raise Refused(Reason.BAD_LEGS)
+        if operation.legs != row.legs_digest and not (
+            place.has(Gate.AFFIRM_WITHOUT_FEES)
+            and operation.legs == digest_for(books, identifier, row, operation.account)
+        ):
+            raise Refused(Reason.BAD_LEGS)
+        if said.affirmed:
+            return
+        read_converting_assets(books, identifier)
+        if names_defaulter(books, place, identifier, row):
+            raise Refused(Reason.BAD_NETTING, IN_DEFAULT)
+        if row.matched is not Matched.MATCHED:
+            require_unexpelled(books, [row.by])
+        books.put(AffirmationRow, affirmation_key(identifier, operation.account), replace(said, affirmed=True))
+        row = replace(row, affirmed=row.affirmed + 1)
+        if row.matched is Matched.MATCHED:
+            use_limits(books, identifier, row)
+            put_instruction(books, identifier, row)
+        elif not row.counterparty:
+            match_if_all_agree(books, place, identifier, row)
+        elif operation.account == row.counterparty:
+            stop_waiting(books, identifier, row)
+            match_instruction(books, place, identifier, row)
+        else:
+            put_instruction(books, identifier, row)
+
+
+class SetHoldRule:
+    """Puts an instruction on hold, or releases the hold. One participant's hold prevents settlement.
+
+    who may     a participant
+    signed by   party
+    needs       an instruction that is not locked
+    changes     the participant's hold flag
+    refuses     not_permitted, unknown_instruction, retired, not_a_participant, instruction_closed, irrevocable
+    """
+
+    def must_sign(self, books: Books, operation: SetHold) -> Iterator[bytes]:
+        yield operation.party
+
+    def execute(self, books: Books, operation: SetHold, place: BlockContext) -> None:
+        permissions.require(books, place, operation.party, operation.code)
+        identifier, row = principal_of(books, operation.instruction)
+        said = require_participant(books, identifier, operation.party)
+        require_revocable(row)
+        if said.held == operation.on:
+            return
+        key = affirmation_key(identifier, operation.party)
+        books.put(AffirmationRow, key, replace(said, held=operation.on))
+        row = replace(row, holds=row.holds + (1 if operation.on else -1))
+        if row.reason in (IsoReason.FUTU, IsoReason.CYCL, IsoReason.PREA):
+            row = replace(row, reason=waiting_reason(require_calendar(books, row.calendar), row, place.time_ms))
+        put_instruction(books, identifier, row)
+        if not operation.on and row.settlement is Settlement.FAILING:
+            retry_released(books, place, identifier, row)
+
+
+class CancelRule:
+    """Cancels an instruction, or agrees to its cancellation.
+
+    who may     before matching, the sender alone; afterwards both parties together, or all participants if no
+                counterparty is named or a venue sent it. From rules version 4 on, the sides of a venue's failing trade
+                do not need the venue
+    signed by   by
+    needs       an instruction that is not locked
+    changes     the participant's request is recorded; the last required one cancels the instruction
+    refuses     not_permitted, unknown_instruction, retired, not_a_participant, instruction_closed, irrevocable
+    """
+
+    def must_sign(self, books: Books, operation: Cancel) -> Iterator[bytes]:
+        yield operation.by
+
+    def execute(self, books: Books, operation: Cancel, place: BlockContext) -> None:
+        permissions.require(books, place, operation.by, operation.code)
+        identifier, row = principal_of(books, operation.instruction)
+        said = require_participant(books, identifier, operation.by)
+        require_revocable(row)
+        if row.matched is Matched.UNMATCHED:
+            if operation.by != row.by:
+                raise Refused(Reason.NOT_A_PARTICIPANT, "its maker alone cancels what is not matched")
+            close(books, identifier, row, Processing.CANCELLED, IsoReason.CANI)
+            return
+        is_bilateral = bool(row.counterparty) and row.origin is Origin.PARTY
+        if is_bilateral and operation.by not in (row.by, row.counterparty):
+            raise Refused(Reason.NOT_A_PARTICIPANT, "both parties cancel what is matched")
+        if said.cancels:
+            return
+        books.put(AffirmationRow, affirmation_key(identifier, operation.by), replace(said, cancels=True))
+        row = replace(row, cancels=row.cancels + 1, reason=IsoReason.CANI)
+        if row.cancels == (2 if is_bilateral else row.participants) or _sides_cancel(books, place, identifier, row):
+            close(books, identifier, row, Processing.CANCELLED, IsoReason.CANI)
+        else:
+            put_instruction(books, identifier, row)
+
+
+def _sides_cancel(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> bool:
+    """Whether all sides of a venue's failing trade want to cancel it. A venue that only takes a fee is no side."""
+    if not place.has(Gate.SIDES_CANCEL_VENUE_TRADE):
+        return False
+    if row.origin is not Origin.VENUE or row.settlement is not Settlement.FAILING:
+        return False
+    legs = legs_of(books, identifier)
+    sides = {leg.giver for leg in legs} | {leg.taker for leg in legs if not same_party(books, leg.taker, row.by)}
+    said = (books.row(AffirmationRow, affirmation_key(identifier, side)) for side in sides)
+    return len(sides) > 1 and all(each is not None and each.cancels for each in said)
+
+
+class AuthoriseVenueRule:
+    """Grants or revokes a venue's authority to move an account's units without an affirmation.
+
+    who may     any account owner
+    signed by   account
+    needs       a party with the role of venue
+    changes     the authority, for later instructions
+    refuses     not_permitted, unknown_account
+    """
+
+    def must_sign(self, books: Books, operation: AuthoriseVenue) -> Iterator[bytes]:
+        yield operation.account
+
+    def execute(self, books: Books, operation: AuthoriseVenue, place: BlockContext) -> None:
+        permissions.require(books, place, operation.account, operation.code)
+        require_account(books, operation.venue)
+        if not has_role(books, operation.venue, Role.VENUE):
+            raise Refused(Reason.NOT_PERMITTED, "venues alone instruct as venues")
+        key = affirmation_key(operation.venue, operation.account)
+        books.put(AffirmationRow, key, AffirmationRow(True) if operation.on else None)
+
+
+RULES: Final[Mapping[type[Operation], Rule[Any]]] = MappingProxyType(
+    {
+        Instruct: InstructRule(),
+        AddLegs: AddLegsRule(),
+        Affirm: AffirmRule(),
+        SetHold: SetHoldRule(),
+        Cancel: CancelRule(),
+        AuthoriseVenue: AuthoriseVenueRule(),
+    }
+)

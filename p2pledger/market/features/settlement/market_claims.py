@@ -1,0 +1,271 @@
+"""Market claims: the ledger passes income from the holder of record to the party entitled under a trade.
+
+For example, a bond sale due by the record date settles late: the seller is still the holder of record and receives
+interest that belongs to the buyer. ``conditions/corporate_actions.py`` defines the affected trades and the entitled
+side.
+
+A claim is noted when the trade settles, however late that is. Once the corporate action is paid, the claim becomes an
+obligation for the full income of the traded units, whatever the debtor held or received. If the issuer paid only a
+part, the debtor passes on that part and its claim on the issuer for the rest (``obligations/income.py``).
+
+Before rules version 5 a claim is paid in full or not at all, and only from the debtor's income from the same action. It
+is retried every business day, and lapses 20 business days after the holders were paid.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from functools import cache, partial
+from itertools import islice
+from typing import ClassVar, Final
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset
+from p2pledger.engine.ledger.tables import AssetFlag, PartRow, Table
+from p2pledger.market.conditions.calendars import require_calendar
+from p2pledger.market.conditions.corporate_actions import (
+    ActionOf,
+    ActionRow,
+    ActionStatus,
+    ClosedActions,
+    Entitled,
+    MarketClaim,
+    brings_claim,
+    open_actions_of,
+    payable,
+    payment_for,
+    require_action,
+)
+from p2pledger.market.conditions.parties import holder_of
+from p2pledger.market.conditions.reorganisations import changes_since, outturn_since
+from p2pledger.market.features.obligations.income import assign_unpaid, issuer_debt_id
+from p2pledger.market.features.obligations.rows import DebtCause, obligation, owe
+from p2pledger.market.features.settlement.former_legs import FormerLeg, forget_former_legs, former_legs
+from p2pledger.market.features.settlement.rows import EXPIRY_BUSINESS_DAYS, InstructionRow, LegRow
+from p2pledger.market.holdings.buckets import FREE_SPOT
+from p2pledger.market.holdings.due import DueKind, schedule
+from p2pledger.market.holdings.movement import Cause, Movement, Purpose
+from p2pledger.market.move import move
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.text.dates import DAY_MS
+
+__all__ = ["MarketClaim", "amount_due", "claims_end_ms", "claims_of", "note_claims", "pay_claims"]
+
+_WHILE_PAYING_MS: Final = 60_000
+"""How long a claim waits for a corporate action that is being paid, over many blocks."""
+_MAX_ROUNDS: Final = 16
+"""Blocks for which a claim on an underfunded action waits for the earlier links of a chain of trades."""
+_BATCH: Final = 64
+
+
+@dataclass(frozen=True, slots=True)
+class LateLeg(PartRow):
+    """Under a settled instruction and a leg's number (4 bytes): a leg whose claims on closed actions are being noted.
+
+    Their number has no limit, so a task reads them in batches. ``after`` is its position among the ``ActionOf`` rows.
+    ``noted`` lists the actions that were open at settlement, and may have closed since. ``from_ms`` and ``until_ms``
+    are those of a ``FormerLeg``.
+    """
+
+    table: ClassVar[Table] = Table.CORPORATE_ACTIONS
+    kind: ClassVar[int] = 19
+
+    deliverer: bytes
+    receiver: bytes
+    units: int
+    asset: bytes
+    trade_day: int
+    settle_day: int
+    settled_ms: int
+    noted: tuple[bytes, ...]
+    after: bytes = b""
+    from_ms: int = 0
+    until_ms: int = U64_MAX
+
+
+def note_claims(
+    books: Books, place: BlockContext, instruction: bytes, row: InstructionRow, legs: Sequence[LegRow]
+) -> None:
+    """Writes down what a trade that settles now makes its sides owe each other."""
+    agreed = cache(partial(agreed_parties, books, row, legs))
+    former = former_legs(books, instruction, row)
+    forget_former_legs(books, instruction, row)
+    for index, each in enumerate([*(FormerLeg(leg, row.transformed_ms, U64_MAX) for leg in legs), *former]):
+        leg, period = each.leg, (each.from_ms, each.until_ms)
+        if each.redemption:
+            _pass_on_unpaid(books, place, leg, require_action(books, each.redemption))
+        if not require_asset(books, leg.asset).flags & AssetFlag.CLAIMS:
+            continue
+        identifiers = open_actions_of(books, leg.asset)
+        past = books.row(ClosedActions, ClosedActions.key(leg.asset))
+        if past is not None and (row.settle_day < past.due_before or row.trade_day < past.made_before):
+            days = row.trade_day, row.settle_day
+            late = LateLeg(leg.giver, leg.taker, leg.amount, leg.asset, *days, place.time_ms, tuple(identifiers))
+            late = replace(late, from_ms=each.from_ms, until_ms=each.until_ms)
+            books.put(LateLeg, LateLeg.key(instruction, index.to_bytes(4, "big")), late)
+            schedule(books, place.time_ms, DueKind.PAY_CLAIMS, instruction)
+        for identifier in identifiers:
+            action = require_action(books, identifier)
+            if not _is_in(action, *period) or not brings_claim(action, row.trade_day, row.settle_day, place.time_ms):
+                continue
+            is_bought_without = not action.is_recorded_by(place.time_ms)
+            if is_bought_without and place.has(Gate.CLAIMS_NEVER_LAPSE) and holder_of(books, leg.taker) not in agreed():
+                continue  # Anybody can deliver to any account, and must not put a debt on it that way.
+            debtor, creditor = (leg.taker, leg.giver) if is_bought_without else (leg.giver, leg.taker)
+            key = MarketClaim.key(instruction, index.to_bytes(4, "big"), identifier)
+            books.put(MarketClaim, key, MarketClaim(debtor, creditor, leg.amount))
+            schedule(books, max(action.pay_ms, place.time_ms), DueKind.PAY_CLAIMS, instruction)
+
+
+def note_held_claims(
+    books: Books,
+    place: BlockContext,
+    trade: bytes,
+    number: int,
+    deliverer: bytes,
+    receiver: bytes,
+    asset: bytes,
+    units: int,
+    from_ms: int,
+    until_ms: int,
+) -> None:
+    """Note the receiver's claims to all income whose record dates ended while these units were held for it."""
+    if not require_asset(books, asset).flags & AssetFlag.CLAIMS.value:
+        return
+    identifiers, index = open_actions_of(books, asset), number.to_bytes(4, "big")
+    for identifier in identifiers:
+        action = require_action(books, identifier)
+        if _is_in(action, from_ms, until_ms) and brings_claim(action, 0, 0, place.time_ms):
+            books.put(MarketClaim, MarketClaim.key(trade, index, identifier), MarketClaim(deliverer, receiver, units))
+            schedule(books, max(action.pay_ms, place.time_ms), DueKind.PAY_CLAIMS, trade)
+    if place.time_ms - from_ms > (EXPIRY_BUSINESS_DAYS - 2) * DAY_MS:  # Such an action may have closed since.
+        late = LateLeg(deliverer, receiver, units, asset, 0, 0, place.time_ms, tuple(identifiers))
+        books.put(LateLeg, LateLeg.key(trade, index), replace(late, from_ms=from_ms, until_ms=until_ms))
+        schedule(books, place.time_ms, DueKind.PAY_CLAIMS, trade)
+
+
+def _is_in(action: ActionRow, from_ms: int, until_ms: int) -> bool:
+    return from_ms < action.record_ms <= until_ms
+
+
+def _pass_on_unpaid(books: Books, place: BlockContext, leg: LegRow, redemption: ActionRow) -> None:
+    """The trade has delivered the part of a redemption that was paid. The claim to the rest follows it."""
+    income, terms = payable(redemption.terms, leg.amount), redemption.terms
+    rest = redemption.unpaid_part(income) - assign_unpaid(books, place, redemption, leg.giver, leg.taker, income)
+    owe(books, place, leg.giver, leg.taker, terms.money, rest, DebtCause.MARKET_CLAIM, terms.id)
+
+
+def agreed_parties(books: Books, row: InstructionRow, legs: Sequence[LegRow]) -> set[bytes]:
+    """Return the parties of the accounts that have agreed to a fully affirmed instruction."""
+    return {holder_of(books, each) for each in (row.by, row.counterparty, *(leg.giver for leg in legs)) if each}
+
+
+def claims_end_ms(books: Books, row: ActionRow) -> int:
+    """Return when a paid action closes. Before rules version 5 its claims lapse then."""
+    calendar = require_calendar(books, row.terms.calendar)
+    day = calendar.business_days_after(calendar.day_of(row.ended_ms), EXPIRY_BUSINESS_DAYS)
+    return calendar.settlement_ms(day)
+
+
+def pay_claims(books: Books, place: BlockContext, reference: bytes) -> int:
+    """Scheduled task: pays the market claims of one trade. The cost is their number."""
+    cost = _note_past_claims(books, place, reference)
+    claims = list(books.rows(MarketClaim, MarketClaim.prefix(reference)))
+    for key, claim in claims:
+        identifier = key[37:69]
+        action = require_action(books, identifier)
+        if action.status is ActionStatus.PAYING:
+            schedule(books, place.time_ms + _WHILE_PAYING_MS, DueKind.PAY_CLAIMS, reference)
+        elif action.status is ActionStatus.PAID and place.has(Gate.CLAIMS_NEVER_LAPSE):
+            _owe_claim(books, place, key, action, claim)
+        elif _is_over(books, place, action) or _passes_on(books, place, identifier, action, claim):
+            books.put(MarketClaim, key, None)
+        else:
+            calendar = require_calendar(books, action.terms.calendar)
+            again_ms = calendar.next_settlement_ms(0, place.time_ms + 1)
+            schedule(books, max(action.pay_ms, again_ms), DueKind.PAY_CLAIMS, reference)
+    return cost + len(claims)
+
+
+def _note_past_claims(books: Books, place: BlockContext, instruction: bytes) -> int:
+    """Note the claims of one late leg on a batch of closed actions. Return the number of actions read."""
+    for key, leg in islice(books.rows(LateLeg, LateLeg.prefix(instruction)), 1):
+        actions = books.rows(ActionOf, ActionOf.prefix(leg.asset), leg.after or None)
+        batch = [each for each, _ in islice(actions, _BATCH)]
+        for identifier in (each[17:49] for each in batch):
+            action = require_action(books, identifier)
+            is_closed = action.status is ActionStatus.PAID and identifier not in leg.noted
+            is_closed &= _is_in(action, leg.from_ms, leg.until_ms)
+            if is_closed and brings_claim(action, leg.trade_day, leg.settle_day, leg.settled_ms):
+                claim = MarketClaim(leg.deliverer, leg.receiver, leg.units)
+                books.put(MarketClaim, MarketClaim.key(key[1:37], identifier), claim)
+        books.put(LateLeg, key, replace(leg, after=batch[-1]) if len(batch) == _BATCH else None)
+        if any(books.rows(LateLeg, LateLeg.prefix(instruction))):
+            schedule(books, place.time_ms, DueKind.PAY_CLAIMS, instruction)
+        return len(batch)
+    return 0
+
+
+def _owe_claim(books: Books, place: BlockContext, key: bytes, action: ActionRow, claim: MarketClaim) -> None:
+    """Turn a claim on a paid action into obligations."""
+    income = payable(action.terms, claim.units)
+    held = obligation(books, issuer_debt_id(action, claim.debtor))
+    if action.unpaid_part(income) > (0 if held is None else held.amount) and claim.rounds < _MAX_ROUNDS:
+        # The debtor may get its claim on the issuer from another trade. Without a wait, the order of the tasks would
+        # decide whether it bears the issuer's default.
+        books.put(MarketClaim, key, replace(claim, rounds=claim.rounds + 1))
+        schedule(books, place.time_ms + 1, DueKind.PAY_CLAIMS, key[1:33])
+        return
+    if not changes_since(books, action.terms.money, action.record_ms):  # Rights may have been split or have lapsed.
+        income -= assign_unpaid(books, place, action, claim.debtor, claim.creditor, income)
+    for asset, amount in outturn_since(books, action.terms.money, income, action.record_ms).items():
+        owe(books, place, claim.debtor, claim.creditor, asset, amount, DebtCause.MARKET_CLAIM, key[37:69])
+    books.put(MarketClaim, key, None)
+
+
+def _is_over(books: Books, place: BlockContext, action: ActionRow) -> bool:
+    if action.status is ActionStatus.PAID:
+        return place.time_ms >= claims_end_ms(books, action)
+    return action.status is ActionStatus.WITHDRAWN
+
+
+def amount_due(books: Books, identifier: bytes, action: ActionRow, claim: MarketClaim) -> int | None:
+    """What is to be passed on now of a corporate action; None while the debtor has not got it."""
+    debtor = books.row(Entitled, Entitled.key(identifier, claim.debtor)) or Entitled()
+    if action.status is not ActionStatus.PAID or debtor.units < claim.units:
+        return None
+    # Rounding may have given him less for all of his units than each part of them would get.
+    return min(payment_for(action.terms, claim.units), debtor.got)
+
+
+def _passes_on(books: Books, place: BlockContext, identifier: bytes, action: ActionRow, claim: MarketClaim) -> bool:
+    """Whether it can be, and has been."""
+    amount = amount_due(books, identifier, action, claim)
+    if amount is None:
+        return False
+    if amount:
+        # Every guard is asked: what an omnibus account got may be its customers' by now.
+        money, cause = action.terms.money, Cause.OWNER
+        movement = Movement(
+            money, claim.debtor, FREE_SPOT, claim.creditor, FREE_SPOT, amount, cause, 0, Purpose(claim, identifier)
+        )
+        mark = books.mark()
+        try:
+            move(books, place, movement)
+        except Refused:
+            books.back_to(mark)
+            return False
+    for account, units, got in ((claim.debtor, -claim.units, -amount), (claim.creditor, claim.units, amount)):
+        key = Entitled.key(identifier, account)
+        row = books.row(Entitled, key) or Entitled()
+        books.put(Entitled, key, Entitled(row.units + units, row.got + got))
+    return True
+
+
+def claims_of(books: Books, instruction: bytes = b"") -> Iterator[tuple[bytes, ActionRow, MarketClaim]]:
+    """(identifier of the corporate action, its row, claim) of what a trade has left open, or of all."""
+    for key, claim in books.rows(MarketClaim, MarketClaim.prefix(instruction)):
+        yield key[37:69], require_action(books, key[37:69]), claim

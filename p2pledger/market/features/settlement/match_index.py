@@ -1,0 +1,227 @@
+"""The ordered index of unmatched instructions, which finds a counterpart among any number of similar ones.
+
+Keys of MATCHING, from ``Gate.ORDERED_MATCHING`` on:
+
+    ff ff ff ff | parties (10) | reference (4) | terms (5) | tolerance class (1) | cash (8) | instruction (32)
+
+``parties``, ``reference`` and ``terms`` (the other mandatory fields) are truncated digests. They only narrow the
+search, since every candidate is compared in full. An instruction with a reference is indexed twice, under its own and
+under "any", where a counterpart without a reference looks. The class is the bit length of the tolerance, so strict
+instructions never hide a tolerant one. ``cash`` is the sum of the cash legs: a search starts at its own sum and moves
+outward, and usually ends at the first row.
+
+A counterpart with the same reference wins, then the nearest cash amount.
+
+A search that reaches its limit of comparisons without a match continues as a scheduled task, which reads all candidates
+in key order and takes the first match. Two parties get one page a second, so they cannot cause a backlog with it.
+
+The core searches the same rows in the same order (``native/market/matching.c``): keep both in sync.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from itertools import islice
+from typing import ClassVar, Final
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext
+from p2pledger.engine.ledger.tables import PartRow, Table
+from p2pledger.market.features.settlement.matching import (
+    MATCHING_FIELDS,
+    MOST_COUNTERPARTS,
+    MOST_NEIGHBOURS,
+    Statement,
+)
+from p2pledger.market.holdings.due import DueKind, schedule
+from p2pledger.primitives.codec import U64_MAX, encode
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.hashing import MATCHING_TAG, tagged_hash
+
+MARKER: Final = b"\xff" * 4
+"""Sorts the index after the rows that earlier rules versions wrote under whole digests."""
+MAX_SIMILAR: Final = 8
+"""Rows of one reference, or of equal terms, that are compared to name a mismatch."""
+_PAGE_INTERVAL_MS: Final = 1_000
+_NO_REFERENCE: Final = bytes(4)
+_ANY_REFERENCE: Final = b"\xff" * 4
+
+_Row = tuple[bytes, Statement]
+_Match = tuple[int, bytes, Statement]
+"""The sum of the cash differences, the instruction and its statement."""
+
+
+@dataclass(frozen=True, slots=True)
+class Search(PartRow):
+    """Under the digest of its parties and an instruction: an unfinished search, in one of ``_groups``, after a key."""
+
+    table: ClassVar[Table] = Table.SHARED
+    kind: ClassVar[int] = 46
+
+    instruction: bytes
+    group: int = 0
+    after: bytes = b""
+
+
+def _parties(statement: Statement, *, reverse: bool) -> bytes:
+    return MARKER + statement.parties_digest(reverse=reverse)[:10]
+
+
+def _reference(statement: Statement) -> bytes:
+    return tagged_hash(MATCHING_TAG, statement.reference.encode())[:4] if statement.reference else _NO_REFERENCE
+
+
+def _terms(statement: Statement) -> bytes:
+    values = tuple(getattr(statement, field.name) for field in MATCHING_FIELDS if field.kind == "mandatory")
+    return tagged_hash(MATCHING_TAG, encode(values))[:5]
+
+
+def _cash(statement: Statement) -> int:
+    return min(sum(statement.amounts), U64_MAX)
+
+
+def _cash_in(key: bytes) -> int:
+    return int.from_bytes(key[24:32], "big")
+
+
+def keys_of(identifier: bytes, statement: Statement) -> list[bytes]:
+    """Return the keys under which an instruction waits."""
+    position = bytes((statement.tolerance.bit_length(),)) + _cash(statement).to_bytes(8, "big")
+    head, tail = _parties(statement, reverse=False), _terms(statement) + position + identifier
+    references = (_reference(statement), _ANY_REFERENCE) if statement.reference else (_NO_REFERENCE,)
+    return [head + reference + tail for reference in references]
+
+
+def add(books: Books, identifier: bytes, statement: Statement) -> None:
+    for key in keys_of(identifier, statement):
+        books.put(Statement, key, statement)
+
+
+def remove(books: Books, identifier: bytes, statement: Statement) -> None:
+    for key in keys_of(identifier, statement):
+        books.put(Statement, key, None)
+
+
+def _groups(mine: Statement) -> tuple[bytes, bytes]:
+    """Return the prefixes under which a counterpart can wait, the preferred one first."""
+    parties, terms = _parties(mine, reverse=True), _terms(mine)
+    return parties + _reference(mine) + terms, parties + (_NO_REFERENCE if mine.reference else _ANY_REFERENCE) + terms
+
+
+def take_counterpart(books: Books, place: BlockContext, identifier: bytes, mine: Statement) -> bytes | None:
+    """Remove the best matching instruction of the counterparty from the index and return it, if one is found.
+
+    Otherwise schedule the rest of the search, if candidates may be left.
+    """
+    best, is_unfinished = None, False
+    for group in _groups(mine):
+        if best is None or not mine.reference:
+            best, compared = _search(books, group, mine, best)
+            is_unfinished |= compared >= MOST_COUNTERPARTS
+    if best is not None:
+        remove(books, best[1], best[2])
+        return best[1]
+    if is_unfinished:
+        parties = mine.parties_digest()
+        if not any(books.rows(Search, Search.prefix(parties))):
+            schedule_search(books, place, parties)
+        books.put(Search, Search.key(parties, identifier), Search(identifier))
+    return None
+
+
+def schedule_search(books: Books, place: BlockContext, parties: bytes) -> None:
+    schedule(books, place.time_ms + _PAGE_INTERVAL_MS, DueKind.REINDEX_UNMATCHED, parties)
+
+
+def next_page(books: Books, mine: Statement, search: Search) -> tuple[_Row | None, Search | None]:
+    """Return the first match among a search's next candidates, and the search after them; None at its end."""
+    rows = books.rows(Statement, _groups(mine)[search.group], search.after or None)
+    for compared, (key, other) in enumerate(rows, 1):
+        is_match = all(mine.agrees(other, field.name) for field in MATCHING_FIELDS)
+        if is_match or compared == MOST_COUNTERPARTS:
+            return (key, other) if is_match else None, Search(search.instruction, search.group, key)
+    return None, None if search.group else Search(search.instruction, 1)
+
+
+def _search(books: Books, group: bytes, mine: Statement, best: _Match | None) -> tuple[_Match | None, int]:
+    """Return a nearer match than ``best`` under this prefix, else ``best``, and the number of comparisons.
+
+    After ``MOST_COUNTERPARTS`` comparisons, each further class and direction gets one.
+    """
+    cash, compared, after = _cash(mine), 0, None
+    while (first := next(books.rows(Statement, group, after), None)) is not None:
+        band = first[0][:24]
+        after = band + b"\xff" * 40
+        reach = len(mine.amounts) * min(mine.tolerance, (1 << band[-1]) - 1)
+        for rows in (_upward(books, band, cash), _downward(books, band, max(0, cash - reach), cash)):
+            for key, other in rows:
+                gap = abs(_cash_in(key) - cash)
+                if gap > reach or (best is not None and gap >= best[0]):
+                    break
+                if all(mine.agrees(other, field.name) for field in MATCHING_FIELDS):
+                    apart = sum(abs(one - two) for one, two in zip(mine.amounts, other.amounts, strict=True))
+                    if best is None or apart < best[0]:
+                        best = apart, key[32:], other
+                compared += 1
+                if compared >= MOST_COUNTERPARTS:
+                    break
+    return best, compared
+
+
+def _upward(books: Books, band: bytes, low: int) -> Iterator[_Row]:
+    """Yield the rows whose cash is at least ``low``, in key order."""
+    return books.rows(Statement, band, band + (low - 1).to_bytes(8, "big") + b"\xff" * 32 if low else None)
+
+
+def _downward(books: Books, band: bytes, low: int, end: int) -> Iterator[_Row]:
+    """Yield the rows whose cash is in ``range(low, end)``, the greatest cash first."""
+    while (greatest := _greatest(books, band, low, end)) is not None:
+        yield from books.rows(Statement, band + greatest.to_bytes(8, "big"))
+        end = greatest
+
+
+def _greatest(books: Books, band: bytes, low: int, end: int) -> int | None:
+    """Return the greatest cash in ``range(low, end)``. The state is scanned forward only, so this bisects."""
+    greatest, start = None, low
+    while start < end:
+        row = next(_upward(books, band, start), None)
+        if row is not None and _cash_in(row[0]) < end:
+            greatest = _cash_in(row[0])
+            low = greatest + 1
+        else:
+            end = start
+        start = low + (end - low) // 2
+    return greatest
+
+
+def nearest(books: Books, mine: Statement) -> tuple[bytes, str] | None:
+    """Return the counterparty's most similar instruction and the ISO reason of the first field that differs.
+
+    One with the same reference is taken for the same trade, however many fields differ.
+    """
+    parties, terms = _parties(mine, reverse=True), _terms(mine)
+
+    def first_rows(*prefixes: bytes) -> Iterator[_Row]:
+        for prefix in prefixes:
+            yield from islice(books.rows(Statement, parties + prefix), MAX_SIMILAR if prefix else MOST_NEIGHBOURS)
+
+    if mine.reference and (found := _most_similar(mine, first_rows(_reference(mine) + terms, _reference(mine)))):
+        return found
+    return _most_similar(mine, first_rows(_NO_REFERENCE + terms, _ANY_REFERENCE + terms, b""))
+
+
+def _most_similar(mine: Statement, rows: Iterator[_Row]) -> tuple[bytes, str] | None:
+    best: tuple[int, bytes, str] | None = None
+    for key, other in rows:
+        differing = [field for field in MATCHING_FIELDS if not mine.agrees(other, field.name)]
+        if differing and (best is None or len(differing) < best[0]):
+            best = len(differing), key[32:], differing[0].iso_reason
+            if len(differing) == 1:
+                break
+    return None if best is None else best[1:]
+
+
+def first_unindexed(books: Books) -> _Row | None:
+    """Return the first row that an earlier rules version wrote, if one is left."""
+    first = None if books.is_empty(Statement.table) else next(books.rows(Statement), None)
+    return None if first is None or first[0].startswith(MARKER) else first

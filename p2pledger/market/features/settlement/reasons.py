@@ -1,0 +1,307 @@
+"""Reason codes for an instruction's status, from each reader's perspective.
+
+The ledger stores one code for an instruction, from the perspective of the blocking side. ISO 20022 has a code for each
+side, so each side gets its own:
+
+    the blocking side         it reads    its counterparty reads
+    lacks securities          LACK        CLAC
+    lacks money               MONY        CMON
+    holds the instruction     PREA        PRCY
+
+Older rules also write NMAT and NARR, which are not ISO 20022 reason codes. NMAT is reported as IIND if the references
+differ; otherwise both are reported as OTHR. Mismatches are found by comparing the two instructions again, so that both
+values can be reported.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from functools import cached_property
+from types import MappingProxyType
+from typing import Final
+
+from p2pledger.engine.ledger.rule import require_asset
+from p2pledger.market.conditions.parties import same_party
+from p2pledger.market.features.settlement import match_index
+from p2pledger.market.features.settlement.agreement import statement_of
+from p2pledger.market.features.settlement.credit.usage import committed_to
+from p2pledger.market.features.settlement.fails.parts import Pieces, trade_of
+from p2pledger.market.features.settlement.fees import visible_legs
+from p2pledger.market.features.settlement.matching import MATCHING_FIELDS, nearest
+from p2pledger.market.features.settlement.rows import (
+    InstructionRow,
+    IsoReason,
+    LegRow,
+    Matched,
+    Processing,
+    legs_of,
+    participants_of,
+)
+from p2pledger.market.features.settlement.shortfalls import short_of_legs
+from p2pledger.market.reading.access import Reading
+from p2pledger.market.reading.shortfalls import lacks_text
+from p2pledger.primitives.names import AssetKind, asset_text
+from p2pledger.primitives.responses.views import SideLine
+from p2pledger.primitives.text.amounts import amount_text
+from p2pledger.primitives.text.dates import day_text
+
+__all__ = ["COUNTERPARTY_CODES", "MEANINGS", "Standing", "moved_text"]
+
+COUNTERPARTY_CODES: Final[Mapping[str, str]] = MappingProxyType({"LACK": "CLAC", "MONY": "CMON", "PREA": "PRCY"})
+"""The blocking side's code -> its counterparty's code."""
+
+_DIFFERENCES: Final[Mapping[str, str]] = MappingProxyType(
+    {
+        "securities": "the securities differ",
+        "quantities": "the quantities differ",
+        "cash": "the cash legs differ",
+        "trade_day": "the trade dates differ",
+        "settle_day": "the settlement dates differ",
+        "calendar": "the calendars differ",
+        "amounts": "the amounts differ",
+        "reference": "the references differ",
+    }
+)
+"""Matching field -> the explanation of a mismatch."""
+
+MEANINGS: Final[Mapping[str, str]] = MappingProxyType(
+    {
+        "CMIS": "the counterparty has neither affirmed the trade nor instructed it",
+        "DSEC": "the securities differ from those of the counterparty's instruction",
+        "DQUA": "the quantities differ",
+        "DMON": "the cash legs or their amounts differ",
+        "DTRD": "the trade dates differ",
+        "DDAT": "the settlement dates or their calendars differ",
+        "IIND": "the references differ",
+        "FUTU": "awaiting the settlement date",
+        "CYCL": "awaiting the next settlement cycle",
+        "PREA": "you have put it on hold",
+        "PRCY": "your counterparty has put it on hold",
+        "LACK": "you have insufficient securities",
+        "CLAC": "your counterparty has insufficient securities",
+        "MONY": "you have insufficient cash",
+        "CMON": "your counterparty has insufficient cash",
+        "LATE": "the cut-off on its settlement date has passed",
+        "SBLO": "a regulatory order stops it",
+        "CANI": "its instructing parties cancelled it, or one of them has requested cancellation",
+        "CANS": "the ledger cancelled it: it was not matched or settled in time, or an order seized its units",
+        "OTHR": "another reason: a participant has not affirmed it, or a rule refuses it",
+    }
+)
+"""Each reported code, and its meaning to the reader."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Reason:
+    """``code`` is that of whoever is in the way, if anybody is: ``because_of``."""
+
+    code: str = ""
+    sentence: str = ""
+    because_of: tuple[bytes, ...] = ()
+
+
+def moved_text(row: InstructionRow) -> str:
+    """That an instruction settles later since its day was closed at short notice; empty where it was not."""
+    if not row.moved:
+        return ""
+    return f"moved to {day_text(row.effective_day)} without penalty: {row.moved}"
+
+
+class Standing:
+    """Why one instruction is where it is. What is read for that is read once, however many look at it."""
+
+    def __init__(self, read: Reading, identifier: bytes, row: InstructionRow) -> None:
+        self._read, self._identifier, self._row = read, identifier, row
+        self._principal = identifier if row.is_principal else row.pair
+
+    @property
+    def sentence(self) -> str:
+        """Such as ``the amounts differ, 10,125.50 against 10,152.50``: the own value first. Empty where nothing is to
+        be said. That its day was closed is told for ever, so that nobody takes it for late."""
+        return "; ".join(filter(None, (self._reason.sentence, self._parts_text(), moved_text(self._row))))
+
+    @cached_property
+    def _pieces(self) -> Pieces:
+        return self._read.books.row(Pieces, Pieces.key(self._principal)) or Pieces()
+
+    def _parts_text(self) -> str:
+        """Such as ``400 of 1,000 settled earlier in 1 part``; its legs show only the rest."""
+        parts, settled = self._pieces.parts, self._pieces.settled
+        if not parts:
+            return ""
+        count = f"{parts} part{'s' * (parts > 1)}"
+        if self._row.transformed_ms:  # It may now deliver several securities, or none.
+            return f"{count} settled earlier"
+        rest = trade_of(self._read.books, self._principal, self._row).delivery
+        some, whole = (amount_text(each, self._read.decimals(rest.asset)) for each in (settled, settled + rest.amount))
+        return f"{some} of {whole} settled earlier in {count}"
+
+    def code(self, reader: bytes) -> str:
+        """The code as this account, or its party, reads it. Who has no part in the trade reads that of who is in the
+        way."""
+        found, books = self._reason, self._read.books
+        is_own = not found.because_of or any(same_party(books, reader, account) for account in found.because_of)
+        if is_own or not any(same_party(books, reader, account) for account in self._parties):
+            return found.code
+        return COUNTERPARTY_CODES.get(found.code, found.code)
+
+    @property
+    def at_fault(self) -> tuple[bytes, ...]:
+        """The accounts that are short, hold it back or have not affirmed it; none where no party is the cause."""
+        if self._row.reason is IsoReason.NMAT:
+            listed = participants_of(self._read.books, self._principal)
+            return tuple(account for account, said in listed if not said.affirmed)
+        return self._reason.because_of
+
+    def sides(self) -> tuple[SideLine, ...]:
+        """The code that each participant reads."""
+        accounts = [account for account, _ in participants_of(self._read.books, self._principal)]
+        return tuple(SideLine(account, self._read.called(account), self.code(account)) for account in accounts)
+
+    @cached_property
+    def legs(self) -> list[LegRow]:
+        """Those that count: of two instructions that matched, the seller's."""
+        return legs_of(self._read.books, self._principal)
+
+    @cached_property
+    def _parties(self) -> dict[bytes, None]:
+        return dict.fromkeys(account for leg in self.legs for account in (leg.giver, leg.taker))
+
+    @cached_property
+    def _reason(self) -> _Reason:
+        row = self._row
+        rule = _without_leg(row.rule)
+        if row.is_open and row.processing is Processing.ACCEPTED and row.matched is Matched.UNMATCHED:
+            return self._unmatched()
+        match row.reason:
+            case IsoReason.NONE:
+                return _Reason()
+            case IsoReason.FUTU | IsoReason.CYCL if row.affirmed < row.participants and (who := self._unaffirmed()):
+                return _Reason("OTHR", who)  # A venue's instruction is matched on entry, affirmed or not.
+            case IsoReason.PREA:
+                holding = self._who("held")
+                return _Reason("PREA", f"put on hold by {self._names(holding)}", holding)
+            case IsoReason.LACK | IsoReason.MONY:
+                return self._lacking()
+            case IsoReason.NMAT:
+                return _Reason("OTHR", self._unaffirmed() or "a deliverer had not affirmed it")
+            case IsoReason.LATE if row.processing is Processing.REJECTED:
+                return _Reason("LATE", f"only {row.legs_there} of its {row.leg_count} legs arrived in time")
+            case IsoReason.SBLO:
+                return _Reason("SBLO", f"{rule or 'a regulatory order'} stops it")
+            case IsoReason.NARR:
+                return _Reason("OTHR", f"a rule refuses it{f': {rule}' if rule else ''}")
+            case IsoReason.CANI if row.is_open:
+                return _Reason("CANI", f"{self._names(self._who('cancels'))} asked for its cancellation")
+            case IsoReason.CANI if count := self._pieces.allocations:
+                return _Reason("CANI", f"replaced by {count} allocation{'s' * (count > 1)}")
+            case IsoReason.CANI:
+                return _Reason("CANI", "its instructing parties cancelled it")
+            case IsoReason.CANS:
+                what, _, last = rule.partition(": ")
+                last = f", the last reason was {_CORRECTED.get(last, last)}" if last else ""
+                return _Reason("CANS", f"the ledger cancelled it: {what}{last}")
+        return _Reason(str(row.reason), MEANINGS[row.reason])
+
+    def _who(self, said: str) -> tuple[bytes, ...]:
+        """The participants who have said this."""
+        listed = participants_of(self._read.books, self._principal)
+        return tuple(account for account, row in listed if getattr(row, said))
+
+    def _names(self, accounts: Sequence[bytes]) -> str:
+        return " and ".join(dict.fromkeys(map(self._read.called, accounts))) or "somebody"
+
+    def _unaffirmed(self) -> str:
+        """Who has not affirmed; empty where all have."""
+        listed = participants_of(self._read.books, self._principal)
+        missing = [account for account, said in listed if not said.affirmed]
+        return f"not affirmed by {self._names(missing)}" if missing else ""
+
+    def _lacking(self) -> _Reason:
+        """Name the party that was short at the last attempt, and then any other that is short now."""
+        row, number = self._row, _leg_of(self._row.rule)
+        if number is None or number >= len(self.legs):
+            return _Reason(str(row.reason), "something is missing")
+        leg = self.legs[number]
+        short = short_of_legs(self._read, self.legs, committed_to(self._read.books, self._identifier, row))
+        who = self._read.called(leg.giver)
+        liable = [line for line in short if (line.account, line.asset) == (leg.giver, leg.asset)]
+        told = lacks_text(liable[0]) if liable else f"{who} lacked {asset_text(leg.asset)}"
+        if not liable and self._read.scope.may_read(leg.giver, leg.asset):
+            told += ", but now has enough"
+        told += "".join(f"; {lacks_text(line)}" for line in short if line not in liable)
+        if cause := _without_leg(row.rule):
+            told += f" ({cause})"
+        return _Reason(str(row.reason), told, (leg.giver,))
+
+    def _unmatched(self) -> _Reason:
+        """What the counterparty says otherwise, if it says anything."""
+        row, books = self._row, self._read.books
+        if not row.counterparty:
+            return _Reason("OTHR", self._unaffirmed())
+        mine = statement_of(books, self._identifier, row)
+        found = match_index.nearest(books, mine) or nearest(books, mine)
+        if found is None:
+            return _Reason("CMIS", f"{self._read.called(row.counterparty)} has neither affirmed it nor instructed it")
+        other = books.row(InstructionRow, found[0])
+        assert other is not None, "the state is broken: an instruction waits that is not there"
+        theirs = statement_of(books, found[0], other)
+        field = next(each for each in MATCHING_FIELDS if not mine.agrees(theirs, each.name))
+        values = self._values(field.name, self._identifier, row, found[0], other)
+        code = "IIND" if field.name == "reference" else field.iso_reason
+        return _Reason(code, f"{_DIFFERENCES[field.name]}{values}")
+
+    def _values(self, field: str, mine: bytes, row: InstructionRow, theirs: bytes, other: InstructionRow) -> str:
+        """What the two say in the field in which they differ, this one first."""
+        if field in ("trade_day", "settle_day"):
+            return _against(day_text(getattr(row, field)), day_text(getattr(other, field)))
+        if field in ("reference", "calendar"):
+            return _against(getattr(row, field) or "none", getattr(other, field) or "none")
+        kind = AssetKind.SECURITY if field in ("securities", "quantities") else AssetKind.MONEY
+        ours, others = self._of_kind(mine, kind), self._of_kind(theirs, kind)
+        if field in ("quantities", "amounts"):
+            # They agree in who gives what to whom, so the amounts stand in the same order.
+            most = min(row.tolerance, other.tolerance) if field == "amounts" else 0
+            for one, two in zip(ours, others, strict=True):
+                if abs(one.amount - two.amount) > most:
+                    if not (self._is_visible(mine, row, one) and self._is_visible(theirs, other, two)):
+                        return ""
+                    decimals = self._read.decimals(one.asset)
+                    return _against(amount_text(one.amount, decimals), amount_text(two.amount, decimals))
+        one_text, other_text = _assets_text(ours), _assets_text(others)
+        if one_text == other_text:
+            return f": {one_text} has another deliverer or receiver"
+        return _against(one_text, other_text)
+
+    def _is_visible(self, identifier: bytes, row: InstructionRow, leg: LegRow) -> bool:
+        return leg in visible_legs(self._read.scope, self._read.books, identifier, row)
+
+    def _of_kind(self, identifier: bytes, kind: AssetKind) -> list[LegRow]:
+        """The legs in securities or in money, in the order in which they are compared."""
+        books = self._read.books
+        legs = [leg for leg in legs_of(books, identifier) if require_asset(books, leg.asset).kind is kind]
+        return sorted(legs, key=lambda leg: (leg.giver, leg.taker, leg.asset, leg.amount))
+
+
+_CORRECTED: Final[Mapping[str, str]] = MappingProxyType({"NMAT": "OTHR", "NARR": "OTHR"})
+"""What the older rules write where ISO 20022 has no such reason code."""
+
+
+def _against(mine: str, theirs: str) -> str:
+    return f", {mine} against {theirs}"
+
+
+def _assets_text(legs: Sequence[LegRow]) -> str:
+    return " and ".join(dict.fromkeys(asset_text(leg.asset) for leg in legs)) or "none"
+
+
+def _leg_of(rule: str) -> int | None:
+    """The number of the leg that a rule's name begins with."""
+    number = rule.removeprefix("leg ").partition(":")[0]
+    return int(number) if rule.startswith("leg ") and number.isdecimal() else None
+
+
+def _without_leg(rule: str) -> str:
+    """The name of a rule without the number of the leg that broke it."""
+    return rule if _leg_of(rule) is None else rule.partition(": ")[2]

@@ -1,0 +1,208 @@
+"""How instructions, limits and committed positions follow a reorganisation.
+
+    CANCEL    a committed position ends; the units of its open trades stay in it
+    RESTATE   limits and minimum quantities are scaled
+    FOLLOW    matched instructions are transformed (``transformation.py``), and all others cancelled
+
+No instruction changes before the reorganisation is certain, so an unfunded one cannot undo a trade.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Sequence
+from fractions import Fraction
+from math import ceil
+from typing import Any, Final
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext
+from p2pledger.market.conditions import holders
+from p2pledger.market.conditions.corporate_actions import require_action
+from p2pledger.market.conditions.limits import LimitRow, limit_prefix
+from p2pledger.market.conditions.markets import market_of
+from p2pledger.market.conditions.reorganisations import Change, Followed, followed_key
+from p2pledger.market.feature import Follower, Stage
+from p2pledger.market.features.obligations.rows import DebtCause, owe
+from p2pledger.market.features.settlement.agreement import close
+from p2pledger.market.features.settlement.credit.commitments import (
+    CommitmentRow,
+    Position,
+    end_position,
+    return_unused,
+)
+from p2pledger.market.features.settlement.fails.parts import PartialConsent
+from p2pledger.market.features.settlement.fails.waiting import retry_released
+from p2pledger.market.features.settlement.rows import (
+    InstructionRow,
+    IsoReason,
+    LegRow,
+    Matched,
+    Processing,
+    Settlement,
+    legs_of,
+)
+from p2pledger.market.features.settlement.transformation import obstacle, transform
+from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot, amount_in
+from p2pledger.market.holdings.movement import Cause, Movement
+from p2pledger.market.move import force
+from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.credit import LimitKind
+from p2pledger.primitives.market.reorganisations import ReorganisationKind
+
+_Amounts = Counter[tuple[bytes, bytes]]
+"""By deliverer and asset."""
+
+
+def _follow_leg(books: Books, place: BlockContext, change: Change, key: bytes, leg: LegRow) -> None:
+    """Transform or cancel an instruction at the first of its legs in the asset."""
+    identifier = key[:32]
+    row = books.row(InstructionRow, identifier)
+    if leg.asset != change.asset or row is None or not row.is_open or not row.is_principal:
+        return
+    if books.row(Followed, followed_key(InstructionRow.table, identifier)) is not None:
+        return
+    change.skip(books, InstructionRow, identifier)
+    legs = legs_of(books, identifier)
+    outturns = {at: change.outturn(each.amount) for at, each in enumerate(legs) if each.asset == change.asset}
+    if row.is_locked:
+        problem = _follow_lock(books, place, change, identifier, row, legs, outturns)
+    elif row.matched is Matched.UNMATCHED:
+        problem = "not matched in time"
+    else:
+        problem = obstacle(books, identifier, row, outturns, is_firm=_faces_central_counterparty(books, row, legs))
+    if problem:
+        close(books, identifier, row, Processing.CANCELLED, IsoReason.CANS, f"{change.title}: {problem}")
+        return
+    row = transform(
+        books, place, identifier, row, outturns, require_action(books, change.id).record_ms, change.title, {}
+    )
+    _scale_parts(books, identifier, row, legs, change)
+    if row.settlement is Settlement.FAILING:
+        retry_released(books, place, identifier, row)
+
+
+def _faces_central_counterparty(books: Books, row: InstructionRow, legs: Sequence[LegRow]) -> bool:
+    market = market_of(books, row.calendar)
+    central = market.central_counterparty if market and row.affirmed == row.participants else b""
+    return all(central in (leg.giver, leg.taker) for leg in legs)
+
+
+def _follow_lock(
+    books: Books,
+    place: BlockContext,
+    change: Change,
+    identifier: bytes,
+    row: InstructionRow,
+    legs: Sequence[LegRow],
+    outturns: dict[int, dict[bytes, int]],
+) -> str:
+    """Make the outturns and the reservations agree. Or release everything, and return why.
+
+    A deliverer's reservation was converted as one position. If it serves several legs, it may hold a unit too many and
+    lack the cash for their fractions. The deliverer gets that unit, and owes that cash.
+    """
+    spot, unchanged, reserved = Spot(Bucket.SETTLING, identifier), _Amounts(), _Amounts()
+    numbers: dict[bytes, list[int]] = {}
+    for at, leg in enumerate(legs):
+        holders.withdraw(books, leg.asset, leg.taker, leg.amount)
+        if at in outturns:
+            numbers.setdefault(leg.giver, []).append(at)
+        else:
+            unchanged[leg.giver, leg.asset] += leg.amount
+    for giver, own in numbers.items():
+        total, seen = sum(legs[at].amount for at in own), 0
+        called = total
+        if change.terms.kind is ReorganisationKind.PARTIAL_CALL:
+            called -= amount_in(books, change.asset, giver, spot)
+        reserved.update({(giver, asset): amount for asset, amount in change.outturn(total, called).items()})
+        for at in own:
+            units = legs[at].amount
+            outturns[at] = change.outturn(units, (seen + units) * called // total - seen * called // total)
+            seen += units
+    sides = sorted({*unchanged, *((giver, asset) for giver in numbers for asset in (change.asset, *change.others))})
+    there = {side: amount_in(books, side[1], side[0], spot) for side in sides}
+    debts = []
+    for at, amounts in outturns.items():
+        for asset, amount in list(amounts.items()):
+            if not (covered := min(amount, reserved[legs[at].giver, asset])):
+                del amounts[asset]
+            else:
+                amounts[asset] = covered
+                reserved[legs[at].giver, asset] -= covered
+                unchanged[legs[at].giver, asset] += covered
+            debts.append((legs[at].giver, legs[at].taker, asset, amount - covered))
+    if any(there[side] < unchanged[side] + reserved[side] for side in sides):
+        problem = "an order took what was reserved"
+    else:
+        problem = obstacle(books, identifier, row, outturns, is_firm=True)
+    for side in sides:
+        _release(books, place, *side, spot, there[side] - (0 if problem else unchanged[side]))
+    if not problem:
+        for debt in debts:
+            owe(books, place, *debt, DebtCause.MARKET_CLAIM, change.id)
+        for at, leg in enumerate(legs):
+            for asset, amount in outturns.get(at, {leg.asset: leg.amount}).items():
+                holders.promise(books, asset, leg.taker, amount)
+    return problem
+
+
+def _release(books: Books, place: BlockContext, account: bytes, asset: bytes, spot: Spot, amount: int) -> None:
+    if amount:
+        force(books, place, Movement(asset, account, spot, account, FREE_SPOT, amount, Cause.RETURN, 0))
+
+
+def _scale_parts(books: Books, identifier: bytes, row: InstructionRow, old: Sequence[LegRow], change: Change) -> None:
+    """Scale the sides' minimum quantities for this trade."""
+    ratio = change.kept or next((part.ratio for part in change.parts), Fraction(1))
+    for account in dict.fromkeys(side for leg in old for side in (leg.giver, leg.taker)):
+        for key in (PartialConsent.key(account, half) for half in (identifier, row.pair) if half):
+            if (consent := books.row(PartialConsent, key)) is not None:
+                books.put(PartialConsent, key, replace(consent, least=min(ceil(consent.least * ratio), U64_MAX)))
+
+
+def _scaled(units: int, ratio: Fraction) -> int:
+    return min(int(units * ratio), U64_MAX)
+
+
+def _scale_consent(books: Books, place: BlockContext, change: Change, key: bytes, row: PartialConsent) -> None:
+    if change.is_rescaling and key == PartialConsent.key(key[1:33], change.asset):
+        books.put(PartialConsent, key, replace(row, least=min(ceil(row.least * change.kept), U64_MAX)))
+
+
+def _scale_limit(books: Books, place: BlockContext, change: Change, key: bytes, row: LimitRow) -> None:
+    """Its usage changes with each trade."""
+    if change.is_rescaling and key[33:49] == change.asset:
+        limit, peak, freed = (_scaled(each, change.kept) for each in (row.limit, row.peak, row.freed))
+        books.put(LimitRow, key, replace(row, limit=limit, peak=peak, freed=freed))
+
+
+def _limits_of(kind: LimitKind) -> Follower[LimitRow]:
+    return Follower(LimitRow, Stage.RESTATE, _scale_limit, lambda _: limit_prefix(kind, b""))
+
+
+def _end_position(books: Books, place: BlockContext, change: Change, key: bytes, row: CommitmentRow) -> None:
+    if key[33:49] == change.asset:
+        end_position(books, place, Position(key[1:33], change.asset, key[49:81]), row)
+
+
+def _follow_position(books: Books, place: BlockContext, change: Change, key: bytes, row: CommitmentRow) -> None:
+    """Its trades have taken their outturns along, so the rest is free."""
+    if key[33:49] != change.asset:
+        return
+    if change.is_rescaling:
+        row = replace(row, peak=max(row.used, _scaled(row.peak, change.kept)), freed=_scaled(row.freed, change.kept))
+    position = Position(key[1:33], change.asset, key[49:81])
+    return_unused(books, place, position, row, 0)
+    for asset in change.others:
+        _release(books, place, position.account, asset, row.spot, amount_in(books, asset, position.account, row.spot))
+
+
+FOLLOWERS: Final[tuple[Follower[Any], ...]] = (
+    Follower(CommitmentRow, Stage.CANCEL, _end_position),
+    *map(_limits_of, LimitKind),
+    Follower(PartialConsent, Stage.RESTATE, _scale_consent),
+    Follower(LegRow, Stage.FOLLOW, _follow_leg),
+    Follower(CommitmentRow, Stage.FOLLOW, _follow_position),
+)

@@ -1,0 +1,246 @@
+"""The entries of instructions, fails, limits and market claims in tasks, statements, exposure and the cash ladder."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.market.conditions.calendars import require_calendar
+from p2pledger.market.conditions.corporate_actions import ActionStatus
+from p2pledger.market.feature import (
+    CashFlow,
+    Receivable,
+    direction,
+)
+from p2pledger.market.features.settlement.closures import foreseen
+from p2pledger.market.features.settlement.credit.usage import committed_to
+from p2pledger.market.features.settlement.credit.views import limit_tasks
+from p2pledger.market.features.settlement.fails.penalty_rows import Debt, Penalty
+from p2pledger.market.features.settlement.fails.views import buy_in_tasks, debt_tasks, unpriced_tasks
+from p2pledger.market.features.settlement.fees import visible_legs
+from p2pledger.market.features.settlement.indexes import (
+    OPEN_INSTRUCTIONS,
+    UNPAID_PENALTIES,
+    open_instructions,
+    queued_instructions,
+)
+from p2pledger.market.features.settlement.market_claims import amount_due, claims_end_ms, claims_of
+from p2pledger.market.features.settlement.reasons import Standing, moved_text
+from p2pledger.market.features.settlement.rows import (
+    InstructionRow,
+    IsoReason,
+    LegRow,
+    Matched,
+    Processing,
+    Settlement,
+    legs_of,
+    participants_of,
+)
+from p2pledger.market.features.settlement.shortfalls import is_funded_net, needed_free
+from p2pledger.market.features.settlement.views import concerns
+from p2pledger.market.holdings.due import DueItem, DueKind, is_scheduled
+from p2pledger.market.reading.access import Reading
+from p2pledger.market.reading.shortfalls import lacks_text, short_line
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.responses.views import TaskLine
+from p2pledger.primitives.text.amounts import amount_text
+from p2pledger.primitives.text.dates import DAY_MS, day_text
+
+
+def tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
+    """Yield the tasks of these accounts from open instructions, market claims, limits and penalties."""
+    # What is left of each holding after the instructions that are due earlier.
+    left: dict[tuple[bytes, bytes], int] = {}
+    for item in queued_instructions(read, accounts):
+        yield from _instruction_tasks(read, item.reference, accounts, left)
+    if not read.place.has(Gate.CLAIMS_NEVER_LAPSE):  # Later an unpaid claim is an obligation.
+        for item in read.scheduled(DueKind.PAY_CLAIMS):
+            yield from _claim_tasks(read, item, accounts)
+    yield from limit_tasks(read, accounts)
+    yield from unpriced_tasks(read, accounts)
+    yield from debt_tasks(read, accounts)
+
+
+def _instruction_tasks(
+    read: Reading, identifier: bytes, accounts: set[bytes], left: dict[tuple[bytes, bytes], int]
+) -> Iterator[TaskLine]:
+    books = read.books
+    row = books.row(InstructionRow, identifier)
+    if row is None or not row.is_open:
+        return
+    row = foreseen(books, row)
+    about = f"instruction {row.reference or identifier.hex()[:8]}"
+    if row.by not in accounts:
+        about += f" of {read.called(row.by)}"
+    if row.moved and row.matched is Matched.MATCHED:
+        what = f"{about} {moved_text(row)}{'; there is nothing to do' if row.is_locked else ''}"
+        for account, _ in participants_of(books, identifier):
+            if account in accounts:
+                yield TaskLine("wait", identifier, account, row.due_ms, what)
+    if row.is_locked:
+        return
+    deadline_ms = row.expires_ms or row.due_ms
+    if row.legs_there < row.leg_count:
+        missing = f"{row.leg_count - row.legs_there} of {row.leg_count} legs"
+        if row.by in accounts:
+            yield TaskLine("add_legs", identifier, row.by, deadline_ms, f"{about} lacks {missing}")
+        return
+    yield from buy_in_tasks(read, identifier, row, about, accounts)
+    takes_part = False
+    for account, said in participants_of(books, identifier):
+        if account not in accounts:
+            continue
+        takes_part = True
+        if not said.affirmed:
+            what = f"{about} waits to be affirmed{_difference(read, identifier, row, account)}"
+            yield TaskLine("affirm", identifier, account, deadline_ms, what)
+        if said.held:
+            yield TaskLine("set_hold", identifier, account, deadline_ms, f"{about} is on hold at your request")
+        if row.cancels and not said.cancels and row.matched is Matched.MATCHED:
+            yield TaskLine("cancel", identifier, account, deadline_ms, f"{about} is asked to be cancelled")
+    if takes_part and row.matched is Matched.MATCHED and not is_funded_net(read, row):
+        yield from _cover_tasks(read, identifier, row, about, accounts, left)
+
+
+def _difference(read: Reading, identifier: bytes, row: InstructionRow, account: bytes) -> str:
+    """How an instruction differs from the one that its counterparty has made himself, if he has made any."""
+    if account != row.counterparty or row.matched is Matched.MATCHED:
+        return ""
+    standing = Standing(read, identifier, row)
+    return "" if standing.code(row.by) == IsoReason.CMIS else f"; compared with yours, {standing.sentence}"
+
+
+def _cover_tasks(
+    read: Reading,
+    identifier: bytes,
+    row: InstructionRow,
+    about: str,
+    accounts: set[bytes],
+    left: dict[tuple[bytes, bytes], int],
+) -> Iterator[TaskLine]:
+    """What has to come in before the instruction is tried next. Nothing is reserved for it yet, so what others take
+    that are due before it is gone; what they may bring is not counted on."""
+    for (giver, asset), needed in needed_free(read, identifier, row).items():
+        if giver not in accounts:
+            continue
+        free = left.setdefault((giver, asset), read.books.holding(asset, giver).free)
+        if free >= needed:
+            left[giver, asset] = free - needed
+            continue
+        lacks = lacks_text(short_line(read, giver, asset, needed, free))
+        last = f"; it is cancelled unless it settles by {day_text(row.expires_ms // DAY_MS)}"
+        yield TaskLine("cover", identifier, giver, row.due_ms, f"{lacks} for {about}{last}")
+
+
+def _claim_tasks(read: Reading, item: DueItem, accounts: set[bytes]) -> Iterator[TaskLine]:
+    """Income that came to the wrong side of a trade, and that this cannot pass on."""
+    for identifier, action, claim in claims_of(read.books, item.reference):
+        account, terms = claim.debtor, action.terms
+        if account not in accounts or action.status is not ActionStatus.PAID:
+            continue
+        units = f"{amount_text(claim.units, read.decimals(terms.asset))} {asset_text(terms.asset)}"
+        about = f"the {terms.kind.name.lower()} of {units}, which belongs to {read.called(claim.creditor)}"
+        until = f"it is tried until {day_text(claims_end_ms(read.books, action) // DAY_MS)}"
+        amount, free = amount_due(read.books, identifier, action, claim), read.books.holding(terms.money, account).free
+        if amount is None:
+            yield TaskLine("wait", item.reference, account, item.time_ms, f"{about}, has not come to you; {until}")
+        elif free < amount:
+            lacks = lacks_text(short_line(read, account, terms.money, amount, free))
+            yield TaskLine("cover", item.reference, account, item.time_ms, f"{lacks} for {about}; {until}")
+        else:
+            yield TaskLine("wait", item.reference, account, item.time_ms, f"{about}, is passed on by itself; {until}")
+
+
+def status(row: InstructionRow) -> str:
+    """Return the status of an instruction, with its ISO 20022 reason code if it has one."""
+    if row.settlement is Settlement.SETTLED:
+        word = "settled"
+    elif row.processing in (Processing.REJECTED, Processing.CANCELLED):
+        word = row.processing.name.lower()
+    elif row.is_locked:
+        word = "locked"
+    elif row.settlement is Settlement.FAILING:
+        word = "failing"
+    else:
+        word = "matched" if row.matched is Matched.MATCHED else "unmatched"
+    return f"{word} ({row.reported_reason})" if row.reason else word
+
+
+def accounts_concerned(books: Books, key: bytes, row: InstructionRow) -> Iterator[bytes]:
+    yield from (row.by, row.counterparty)
+    for leg in legs_of(books, key):
+        yield from (leg.giver, leg.taker)
+    for account, _ in participants_of(books, key):
+        yield account
+
+
+def exposure(read: Reading) -> Iterator[Receivable]:
+    """Yield the legs of agreed, unsettled instructions, and unpaid penalties. A locked leg is secured."""
+    for key, row in _open_instructions_of_subjects(read):
+        if row.is_agreed and concerns(read, key, row):
+            for leg in visible_legs(read.scope, read.books, key, row):
+                yield Receivable(leg.taker, leg.giver, leg.asset, "trades", leg.amount)
+                if row.is_locked:
+                    yield Receivable(leg.taker, leg.giver, leg.asset, "secured", leg.amount)
+    for penalty in _unpaid_penalties(read, read.subjects or None):
+        if read.scope.may_read_any((penalty.debtor, penalty.creditor)):
+            yield Receivable(penalty.creditor, penalty.debtor, penalty.money, "overdue", penalty.amount - penalty.paid)
+
+
+def _open_instructions_of_subjects(read: Reading) -> Iterator[tuple[bytes, InstructionRow]]:
+    if not read.subjects:
+        return open_instructions(read)
+    if read.has_indexes:
+        return read.indexed(OPEN_INSTRUCTIONS, read.subjects)
+    subjects = OPEN_INSTRUCTIONS.subjects
+    return (each for each in open_instructions(read) if not read.subjects.isdisjoint(subjects(read.books, *each)))
+
+
+def matched_legs(read: Reading, accounts: set[bytes]) -> Iterator[tuple[InstructionRow, LegRow]]:
+    """Yield the legs of agreed, open instructions that these accounts deliver or receive."""
+    return ((row, leg) for _, row, legs in _own_sides(read, accounts) if row.is_agreed for leg in legs)
+
+
+def _own_sides(read: Reading, accounts: set[bytes]) -> Iterator[tuple[bytes, InstructionRow, list[LegRow]]]:
+    books = read.books
+    for item in queued_instructions(read, accounts):
+        row = books.row(InstructionRow, item.reference)
+        if row is None or not row.is_open or not row.is_principal:
+            continue
+        if not is_scheduled(books, item.time_ms, item.kind, item.reference):
+            continue  # A closing cycle has taken it, and netting lists the nets.
+        own = row.pair if row.pair and row.counterparty in accounts else item.reference
+        if legs := [leg for leg in legs_of(books, own) if direction(accounts, leg.taker, leg.giver)]:
+            yield item.reference, foreseen(books, row), legs
+
+
+def _expected_day(books: Books, row: InstructionRow) -> int:
+    """Return the business day of the first settlement attempt. A failing instruction stays overdue."""
+    day, calendar = max(row.settle_day, row.effective_day), require_calendar(books, row.calendar)
+    if row.due_kind in (DueKind.SETTLE, DueKind.RECYCLE) and row.settlement is not Settlement.FAILING:
+        day = max(day, calendar.day_of(row.due_ms))
+    return calendar.business_day_from(day)
+
+
+def cash_flows(read: Reading, accounts: set[bytes]) -> Iterator[CashFlow]:
+    """Yield the legs of open instructions, the money committed to them, and unpaid penalties."""
+    for identifier, row, legs in _own_sides(read, accounts):
+        day, is_agreed = _expected_day(read.books, row), row.is_agreed
+        for leg in legs:
+            yield CashFlow(
+                leg.asset, day, direction(accounts, leg.taker, leg.giver) * leg.amount, "instruction", is_agreed
+            )
+        for (account, asset), amount in () if row.is_locked else committed_to(read.books, identifier, row).items():
+            if account in accounts:
+                yield CashFlow(asset, day, amount, "committed", is_agreed)
+    for penalty in _unpaid_penalties(read, accounts):
+        sign = direction(accounts, penalty.creditor, penalty.debtor)
+        yield CashFlow(penalty.money, 0, sign * (penalty.amount - penalty.paid), "penalty")
+
+
+def _unpaid_penalties(read: Reading, accounts: Collection[bytes] | None) -> Iterator[Penalty]:
+    """Without the indexes, those of other accounts are among them."""
+    if read.has_indexes:
+        return (penalty for _, penalty in read.indexed(UNPAID_PENALTIES, accounts))
+    return filter(None, (read.books.row(Penalty, debt.penalty) for _, debt in read.books.rows(Debt)))

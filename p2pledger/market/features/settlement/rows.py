@@ -1,0 +1,412 @@
+"""The rows and statuses of a settlement instruction.
+
+See ``agreement.py`` for matching, ``settling.py`` for settlement and ``instruction_rules.py`` for the operations.
+
+As in ISO 20022, an instruction has three separate statuses:
+
+    processing   pending (legs are missing), accepted, rejected, cancelled
+    matching     unmatched, matched
+    settlement   pending, failing, settled
+
+and one reason code (``IsoReason``), which explains why it has not progressed. Its three moments follow the principle of
+settlement finality: *entry* (all legs are present), *irrevocable* (locked), *final* (settled).
+
+An open instruction has exactly one scheduled task (``holdings/due.py``): its expiry while unmatched, then its next
+settlement attempt. While a netting cycle closes over it, the cycle's task replaces it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from enum import IntEnum, StrEnum
+from functools import lru_cache
+from typing import TYPE_CHECKING, Annotated, ClassVar, Final
+
+from p2pledger._moved import moved_names
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import Refused
+from p2pledger.engine.ledger.tables import Table, TableRow
+from p2pledger.market.conditions.calendars import CalendarRow
+from p2pledger.market.conditions.retired import missing
+from p2pledger.market.holdings.due import DueKind, schedule, unschedule
+from p2pledger.primitives.chain.activation import FIRST_RULES
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.calendars import Lateness
+from p2pledger.primitives.market.instructions import (
+    Origin,
+)
+from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.schema.forms import since
+
+__all__ = [
+    "EXPIRY_BUSINESS_DAYS",
+    "NEVER",
+    "RULES_VERSION",
+    "AffirmationRow",
+    "InstructionRow",
+    "IsoReason",
+    "LegRow",
+    "Matched",
+    "Moment",
+    "Processing",
+    "Settlement",
+    "affirmation_key",
+    "day_refused",
+    "expiry_ms",
+    "leg_key",
+    "leg_rule",
+    "legs_of",
+    "participants_of",
+    "principal_of",
+    "put_instruction",
+    "require_instruction",
+    "require_open",
+    "require_participant",
+    "require_revocable",
+    "settlement_day",
+    "takers_of",
+    "waiting_reason",
+    "with_due",
+]
+
+if not TYPE_CHECKING:
+    __getattr__ = moved_names(__name__)
+
+RULES_VERSION: Final = 1
+"""Version of the rules of settlement: an instruction keeps the one under which it was locked."""
+EXPIRY_BUSINESS_DAYS: Final = 20
+"""Business days after the settlement date on which settling is tried again."""
+
+
+class Processing(IntEnum):
+    """Processing status. ISO 20022: PPRC, PACK, REJT, CAND."""
+
+    PENDING = 0
+    ACCEPTED = 1
+    REJECTED = 2
+    CANCELLED = 3
+
+
+class Matched(IntEnum):
+    """Matching status. ISO 20022: NMAT, MACH."""
+
+    UNMATCHED = 0
+    MATCHED = 1
+
+
+class Settlement(IntEnum):
+    """Settlement status. ISO 20022: PEND, PENF, SETT."""
+
+    PENDING = 0
+    FAILING = 1
+    SETTLED = 2
+
+
+class IsoReason(StrEnum):
+    """Why an instruction is where it is: names of the ISO 20022 external code sets of securities settlement."""
+
+    NONE = ""
+    CMIS = "CMIS"
+    """Unmatched: no instruction of the counterparty."""
+    DSEC = "DSEC"
+    """Unmatched: the securities differ."""
+    DQUA = "DQUA"
+    """Unmatched: the quantities differ."""
+    DMON = "DMON"
+    """Unmatched: the cash differs."""
+    DTRD = "DTRD"
+    """Unmatched: the trade dates differ."""
+    DDAT = "DDAT"
+    """Unmatched: the settlement dates or their calendars differ."""
+    NMAT = "NMAT"
+    """Unmatched: the references differ, or somebody who gives has not affirmed."""
+    FUTU = "FUTU"
+    """Pending: waits for its settlement date."""
+    CYCL = "CYCL"
+    """Pending: waits for the next settlement time."""
+    PREA = "PREA"
+    """Pending or failing: a participant holds it back."""
+    LACK = "LACK"
+    """Failing: securities are missing."""
+    MONY = "MONY"
+    """Failing: money is missing."""
+    LATE = "LATE"
+    """Failing or rejected: the cut-off has passed."""
+    SBLO = "SBLO"
+    """Pending or failing: a regulatory order blocks its units."""
+    NARR = "NARR"
+    """Failing: see the rule that is named."""
+    CANI = "CANI"
+    """Cancelled by those who instructed it; before that: somebody wants to."""
+    CANS = "CANS"
+    """Cancelled by the system."""
+
+
+@dataclass(frozen=True, slots=True)
+class Moment:
+    """When something happened to an instruction. Height 0: it has not."""
+
+    height: int = 0
+    time_ms: int = 0
+
+
+NEVER: Final = Moment()
+
+
+@dataclass(frozen=True, slots=True)
+class LegRow(TableRow):
+    """LEGS: one movement of an instruction."""
+
+    table: ClassVar[Table] = Table.LEGS
+
+    giver: bytes
+    taker: bytes
+    asset: bytes
+    amount: int
+
+
+def leg_key(instruction: bytes, index: int) -> bytes:
+    """The legs of an instruction are neighbours, in order."""
+    return instruction + index.to_bytes(4, "big")
+
+
+@dataclass(frozen=True, slots=True)
+class AffirmationRow(TableRow):
+    """AFFIRMATIONS: what a participant has said. Under a venue's account: that it may instruct for the account."""
+
+    table: ClassVar[Table] = Table.AFFIRMATIONS
+
+    affirmed: bool = False
+    held: bool = False
+    cancels: bool = False
+
+
+def affirmation_key(instruction: bytes, account: bytes) -> bytes:
+    """The participants of an instruction are neighbours; so are those who authorised a venue."""
+    return instruction + account
+
+
+@dataclass(frozen=True, slots=True)
+class InstructionRow(TableRow):
+    """INSTRUCTIONS: the terms as they were instructed, and where the instruction stands.
+
+    ``participants``, ``affirmed``, ``holds`` and ``cancels`` count rows of AFFIRMATIONS. ``pair`` is the instruction
+    that it was matched with (b"": none). ``settle_from_ms`` is the opening of ``effective_day``, the day on which it
+    settles at the earliest; both are fixed when it is locked. ``expires_ms`` is the last ms at which it can be settled
+    unless it is locked. ``due_kind`` and ``due_ms`` name its item in the queue (0: none). ``moved`` names the days that
+    were closed at short notice, from which it moved to a later one: nobody is late for that.
+    """
+
+    table: ClassVar[Table] = Table.INSTRUCTIONS
+
+    by: bytes
+    origin: Origin
+    counterparty: bytes
+    reference: str
+    trade_day: int
+    settle_day: int
+    calendar: str
+    tolerance: int
+    leg_count: int
+    legs_digest: bytes
+    legs_there: int = 0
+    processing: Processing = Processing.PENDING
+    matched: Matched = Matched.UNMATCHED
+    settlement: Settlement = Settlement.PENDING
+    reason: IsoReason = IsoReason.NONE
+    rule: str = ""
+    participants: int = 0
+    affirmed: int = 0
+    holds: int = 0
+    cancels: int = 0
+    pair: bytes = b""
+    is_principal: bool = True
+    effective_day: int = 0
+    settle_from_ms: int = 0
+    expires_ms: int = 0
+    due_kind: int = 0
+    due_ms: int = 0
+    entry: Moment = NEVER
+    irrevocable: Moment = NEVER
+    final: Moment = NEVER
+    rules_version: int = 0
+    calendar_version: int = 0
+    moved: Annotated[str, since(4)] = ""
+    transformed_ms: Annotated[int, since(5)] = 0
+    """The end of the record date of its last transformation. The core leaves such rows to the rules."""
+
+    @property
+    def is_open(self) -> bool:
+        """Whether anything can still happen to it."""
+        return self.processing <= Processing.ACCEPTED and self.settlement is not Settlement.SETTLED
+
+    @property
+    def is_locked(self) -> bool:
+        """Whether it is irrevocable, so that only a regulatory order can stop it."""
+        return self.irrevocable != NEVER
+
+    @property
+    def is_agreed(self) -> bool:
+        """Whether a principal is matched and fully affirmed. A venue's instruction is matched on entry."""
+        return self.matched is Matched.MATCHED and self.affirmed == self.participants
+
+    @property
+    def reported_reason(self) -> str:
+        """The stored code, but OTHR if a principal waits for an affirmation and not only for its time."""
+        is_waiting = self.is_principal and self.reason in (IsoReason.FUTU, IsoReason.CYCL)
+        return "OTHR" if is_waiting and not self.is_agreed else self.reason.value
+
+
+# Reading and writing --------------------------------------------------------------------------------------------------
+
+
+def require_instruction(books: Books, identifier: bytes) -> InstructionRow:
+    """The row of exactly this instruction; ``retired`` or ``unknown_instruction`` where there is none."""
+    row = books.row(InstructionRow, identifier)
+    if row is None:
+        raise missing(books, identifier, Reason.UNKNOWN_INSTRUCTION)
+    return row
+
+
+def principal_of(books: Books, identifier: bytes) -> tuple[bytes, InstructionRow]:
+    """(identifier, row) of the instruction that stands for this one: itself, or the one that it was matched with."""
+    row = require_instruction(books, identifier)
+    return (identifier, row) if row.is_principal else (row.pair, require_instruction(books, row.pair))
+
+
+def reference_of_side(
+    row: InstructionRow, pair: InstructionRow | None, account: bytes, party: Callable[[bytes], bytes]
+) -> str:
+    """Return the reference that an account's side gave. All sides of a single instruction share its reference."""
+    if pair is None:
+        return row.reference
+    for same in (bytes, party):
+        for half in (row, pair):
+            if same(half.by) == same(account):
+                return half.reference
+    return ""
+
+
+def put_instruction(books: Books, identifier: bytes, row: InstructionRow) -> None:
+    """Writes the row of a principal, and into the one that follows it what it has in common."""
+    books.put(InstructionRow, identifier, row)
+    if row.pair:
+        follower = require_instruction(books, row.pair)
+        shared = replace(
+            follower,
+            processing=row.processing,
+            matched=row.matched,
+            settlement=row.settlement,
+            reason=row.reason,
+            rule=row.rule,
+            effective_day=row.effective_day,
+            settle_from_ms=row.settle_from_ms,
+            irrevocable=row.irrevocable,
+            final=row.final,
+            rules_version=row.rules_version,
+            calendar_version=row.calendar_version,
+            moved=row.moved,
+        )
+        books.put(InstructionRow, row.pair, shared)
+
+
+def with_due(
+    books: Books, identifier: bytes, row: InstructionRow, kind: DueKind | None, time_ms: int
+) -> InstructionRow:
+    """The row with another item in the queue, or none; the queue is written, the row is not."""
+    if row.due_kind:
+        unschedule(books, row.due_ms, DueKind(row.due_kind), identifier)
+    if kind is None:
+        return replace(row, due_kind=0, due_ms=0)
+    time_ms = min(time_ms, U64_MAX)
+    schedule(books, time_ms, kind, identifier)
+    return replace(row, due_kind=int(kind), due_ms=time_ms)
+
+
+def legs_of(books: Books, identifier: bytes) -> list[LegRow]:
+    """The legs that are there, in order. They are numbered without a gap.
+
+    With retention, the second half of a pair has no rows for legs that repeat those of its principal.
+    """
+    legs: list[LegRow] = []
+    while (leg := books.row(LegRow, leg_key(identifier, len(legs)))) is not None:
+        legs.append(leg)
+    if not legs and (row := books.row(InstructionRow, identifier)) is not None and not row.is_principal:
+        return legs_of(books, row.pair)
+    return legs
+
+
+def takers_of(books: Books, identifier: bytes) -> set[bytes]:
+    """The accounts to which its legs bring something."""
+    return {leg.taker for leg in legs_of(books, identifier)}
+
+
+def participants_of(books: Books, identifier: bytes) -> Iterator[tuple[bytes, AffirmationRow]]:
+    """(account, what it has said) of those who must agree, in the order of accounts."""
+    for key, row in books.rows(AffirmationRow, identifier):
+        yield key[32:], row
+
+
+def require_participant(books: Books, identifier: bytes, account: bytes) -> AffirmationRow:
+    """What a participant has said; ``not_a_participant`` for everybody else."""
+    row = books.row(AffirmationRow, affirmation_key(identifier, account))
+    if row is None:
+        raise Refused(Reason.NOT_A_PARTICIPANT)
+    return row
+
+
+def require_open(row: InstructionRow) -> None:
+    """``instruction_closed`` where nothing can happen to it any more; ``cycle_closed`` while a cycle has it."""
+    if not row.is_open:
+        raise Refused(Reason.INSTRUCTION_CLOSED, str(row.reason))
+    if row.due_kind == DueKind.CYCLE:
+        raise Refused(Reason.CYCLE_CLOSED, "the instruction is in a cycle that is closing")
+
+
+def require_revocable(row: InstructionRow) -> None:
+    """``instruction_closed``, or ``irrevocable`` where it is locked."""
+    require_open(row)
+    if row.is_locked:
+        raise Refused(Reason.IRREVOCABLE)
+
+
+def settlement_day(calendar: CalendarRow, day: int, time_ms: int, rules_version: int = FIRST_RULES) -> int:
+    """The day on which what is meant for ``day`` settles, as the calendar and the block's time say.
+
+    ``bad_value_date`` where the day is none of business; ``late`` after its cut-off, unless the calendar moves what is
+    late to the next business day.
+    """
+    if not calendar.is_business_day(day):
+        raise day_refused(Reason.BAD_VALUE_DATE, calendar, day, time_ms, rules_version)
+    if time_ms <= calendar.cut_off_ms(day):
+        return day
+    if calendar.late is Lateness.REFUSE:
+        raise day_refused(Reason.LATE, calendar, day, time_ms, rules_version)
+    return calendar.business_day_from(max(day, calendar.day_of(time_ms)) + 1)
+
+
+def day_refused(reason: Reason, calendar: CalendarRow, day: int, time_ms: int, rules_version: int) -> Refused:
+    """That a day cannot be. From rules version 4 on the rule names the next one that can."""
+    names_day = Gate.NEXT_OPEN_DAY_IN_REFUSAL.applies(rules_version)
+    return Refused(reason, calendar.next_open(day, time_ms) if names_day else calendar.title)
+
+
+@lru_cache(maxsize=256)  # Nearly all instructions are for the same few days.
+def expiry_ms(calendar: CalendarRow, day: int) -> int:
+    """Until when what is meant for a day can be settled: the cut-off ``EXPIRY_BUSINESS_DAYS`` later."""
+    return min(calendar.cut_off_ms(calendar.business_days_after(day, EXPIRY_BUSINESS_DAYS)), U64_MAX - 1)
+
+
+def leg_rule(index: int, refusal: Refused) -> str:
+    """The name of a rule that one leg breaks."""
+    return f"leg {index}: {refusal.rule}" if refusal.rule else f"leg {index}"
+
+
+def waiting_reason(calendar: CalendarRow, row: InstructionRow, time_ms: int) -> IsoReason:
+    """Why a matched instruction that nothing is wrong with has not settled yet."""
+    if row.holds:
+        return IsoReason.PREA
+    return IsoReason.FUTU if calendar.day_of(time_ms) < row.effective_day else IsoReason.CYCL

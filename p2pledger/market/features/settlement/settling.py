@@ -1,0 +1,566 @@
+"""Settlement: an instruction becomes irrevocable, then final.
+
+**Lock** performs all validation: the instruction is matched, affirmed and not on hold; the calendar; the permissions of
+its makers and deliverers; the venue; each asset's holder conditions. If all pass, every leg is reserved gross (delivery
+versus payment, model 1): the units move from the deliverer's free units to the bucket SETTLING, under the instruction's
+identifier, and count toward the receiver's holder limits from then on. The calendar's times and the rules version are
+stored in the instruction.
+
+**Settle** moves only reserved units, all legs or none, subject only to regulatory orders. Anything that expires, is
+disabled or changes between lock and settlement affects new instructions only. Hence *simulate equals execute*: an
+unlocked instruction gets the receipt of the block in which it executes, and a locked one has only one possible receipt.
+
+Settling an unlocked instruction does both in one step, and writes nothing if either fails.
+
+**Settlement is automatic**: each matched instruction has a scheduled task (``holdings/due.py``) at the settlement time
+of its settlement date. If it cannot settle, it is *failing*, with a reason. It is retried at the settlement time of
+each business day for 20 business days, then cancelled. A locked instruction that an order stops stays *pending* and is
+retried every business day until it settles; if an order seized its reserved units, the rest is returned. A quarantine
+may hold it likewise. If a side is short and all consent, the ledger settles the largest possible part. See ``fails/``
+for parts, penalties, retries within the day and outages.
+
+The core settles unlocked instructions that pass validation, on the same rows (``native/market/settlement.c``): keep
+both in sync.
+
+The cut-off is enforced by block time: an automatic attempt after the day's cut-off is late like any other. From rules
+version 5 on, in a market with rules for fails, an attempt that only waited in a backlog is evaluated as of that cut-off
+(``BlockContext.as_of_ms``).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from types import MappingProxyType
+from typing import Any, Final
+
+from p2pledger.engine.ledger.books import Books, Readable
+from p2pledger.engine.ledger.chainspec import Chainspec
+from p2pledger.engine.ledger.rule import BlockContext, Refused, Rule, require_account, require_asset, shortened
+from p2pledger.engine.ledger.tables import AssetFlag, Table
+from p2pledger.market.conditions import holders, permissions
+from p2pledger.market.conditions.calendars import CalendarRow, require_calendar
+from p2pledger.market.conditions.money import require_not_held
+from p2pledger.market.conditions.parties import has_role, holder_of
+from p2pledger.market.conditions.venues import require_on
+from p2pledger.market.features.settlement.agreement import close
+from p2pledger.market.features.settlement.closures import is_postponed, moved_on
+from p2pledger.market.features.settlement.credit.usage import draw_commitments, free_credit
+from p2pledger.market.features.settlement.fails.outages import (
+    as_of_cut_off,
+    extended,
+    note_delay,
+    start_watch,
+    with_another_day,
+)
+from p2pledger.market.features.settlement.fails.parts import Trade, cut_off_part, greatest_part, trade_of
+from p2pledger.market.features.settlement.fails.penalties import note_fail, note_part
+from p2pledger.market.features.settlement.fails.settings import next_attempt_ms, open_day
+from p2pledger.market.features.settlement.fails.waiting import wait_for_units
+from p2pledger.market.features.settlement.market_claims import note_claims
+from p2pledger.market.features.settlement.rows import (
+    EXPIRY_BUSINESS_DAYS,
+    RULES_VERSION,
+    InstructionRow,
+    IsoReason,
+    LegRow,
+    Matched,
+    Moment,
+    Processing,
+    Settlement,
+    leg_rule,
+    legs_of,
+    principal_of,
+    put_instruction,
+    require_instruction,
+    require_open,
+    require_participant,
+    settlement_day,
+    waiting_reason,
+    with_due,
+)
+from p2pledger.market.features.settlement.transformation import with_redemptions
+from p2pledger.market.holdings.backlog import backlog_of
+from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot, amount_in
+from p2pledger.market.holdings.due import DueKind
+from p2pledger.market.holdings.movement import Cause, Movement, Note
+from p2pledger.market.move import move
+from p2pledger.market.reading.causes import Original
+from p2pledger.primitives.chain.activation import FIRST_RULES
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.instructions import Affirm, Instruct, LockInstruction, Origin, Settle
+from p2pledger.primitives.market.parties import Role
+from p2pledger.primitives.names import AssetKind
+from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.schema.forms import Operation
+
+__all__ = [
+    "RULES",
+    "LegRefused",
+    "SettlementForecast",
+    "fail_after_part",
+    "judge_instruction",
+    "mark_failing",
+    "mark_settled",
+    "settle_due",
+    "settle_part",
+    "simulate_settlement",
+]
+
+
+class LegRefused(Refused):
+    """One leg cannot be: which, and whether it is in money."""
+
+    def __init__(self, refusal: Refused, index: int, kind: AssetKind) -> None:
+        super().__init__(refusal.reason, leg_rule(index, refusal), refusal.missing)
+        self.index = index
+        self.kind = kind
+
+
+# Lock -----------------------------------------------------------------------------------------------------------------
+
+
+def _require_ready(place: BlockContext, row: InstructionRow) -> None:
+    """That everybody agrees, nobody holds it, and it has not run out."""
+    require_open(row)
+    if row.processing is not Processing.ACCEPTED:
+        raise Refused(Reason.BAD_LEGS, f"{row.legs_there} of {row.leg_count} legs are there")
+    if row.matched is not Matched.MATCHED or row.affirmed != row.participants:
+        raise Refused(Reason.NOT_MATCHED, f"{row.affirmed} of {row.participants} have affirmed")
+    if row.holds:
+        raise Refused(Reason.ON_HOLD)
+    if place.as_of_ms > row.expires_ms:
+        raise Refused(Reason.LATE, f"{EXPIRY_BUSINESS_DAYS} business days after the settlement day")
+
+
+def _locked_day(calendar: CalendarRow, row: InstructionRow, place: BlockContext) -> int:
+    """The day on which what is locked now settles: its own; a later one where that has passed or became a holiday."""
+    day = max(row.effective_day, calendar.day_of(place.as_of_ms))
+    return settlement_day(calendar, calendar.business_day_from(day), place.as_of_ms, place.rules_version)
+
+
+def _judged(books: Books, place: BlockContext, row: InstructionRow, legs: Sequence[LegRow]) -> bool:
+    """Check the venue and the permissions of senders and deliverers. Return whether any guard applies.
+
+    Senders need permission to *instruct* the instruction's total of each asset, and deliverers to *affirm* their own
+    part.
+    """
+    given: dict[tuple[bytes, bytes], int] = {}
+    totals: dict[bytes, int] = {}
+    for leg in legs:
+        given[leg.giver, leg.asset] = given.get((leg.giver, leg.asset), 0) + leg.amount
+        totals[leg.asset] = totals.get(leg.asset, 0) + leg.amount
+    makers = (row.by, require_instruction(books, row.pair).by) if row.pair else (row.by,)
+    if row.origin is Origin.VENUE and not has_role(books, row.by, Role.VENUE):
+        raise Refused(Reason.NOT_PERMITTED, "venues alone instruct as venues")
+    flags = 0
+    for account in dict.fromkeys(account for leg in legs for account in (leg.giver, leg.taker)):
+        flags |= require_account(books, account).flags
+    for asset, amount in totals.items():
+        entry = require_asset(books, asset)
+        flags |= entry.flags
+        if row.origin is Origin.VENUE and entry.kind is AssetKind.SECURITY:
+            require_on(books, asset, holder_of(books, row.by))
+        for maker in makers:
+            permissions.require(books, place, maker, Instruct.code, asset=asset, amount=amount)
+    for (giver, asset), amount in given.items():
+        if giver not in makers:
+            permissions.require(books, place, giver, Affirm.code, asset=asset, amount=amount)
+    if place.has(Gate.CLAIMS_NEVER_LAPSE):  # The flag may stay for good, and no guard has it.
+        flags &= ~AssetFlag.CLAIMS.value
+    return flags != 0
+
+
+def _require_lockable(books: Books, place: BlockContext, row: InstructionRow) -> tuple[CalendarRow, int]:
+    """Return the calendar and the settlement date if it is locked now, after all checks that need no legs."""
+    _require_ready(place, row)
+    calendar = require_calendar(books, row.calendar)
+    return calendar, _locked_day(calendar, row, place)
+
+
+def judge_instruction(books: Books, place: BlockContext, row: InstructionRow, legs: Sequence[LegRow]) -> bool:
+    """Raise Refused unless it may settle now, ignoring holdings. Return whether any guard applies."""
+    calendar, day = _require_lockable(books, place, row)
+    _require_opened(place, row.calendar, calendar.opening_ms(day))
+    return _judged(books, place, row, legs)
+
+
+def lock_instruction(
+    books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, operation: int
+) -> tuple[InstructionRow, list[LegRow]]:
+    """Validate and reserve, or raise Refused. Return the new row, for the caller to write, and its legs."""
+    row = moved_on(books, row)
+    calendar, day = _require_lockable(books, place, row)
+    row = with_redemptions(books, place, identifier, row)
+    legs = legs_of(books, identifier)
+    guarded = _judged(books, place, row, legs)
+    draw_commitments(books, place, identifier, row, operation)
+    _reserve(books, place, identifier, legs, operation)
+    if guarded:
+        # The guards check each leg after the earlier legs have moved, as in settlement; then all is undone.
+        mark = books.mark()
+        _move_legs(books, place, identifier, legs, Cause.OWNER, operation)
+        books.back_to(mark)
+        for leg in legs:
+            holders.promise(books, leg.asset, leg.taker, leg.amount)
+    settle_from_ms = calendar.opening_ms(day)
+    row = with_due(
+        books, identifier, row, DueKind.SETTLE, calendar.next_settlement_ms(day, max(place.time_ms, settle_from_ms))
+    )
+    locked = replace(
+        row,
+        settlement=Settlement.PENDING,
+        reason=waiting_reason(calendar, replace(row, effective_day=day), place.time_ms),
+        rule="",
+        effective_day=day,
+        settle_from_ms=settle_from_ms,
+        irrevocable=Moment(place.height, place.time_ms),
+        rules_version=RULES_VERSION,
+        calendar_version=calendar.version,
+    )
+    return locked, legs
+
+
+def _reserve(books: Books, place: BlockContext, identifier: bytes, legs: Sequence[LegRow], operation: int) -> None:
+    """Reserve the units to deliver, once for each deliverer and asset. A refusal names the short leg."""
+    spot = Spot(Bucket.SETTLING, identifier)
+    given: dict[tuple[bytes, bytes], list[int]] = {}
+    for index, leg in enumerate(legs):
+        given.setdefault((leg.giver, leg.asset), []).append(index)
+    for (giver, asset), indexes in given.items():
+        amount = sum(legs[index].amount for index in indexes)
+        try:
+            move(books, place, Movement(asset, giver, FREE_SPOT, giver, spot, amount, Cause.OWNER, operation))
+        except Refused as refusal:
+            at = _short_leg(books, legs, indexes) if refusal.reason is Reason.INSUFFICIENT_FREE else indexes[0]
+            raise LegRefused(refusal, at, require_asset(books, asset).kind) from None
+
+
+def _short_leg(books: Books, legs: Sequence[LegRow], indexes: Sequence[int]) -> int:
+    """Return the first leg at which its deliverer's free units run out."""
+    left = books.holding(legs[indexes[0]].asset, legs[indexes[0]].giver).free
+    for index in indexes:
+        left -= legs[index].amount
+        if left < 0:
+            return index
+    return indexes[-1]
+
+
+# Settle ---------------------------------------------------------------------------------------------------------------
+
+
+def _move_legs(
+    books: Books, place: BlockContext, identifier: bytes, legs: Sequence[LegRow], cause: Cause, operation: int
+) -> None:
+    """Move the reserved units to the receivers' free units."""
+    spot = Spot(Bucket.SETTLING, identifier)
+    for index, leg in enumerate(legs):
+        movement = Movement(leg.asset, leg.giver, spot, leg.taker, FREE_SPOT, leg.amount, cause, operation)
+        try:
+            require_not_held(books, leg.asset)
+            move(books, place, movement)
+        except Refused as refusal:
+            raise LegRefused(refusal, index, require_asset(books, leg.asset).kind) from None
+
+
+def _require_opened(place: BlockContext, calendar: str, settle_from_ms: int) -> None:
+    if place.time_ms < settle_from_ms:
+        raise Refused(Reason.TOO_EARLY, f"calendar {calendar}" if calendar else "no calendar")
+
+
+def settle_instruction(
+    books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, operation: int
+) -> None:
+    """Settles, and writes the row; locks before where it is not locked. Refused where it cannot be, with half of it
+    written: the caller drops the books."""
+    require_open(row)
+    row = moved_on(books, row)
+    if row.is_locked:
+        _require_opened(place, row.calendar, row.settle_from_ms)
+        legs = legs_of(books, identifier)
+    else:
+        # The date is checked before the legs are read: that is cheap, and asked often.
+        calendar, day = _require_lockable(books, place, row)
+        _require_opened(place, row.calendar, calendar.opening_ms(day))
+        row, legs = lock_instruction(books, place, identifier, row, operation)
+    _move_legs(books, place, identifier, legs, Cause.SETTLEMENT, operation)
+    mark_settled(books, place, identifier, row, legs)
+
+
+def mark_settled(
+    books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, legs: Sequence[LegRow]
+) -> None:
+    """Makes an instruction final after its units have moved: notes market claims, leaves the queue, writes the row.
+
+    Every way of settling ends here. It never refuses.
+    """
+    free_credit(books, identifier, row)
+    note_claims(books, place, identifier, row, legs)
+    row = with_due(books, identifier, row, None, 0)
+    final = Moment(place.height, place.time_ms)
+    put_instruction(
+        books, identifier, replace(row, settlement=Settlement.SETTLED, final=final, reason=IsoReason.NONE, rule="")
+    )
+
+
+def settle_part(
+    books: Books,
+    place: BlockContext,
+    identifier: bytes,
+    row: InstructionRow,
+    trade: Trade,
+    quantity: int,
+    operation: int,
+) -> None:
+    """Settles so many units of a trade that is not locked, and writes its rest. Refused as ``settle_instruction``."""
+    _require_ready(place, row)
+    # A limit on the size of a trade is about the whole of it.
+    _judged(books, place, row, trade.legs)
+    part = cut_off_part(books, identifier, row, trade, quantity)
+    books.told.append(Note(part, Original(identifier, tuple(trade.numbers_in_piece(quantity)))))
+    settle_instruction(books, place, part, require_instruction(books, part), operation)
+    note_part(books, place, identifier, row)
+
+
+def _require_part(books: Books, identifier: bytes, account: bytes) -> None:
+    """That an account has a say in the instruction: venues have it in those that they made, and in no others."""
+    try:
+        require_participant(books, identifier, account)
+    except Refused as refusal:
+        if has_role(books, account, Role.VENUE):
+            raise Refused(refusal.reason, "venues settle trades of their own only") from None
+        raise
+
+
+class LockInstructionRule:
+    """Validates an instruction and reserves all of its units, which makes it irrevocable.
+
+    who may     a participant; a venue for its own instructions only
+    signed by   by
+    needs       an accepted, matched instruction that all participants have affirmed and none holds; a cut-off that has
+                not passed; permission, venue and eligibility for every leg; enough free units of every deliverer
+    changes     the units move from free to settling; the time, rules version and calendar times are recorded;
+                settlement is scheduled
+    refuses     not_permitted, unknown_instruction, retired, not_a_participant, irrevocable, instruction_closed,
+                bad_legs, not_matched, on_hold, late, venue_off, not_permitted, insufficient_free, the guards
+    """
+
+    def must_sign(self, books: Books, operation: LockInstruction) -> Iterator[bytes]:
+        yield operation.by
+
+    def execute(self, books: Books, operation: LockInstruction, place: BlockContext) -> None:
+        permissions.require(books, place, operation.by, operation.code)
+        identifier, row = principal_of(books, operation.instruction)
+        _require_part(books, identifier, operation.by)
+        if row.is_open and row.is_locked:
+            raise Refused(Reason.IRREVOCABLE)
+        locked, _ = lock_instruction(books, place, identifier, row, operation.code)
+        put_instruction(books, identifier, locked)
+
+
+class SettleRule:
+    """Settles all legs of an instruction atomically, locking it first if necessary.
+
+    who may     a participant; a venue for its own instructions only
+    signed by   by
+    needs       the requirements of *lock_instruction*, unless it is locked; the market has opened on its settlement
+                date
+    changes     all units move to their receivers; the instruction is settled, and final
+    refuses     not_permitted, unknown_instruction, retired, not_a_participant, instruction_closed, as
+                *lock_instruction*, too_early, quarantined, the guard of regulatory orders
+    """
+
+    def must_sign(self, books: Books, operation: Settle) -> Iterator[bytes]:
+        yield operation.by
+
+    def execute(self, books: Books, operation: Settle, place: BlockContext) -> None:
+        permissions.require(books, place, operation.by, operation.code)
+        identifier, row = principal_of(books, operation.instruction)
+        _require_part(books, identifier, operation.by)
+        settle_instruction(books, place, identifier, row, operation.code)
+
+
+# By itself ------------------------------------------------------------------------------------------------------------
+
+
+def settle_due(books: Books, place: BlockContext, reference: bytes) -> int:
+    """Scheduled task: one settlement attempt. The cost is the number of legs."""
+    row = books.row(InstructionRow, reference)
+    if row is None or not row.is_open or not row.is_principal:
+        return 1
+    if is_postponed(books, place, reference, row):
+        return 1
+    row = moved_on(books, with_redemptions(books, place, reference, row))
+    refusal = _attempt(books, place, reference, row)
+    if refusal is not None:  # Only then, because the core settles without noting delays.
+        note_delay(books, place, row.calendar, row.due_ms)
+        place = place if row.is_locked else as_of_cut_off(books, place, row.calendar, row.due_ms)
+        later = extended(books, row)
+        if row.due_ms <= later.expires_ms < place.as_of_ms and not row.is_locked and backlog_of(books) is not None:
+            later = with_another_day(require_calendar(books, row.calendar), place, later)  # It had no chance.
+        if place.cut_off_ms or row.expires_ms < place.time_ms <= later.expires_ms:
+            row, refusal = later, _attempt(books, place, reference, later)
+    if refusal is None:
+        return row.leg_count
+    return row.leg_count + fail_after_part(books, place, reference, replace(row, due_kind=0, due_ms=0), refusal)
+
+
+def _attempt(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> Refused | None:
+    """Settles; or writes nothing, and returns why not."""
+    mark = books.mark()
+    try:
+        settle_instruction(books, place, identifier, row, 0)
+    except Refused as refusal:
+        books.back_to(mark)
+        # Its tracebacks would form a cycle with the caller's frame, which keeps this block's whole state in memory.
+        refusal.__context__ = None
+        return refusal.with_traceback(None)
+    return None
+
+
+def fail_after_part(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, refusal: Refused) -> int:
+    """As ``mark_failing``, but first settles gross what is covered, if the sides allow it. Returns the added cost."""
+    if row.is_locked or short_leg_of(refusal) is None or not _settles_in_part(books, place, identifier, row):
+        mark_failing(books, place, identifier, row, refusal)
+        return 0
+    # The rest is tried at once, to learn who is short of it. That need not be the same side.
+    rest = require_instruction(books, identifier)
+    if (short := _attempt(books, place, identifier, rest)) is not None:
+        mark_failing(books, place, identifier, rest, short)
+    return row.leg_count
+
+
+def short_leg_of(refusal: Refused) -> int | None:
+    """Return the leg whose deliverer is short; None for any other cause."""
+    is_short = refusal.reason in (Reason.INSUFFICIENT_FREE, Reason.INSUFFICIENT_ALLOCATION)
+    return refusal.index if is_short and isinstance(refusal, LegRefused) else None
+
+
+def _settles_in_part(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> bool:
+    """Settles the greatest part that is covered and allowed; whether there was one."""
+    if books.is_empty(Table.FAILS):
+        return False
+    mark = books.mark()
+    try:
+        trade = trade_of(books, identifier, row)
+        settle_part(books, place, identifier, row, trade, greatest_part(books, identifier, row, trade, place), 0)
+    except Refused:
+        books.back_to(mark)
+        return False
+    return True
+
+
+def mark_failing(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, refusal: Refused) -> None:
+    """Writes why an instruction could not settle and when it is tried again; or cancels it, if it has expired.
+
+    Every failed attempt of the ledger ends here. A ``LegRefused`` names the leg, and so the side, that is short. It
+    never refuses.
+    """
+    reason, rule = _iso_reason(refusal), shortened(refusal.rule)
+    row, calendar = extended(books, row), require_calendar(books, row.calendar)
+    if place.cut_off_ms:
+        place = replace(place, time_ms=place.cut_off_ms)  # No units move from here on.
+    if row.is_locked:
+        if not _is_whole(books, identifier):
+            _give_back(books, place, identifier)
+            close(books, identifier, row, Processing.CANCELLED, IsoReason.CANS, "an order took what was reserved")
+            return
+        row = replace(row, settlement=Settlement.PENDING)
+        reason = IsoReason.SBLO if refusal.reason is Reason.QUARANTINED else reason
+    elif place.time_ms > row.expires_ms:
+        close(books, identifier, row, Processing.CANCELLED, IsoReason.CANS, f"not settled in time: {row.reason}")
+        return
+    elif refusal.reason is not Reason.TOO_EARLY:
+        row = replace(row, settlement=Settlement.FAILING)
+        short_leg, day = short_leg_of(refusal), open_day(calendar, place.time_ms)
+        note_fail(books, place, identifier, row, short_leg)
+        if short_leg is not None:
+            wait_for_units(books, place, identifier, row, short_leg)
+        if place.has(Gate.NO_FAULT_NO_PENALTY) and day is not None and row.expires_ms <= calendar.cut_off_ms(day):
+            start_watch(books, place, calendar, day)
+    again_ms = next_attempt_ms(books, calendar, row.effective_day, place.time_ms)
+    row = with_due(books, identifier, row, DueKind.RECYCLE, again_ms)
+    put_instruction(books, identifier, replace(row, reason=reason, rule=rule))
+
+
+_ISO_REASONS: Final[Mapping[Reason, IsoReason]] = MappingProxyType(
+    {
+        Reason.NOT_MATCHED: IsoReason.NMAT,
+        Reason.ON_HOLD: IsoReason.PREA,
+        Reason.LATE: IsoReason.LATE,
+        Reason.TOO_EARLY: IsoReason.FUTU,
+        Reason.ORDER_STOPS: IsoReason.SBLO,
+    }
+)
+
+
+def _iso_reason(refusal: Refused) -> IsoReason:
+    """The ISO 20022 name of what kept an instruction from settling; NARR where only the rule's name says it."""
+    if refusal.reason is Reason.INSUFFICIENT_FREE and isinstance(refusal, LegRefused):
+        return IsoReason.MONY if refusal.kind is AssetKind.MONEY else IsoReason.LACK
+    return _ISO_REASONS.get(refusal.reason, IsoReason.NARR)
+
+
+def _reserved(books: Books, identifier: bytes) -> dict[tuple[bytes, bytes], tuple[int, int]]:
+    """Return the amount to move and the amount reserved, by (deliverer, asset)."""
+    moved: dict[tuple[bytes, bytes], int] = {}
+    for leg in legs_of(books, identifier):
+        moved[leg.giver, leg.asset] = moved.get((leg.giver, leg.asset), 0) + leg.amount
+    spot = Spot(Bucket.SETTLING, identifier)
+    return {side: (amount, amount_in(books, side[1], side[0], spot)) for side, amount in moved.items()}
+
+
+def _is_whole(books: Books, identifier: bytes) -> bool:
+    return all(amount == there for amount, there in _reserved(books, identifier).values())
+
+
+def _give_back(books: Books, place: BlockContext, identifier: bytes) -> None:
+    """Return the remaining reserved units to their owners. No regulatory order prevents that."""
+    spot = Spot(Bucket.SETTLING, identifier)
+    for (giver, asset), (_, there) in _reserved(books, identifier).items():
+        if there:
+            move(books, place, Movement(asset, giver, spot, giver, FREE_SPOT, there, Cause.RETURN, 0))
+    for leg in legs_of(books, identifier):
+        holders.withdraw(books, leg.asset, leg.taker, leg.amount)
+
+
+@dataclass(frozen=True, slots=True)
+class SettlementForecast:
+    """What settling an instruction at ``time_ms`` gives: ``reason`` and ``rule`` as in a receipt."""
+
+    reason: Reason
+    rule: str
+    time_ms: int
+
+
+def simulate_settlement(
+    version: Readable,
+    instruction: bytes,
+    spec: Chainspec,
+    *,
+    height: int = 0,
+    time_ms: int = 0,
+    rules_version: int = FIRST_RULES,
+) -> SettlementForecast:
+    """Return the result of ``settle`` on the instruction's settlement date, or at ``time_ms`` if that is later.
+
+    For a locked instruction this is certain, unless a regulatory order intervenes. For any other it assumes that the
+    state stays as it is. Nothing is written.
+    """
+    books = Books(version)
+    try:
+        identifier, row = principal_of(books, instruction)
+    except Refused as refusal:
+        return SettlementForecast(refusal.reason, refusal.rule, time_ms)
+    time_ms = max(time_ms, moved_on(books, row).settle_from_ms)
+    try:
+        settle_instruction(books, BlockContext(height, time_ms, spec, rules_version), identifier, row, Settle.code)
+    except Refused as refusal:
+        return SettlementForecast(refusal.reason, refusal.rule, time_ms)
+    return SettlementForecast(Reason.OK, "", time_ms)
+
+
+RULES: Final[Mapping[type[Operation], Rule[Any]]] = MappingProxyType(
+    {LockInstruction: LockInstructionRule(), Settle: SettleRule()}
+)

@@ -1,0 +1,138 @@
+"""Transformation: an unsettled trade delivers what has replaced its units, as in the T2S corporate action standards.
+
+The instruction keeps its identifier, dates, status, affirmations, holds and all other legs. Each leg in the asset
+becomes what a holder of so many units receives: the first outturn takes the leg's number, and further ones are
+appended. The digest changes, so an affirmation that was signed for the old legs is refused.
+
+``reorganisation.py`` transforms the trades of a reorganised asset. A trade in a redeemed bond is transformed at its
+next attempt, unless the deliverers still have the units, which are themselves the claim to the money.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Mapping, Sequence
+from typing import Final
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext, shortened
+from p2pledger.market.conditions.calendars import require_calendar
+from p2pledger.market.conditions.corporate_actions import ActionRow, ActionStatus, payable, redeeming_action
+from p2pledger.market.conditions.custody import allocated
+from p2pledger.market.features.settlement.credit.usage import committed_to, transform_usage
+from p2pledger.market.features.settlement.fails.parts import write_legs
+from p2pledger.market.features.settlement.fails.penalty_rows import Penalty, PenaltyStatus, day_prefix
+from p2pledger.market.features.settlement.former_legs import FormerLeg, former_legs, put_former_legs
+from p2pledger.market.features.settlement.rows import (
+    InstructionRow,
+    LegRow,
+    leg_key,
+    legs_of,
+    require_instruction,
+)
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.instructions import MOST_LEGS
+
+MAX_ALL_LEGS: Final = 8 * MOST_LEGS
+"""The present and former legs of one instruction together."""
+
+Outturns = Mapping[int, Mapping[bytes, int]]
+"""By the number of a leg: the amount of each asset that replaces it."""
+
+
+def obstacle(books: Books, identifier: bytes, row: InstructionRow, outturns: Outturns, *, is_firm: bool) -> str:
+    """Return why an instruction cannot be transformed, or nothing.
+
+    A *firm* trade outlives the loss of a delivery: it is irrevocable or guaranteed, so its buyer bears that loss.
+    """
+    count = row.leg_count + sum(len(each) - 1 for each in outturns.values())
+    if not count or not (is_firm or all(outturns.values())):
+        return "nothing is left to deliver"
+    if any(amount > U64_MAX for each in outturns.values() for amount in each.values()):
+        return "a leg would exceed 64 bits"
+    stored = count + row.leg_count + len(former_legs(books, identifier, row))
+    return "too many legs" if stored > MAX_ALL_LEGS or (count > MOST_LEGS and not row.is_locked) else ""
+
+
+def transform(
+    books: Books,
+    place: BlockContext,
+    identifier: bytes,
+    row: InstructionRow,
+    outturns: Outturns,
+    record_ms: int,
+    cause: str,
+    underfunded: Mapping[bytes, bytes],
+) -> InstructionRow:
+    """Rewrite a matched instruction's legs, and return its row.
+
+    The old legs count for record dates up to ``record_ms``. ``underfunded`` gives such redemptions by their bonds.
+    """
+    old, record_ms = legs_of(books, identifier), max(record_ms, row.transformed_ms + 1)
+    groups = [
+        [replace(leg, asset=asset, amount=amount) for asset, amount in outturns[at].items()]
+        if at in outturns
+        else [leg]
+        for at, leg in enumerate(old)
+    ]
+    successors = [(at, group[0]) for at, group in enumerate(groups) if group]
+    successors += [(at, leg) for at, group in enumerate(groups) for leg in group[1:]]
+    transform_usage(books, place, identifier, row, successors)
+    former = [FormerLeg(leg, row.transformed_ms, record_ms, underfunded.get(leg.asset, b"")) for leg in old]
+    put_former_legs(books, identifier, [*former_legs(books, identifier, row), *former])
+    _drop_pending_penalties(books, place, identifier, row)
+    rule = shortened(f"transformed by the {cause}")
+    halves = {identifier: row} | ({row.pair: require_instruction(books, row.pair)} if row.pair else {})
+    for key, half in halves.items():
+        for at in range(len(successors), half.leg_count):
+            books.put(LegRow, leg_key(key, at), None)
+        write_legs(books, key, replace(half, transformed_ms=record_ms, rule=rule), [leg for _, leg in successors])
+    return require_instruction(books, identifier)
+
+
+def _drop_pending_penalties(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> None:
+    """Before today's cut-off, the next attempt decides who is short of the new legs. Earlier days keep their units."""
+    calendar = require_calendar(books, row.calendar)
+    day = calendar.day_of(place.time_ms)
+    for key, penalty in list(books.rows(Penalty, day_prefix(identifier, day))):
+        if penalty.status is PenaltyStatus.PENDING and place.time_ms <= calendar.cut_off_ms(day):
+            books.put(Penalty, key, None)
+
+
+def with_redemptions(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> InstructionRow:
+    """Replace the redeemed bonds of an agreed, unlocked trade by their money, and return its row."""
+    if not place.has(Gate.TRADES_FOLLOW_REDEMPTION) or row.is_locked or row.affirmed != row.participants:
+        return row
+    legs = legs_of(books, identifier)
+    actions = {
+        asset: action
+        for asset in dict.fromkeys(leg.asset for leg in legs)
+        if (action := redeeming_action(books, asset)) and action.status in (ActionStatus.PAYING, ActionStatus.PAID)
+    }
+    gone = _not_held(books, identifier, row, [leg for leg in legs if leg.asset in actions]) if actions else set()
+    outturns = {at: _funded(actions[leg.asset], leg.amount) for at, leg in enumerate(legs) if leg.asset in gone}
+    if not outturns or obstacle(books, identifier, row, outturns, is_firm=False):
+        return row
+    underfunded = {asset: actions[asset].terms.id for asset in gone if actions[asset].total}
+    return transform(books, place, identifier, row, outturns, place.time_ms, "redemption", underfunded)
+
+
+def _funded(redemption: ActionRow, units: int) -> dict[bytes, int]:
+    income = payable(redemption.terms, units)
+    amount = income - redemption.unpaid_part(income)
+    return {redemption.terms.money: amount} if amount else {}
+
+
+def _not_held(books: Books, identifier: bytes, row: InstructionRow, legs: Sequence[LegRow]) -> set[bytes]:
+    """Return the assets of which a deliverer has too few units free or committed."""
+    needed = Counter[tuple[bytes, bytes]]()
+    for leg in legs:
+        needed[leg.giver, leg.asset] += leg.amount
+    committed = committed_to(books, identifier, row)
+    return {
+        asset
+        for (giver, asset), amount in needed.items()
+        if books.holding(asset, giver).free - allocated(books, giver, asset) + committed.get((giver, asset), 0) < amount
+    }

@@ -1,0 +1,262 @@
+"""Views of instructions: details, lists, settlement forecasts and a venue's report."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from itertools import islice, product
+from typing import Final
+
+from p2pledger.engine.ledger import queries
+from p2pledger.engine.ledger.books import Books
+from p2pledger.market.conditions.orders import orders_over
+from p2pledger.market.conditions.venues import Venue
+from p2pledger.market.features.settlement.closures import foreseen
+from p2pledger.market.features.settlement.credit.usage import committed_to
+from p2pledger.market.features.settlement.fees import digest_for, visible_legs
+from p2pledger.market.features.settlement.indexes import (
+    OUTCOME_COUNTS,
+    OUTCOMES,
+    PARTICIPATIONS,
+    REFERENCES,
+    outcome_of,
+    reference_subject,
+)
+from p2pledger.market.features.settlement.reasons import Standing
+from p2pledger.market.features.settlement.rows import (
+    AffirmationRow,
+    InstructionRow,
+    Matched,
+    Moment,
+    Processing,
+    affirmation_key,
+    legs_of,
+    participants_of,
+    require_instruction,
+)
+from p2pledger.market.features.settlement.settling import simulate_settlement
+from p2pledger.market.features.settlement.shortfalls import short_of_legs
+from p2pledger.market.holdings.due import DueKind
+from p2pledger.market.reading.access import PAGE, NoView, Reading, optional
+from p2pledger.market.reading.budget import Pager
+from p2pledger.market.reading.indexes import count_of
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.codec import Fields, encode
+from p2pledger.primitives.responses.views import (
+    Forecast,
+    InstructionLine,
+    InstructionList,
+    InstructionReasons,
+    InstructionStatement,
+    LegLine,
+    MomentLine,
+    ParticipantLine,
+    ReasonLine,
+    ReasonList,
+    VenueAsset,
+    VenueReport,
+)
+
+__all__ = [
+    "concerns",
+    "forecast",
+    "instruction",
+    "instruction_list",
+    "instruction_reasons",
+    "instructions",
+    "venue_report",
+]
+
+_MAX_SEARCHED: Final = 10_000
+"""The instructions that are searched for one page in a closed network, unless the reader names its own party."""
+
+
+def _line(identifier: bytes, row: InstructionRow, code: str) -> InstructionLine:
+    return InstructionLine(
+        identifier,
+        row.by,
+        row.counterparty,
+        row.reference,
+        row.processing.name.lower(),
+        row.matched.name.lower(),
+        row.settlement.name.lower(),
+        code,
+        row.rule,
+        row.settle_day,
+        row.due_ms,
+    )
+
+
+def instruction(read: Reading, fields: Fields) -> InstructionStatement:
+    """All about one instruction, with the code that its maker reads."""
+    identifier = fields.binary("instruction", 32)
+    row = _require_instruction(read, identifier)
+    return _told(read, identifier, row, Standing(read, identifier, row))
+
+
+def instruction_reasons(read: Reading, fields: Fields) -> InstructionReasons:
+    """The same, and why it is where it is."""
+    identifier = fields.binary("instruction", 32)
+    row = _require_instruction(read, identifier)
+    standing = Standing(read, identifier, row)
+    is_due = row.is_open and not row.is_locked and row.matched is Matched.MATCHED
+    short = short_of_legs(read, standing.legs, committed_to(read.books, identifier, row)) if is_due else ()
+    return InstructionReasons(_told(read, identifier, row, standing), standing.sentence, standing.sides(), short)
+
+
+def _told(read: Reading, identifier: bytes, row: InstructionRow, standing: Standing) -> InstructionStatement:
+    legs = visible_legs(read.scope, read.books, identifier, row)
+    principal = identifier if row.is_principal else row.pair
+    participants = list(participants_of(read.books, principal))
+    moments: tuple[tuple[str, Moment], ...] = (
+        ("entry", row.entry), ("irrevocable", row.irrevocable), ("final", row.final),
+    )  # fmt: skip
+    orders = {
+        order: None for leg in legs for account in (leg.giver, leg.taker)
+        for order in orders_over(read.books, leg.asset, account)
+    }  # fmt: skip
+    return InstructionStatement(
+        _line(identifier, row, standing.code(row.by)),
+        row.origin.name.lower(),
+        row.calendar,
+        row.trade_day,
+        row.pair,
+        row.expires_ms,
+        row.rules_version,
+        tuple(MomentLine(name, moment.height, moment.time_ms) for name, moment in moments),
+        tuple(
+            ParticipantLine(account, read.owner_name(account), said.affirmed, said.held, said.cancels)
+            for account, said in participants
+        ),
+        tuple(orders),
+        row.leg_count,
+        row.legs_digest if len(legs) == row.legs_there else _digest_to_affirm(read, principal),
+        tuple(LegLine(leg.giver, leg.taker, leg.asset, read.decimals(leg.asset), leg.amount) for leg in legs),
+    )
+
+
+def _digest_to_affirm(read: Reading, principal: bytes) -> bytes:
+    """Return the digest for a reader from whom fees are hidden: zeros, unless it can affirm the instruction."""
+    row = require_instruction(read.books, principal)
+    if row.is_open and row.processing is Processing.ACCEPTED:
+        for account, said in participants_of(read.books, principal):
+            if not said.affirmed and read.scope.may_read(account):
+                is_hidden = read.place.has(Gate.AFFIRM_WITHOUT_FEES)
+                return digest_for(read.books, principal, row, account) if is_hidden else row.legs_digest
+    return bytes(32)
+
+
+def forecast(read: Reading, fields: Fields) -> Forecast:
+    """What settling at its time gives: when the ledger tries it next, not before its day, and not in the past."""
+    identifier = fields.binary("instruction", 32)
+    row = _require_instruction(read, identifier)
+    principal = row if row.is_principal else _require_instruction(read, row.pair)
+    is_tried = principal.due_kind in (DueKind.SETTLE, DueKind.RECYCLE)
+    time_ms = max(read.place.time_ms + 1, principal.due_ms if is_tried else 0)
+    found = simulate_settlement(
+        read.version,
+        identifier,
+        read.place.spec,
+        height=read.place.height + 1,
+        time_ms=time_ms,
+        rules_version=read.place.rules_version,
+    )
+    return Forecast(identifier, row.is_locked, found.time_ms, int(found.reason), found.rule)
+
+
+def _require_instruction(read: Reading, identifier: bytes) -> InstructionRow:
+    row = read.books.row(InstructionRow, identifier)
+    if row is None:
+        raise NoView("unknown_instruction", f"there is no instruction {identifier.hex()}")
+    if not concerns(read, identifier, row):
+        raise read.scope.refusal(f"instruction {identifier.hex()[:8]}")
+    return foreseen(read.books, row)
+
+
+def concerns(read: Reading, identifier: bytes, row: InstructionRow) -> bool:
+    """Whether one may read of a trade: who takes part in it may, and who keeps what moves in it."""
+    scope, books = read.scope, read.books
+    if scope.may_read_any(filter(None, (row.by, row.counterparty))):
+        return True
+    if scope.may_read_any(account for account, _ in participants_of(books, identifier)):
+        return True
+    return any(scope.may_read_any((leg.giver, leg.taker), leg.asset) for leg in legs_of(books, identifier))
+
+
+def instructions(read: Reading, fields: Fields) -> InstructionList:
+    """Instructions by identifier behind ``after``: all, or those in which a party takes part."""
+    party, after = optional(fields, "party"), optional(fields, "after")
+    found = _listed(read, party, b"", "", after, fields.integer("limit", most=PAGE))
+    return InstructionList(tuple(each.line for each in found.lines), found.next)
+
+
+def instruction_list(read: Reading, fields: Fields) -> ReasonList:
+    """The same, each with why it is where it is; of these those that ``by`` made, and those with this reference."""
+    party, by, reference = optional(fields, "party"), optional(fields, "by"), fields.text("reference", most=35)
+    after, limit = optional(fields, "after"), fields.integer("limit", most=PAGE)
+    return _listed(read, party, by, reference, after, limit)
+
+
+def _listed(read: Reading, party: bytes, by: bytes, reference: str, after: bytes, limit: int) -> ReasonList:
+    """A page of instructions, with the codes that the party reads; those of their makers where none is named."""
+    accounts, makers = set(read.accounts(party) if party else ()), set(read.accounts(by) if by else ())
+    lines: list[ReasonLine] = []
+    pager, rows = _candidates(read, accounts or makers, reference, after)
+    for key, row in rows:
+        if (reference and row.reference != reference) or (by and row.by not in makers):
+            continue
+        if (party and not _takes_part(read.books, key, row, accounts)) or not concerns(read, key, row):
+            continue
+        if len(lines) == limit:
+            return ReasonList(tuple(lines), lines[-1].line.id if lines else b"")
+        row = foreseen(read.books, row)
+        standing = Standing(read, key, row)
+        lines.append(ReasonLine(_line(key, row, standing.code(party or row.by)), standing.sentence))
+    return ReasonList(tuple(lines), pager.next)
+
+
+def _candidates(
+    read: Reading, accounts: set[bytes], reference: str, after: bytes
+) -> tuple[Pager, Iterable[tuple[bytes, InstructionRow]]]:
+    """Return instructions by identifier that include all with this reference and a participant among the accounts."""
+    pager, books = Pager(read), read.books
+    if reference and read.has_indexes:
+        return pager, pager.rows(read.indexed(REFERENCES, {reference_subject(reference)}, after))
+    if reference:
+        stored, wanted = queries.rows(read.version, InstructionRow.table, after=after or None), encode(reference)
+        return pager, ((key, InstructionRow.decode(data)) for key, data in pager.rows(stored) if wanted in data)
+    is_entitled = all(map(read.scope.may_read, accounts)) if accounts else read.scope.reads_all
+    if is_entitled and accounts and read.has_indexes:
+        return pager, pager.rows(read.candidates(PARTICIPATIONS, InstructionRow, accounts, after))
+    if not is_entitled:  # The end of a page must not depend on how many trades another party has.
+        pager = Pager(read, max_rows=_MAX_SEARCHED)
+    return pager, pager.rows(books.rows(InstructionRow, after=after or None))
+
+
+def _takes_part(books: Books, identifier: bytes, row: InstructionRow, accounts: set[bytes]) -> bool:
+    if row.by in accounts or row.counterparty in accounts:
+        return True
+    if len(accounts) > row.participants:
+        return any(account in accounts for account, _ in participants_of(books, identifier))
+    return any(books.row(AffirmationRow, affirmation_key(identifier, account)) is not None for account in accounts)
+
+
+def venue_report(read: Reading, fields: Fields) -> VenueReport:
+    """What became of a venue's instructions. ``after`` and ``limit`` are for the lines; the counts are of all."""
+    venue, after = fields.binary("venue", 32), optional(fields, "after")
+    limit = fields.integer("limit", most=PAGE)
+    accounts, counts = set(read.accounts_for("the trades of", venue)), dict.fromkeys(OUTCOMES, 0)
+    page: list[tuple[bytes, InstructionRow]] = []
+    if read.has_indexes:
+        for account, (number, outcome) in product(accounts, enumerate(OUTCOMES)):
+            counts[outcome] += count_of(read.books, OUTCOME_COUNTS, account + bytes((number,)))
+        rows = read.candidates(PARTICIPATIONS, InstructionRow, accounts, after)
+        page += islice((each for each in rows if each[1].by in accounts), limit)
+    else:
+        for key, row in read.books.rows(InstructionRow):
+            if row.by in accounts:
+                counts[OUTCOMES[outcome_of(row)]] += 1
+                if key > after and len(page) < limit:
+                    page.append((key, row))
+    lines = [_line(key, foreseen(read.books, row), Standing(read, key, row).code(venue)) for key, row in page]
+    assets = tuple(VenueAsset(key[:16], row.on) for key, row in read.books.rows(Venue) if key[16:] in accounts)
+    return VenueReport(venue, read.name(venue), assets, **counts, lines=tuple(lines))

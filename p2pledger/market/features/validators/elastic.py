@@ -1,0 +1,201 @@
+"""Elastic capacity: ``block_bytes`` follows attested latency, within voted bounds.
+
+The ledger counts the blocks of a *period* and keeps each validator's latest attestation for it. The first block at
+least ten minutes after its start ends it, by the first line that applies:
+
+    more than f of the weight has not attested                                 hold
+    the weighted median is above the objective plus the dead band              lower by a factor
+    it is below the objective less the band, and 80 % of blocks 80 % full      raise by a step
+    otherwise                                                                  hold
+
+With at most f missing, honest validators are a majority of the attesters, so the median lies between two honest values.
+No task is scheduled for a period's end: an idle network decides in its next block, on the same data.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from enum import IntEnum
+from itertools import accumulate
+from typing import ClassVar, Final
+
+from p2pledger import core
+from p2pledger.engine.ledger.books import Books, Readable
+from p2pledger.engine.ledger.capacity import limits_under
+from p2pledger.engine.ledger.parameters_in_force import KEYS, CapacityTerms, in_force
+from p2pledger.engine.ledger.rule import BlockContext, Refused
+from p2pledger.engine.ledger.tables import ParameterRow, PartRow, Table
+from p2pledger.primitives.chain.capacity import AttestLatency
+from p2pledger.primitives.chain.validators import Validator
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.names import account_of_key
+from p2pledger.primitives.reasons import Reason
+
+__all__ = [
+    "PERIOD_MS",
+    "AttestLatencyRule",
+    "Attested",
+    "DecisionRow",
+    "Finding",
+    "Period",
+    "attestations",
+    "count_block",
+    "decide",
+    "period_of",
+    "weighted_median",
+]
+
+PERIOD_MS: Final = 600_000
+_FULL_PERCENT: Final = 80
+"""How full a block must be to count as full, and how many blocks must be so."""
+_DECISIONS_KEPT: Final = 12
+
+
+class Finding(IntEnum):
+    """What a period came to."""
+
+    TOO_FEW_ATTESTED = 0
+    SLOW = 1
+    FULL_AND_FAST = 2
+    IN_DEAD_BAND = 3
+    NOT_FULL = 4
+
+
+@dataclass(frozen=True, slots=True)
+class Period(PartRow):
+    """The block after which the present period began, and the blocks since. Absent unless capacity is elastic."""
+
+    table: ClassVar[Table] = Table.CAPACITY
+    kind: ClassVar[int] = 1
+
+    height: int = 0
+    time_ms: int = 0
+    blocks: int = 0
+    full_blocks: int = 0
+    percent_sum: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class Attested(PartRow):
+    """By node key: a validator's newest attestation in the present period."""
+
+    table: ClassVar[Table] = Table.CAPACITY
+    kind: ClassVar[int] = 2
+
+    latency_ms: int
+
+
+@dataclass(frozen=True, slots=True)
+class DecisionRow(PartRow):
+    """By height: how one of the last periods ended."""
+
+    table: ClassVar[Table] = Table.CAPACITY
+    kind: ClassVar[int] = 3
+
+    time_ms: int
+    finding: Finding
+    before_bytes: int
+    after_bytes: int
+    blocks: int
+    full_blocks: int
+    latency_ms: int
+
+
+class AttestLatencyRule:
+    """Records a validator's block latency, replacing its earlier attestation.
+
+    who may     a validator of the current epoch
+    signed by   the account of its node key
+    needs       the height at which the current period began, or 0 if capacity is not elastic
+    changes     its attestation
+    refuses     not_permitted, wrong_time
+    """
+
+    def must_sign(self, books: Books, operation: AttestLatency) -> Iterator[bytes]:
+        yield account_of_key(operation.validator)
+
+    def execute(self, books: Books, operation: AttestLatency, place: BlockContext) -> None:
+        if books.validators_in_force(place.spec.epoch_of(place.height)).signer_of(operation.validator) is None:
+            raise Refused(Reason.NOT_PERMITTED, "validators attest their latency")
+        if operation.period != period_of(books).height:
+            raise Refused(Reason.WRONG_TIME, "an attestation is about the present period")
+        row = Attested(operation.latency_ms)
+        books.put(Attested, Attested.key(operation.validator), row)
+        books.told.append(row)
+
+
+def period_of(books: Books) -> Period:
+    """The present period; all zeros unless capacity is elastic."""
+    return books.row(Period, Period.key()) or Period()
+
+
+def attestations(books: Books, place: BlockContext) -> list[tuple[Validator, int]]:
+    """Each validator with the latency that it has attested; 0 if it has not."""
+    seats = books.validators_in_force(place.spec.epoch_of(place.height)).members
+    return [(seat, (books.row(Attested, Attested.key(seat.key)) or Attested(0)).latency_ms) for seat in seats]
+
+
+def weighted_median(attested: Sequence[tuple[int, int]]) -> int:
+    """Of (latency, weight) for every validator, where 0 is a missing latency. 0 if more than f are missing.
+
+    Between two middle values the higher one counts.
+    """
+    given = sorted(pair for pair in attested if pair[0])
+    total, present = sum(weight for _, weight in attested), sum(weight for _, weight in given)
+    if total - present > (total - 1) // 3:
+        return 0
+    sums = accumulate(weight for _, weight in given)
+    return next(latency_ms for (latency_ms, _), up_to in zip(given, sums, strict=True) if 2 * up_to > present)
+
+
+def decide(terms: CapacityTerms, size_bytes: int, period: Period, latency_ms: int) -> tuple[Finding, int]:
+    """What a period with this median came to, and the next ``block_bytes``."""
+    if not latency_ms:
+        return Finding.TOO_FEW_ATTESTED, size_bytes
+    if latency_ms > terms.latency_objective_ms + terms.latency_band_ms:
+        return Finding.SLOW, max(terms.elastic_min_bytes, size_bytes * terms.elastic_lower_percent // 100)
+    if 100 * period.full_blocks < _FULL_PERCENT * period.blocks:
+        return Finding.NOT_FULL, size_bytes
+    if latency_ms >= terms.latency_objective_ms - terms.latency_band_ms:
+        return Finding.IN_DEAD_BAND, size_bytes
+    return Finding.FULL_AND_FAST, min(terms.elastic_max_bytes, size_bytes + terms.elastic_step_bytes)
+
+
+def count_block(parent: Readable, branch: core.Branch, place: BlockContext, size_bytes: int, work: int) -> None:
+    """At the end of a block: counts it, and ends the period if its time is over."""
+    before = in_force(parent)
+    if not before[1].elastic and branch.get(Table.PARAMETERS, KEYS["elastic"]) is None:
+        return
+    parameters, terms = in_force(branch)
+    if not before[1].elastic and not terms.elastic:
+        return
+    books, limits = Books(branch), limits_under(*before)
+    old, fresh = period_of(books), Period(place.height, place.time_ms)
+    if not old.height or terms != before[1] or limits_under(parameters, terms) != limits:
+        # A vote has changed the capacity, so what was measured says nothing any more.
+        _begin(books, fresh if terms.elastic else None)
+    else:
+        percent = limits.fullness_percent(size_bytes, work)
+        full_blocks = old.full_blocks + (percent >= _FULL_PERCENT)
+        period = Period(old.height, old.time_ms, old.blocks + 1, full_blocks, old.percent_sum + percent)
+        books.put(Period, Period.key(), period)
+        if place.time_ms >= period.time_ms + PERIOD_MS:
+            _end(books, place, terms, limits.size_bytes, period)
+            _begin(books, fresh)
+    books.post(branch)
+
+
+def _begin(books: Books, period: Period | None) -> None:
+    books.put(Period, Period.key(), period)
+    for key, _ in list(books.rows(Attested)):
+        books.put(Attested, key, None)
+
+
+def _end(books: Books, place: BlockContext, terms: CapacityTerms, size_bytes: int, period: Period) -> None:
+    latency_ms = weighted_median([(attested, seat.weight) for seat, attested in attestations(books, place)])
+    finding, next_bytes = decide(terms, size_bytes, period, latency_ms)
+    books.put(ParameterRow, KEYS["block_bytes"], ParameterRow(next_bytes))
+    row = DecisionRow(place.time_ms, finding, size_bytes, next_bytes, period.blocks, period.full_blocks, latency_ms)
+    books.put(DecisionRow, DecisionRow.key(place.height.to_bytes(8, "big")), row)
+    for key, _ in list(books.rows(DecisionRow))[:-_DECISIONS_KEPT]:
+        books.put(DecisionRow, key, None)

@@ -1,0 +1,203 @@
+"""Marks: the keys by which the index finds the blocks that concern a record, without reading the others.
+
+A mark is 8 bytes and a number. The index stores it with the height (``market/index/store.py``).
+
+    8 bytes                       number
+    of an instruction's id        0                   a scheduled task changed the instruction
+                                  1, 2, ...           this transaction of the block changed or named it
+                                  OWN_ROWS            its rows changed
+                                  IN_TABLE + table    a row of this table changed that names it
+    of a contract's id            1, 2, ...           this transaction of the block named it
+                                  IN_TABLE + table    a row of this table changed that names it
+    ``reference_mark``            3 bytes of the id   an instruction or contract with this reference entered or retired
+    ``record_mark``               0                   the record retired
+    of another record's id        IN_TABLE + table    the record retired
+    of a trading order's id       ENDED_ORDER         it ended
+
+Different keys may share 8 bytes, so a reader checks each find against the rows.
+"""
+
+from __future__ import annotations
+
+import re
+import zlib
+from collections.abc import Iterable, Iterator, Sequence
+from hashlib import sha256
+from typing import Final
+
+from p2pledger import core
+from p2pledger.engine.ledger import proofs
+from p2pledger.engine.ledger.tables import KEY_WIDTHS, PART_KEY_WIDTH, PartRow, Table
+from p2pledger.market.catalogue import FEATURES, RETENTIONS
+from p2pledger.market.conditions.corporate_actions import Entitled
+from p2pledger.market.conditions.retired import RetiredIds
+from p2pledger.market.execution.transition import Outcome
+from p2pledger.market.features.contracts.rows import ContractRow
+from p2pledger.market.features.exchange.rows import BookRow, FinishedOrder, OpenOrder, Trader
+from p2pledger.market.features.offers.ended import EndedOffer
+from p2pledger.market.features.programs.bulk import records_in
+from p2pledger.market.features.retention.feature import RETENTION
+from p2pledger.market.features.retention.rows import RetiredRoot
+from p2pledger.market.holdings.packed import Page
+from p2pledger.market.overview.identifiers import KINDS
+from p2pledger.primitives.chain.transactions import SignedTransaction
+from p2pledger.primitives.codec import decode_own, encode_own
+from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.responses.executions import ExecutionEntry
+from p2pledger.primitives.responses.history import VIEW_INDEX_KINDS
+
+Mark = tuple[bytes, int]
+Place = tuple[int, bytes]
+"""The table and key of a row."""
+
+IN_TABLE: Final = 0xFFFF00
+OWN_ROWS: Final = IN_TABLE + Table.INSTRUCTIONS
+ENDED_ORDER: Final = IN_TABLE + Table.ORDER_BOOKS
+BOOKKEEPING: Final = frozenset(
+    {
+        Table.REPLAY, Table.ENGINE, Table.DUE, Table.MATCHING, Table.LOOKALIKES, Table.HOLDER_SUMS,
+        Table.PARTY_ACCOUNTS, Table.PAYMENT_QUEUE, Table.ORDERS_OVER,
+    }
+)  # fmt: skip
+"""Queues and look-up tables, which only repeat other rows."""
+OF_INSTRUCTIONS: Final = (Table.INSTRUCTIONS, Table.LEGS, Table.AFFIRMATIONS)
+"""Their keys begin with an instruction."""
+UNKEPT_KINDS: Final = frozenset({RetiredIds.kind})
+"""Kinds of rows of SHARED that the index does not keep. Each retirement rewrites a whole page, and marks say more."""
+_BOOKKEEPING_KINDS: Final = frozenset({*VIEW_INDEX_KINDS, EndedOffer.kind}).union(
+    row.kind
+    for feature in FEATURES
+    for row in feature.rows
+    if issubclass(row, PartRow) and row.table is Table.SHARED and (feature is RETENTION or issubclass(row, Page))
+)
+_TRADING_KINDS: Final = frozenset(row.kind for row in (BookRow, OpenOrder, FinishedOrder, Trader))
+"""The other rows of ORDER_BOOKS are queues and sums."""
+_RECORDS: Final = tuple(
+    bytes([each.row.table]) + (each.row.prefix() if issubclass(each.row, PartRow) else b"") for each in RETENTIONS
+)
+"""How the leaves of records begin. Other retired rows are their dependants."""
+_PREFIXES: Final = {kind.row.table: kind.prefix for name, kind in KINDS.items() if name != "instruction"}
+"""By table, the bytes before the identifier in the keys of the records that can be named by their first digits."""
+_UNSEARCHED: Final = frozenset(
+    {*BOOKKEEPING, *OF_INSTRUCTIONS, Table.HOLDINGS, Table.ENCUMBRANCES, Table.NATIVE, Table.ORDER_BOOKS}
+)
+"""Tables that name no instruction, or whose keys follow from an instruction's legs."""
+_NAME_CONTRACTS: Final = frozenset({Table.CONTRACTS, Table.OBLIGATIONS, Table.ORDERS, Table.SHARED})
+_DEPENDANTS: Final = frozenset({Table.LEGS, Table.AFFIRMATIONS})
+_IDENTIFIER: Final = re.compile(b"(?=\xc4\x20(.{32}))", re.DOTALL)
+"""32 bytes in MessagePack."""
+_NOT_IN_STATE: Final = (Reason.RETIRED, Reason.UNKNOWN_INSTRUCTION)
+
+
+def is_bookkeeping(table: int, key: bytes) -> bool:
+    """Return whether a row only repeats or organises other rows, so that no trail shows it."""
+    if table == Table.ORDER_BOOKS:
+        return key[0] not in _TRADING_KINDS
+    return table in BOOKKEEPING or (table == Table.SHARED and key[0] in _BOOKKEEPING_KINDS)
+
+
+def is_record(table: int, key: bytes) -> bool:
+    """Return whether a row is of a kind that retires by itself, and not as the dependant of another."""
+    return (bytes([table]) + key).startswith(_RECORDS) and not is_bookkeeping(table, key)
+
+
+def name_of(key: bytes) -> bytes:
+    """Return the identifier in a record's key, without its kind and without zeros at the end."""
+    return (key[1:] if len(key) == PART_KEY_WIDTH else key).rstrip(b"\0")
+
+
+def record_mark(name: bytes) -> bytes:
+    """Return the mark of a retired record. Names may begin with an asset or a number, so they are hashed."""
+    return sha256(b"record" + name).digest()[:8]
+
+
+def reference_mark(reference: str) -> bytes:
+    return sha256(b"reference" + reference.encode(errors="replace")).digest()[:8]
+
+
+def retired_places(outcome: Outcome) -> list[Place]:
+    """Return the rows that a block retired, in the order of its commitment."""
+    return [(leaf[0], leaf[1 : 1 + KEY_WIDTHS[leaf[0]]]) for leaf in outcome.due.swept.retired]
+
+
+def record_marks(retired: Iterable[Place]) -> Iterator[Mark]:
+    """Yield a mark for each retired row by which a view may look for a record."""
+    for table, key in retired:
+        if table not in _DEPENDANTS and not is_bookkeeping(table, key):
+            yield record_mark(name_of(key)), 0
+            if (prefix := _PREFIXES.get(table)) is not None and key.startswith(prefix):
+                yield key[len(prefix) :][:8], IN_TABLE + table
+
+
+def order_marks(executions: Iterable[ExecutionEntry]) -> Iterator[Mark]:
+    """Yield a mark for each trading order that ended."""
+    for each in executions:
+        if each.replaces:
+            yield each.replaces[:8], ENDED_ORDER
+        if not each.remaining:
+            yield each.order[:8], ENDED_ORDER
+
+
+def encode_retirement(version: core.Version, places: Sequence[Place]) -> bytes:
+    """Return the evidence that the index keeps of a retiring block: the proof of its commitment, and the keys."""
+    proof = proofs.prove(version, Table.SHARED, RetiredRoot.key())
+    return encode_own((proof, zlib.compress(encode_own(tuple(places)), 1)))
+
+
+def decode_retirement(data: bytes) -> tuple[bytes, Sequence[Place]]:
+    """Return the proof and the keys that ``encode_retirement`` was given."""
+    proof, places = decode_own(data, what="retirement")
+    return proof, decode_own(zlib.decompress(places), what="retirement")
+
+
+def row_marks(
+    table: int, changes: Iterable[tuple[bytes, bytes | None, bytes | None]], states: Sequence[core.Version]
+) -> Iterator[Mark]:
+    """Yield marks for the instructions that the changed rows of another table name, in their keys or values."""
+    if table in _UNSEARCHED:
+        return
+    named: set[bytes] = set()
+    for key, before, after in changes:
+        if table == Table.CONTRACTS and key[0] == ContractRow.kind and not (before and after):
+            reference = ContractRow.decode(before or after or b"").decoded_terms().contractID
+            yield reference_mark(reference), int.from_bytes(key[1:4], "big")
+        if table == Table.CORPORATE_ACTIONS and key[0] == Entitled.kind:
+            continue  # These may be millions, and name only accounts.
+        if not is_bookkeeping(table, key):
+            named.update([key[at : at + 32] for at in range(min(len(key), len(key.rstrip(b"\0")) + 4) - 31)])
+            named.update(_IDENTIFIER.findall(before or b""), _IDENTIFIER.findall(after or b""))
+    yield from ((each[:8], IN_TABLE + table) for each in _instructions_among(named, states))
+    if table in _NAME_CONTRACTS:
+        yield from ((each[:8], IN_TABLE + table) for each in _contracts_among(named, states))
+
+
+def transaction_marks(
+    outcome: Outcome, batches: Sequence[core.Columns], states: Sequence[core.Version]
+) -> Iterator[Mark]:
+    """Yield marks for the instructions named by calls, refused transactions and those outside the bulk path."""
+    wanted, first = set(outcome.told), 0
+    wanted.update(start + index for start, records in outcome.calls for index, _ in records_in(records))
+    if any(outcome.codes[::4]) or any(outcome.codes[1::4]):
+        wanted.update(index for index in range(len(outcome)) if outcome.codes[4 * index : 4 * index + 2] != b"\0\0")
+    for columns in batches if wanted else ():
+        for index in wanted.intersection(range(first, first + columns.count)):
+            data = columns.transaction(index - first)
+            identifiers = set(_IDENTIFIER.findall(data))
+            named = _instructions_among(identifiers, states) + _contracts_among(identifiers, states)
+            if outcome.receipt(index).code in _NOT_IN_STATE:
+                operations = SignedTransaction.decode(data, limit_bytes=len(data)).transaction.operations
+                named += [getattr(each, "instruction", b"") for each in operations]
+            yield from ((each[:8], index + 1) for each in named if each)
+        first += columns.count
+
+
+def _instructions_among(identifiers: set[bytes], states: Sequence[core.Version]) -> list[bytes]:
+    table = int(Table.INSTRUCTIONS)
+    having = [state for state in states if state.has_any(table, identifiers)]
+    return list({each for state in having for each in identifiers if state.get(table, each)})
+
+
+def _contracts_among(identifiers: set[bytes], states: Sequence[core.Version]) -> list[bytes]:
+    table = int(Table.CONTRACTS)
+    having = [state for state in states if state.count(table)]
+    return list({each for state in having for each in identifiers if state.get(table, ContractRow.key(each))})

@@ -1,0 +1,143 @@
+"""The report of a block: every movement of units, and every row that it changed.
+
+Events, history and statements read it. It is no part of the state: no root commits to it, and nobody votes on it.
+Whoever has a block's outcome and its batches works it out when it is wanted, so a block that nobody asks about costs
+nothing. What rules in Python moved they have told (``Books.told``); what the core decided in bulk follows from the
+bytes of the transactions and their receipts.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Container, Iterator, Sequence
+from heapq import merge
+from operator import itemgetter
+from struct import Struct
+from typing import Final
+
+from p2pledger import core
+from p2pledger.engine.ledger.books import Written
+from p2pledger.engine.ledger.tables import Table
+from p2pledger.market.execution.transition import Outcome
+from p2pledger.market.features.programs.bulk import records_in, told_by
+from p2pledger.market.holdings.buckets import FREE_SPOT, Spot
+from p2pledger.market.holdings.bulk_tasks import MovedForHolders
+from p2pledger.market.holdings.movement import Cause, MovedInBulk, Movement, moved_in_bulk
+from p2pledger.primitives.chain.transactions import Lock, Release
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.market.buckets import Bucket
+from p2pledger.primitives.market.offers import PlaceOffer
+
+__all__ = ["ChangedRow", "ReportedMovement", "changed_rows", "movement_of", "movements", "told"]
+
+_PAGE: Final = 1_000
+_WRITTEN: Final = Struct(">IB32s")
+
+
+@dataclass(frozen=True, slots=True)
+class ReportedMovement:
+    """``transaction`` is the index in the block of the transaction that moved the units; None for a scheduled task."""
+
+    transaction: int | None
+    movement: Movement
+
+
+@dataclass(frozen=True, slots=True)
+class ChangedRow:
+    """A row as it was before the block and after it; None where there was none."""
+
+    table: Table
+    key: bytes
+    before: bytes | None
+    after: bytes | None
+
+
+def movements(outcome: Outcome, batches: Sequence[core.Columns]) -> Iterator[ReportedMovement]:
+    """All movements of a block in the order in which they were made. ``batches``: those with which it was executed."""
+    for index, item in told(outcome, batches):
+        if isinstance(item, core.PlainMovement):
+            yield ReportedMovement(index, movement_of(item))
+        elif isinstance(item, Movement):
+            yield ReportedMovement(index, item)
+
+
+def told(outcome: Outcome, batches: Sequence[core.Columns]) -> Iterator[tuple[int | None, object]]:
+    """All that the rules of a block told, in order, each with its transaction, as in ``ReportedMovement``.
+
+    What the core moved in bulk comes as ``core.PlainMovement``: for whoever has to go through great blocks quickly.
+    """
+    for item in outcome.due.told:
+        for each in item if isinstance(item, MovedInBulk | MovedForHolders) else (item,):
+            yield None, each
+    first = 0
+    apart = deque(outcome.told)  # in the order of execution, which is that of the indexes
+    dealings = deque(merge(_dealings(outcome), _calls(outcome), key=itemgetter(0)))
+    for columns in batches:
+        codes = outcome.codes[4 * first : 4 * (first + columns.count)]
+        at = 0
+        while apart and apart[0] < first + columns.count:
+            index = apart.popleft() - first
+            yield from _in_bulk(columns, codes, at, index, first, dealings)
+            for item in outcome.told[first + index]:
+                yield first + index, item
+            at = index + 1
+        yield from _in_bulk(columns, codes, at, columns.count, first, dealings)
+        first += columns.count
+
+
+def _in_bulk(
+    columns: core.Columns, codes: bytes, start: int, end: int, first: int, dealings: deque[tuple[int, object]]
+) -> Iterator[tuple[int, object]]:
+    """What the core did between two transactions of a batch, whose first one has the index ``first`` in the block."""
+    for plain in columns.movements(codes, start, end) if start < end else ():
+        index = first + plain.transaction
+        while dealings and dealings[0][0] < index:
+            yield dealings.popleft()
+        yield index, plain
+    while dealings and dealings[0][0] < first + end:
+        yield dealings.popleft()
+
+
+def _dealings(outcome: Outcome) -> Iterator[tuple[int, object]]:
+    """The instructions and offers that the core wrote, and what moved by them, in the order of the transactions."""
+    for first, written, moved in outcome.dealings:
+        told: list[tuple[int, object]] = [*moved_in_bulk(moved)]
+        told += [(index, Written(Table(table), key)) for index, table, key in _WRITTEN.iter_unpack(written)]
+        for index, item in sorted(told, key=itemgetter(0)):
+            yield first + index, item
+
+
+def _calls(outcome: Outcome) -> Iterator[tuple[int, object]]:
+    """The movements and runs of the programs that the core called, in the order of the transactions."""
+    for first, records in outcome.calls:
+        for index, record in records_in(records):
+            for item in told_by(record):
+                yield first + index, item
+
+
+def movement_of(plain: core.PlainMovement) -> Movement:
+    """What the rule of the operation would have moved."""
+    source_spot = target_spot = FREE_SPOT
+    cause = Cause.OWNER
+    if plain.code == Lock.code:
+        target_spot = Spot(Bucket.LOCKED, plain.controller)
+    elif plain.code == PlaceOffer.code:
+        target_spot = Spot(Bucket.ESCROWED, plain.controller)
+    elif plain.code == Release.code:
+        source_spot, cause = Spot(Bucket.LOCKED, plain.controller), Cause.RETURN
+    return Movement(plain.asset, plain.source, source_spot, plain.target, target_spot, plain.amount, cause, plain.code)
+
+
+def changed_rows(before: core.Version, after: core.Version, *, without: Container[int] = ()) -> Iterator[ChangedRow]:
+    """The rows in which two versions of the state differ, by table and key; the cost goes with what differs.
+
+    ``without``: tables that are left out.
+    """
+    for table in after.changed_tables(before):
+        if table in without:
+            continue
+        last: bytes | None = None
+        while page := after.changes(before, table, last, _PAGE):
+            for key, there, here in page:
+                yield ChangedRow(Table(table), key, there, here)
+            last = page[-1][0]

@@ -1,0 +1,91 @@
+"""Tells why a scheduled task runs late: the network made no blocks, or the task waited in a backlog.
+
+Anybody can cause a backlog, so only a pause between blocks is an outage. The state has no time of the previous block.
+It needs none while each block runs all due tasks, because a late task then proves a pause since its due time. A row
+records the blocks only while due tasks are left over (rules version 5).
+
+A transaction may schedule a task at a time that has passed, so that it goes first or keeps its turn. That time says
+nothing about blocks, so the row records such a block too.
+
+The row is deleted with the backlog. A task must therefore look for pauses since its own due time only: an earlier
+backlog would look like a pause.
+"""
+
+from __future__ import annotations
+
+from typing import ClassVar, Final
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext
+from p2pledger.engine.ledger.tables import PartRow, Table
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.schema.forms import Formed
+
+MIN_PAUSE_MS: Final = 60_000
+_MAX_PAUSES: Final = 16
+
+
+@dataclass(frozen=True, slots=True)
+class Pause(Formed):
+    """A period without blocks."""
+
+    start_ms: int
+    end_ms: int
+
+
+@dataclass(frozen=True, slots=True)
+class Backlog(PartRow):
+    """The times of the first and the latest block that left due tasks, and the longest pauses that these tasks saw."""
+
+    table: ClassVar[Table] = Table.SHARED
+    kind: ClassVar[int] = 2
+
+    first_ms: int
+    last_ms: int
+    pauses: tuple[Pause, ...] = ()
+
+
+_KEY: Final = Backlog.key()
+
+
+def backlog_of(books: Books) -> Backlog | None:
+    return books.row(Backlog, _KEY)
+
+
+def start_backlog(books: Books, place: BlockContext) -> None:
+    """Record that overdue tasks wait although this block was made."""
+    if backlog_of(books) is None:
+        books.put(Backlog, _KEY, Backlog(place.time_ms, place.time_ms))
+
+
+def note_backdated(books: Books, place: BlockContext, next_due_ms: int | None) -> None:
+    """After a block's transactions: record the block if they have scheduled a task that already looks delayed."""
+    if place.has(Gate.NO_FAULT_NO_PENALTY) and next_due_ms is not None and next_due_ms < place.time_ms - MIN_PAUSE_MS:
+        start_backlog(books, place)
+
+
+def note_block(books: Books, place: BlockContext, first_due_ms: int | None, next_due_ms: int | None) -> None:
+    """Update the row after a block's tasks. The due times are those of the queue's head before and after them."""
+    row = backlog_of(books)
+    if next_due_ms is None or next_due_ms > place.time_ms:
+        if row is not None:
+            books.put(Backlog, _KEY, None)
+        return
+    row = row or Backlog(place.time_ms, place.time_ms if first_due_ms is None else min(first_due_ms, place.time_ms))
+    pauses = [
+        each
+        for each in (*row.pauses, Pause(row.last_ms, place.time_ms))
+        if each.end_ms - max(each.start_ms, next_due_ms) > MIN_PAUSE_MS
+    ]
+    pauses.sort(key=lambda each: each.start_ms - each.end_ms)
+    books.put(Backlog, _KEY, replace(row, last_ms=place.time_ms, pauses=tuple(pauses[:_MAX_PAUSES])))
+
+
+def pauses_since(books: Books, place: BlockContext, due_ms: int, limit_ms: int) -> list[Pause]:
+    """Return the pauses since ``due_ms`` that are longer than ``limit_ms`` (at least a minute), oldest first."""
+    row = backlog_of(books)
+    pauses = (Pause(due_ms, place.time_ms),) if row is None else (*row.pauses, Pause(row.last_ms, place.time_ms))
+    periods = sorted((max(each.start_ms, due_ms), each.end_ms) for each in pauses)
+    return [Pause(start_ms, end_ms) for start_ms, end_ms in periods if end_ms - start_ms > limit_ms]

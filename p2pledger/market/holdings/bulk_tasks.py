@@ -1,0 +1,107 @@
+"""Lets a scheduled task hand runs of plain holders to the compiled core (``native/market/servicing.c``).
+
+The task's handler keeps its own rows, its progress and its cost. It processes its holders with ``in_runs``: the core
+takes those that follow until one needs the rule, the rule takes that one, and so on. The result does not depend on
+where the runs end, so a node without the compiled core gets the same by the rule alone.
+
+The core reads and writes the branch. The task's books are therefore posted before each run, and a savepoint before the
+first one lets ``agenda.py`` undo a task that fails. No ``Books.mark`` or ``Books.rows`` may be in use across a run.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator
+from fractions import Fraction
+from itertools import chain, starmap
+from struct import iter_unpack
+from typing import TypeAlias
+
+from p2pledger import core
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.tables import Asset
+from p2pledger.market.holdings.movement import Movement
+from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.deferred import dataclass
+
+CoreRatio: TypeAlias = tuple[int, int, int]
+"""A numerator, a denominator and a ``Rounding``."""
+
+
+class TaskBooks(Books):
+    """The books of one scheduled task. ``has_runs``: the task has come to work that a compiled core may do."""
+
+    __slots__ = ("_assets_read", "_branch", "_savepoint", "has_runs", "uses_core")
+
+    def __init__(self, branch: core.Branch, *, uses_core: bool) -> None:
+        super().__init__(branch)
+        self._branch, self.uses_core, self.has_runs = branch, uses_core, False
+        self._savepoint: core.Version | None = None
+        self._assets_read: dict[bytes, Asset | None] = {}
+
+    @property
+    def used_core(self) -> bool:
+        """Whether the task has written to the branch."""
+        return self._savepoint is not None
+
+    def posted(self) -> core.Branch:
+        """Return the branch with all writes so far."""
+        if self._savepoint is None:
+            self._savepoint = self._branch.savepoint()
+        self._assets_read = self._seen.get(Asset, {}) | self._assets_read
+        self.post(self._branch)
+        return self._branch
+
+    def assets_read(self, flag: int) -> list[bytes]:
+        earlier = [asset for asset, row in self._assets_read.items() if row is not None and row.flags & flag]
+        return earlier + super().assets_read(flag)
+
+    def undo_runs(self) -> None:
+        """Restore the branch as it was before the task."""
+        assert self._savepoint is not None, "the task has had no run"
+        self._branch.restore(self._savepoint)
+
+
+def in_runs(
+    books: Books, limit: int, in_core: Callable[[core.Branch, int], int], in_python: Callable[[int], int]
+) -> int:
+    """Process up to ``limit`` holders, and return their number.
+
+    Both functions continue after the last holder, process at most so many, and return how many. ``in_core`` may stop
+    anywhere; ``in_python`` stops early only at the end.
+    """
+    if not isinstance(books, TaskBooks):
+        return in_python(limit)
+    books.has_runs = True
+    if not books.uses_core:
+        return in_python(limit)
+    done, step = 0, 1
+    while done < limit:
+        plain = in_core(books.posted(), limit - done)
+        done += plain
+        step = 1 if plain else 2 * step  # Where few holders are plain, asking the core for each would cost most.
+        if asked := min(step, limit - done):
+            found = in_python(asked)
+            done += found
+            if found < asked:
+                break
+    return done
+
+
+def core_ratio(ratio: Fraction, rounding: int = 0) -> CoreRatio | None:
+    """Return a ratio as the core takes it, or None if its lowest terms exceed 64 bits."""
+    return (ratio.numerator, ratio.denominator, rounding) if max(ratio.as_integer_ratio()) <= U64_MAX else None
+
+
+@dataclass(frozen=True, slots=True)
+class MovedForHolders:
+    """The movements of a run, which become objects only when somebody reads them.
+
+    ``data`` has each holder's account and ``amounts`` numbers of 8 bytes, from which ``expand`` makes its movements.
+    """
+
+    data: bytes
+    amounts: int
+    expand: Callable[..., Iterable[Movement]]
+
+    def __iter__(self) -> Iterator[Movement]:
+        return chain.from_iterable(starmap(self.expand, iter_unpack(f">32s{self.amounts}Q", self.data)))

@@ -1,0 +1,26 @@
+"""Account and asset flags, which trigger guards when units move."""
+
+from __future__ import annotations
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import require_account, require_asset
+from p2pledger.engine.ledger.tables import AccountFlag, AssetFlag
+from p2pledger.primitives.frozen_records import replace
+
+__all__ = ["set_account_flag", "set_asset_flag"]
+
+
+def set_account_flag(books: Books, account: bytes, flag: AccountFlag, on: bool) -> None:
+    """``unknown_account`` where there is none."""
+    row = require_account(books, account)
+    flags = row.flags | flag if on else row.flags & ~flag
+    if flags != row.flags:
+        books.put_account(account, replace(row, flags=int(flags)))
+
+
+def set_asset_flag(books: Books, asset: bytes, flag: AssetFlag, on: bool) -> None:
+    """``unknown_asset`` where there is none."""
+    row = require_asset(books, asset)
+    flags = row.flags | flag if on else row.flags & ~flag
+    if flags != row.flags:
+        books.put_asset(asset, replace(row, flags=int(flags)))

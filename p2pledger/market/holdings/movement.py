@@ -1,0 +1,159 @@
+"""Movements, and the interface of guards.
+
+A *movement* gives the asset and amount, the source and target (account and spot), and the cause. Rules create
+movements; ``market/move.py`` consults the guards and applies them.
+
+The *cause* selects the guards:
+
+    cause         meaning                                             validated by          sums
+    OWNER         a new, voluntary use                                every guard           -
+    SETTLEMENT    a delivery under an irrevocable instruction         order guards only     -
+    RETURN        back to the owner's free units                      order guards only     -
+    ORDER         by a regulatory order                               none                  -
+    CREATION      units are created (no source)                       every guard, supply   issued grows
+    DESTRUCTION   units are destroyed (no target)                     every guard, supply   redeemed grows
+    REDEMPTION    a bond is repaid (no target)                        order guards only     redeemed grows
+    ARRIVAL       units come from another register (no source)        every guard           FLOWS in grows
+    DEPARTURE     units go to another register (no target)            every guard           FLOWS out grows
+
+Every guard whose flags match is notified of every movement, whatever its cause. ``leaving`` is called for the source,
+and ``entering`` for the target if it is a different account.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from dataclasses import field
+from enum import Enum
+from struct import Struct
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol
+
+from p2pledger._moved import moved_names
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext
+from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot
+from p2pledger.primitives.deferred import dataclass
+
+__all__ = ["Cause", "Guard", "MovedInBulk", "Movement", "Note", "Purpose", "SupplyGuard", "moved_in_bulk"]
+
+if not TYPE_CHECKING:
+    __getattr__ = moved_names(__name__)
+
+
+class Cause(Enum):
+    """Why units move."""
+
+    OWNER = "owner"
+    SETTLEMENT = "settlement"
+    RETURN = "return"
+    ORDER = "order"
+    CREATION = "creation"
+    DESTRUCTION = "destruction"
+    ARRIVAL = "arrival"
+    DEPARTURE = "departure"
+    REDEMPTION = "redemption"
+
+
+class Purpose(NamedTuple):
+    """The record for which units move, for statements (``market/history/causes.py``). No rule or guard reads it."""
+
+    record: Any
+    identifier: bytes = b""
+
+
+class Note(NamedTuple):
+    """A fact about a record that its rows do not keep. A rule appends it to ``Books.told`` before the movements."""
+
+    identifier: bytes
+    value: Any
+
+
+@dataclass(frozen=True, slots=True)
+class Movement:
+    """``source`` None: units come into being or arrive; ``target`` None: they cease to be or depart.
+
+    ``operation`` is the code of the operation that moves them; 0 where the ledger does so by itself (a scheduled task).
+    ``is_owed``: the ledger performs a repo or a contract, or collects a debt.
+    """
+
+    asset: bytes
+    source: bytes | None
+    source_spot: Spot
+    target: bytes | None
+    target_spot: Spot
+    amount: int
+    cause: Cause
+    operation: int
+    purpose: Purpose | None = field(default=None, compare=False, repr=False)
+    is_owed: bool = field(default=False, compare=False, repr=False)
+
+    @property
+    def spot(self) -> Spot:
+        """The encumbered spot that the units enter or leave, else the free one."""
+        return self.target_spot if self.target_spot.reference else self.source_spot
+
+    def __post_init__(self) -> None:
+        assert (self.source is None) == (self.cause in _WITHOUT_SOURCE), "only what comes into being has no source"
+        assert (self.target is None) == (self.cause in _WITHOUT_TARGET), "only what ceases to be has no target"
+        assert self.source != self.target or self.source_spot != self.target_spot, "from a spot to itself"
+        if self.cause is Cause.RETURN:
+            assert self.target == self.source, "a return goes to the owner"
+            assert self.target_spot == FREE_SPOT, "a return goes to the free units"
+
+
+_WITHOUT_SOURCE: Final = frozenset({Cause.CREATION, Cause.ARRIVAL})
+_WITHOUT_TARGET: Final = frozenset({Cause.DESTRUCTION, Cause.DEPARTURE, Cause.REDEMPTION})
+
+
+@dataclass(frozen=True, slots=True)
+class MovedInBulk:
+    """What due settlements moved that the core made, as it tells it (``Branch.settle_due``); read when it is wanted."""
+
+    data: bytes
+
+    def __iter__(self) -> Iterator[Movement]:
+        return (movement for _, movement in moved_in_bulk(self.data))
+
+    def count(self) -> int:
+        """Return the number of trades."""
+        return len({fields[4] for fields in _MOVED.iter_unpack(self.data)})
+
+
+_MOVED: Final = Struct(">IBBB32s16s32s32sQ")
+_CAUSES: Final = {Bucket.SETTLING: Cause.SETTLEMENT, Bucket.COMMITTED: Cause.RETURN}
+
+
+def moved_in_bulk(data: bytes) -> Iterator[tuple[int, Movement]]:
+    """The movements that the core tells apart (``Branch.dealings_moved``), each with the index of its transaction."""
+    for index, operation, left, came, reference, asset, giver, taker, amount in _MOVED.iter_unpack(data):
+        source, target = (Spot(Bucket(bucket), reference) if bucket else FREE_SPOT for bucket in (left, came))
+        is_release = source.bucket is Bucket.ESCROWED and giver == taker
+        cause = Cause.RETURN if is_release else _CAUSES.get(source.bucket, Cause.OWNER)
+        yield index, Movement(asset, giver, source, taker, target, amount, cause, operation)
+
+
+class Guard(Protocol):
+    """Asked where the asset has one of ``asset_flags``, or an account of either side one of ``account_flags``.
+
+    ``leaving`` and ``entering`` raise Refused, with the name of the rule; the books are as they were before the
+    movement. ``moved`` hears of it when it is done: it keeps counters, and yields the movements that follow, each of
+    which is made before it goes on. It must not refuse.
+    """
+
+    @property
+    def asset_flags(self) -> int: ...
+
+    @property
+    def account_flags(self) -> int: ...
+
+    def leaving(self, books: Books, place: BlockContext, movement: Movement, /) -> None: ...
+
+    def entering(self, books: Books, place: BlockContext, movement: Movement, /) -> None: ...
+
+    def moved(self, books: Books, place: BlockContext, movement: Movement, /) -> Iterable[Movement] | None: ...
+
+
+class SupplyGuard(Protocol):
+    """Asked about every creation and destruction. Raises Refused, with the name of the rule."""
+
+    def judge(self, books: Books, place: BlockContext, movement: Movement, /) -> None: ...

@@ -1,0 +1,135 @@
+"""``python -m p2pledger.market.index DIRECTORY``: the index of the node of this directory, which runs.
+
+A node starts it (``launcher.py``). It tells one JSON object on its output: {"port": 40123}, or {"error": "...", "code":
+"..."} where it could not begin or go on. When its input ends, the node is gone, and it ends.
+"""
+
+from __future__ import annotations
+
+import gc
+import json
+import os
+import sys
+from pathlib import Path
+from typing import Final
+
+if __name__ == "__main__":
+    gc.disable()  # Nothing of what is imported is garbage.
+
+import trio
+
+from p2pledger.engine.directory.config import INDEX_FOLDER, load_config, load_genesis, load_keypair
+from p2pledger.engine.network.certificates import NodeCertificate
+from p2pledger.engine.network.effects import OBSERVER
+from p2pledger.engine.network.handshake import LocalEnd
+from p2pledger.engine.network.transport import Sessions
+from p2pledger.engine.storage.errors import DamagedStore
+from p2pledger.engine.storage.final_blocks import Finals
+from p2pledger.market.index.follower import Follower
+from p2pledger.market.index.migration import Migration
+from p2pledger.market.index.pruning import prune_step, waiting_for
+from p2pledger.market.index.service import Service
+from p2pledger.market.index.store import INDEX_FILE, Index, remove_index
+from p2pledger.primitives.errors import P2PLedgerError, leaves
+
+__all__ = ["main"]
+
+_LOOK_EVERY_S: Final = 0.04
+"""How often it looks for new final blocks. The node does not have to say that there are any."""
+_REST: Final = 4
+"""Times as long as the last blocks took it rests, so that under load the next ones gather: together they cost less."""
+_LONGEST_REST_S: Final = 0.5
+_MANY_BLOCKS: Final = 64
+"""Blocks behind the node from which on it does not rest."""
+_HOLD_NOTE_S: Final = 600.0
+"""How often it says that pruning waits for a hold."""
+_NICENESS: Final = 10
+"""Where processors are scarce, trades come first."""
+
+
+def _tell(**values: object) -> None:
+    print(json.dumps(values), flush=True)
+
+
+async def _run(directory: Path) -> None:
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(_end_with_node)
+        config, genesis, keypair = load_config(directory), load_genesis(directory), load_keypair(directory)
+        keypair.unlock()
+        finals = Finals(directory, genesis.network_id, keypair.public_key)
+        index = Index(directory / INDEX_FOLDER, genesis.network_id)
+        follower = await trio.to_thread.run_sync(Follower, config, genesis, finals, index)
+        sessions = Sessions(
+            LocalEnd(genesis.hash, keypair, OBSERVER, config.name),
+            NodeCertificate.fresh(),
+            admit=lambda identity: service.admit(identity),
+            deliver=lambda events: service.deliver(events),
+            log=lambda level, event, fields: None,
+            max_sessions_per_address=config.max_sessions_per_address,
+        )
+        service = Service(
+            genesis,
+            keypair.public_key,
+            finals,
+            index,
+            follower,
+            nursery,
+            sessions.send,
+            sessions.end,
+            serves_parties=config.serves_parties,
+        )
+        port = await sessions.listen(config.listen_host, config.index_port)
+        await nursery.start(sessions.run)
+        _tell(port=port)
+        check_hold_s, migration = trio.current_time(), Migration(directory, genesis, finals, index)
+        if is_migrating := index.explained_height is not None:
+            _tell(note=f"Movements up to height {index.marked_from - 1} get their business causes in the background")
+        while True:
+            if config.index_keep_days and trio.current_time() >= check_hold_s:
+                check_hold_s = trio.current_time() + _HOLD_NOTE_S
+                if hold := waiting_for(index, directory, config.index_keep_days):
+                    _tell(note=f"The index is not pruned: {hold.waiting()}")
+            for note in index.notes:
+                _tell(note=note)
+            index.notes.clear()
+            begun_s = trio.current_time()
+            if follower.behind:
+                service.tell(await trio.to_thread.run_sync(follower.advance))
+            while config.index_keep_days and await trio.to_thread.run_sync(
+                prune_step, index, directory, config.index_keep_days
+            ):
+                if trio.current_time() - begun_s > _LONGEST_REST_S:
+                    break  # New blocks go first.
+            if is_migrating:
+                is_migrating = await trio.to_thread.run_sync(migration.step, _LONGEST_REST_S)
+            elif follower.behind < _MANY_BLOCKS:
+                took_s = trio.current_time() - begun_s
+                await trio.sleep(min(max(_LOOK_EVERY_S, _REST * took_s), _LONGEST_REST_S))
+
+
+async def _end_with_node() -> None:
+    """At once: whatever was not written yet can be made again, and the next node may be starting."""
+    async with trio.lowlevel.FdStream(os.dup(sys.stdin.fileno())) as node:
+        while await node.receive_some(1):
+            pass
+    os._exit(0)
+
+
+def main() -> int:
+    """Keep the index until the node ends; the exit code."""
+    os.nice(_NICENESS)
+    directory = Path(sys.argv[1])
+    try:
+        trio.run(_run, directory)
+    except* P2PLedgerError as group:
+        error = leaves(group)[0]
+        _tell(error=str(error), code=getattr(error, "code", ""))
+        if isinstance(error, DamagedStore) and error.where.endswith(INDEX_FILE):
+            remove_index(directory / INDEX_FOLDER)  # The next start makes it anew.
+    return 1
+
+
+if __name__ == "__main__":
+    gc.freeze()
+    gc.enable()
+    sys.exit(main())

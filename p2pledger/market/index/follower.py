@@ -1,0 +1,165 @@
+"""Follows the final blocks of a node into its index.
+
+The state after the newest block of the index is in memory. When the process starts it is made again: from the newest
+snapshot that is not younger, or the genesis, and the blocks after it. Mostly that is a snapshot of the node. An index
+that is far behind finds only younger ones there, so it keeps one of its own in ``index/`` until it has come nearer.
+
+An index that is not of this chain, since the node was set back or synced anew, is thrown away and made again from the
+first block on. Beside a pruned store it begins with the snapshot that the store stands on.
+"""
+
+from __future__ import annotations
+
+import gc
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
+from dataclasses import replace
+from typing import Final
+
+from p2pledger import core
+from p2pledger.engine.directory.config import INDEX_FOLDER, ServerConfig
+from p2pledger.engine.ledger.snapshot import export_chunks
+from p2pledger.engine.ledger.tables import KEY_WIDTHS
+from p2pledger.engine.storage.errors import SnapshotFailed
+from p2pledger.engine.storage.final_blocks import Finals
+from p2pledger.engine.storage.snapshots import Snapshots
+from p2pledger.market.history.by_account import first_history, history_of
+from p2pledger.market.index.execution import Execution
+from p2pledger.market.index.store import Index
+from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.votes import VoteKind
+from p2pledger.primitives.responses.history import History
+
+__all__ = ["Follower"]
+
+_MOST_BLOCKS: Final = 256
+"""Most blocks that are written together."""
+_MOST_TRANSACTIONS: Final = 20_000
+"""Transactions from which on no further block joins them."""
+_MIN_ITEMS: Final = 200_000
+_STATE_ROWS_PER_ITEM: Final = 2
+"""No further block joins them once their rows, entries and marks reach ``_MIN_ITEMS`` and half the state's rows.
+So their memory is bounded by the state's. A fixed number would rewrite the pages of a large state more often."""
+_FAR_BEHIND: Final = 4
+"""Distances between snapshots of the node: an index that keeps up always finds one of these nearer than that."""
+
+
+@contextmanager
+def without_collector() -> Iterator[None]:
+    """Histories are many tuples and no cycles, which the garbage collector would only traverse again and again."""
+    was_enabled = gc.isenabled()
+    gc.disable()
+    try:
+        yield
+    finally:
+        if was_enabled:
+            gc.enable()
+
+
+class Follower:
+    """``index`` grows by ``advance``; ``newest`` is the last height that was executed, and the state after it."""
+
+    def __init__(self, config: ServerConfig, genesis: Genesis, finals: Finals, index: Index) -> None:
+        self._directory = config.directory
+        self._own = Snapshots(config.directory / INDEX_FOLDER, network_id=genesis.network_id, keep=1)
+        self._most_again = _FAR_BEHIND * config.snapshot_every
+        """Most blocks that a start is to execute again."""
+        self._refused_height = 0
+        """At which the disk did not take a snapshot."""
+        self._genesis = genesis
+        self._finals = finals
+        self._index = index
+        self._awaits_certificate = True
+        """A block has retired records, or may have, and no later one has a finalisation in the index yet."""
+        self._begin()
+
+    @property
+    def _block(self) -> Block:
+        return self._execution.block
+
+    @property
+    def newest(self) -> tuple[int, core.Version]:
+        return self._execution.newest
+
+    @property
+    def version(self) -> core.Version:
+        """The state after the newest block that was executed."""
+        return self.newest[1]
+
+    @property
+    def behind(self) -> int:
+        """Final blocks that are not in the index yet; less than 0 where the node was set back."""
+        return self._finals.newest() - self._index.height
+
+    @without_collector()
+    def advance(self) -> set[bytes]:
+        """Index some of the next blocks. Return the accounts and the streams of executions that have new entries."""
+        if not self._is_of_this_chain():
+            self._begin()
+        histories: list[History] = []
+        newest, transactions = self._finals.newest(), 0
+        room = max(_MIN_ITEMS, sum(map(self.version.count, KEY_WIDTHS)) // _STATE_ROWS_PER_ITEM)
+        while self._block.height < newest and len(histories) < _MOST_BLOCKS and transactions < _MOST_TRANSACTIONS:
+            before = self.version
+            block, outcome, batches = self._execution.execute_next()
+            histories.append(history := self._certified(history_of(block, before, outcome, batches)))
+            transactions += len(outcome)
+            room -= len(history.rows) + len(history.marks) + sum(map(len, history.entries.values()))
+            room -= sum(map(len, history.executions.values()))
+            if room <= 0:
+                break
+        if histories:
+            self._index.write(histories)
+            self._keep_snapshot()
+        return {each for history in histories for each in (*history.entries, *history.executions)}
+
+    def _certified(self, history: History) -> History:
+        """Add the first finalisation above a retirement, so that its proof outlives the node's blocks."""
+        if self._awaits_certificate and (certificate := self._finals.certificate(VoteKind.FINALISE, history.id)):
+            history, self._awaits_certificate = replace(history, certificate=certificate), False
+        self._awaits_certificate |= bool(history.retirement)
+        return history
+
+    def _keep_snapshot(self) -> None:
+        """Sees to it that the next start finds one that is near: one of the node's, or else one of its own."""
+        height = self._block.height
+
+        def is_near(heights: Iterable[int]) -> bool:
+            return any(height - self._most_again < at <= height for at in heights)
+
+        if is_near(self._execution.of_node.heights()):
+            self._own.remove()
+        elif not is_near((0, self._refused_height, *self._own.heights())):
+            try:
+                self._own.write(height, self._block.id, self.version.root(), export_chunks(self.version))
+            except SnapshotFailed as error:  # Nothing is lost: the next start takes longer.
+                self._index.notes.append(str(error))
+                self._refused_height = height
+
+    # --- the beginning ------------------------------------------------------------------------------------------------
+
+    def _is_of_this_chain(self) -> bool:
+        height = self._index.height
+        anchor = self._finals.anchor()
+        if height < anchor or (self._index.base and not anchor and not self._index.is_pruned):
+            return False  # The node has pruned what the index lacks, or has fetched all blocks anew.
+        return height == 0 or self._finals.block_id(height) == self._index.block
+
+    def _begin(self) -> None:
+        """Makes the state after the newest block of the index, or begins the index."""
+        if self._index.height >= 0 and not self._is_of_this_chain():
+            self._index.notes.append(
+                f"The index is rebuilt: the block of its height {self._index.height} is not final here"
+            )
+            self._index.clear()
+        execution = self._execution = Execution(self._directory, self._genesis, self._finals)
+        if self._index.height < 0:
+            self._index.write([first_history(execution.block, execution.version)])
+        self._own.remove(above_height=self._index.height)
+        for snapshots in (execution.of_node, self._own):
+            execution.skip_to_snapshot(snapshots, self._index.height)
+        while self._block.height < self._index.height:
+            execution.execute_next()
+            if self._block.height % _MOST_BLOCKS == 0:
+                self._keep_snapshot()

@@ -1,0 +1,94 @@
+"""Starts the index process for a node, and restarts it when it ends."""
+
+from __future__ import annotations
+
+import subprocess
+from collections.abc import Awaitable, Callable
+from pathlib import Path
+from typing import Any, Final
+
+import trio
+
+from p2pledger.engine.directory.config import KEY_FILE
+from p2pledger.engine.server.children import module_command
+from p2pledger.engine.signers.encrypted import environment_for
+from p2pledger.primitives.text.parsers import parse_json
+
+__all__ = ["keep_index"]
+
+_FIRST_PAUSE_S: Final = 0.5
+_LAST_PAUSE_S: Final = 60.0
+"""Between an end and the next start; each is twice as long as the one before, until one has run for as long as this."""
+_PATIENCE_S: Final = 2.0
+"""For an index that is to end."""
+
+
+Log = Callable[[str, str, tuple[tuple[str, str | int], ...]], None]
+
+
+async def keep_index(directory: Path, listens: Callable[[int], Awaitable[None]], log: Log) -> None:
+    """Until it is cancelled. ``listens`` is told the port of the index, and 0 when it has ended.
+
+    Whatever becomes of the index, the node goes on.
+    """
+    pause_s = _FIRST_PAUSE_S
+    while True:
+        begun_s = trio.current_time()
+        sentence = await _run(directory, listens, log)
+        log("error", "index_ended", (("sentence", sentence),))
+        if trio.current_time() - begun_s > _LAST_PAUSE_S:
+            pause_s = _FIRST_PAUSE_S
+        await listens(0)
+        await trio.sleep(pause_s)
+        pause_s = min(2 * pause_s, _LAST_PAUSE_S)
+
+
+async def _run(directory: Path, listens: Callable[[int], Awaitable[None]], log: Log) -> str:
+    """One process, from its start to its end; why it has ended."""
+    command = module_command("p2pledger.market.index", str(directory))
+    try:
+        process = await trio.lowlevel.open_process(
+            command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, env=environment_for(directory / KEY_FILE)
+        )
+    except OSError as error:
+        return f"it cannot be started: {error.strerror or error}"
+    assert process.stdout is not None
+    sentence, unread = "it was killed", b""
+    try:
+        async for data in process.stdout:
+            *lines, unread = (unread + data).split(b"\n")
+            for line in lines:
+                said = _object_in(line)
+                if "port" in said:
+                    log("info", "index_listening", (("port", said["port"]),))
+                    await listens(said["port"])
+                elif "error" in said:
+                    sentence = said["error"]
+                else:
+                    log("warning", "index_note", (("sentence", said["note"]),))
+    finally:
+        with trio.CancelScope(shield=True):
+            await _end(process)
+    return sentence
+
+
+def _object_in(line: bytes) -> dict[str, Any]:
+    """What it tells; anything else is a note."""
+    try:
+        said = parse_json(line)
+    except ValueError:
+        said = None
+    return said if isinstance(said, dict) else {"note": line.decode("utf-8", "replace")}
+
+
+async def _end(process: trio.Process) -> None:
+    """The end of its input ends it."""
+    assert process.stdin is not None
+    assert process.stdout is not None
+    await process.stdin.aclose()
+    with trio.move_on_after(_PATIENCE_S):
+        await process.wait()
+    if process.poll() is None:
+        process.kill()
+        await process.wait()
+    await process.stdout.aclose()

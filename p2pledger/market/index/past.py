@@ -1,0 +1,317 @@
+"""The market as any block left it: what views tell, from the index of a node.
+
+The process of the index answers clients with it, and so may any other one on this machine that reads along.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from itertools import islice
+from pathlib import Path
+from typing import Final
+
+from p2pledger import core
+from p2pledger.engine.directory.config import INDEX_FOLDER, SNAPSHOTS_FOLDER, load_genesis, load_keypair
+from p2pledger.engine.ledger.books import Readable
+from p2pledger.engine.ledger.chainspec import Chainspec
+from p2pledger.engine.ledger.finality import Turn
+from p2pledger.engine.ledger.genesis_state import genesis_state
+from p2pledger.engine.ledger.rule import BlockContext
+from p2pledger.engine.ledger.rules_in_force import rules_after
+from p2pledger.engine.ledger.snapshot import import_chunks
+from p2pledger.engine.storage.errors import StorageFailed
+from p2pledger.engine.storage.final_blocks import Finals
+from p2pledger.engine.storage.snapshots import Snapshots
+from p2pledger.market.conditions.parties import accounts_of
+from p2pledger.market.features.retention.views import MAY_HAVE_RETIRED
+from p2pledger.market.features.settlement.rows import participants_of, require_instruction
+from p2pledger.market.features.settlement.views import concerns, instruction
+from p2pledger.market.index import programs
+from p2pledger.market.index.executions import settled_fills
+from p2pledger.market.index.identifiers import past_identifiers
+from p2pledger.market.index.reader import IndexReader
+from p2pledger.market.index.retired import instructions_named, last_height_of_view, repos_beginning, trade_day_at
+from p2pledger.market.index.tape import book_bars, book_trades
+from p2pledger.market.overview import views
+from p2pledger.market.overview.identifiers import arguments_of
+from p2pledger.market.reading.access import NoView, Reading, optional
+from p2pledger.market.reading.days import calendar_of, close_of
+from p2pledger.market.reading.readers import NotEntitled, Reader
+from p2pledger.primitives.chain.blocks import Block, Header
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.codec import Fields, Value, decode_own
+from p2pledger.primitives.responses.executions import BookBars, BookTrades
+from p2pledger.primitives.responses.history import INDEXED_RECORDS, UNKNOWN_TRADING_ORDER, Moment
+from p2pledger.primitives.responses.identifiers import MAX_MATCHES, Identifiers
+from p2pledger.primitives.responses.storage import Pruned
+from p2pledger.primitives.responses.views import InstructionLine, InstructionList, Settled, pack
+from p2pledger.primitives.text.dates import day_of_text
+
+__all__ = ["NotKept", "Past"]
+
+_NO_KEY: Final = bytes(32)
+"""Of readers who show none."""
+_MAX_LINES: Final = 100
+_MAX_CANDIDATES: Final = 2_000
+"""Instructions of one reference that are looked at, the newest first."""
+_LAST_DAY: Final = day_of_text("9999-12-31")
+
+
+class NotKept(Exception):
+    """The index has no such height; ``height`` is the nearest one that it has."""
+
+    def __init__(self, height: int, sentence: str) -> None:
+        super().__init__(sentence)
+        self.height = height
+
+
+class Past:
+    """``newest`` gives the newest state, where it is at hand; otherwise that is read from the index, too.
+
+    The newest state decides access, whatever height is asked for.
+    """
+
+    def __init__(
+        self,
+        genesis: Genesis,
+        node_key: bytes,
+        finals: Finals,
+        index: IndexReader,
+        newest: Callable[[], Readable] | None = None,
+    ) -> None:
+        self.genesis, self.finals, self.index = genesis, finals, index
+        self.node_key = node_key
+        self._spec = Chainspec.of(genesis)
+        self._newest = newest or (lambda: index.at(index.height))
+
+    @classmethod
+    def beside(cls, directory: Path) -> Past:
+        """Of the node of this directory, for another process. StorageFailed ``no_index`` where it has none."""
+        genesis, key = load_genesis(directory), load_keypair(directory).public_key
+        index = IndexReader(directory / INDEX_FOLDER, genesis.network_id)
+        try:
+            return cls(genesis, key, Finals(directory, genesis.network_id, key), index)
+        except BaseException:
+            index.close()
+            raise
+
+    @classmethod
+    def wait_beside(cls, directory: Path, within_s: float) -> Past:
+        """Like ``beside``, but wait for a node that has just started to create its index."""
+        until_s = time.monotonic() + within_s
+        while True:
+            try:
+                return cls.beside(directory)
+            except StorageFailed as error:
+                if error.code != "no_index" or time.monotonic() > until_s:
+                    raise
+            time.sleep(0.1)
+
+    def catch_up(self, within_s: float) -> int:
+        """Wait until the index reaches the height that is final now, or the time is over. Return that height."""
+        final, until_s = self.finals.newest_durable(), time.monotonic() + within_s
+        while self.index.height < final and time.monotonic() < until_s:
+            time.sleep(0.02)
+        return final
+
+    def close(self) -> None:
+        self.index.close()
+        self.finals.close()
+
+    @property
+    def first_height(self) -> int:
+        """The oldest block whose transactions can be read. The state before it is known as well."""
+        return max(self.finals.first(), self.index.base + 1)
+
+    def require_state(self, height: int) -> None:
+        """Pruned unless the state after this height, and all that happened since, is known here."""
+        # Blocks of a migrated index have their headers in the block store only.
+        first = max(self.index.base + 1, min(self.finals.first(), self.index.marked_from + 1))
+        if height + 1 < first:
+            raise Pruned(f"the past up to height {first - 1}", first)
+
+    def header(self, height: int) -> Header:
+        """Return the header of a final block, also if the node has pruned it. Pruned if the index lacks it too."""
+        if stored := self.index.header(height):
+            return Header.of(decode_own(stored[0], what="header"))
+        return (Block.decode(self.finals.block(height)) if height else self.genesis.block).header
+
+    def replay_base(self, height: int) -> tuple[int, bytes, core.Version]:
+        """Height, block and state from which blocks are executed again to reach a height. Pruned if there is none."""
+        anchor = self.finals.anchor()
+        if not anchor:
+            return 0, self.genesis.block.id, genesis_state(self.genesis)
+        if height < anchor:
+            raise Pruned("the state from which these blocks would be executed again", anchor + 1)
+        snapshots = Snapshots(self.index.path.parent.parent / SNAPSHOTS_FOLDER, network_id=self.genesis.network_id)
+        snapshot = snapshots.check(snapshots.path_of(anchor))
+        return anchor, snapshot.block_id, import_chunks(snapshot.rows(), root=snapshot.state_root)
+
+    def turns(self) -> list[Turn]:
+        """The proofs of the validators that the node has recorded, from epoch 2 on."""
+        return [Turn.decode(data) for data in self.finals.turns()]
+
+    def height_at(self, time_ms: int) -> int:
+        """The last block that was not later. NotKept where all are."""
+        height = self.index.height_at(time_ms)
+        if height < 0:
+            raise NotKept(0, "the network is younger than that; its first block has height 0")
+        return height
+
+    def moment(self, kind: str, number: int, register: bytes = b"", *, final: int) -> Moment:
+        """The block that answers for a ``height``, a ``time`` in ms or the end of a ``day`` of a register.
+
+        The newest block answers for what is not final yet, and the first one for what was before it. NotKept where the
+        right block is final but the index has not reached it: an earlier one would be a wrong answer. ``final``
+        is the node's final height when the question came.
+        """
+        index, newest = self.index, self.index.height
+        asked_ms, calendar = 0 if kind == "height" else number, ""
+        if kind == "day":
+            row = calendar_of(self._newest(), register)
+            asked_ms, calendar = close_of(row, min(number, _LAST_DAY)), row.name
+        height = min(newest, number if kind == "height" else max(0, index.height_at(asked_ms)))
+        self.require_state(max(height, 0))
+        if height == newest < final:
+            if kind == "height":
+                is_above = number > newest
+            elif self.finals.newest() > newest:
+                is_above = asked_ms >= self.header(newest + 1).time_ms
+            else:  # The next block is still in the record log.
+                is_above = asked_ms >= (index.time_at(newest) or 0)
+            if is_above:
+                raise NotKept(newest, f"the index has reached height {newest} of {final}, and that block is above it")
+        return Moment(height, index.block_at(height) or b"", index.time_at(height) or 0, asked_ms, calendar)
+
+    def reader(self, key: bytes = _NO_KEY, session: str = "") -> Reader:
+        """What may be told to a key, in a session of this name."""
+        return Reader(self._newest(), key, session, self.node_key)
+
+    def place(self, height: int) -> BlockContext:
+        """Where a view stands that is asked for a height. NotKept where the index has not come so far."""
+        newest = self.index.height
+        if not 0 <= height <= newest:
+            raise NotKept(max(0, newest), f"height {height} is not in the index; the newest there is {newest}")
+        self.require_state(height)
+        if height < newest:  # Views use the rules of the next block.
+            rules = self.header(height + 1).protocol_version
+            time_ms = self.index.time_at(height) or 0
+        else:
+            header = self.header(height)
+            rules, time_ms = rules_after(header, self.index.at(height), self._spec), header.time_ms
+        return BlockContext(height, time_ms, self._spec, rules)
+
+    def view(
+        self, name: str, arguments: tuple[Value, ...], *, height: int, key: bytes = _NO_KEY, session: str = ""
+    ) -> bytes:
+        """The encoded response of a view (``overview/views.py``) about the state after the block of a height.
+
+        A record that has retired by then is read from the last state that had it. NotKept; NoView and PeerFault as
+        views raise them.
+        """
+        return self.view_at(name, arguments, height, self.reader(key, session))[1]
+
+    def view_at(self, name: str, arguments: tuple[Value, ...], height: int, scope: Reader) -> tuple[int, bytes]:
+        """Like ``view``, and also return the height of the state that answered."""
+        if name == "retired_instructions":
+            fields = Fields(arguments, what=f"view {name}", count=3)
+            text, party, by = fields.text("text", most=63), optional(fields, "party"), optional(fields, "by")
+            return height, pack(InstructionList(self.retired_instructions(text, height, scope, party, by), b""))
+        if name == "past_identifiers":
+            kind, digits = arguments_of(Fields(arguments, what=f"view {name}", count=2))
+
+            def read_at(at: int) -> Reading:
+                return Reading(self.index.at(at), self.place(at), scope.key, scope)
+
+            matches = past_identifiers(self.index, self.finals, read_at, kind, digits, self.place(height).height)
+            return height, pack(Identifiers(tuple(islice(matches, MAX_MATCHES))))
+
+        if name in ("book_trades", "book_bars", "settled_fills"):
+            return height, pack(self._of_executions(name, arguments, height, scope))
+
+        if name in programs.VIEWS:
+            count, of_runs = programs.VIEWS[name]
+            read = Reading(self.index.at(height), self.place(height), scope.key, scope)
+            try:
+                return height, pack(of_runs(self.index, read, Fields(arguments, what=f"view {name}", count=count)))
+            except NotEntitled as refusal:
+                raise NoView("not_entitled", str(refusal)) from None
+
+        def respond(state: Readable, at: int = height) -> bytes:
+            return views.view(state, self.place(at), scope.key, name, arguments, scope)
+
+        try:
+            return height, respond(self.index.at(height))
+        except NoView as refusal:
+            start = arguments[0] if refusal.code == "unknown_repo" else None
+            if isinstance(start, bytes) and len(start) < 32 and (found := self._retired_repo(start, height, scope)):
+                return found
+            last = self.last_height(refusal, height, respond)
+        return last, respond(self.index.at(last), last)
+
+    def _of_executions(
+        self, name: str, arguments: tuple[Value, ...], height: int, scope: Reader
+    ) -> BookTrades | BookBars | Settled:
+        read, what = Reading(self.index.at(height), self.place(height), scope.key, scope), f"view {name}"
+        if name == "book_trades":
+            return book_trades(self.index, read, Fields(arguments, what=what, count=3))
+        if name == "book_bars":
+            return book_bars(self.index, read, Fields(arguments, what=what, count=4))
+        fields = Fields(arguments, what=what, count=2)
+        return settled_fills(self.index, read, fields.integer("height"), fields.integer("skip"))
+
+    def _retired_repo(self, start: bytes, height: int, scope: Reader) -> tuple[int, bytes] | None:
+        """Return ``view_at`` for the retired repo whose identifier begins so, among those that the reader may see."""
+        found = []
+        for identifier in repos_beginning(self.index, start, height):
+            with suppress(NoView, NotEntitled):
+                found.append(self.view_at("repo", (identifier,), height, scope))
+        if found[1:]:
+            raise NoView("ambiguous", f"the identifiers of several repos begin with {start.hex()}: give more digits")
+        return found[0] if found else None
+
+    def last_height(self, refusal: NoView, height: int, respond: Callable[[Readable], object]) -> int:
+        """Return the last height with the retired record for which a view was refused. Else raise the refusal."""
+        if refusal.code not in INDEXED_RECORDS:
+            raise refusal
+        if (last := last_height_of_view(self.index, height, respond)) is not None:
+            return last
+        sentence, base = refusal.sentence.removesuffix(MAY_HAVE_RETIRED), self.index.base
+        if refusal.code == UNKNOWN_TRADING_ORDER:
+            sentence = "there is no such trading order"
+            sentence += f", or it ended up to height {base}, where this index begins" if base else ""
+        elif base and sentence != refusal.sentence:
+            sentence += f". It may have retired up to height {base}, where this index begins"
+        raise NoView(refusal.code, sentence)
+
+    def retired_instructions(
+        self, text: str, height: int, scope: Reader, party: bytes = b"", by: bytes = b""
+    ) -> tuple[InstructionLine, ...]:
+        """Return up to 100 instructions that have retired by a height, with this reference or these first digits.
+
+        ``party`` and ``by`` select as in the view ``instruction_list``.
+        """
+        return tuple(line for line, _ in self.retired_with_heights(text, height, scope, party, by))
+
+    def retired_with_heights(
+        self, text: str, height: int, scope: Reader, party: bytes = b"", by: bytes = b""
+    ) -> list[tuple[InstructionLine, int]]:
+        """Like ``retired_instructions``, each with its last height if a later one has its identifier, else with 0."""
+        self.place(height)
+        lines: list[tuple[InstructionLine, int]] = []
+        for key, last in islice(instructions_named(self.index, text, height), _MAX_CANDIDATES):
+            read = Reading(self.index.at(last), self.place(last), scope.key, scope)
+            row = require_instruction(read.books, key)
+            if last == height or not concerns(read, key, row):
+                continue
+            sides = {row.by, row.counterparty, *(account for account, _ in participants_of(read.books, key))}
+            if (not by or row.by in (by, *accounts_of(read.known, by))) and (
+                not party or sides & {party, *accounts_of(read.known, party)}
+            ):
+                line = instruction(read, Fields((key,), what="instruction", count=1)).line
+                lines.append((line, 0 if trade_day_at(self.index, key, height) == row.trade_day else last))
+                if len(lines) == _MAX_LINES:
+                    break
+        return lines

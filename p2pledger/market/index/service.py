@@ -1,0 +1,366 @@
+"""Answers questions about the past from the index (docs/reference/protocol/queries.md).
+
+Clients come over sessions of the same kind as to the node, and are let in by the same rules. Who may read what of an
+account decides ``Reader`` (``market/reading/readers.py``), by the newest state of the index.
+
+What a node answers about its newest state, the index answers about the state after any block: ``at`` carries the same
+questions, and ``moment`` finds the block for a time or a day.
+
+A question for events may wait until there are any. Each session may have some questions open, and no answer holds more
+than a page: what a slow reader does not fetch stays in the index, and costs nothing.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Awaitable, Callable, Iterable, Sequence
+from dataclasses import dataclass, replace
+from functools import partial
+from typing import Final
+
+import trio
+
+from p2pledger.engine.ledger.books import Readable, validators_in_force
+from p2pledger.engine.ledger.tables import PART_KEY_WIDTH
+from p2pledger.engine.network.admission import Admission
+from p2pledger.engine.network.effects import CLIENT, Event, Identity, Received, SessionClosed, SessionOpened
+from p2pledger.engine.network.queries import OF_ANY_STATE, answer_about, or_failed
+from p2pledger.engine.storage.final_blocks import Finals
+from p2pledger.market.history.execution_streams import account_stream
+from p2pledger.market.index.executions import stream_page
+from p2pledger.market.index.follower import Follower
+from p2pledger.market.index.past import NotKept, Past
+from p2pledger.market.index.record_proofs import part_of
+from p2pledger.market.index.store import Index
+from p2pledger.market.reading.access import NoView
+from p2pledger.market.reading.readers import NotEntitled
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.messages import Answer, Query, decode_message
+from p2pledger.primitives.codec import U64_MAX, Fields, Value
+from p2pledger.primitives.errors import PeerFault
+from p2pledger.primitives.responses.history import (
+    MOST_EVENTS,
+    MOST_OUTCOMES,
+    BlockEntries,
+    EventsAnswer,
+    IndexStatus,
+    Moment,
+    OutcomeLine,
+    OutcomesAnswer,
+    Position,
+    RetiredPart,
+    without_cause_details,
+)
+from p2pledger.primitives.responses.queries import Reply, ViewAnswer
+from p2pledger.primitives.responses.storage import Pruned
+
+__all__ = ["Service"]
+
+_MOST_OPEN: Final = 64
+"""Questions that a session may have open; more are answered with ``busy``."""
+_MOST_WAIT_MS: Final = 20_000
+"""Longest time for which a question for events waits."""
+_PATIENCE_S: Final = 5.0
+"""For a height that another node has told: this one may be a little behind."""
+_SHORT_PATIENCE_S: Final = 1.0
+"""The same where the newest height answers as well."""
+_MOST_ARGUMENTS: Final = 16
+_MOST_WORKERS: Final = 2
+"""Questions about past states that are worked out at the same time."""
+_OUTCOMES_AT_ONCE: Final = 128
+"""Transactions that are looked up before others get their answers."""
+_LOOK_EVERY_S: Final = 0.05
+_MOVEMENT: Final = 0
+_EVERYBODY: Final = bytes(32)
+
+
+class _NoAnswer(Exception):
+    def __init__(self, code: str, sentence: str) -> None:
+        self.code, self.sentence = code, sentence
+
+
+@dataclass(frozen=True, slots=True)
+class _State:
+    """The state after an earlier block, as questions to a node read the newest one."""
+
+    final_height: int
+    final_version: Readable
+
+
+class Service:
+    """``send`` and ``hang_up`` reach a session; ``deliver`` is told what happens on it. Answers run in ``nursery``."""
+
+    def __init__(
+        self,
+        genesis: Genesis,
+        own_key: bytes,
+        finals: Finals,
+        index: Index,
+        follower: Follower,
+        nursery: trio.Nursery,
+        send: Callable[[int, bytes], bool],
+        hang_up: Callable[[int, str, str], None],
+        *,
+        serves_parties: bool = False,
+    ) -> None:
+        self._own_key = own_key
+        self._finals = finals
+        self._index = index
+        self._follower = follower
+        self._past = Past(genesis, own_key, finals, index, lambda: follower.version)
+        self._workers = trio.CapacityLimiter(_MOST_WORKERS)
+        self._nursery = nursery
+        self._send = send
+        self._hang_up = hang_up
+        self._admission = Admission(
+            genesis, own_key, self._is_validator, lambda: follower.version, serves_parties=serves_parties
+        )
+        self._clients: dict[int, Identity] = {}
+        self._open: Counter[int] = Counter()
+        self._news: dict[bytes, trio.Event] = {}
+        """By account that somebody waits for: set when something has happened to it."""
+
+    def _is_validator(self, key: bytes) -> bool:
+        return validators_in_force(self._follower.version, U64_MAX).signer_of(key) is not None
+
+    def admit(self, identity: Identity) -> tuple[str, str] | None:
+        """None if this identity is welcome, else the code and the sentence of a refusal."""
+        if identity.role != CLIENT:
+            return "no_node", "this is the index of a node, which talks to clients only"
+        return self._admission.judge(identity)
+
+    def tell(self, accounts: Iterable[bytes]) -> None:
+        """Something has happened to these."""
+        touched = set(accounts)
+        for account in list(self._news) if _EVERYBODY in touched else touched & self._news.keys():
+            self._news.pop(account).set()
+
+    async def deliver(self, events: Sequence[Event]) -> None:
+        for event in events:
+            match event:
+                case SessionOpened(session, identity):
+                    self._clients[session] = identity
+                case SessionClosed(session):
+                    self._clients.pop(session, None)
+                    self._open.pop(session, None)
+                case Received(session, payload):
+                    self._hear(session, payload)
+
+    def _hear(self, session: int, payload: bytes) -> None:
+        try:
+            message = decode_message(payload)
+            if not isinstance(message, Query):
+                raise PeerFault("the index accepts only queries: submit to the node", code="malformed")
+        except PeerFault as fault:
+            self._hang_up(session, fault.code, str(fault))
+            return
+        if self._open[session] >= _MOST_OPEN:
+            sentence = f"{_MOST_OPEN} questions of this session are being answered"
+            self._send(session, Answer(message.request, "busy", (sentence,)).encode())
+            return
+        self._open[session] += 1
+        self._nursery.start_soon(self._answer, session, self._clients[session], message)
+
+    async def _answer(self, session: int, reader: Identity, query: Query) -> None:
+        try:
+            if unwelcome := self.admit(reader):  # Its key may have been replaced since the session began.
+                raise _NoAnswer(*unwelcome)
+            kind = _KINDS.get(query.kind)
+            if kind is None:
+                known = ", ".join(_KINDS)
+                raise _NoAnswer("unknown_query", f"the index knows no query {query.kind!r}; known are: {known}")
+            count, respond = kind
+            reply = await respond(self, reader, Fields(query.arguments, what=query.kind, count=count))
+            answer = Answer(query.request, "", reply.values() if isinstance(reply, Reply) else reply)
+        except _NoAnswer as refusal:
+            answer = Answer(query.request, refusal.code, (refusal.sentence,))
+        except Pruned as refusal:
+            answer = Answer(query.request, refusal.code, (str(refusal),))
+        except NotEntitled as refusal:
+            answer = Answer(query.request, "not_entitled", (str(refusal),))
+        except PeerFault as fault:
+            answer = Answer(query.request, "bad_arguments", (str(fault),))
+        if session in self._clients:
+            self._open[session] -= 1
+            self._send(session, answer.encode())
+
+    async def _status(self, reader: Identity, fields: Fields) -> IndexStatus:
+        index = self._index
+        return IndexStatus(index.height, index.block, self._finals.newest_durable(), index.size_bytes)
+
+    async def _outcomes(self, reader: Identity, fields: Fields) -> OutcomesAnswer:
+        ids = fields.binaries("transactions", most=MOST_OUTCOMES)
+        if any(len(identifier) != 32 for identifier in ids):
+            raise PeerFault("a transaction is named by 32 bytes", code="malformed")
+        height, lines = self._index.height, list[OutcomeLine | None]()
+        for start in range(0, len(ids), _OUTCOMES_AT_ONCE):
+            lines += self._index.outcomes(ids[start : start + _OUTCOMES_AT_ONCE])
+            if self._index.height < height:
+                raise _NoAnswer("index_starting", "the index is being rebuilt: ask again")
+            await trio.lowlevel.checkpoint()  # Others have questions, too.
+        # An index that begins with a snapshot cannot say up to which height a transaction is in no block.
+        return OutcomesAnswer(0 if self._index.base else height, tuple(lines))
+
+    async def _moment(self, reader: Identity, fields: Fields) -> Moment:
+        kind, number = fields.text("kind", most=8), fields.integer("number", most=2**62)
+        register, final = fields.binary("register", most=4), self._finals.newest_durable()
+        if kind not in ("height", "time", "day"):
+            raise PeerFault(f"a moment is a height, a time or a day, and not {kind!r}", code="malformed")
+        await self._reach(number if kind == "height" else final)
+        try:
+            return self._past.moment(kind, number, register, final=final)
+        except NotKept as error:
+            raise _NoAnswer("index_behind", f"{error}: ask again when it has caught up") from None
+
+    async def _reach(self, height: int) -> None:
+        """Gives the index some time to come to a height that is final, or may be any moment."""
+        until = trio.current_time() + (_PATIENCE_S if height <= self._finals.newest() else _SHORT_PATIENCE_S)
+        while self._index.height < height:
+            if trio.current_time() > until:
+                return
+            await trio.sleep(_LOOK_EVERY_S)
+
+    async def _at(self, reader: Identity, fields: Fields) -> tuple[Value, ...]:
+        height, kind = fields.integer("height", most=2**62), fields.text("kind", most=64)
+        query = Query(0, kind, fields.array("arguments", most=_MOST_ARGUMENTS))
+        if kind not in (*OF_ANY_STATE, "view"):
+            known = ", ".join((*OF_ANY_STATE, "view"))
+            raise _NoAnswer("unknown_query", f"nothing says {kind!r} of an earlier state; known are: {known}")
+
+        def answer() -> Answer:
+            return or_failed(query, lambda: self._answer_at(height, query, reader))
+
+        found = await trio.to_thread.run_sync(answer, limiter=self._workers)
+        if found.code:
+            raise _NoAnswer(found.code, str(found.result[0]))
+        return found.result
+
+    def _answer_at(self, height: int, query: Query, reader: Identity) -> Answer:
+        """In a thread: what is asked may take reading the whole state."""
+        past, key, session = self._past, reader.node_key, reader.name
+        try:
+            past.place(height)
+            if query.kind != "view":
+                state = _State(height, self._index.at(height))
+                return answer_about(state, self._root_after(height), query, past.reader(key, session))
+            fields = Fields(query.arguments, what="query view", count=2)
+            name, arguments = fields.text("name", most=64), fields.array("arguments", most=_MOST_ARGUMENTS)
+            height, statement = past.view_at(name, arguments, height, past.reader(key, session))
+            return Answer(0, "", ViewAnswer(height, self._root_after(height), statement).values())
+        except NotKept as error:
+            return Answer(0, "unknown_height", (str(error),))
+        except NoView as refusal:
+            return Answer(0, refusal.code, (str(refusal),))
+
+    async def _retired(self, reader: Identity, fields: Fields) -> RetiredPart:
+        identifier, number = fields.binary("identifier", most=PART_KEY_WIDTH), fields.integer("part", most=2**32)
+        scope = self._past.reader(reader.node_key, reader.name)
+        until = trio.current_time() + _PATIENCE_S
+        while True:
+            try:
+                return await trio.to_thread.run_sync(
+                    part_of, self._past, scope, identifier, number, limiter=self._workers
+                )
+            except NoView as refusal:
+                if refusal.code != "not_ready" or trio.current_time() > until:
+                    raise _NoAnswer(refusal.code, str(refusal)) from None
+            await trio.sleep(_LOOK_EVERY_S)
+
+    def _root_after(self, height: int) -> bytes:
+        """The state root after a block. The next one has it in its header."""
+        newest, version = self._follower.newest
+        if newest == height:
+            return version.root()
+        return self._past.header(height + 1).parent_state_root
+
+    async def _explained_events(self, reader: Identity, fields: Fields) -> EventsAnswer:
+        return await self._events(reader, fields, explained=True)
+
+    async def _events(self, reader: Identity, fields: Fields, *, explained: bool = False) -> EventsAnswer:
+        account, asset = fields.binary("account", 32), fields.binary("asset", most=16)
+        scope = self._past.reader(reader.node_key, reader.name)
+        scope.require("the events of", [account], asset or None)
+
+        def read(position: Position, limit: int) -> EventsAnswer:
+            answer = self._page(account, asset, position, limit, explained)
+            if explained and not scope.may_read(account):
+                answer = replace(answer, blocks=tuple(map(without_cause_details, answer.blocks)))
+            return answer
+
+        return await self._follow(account, fields, read)
+
+    async def _executions(self, reader: Identity, fields: Fields) -> EventsAnswer:
+        account = fields.binary("account", 32)
+        self._past.reader(reader.node_key, reader.name).require("the executions of", [account])
+        stream = account_stream(account)
+        return await self._follow(stream, fields, partial(stream_page, self._index, stream))
+
+    async def _follow(
+        self, stream: bytes, fields: Fields, read: Callable[[Position, int], EventsAnswer]
+    ) -> EventsAnswer:
+        """Return the page of a stream that the remaining fields ask for, and wait for one if there is none yet."""
+        position = Position(
+            fields.integer("height", most=2**62), fields.binary("block", most=32), fields.integer("skip")
+        )
+        limit = fields.integer("limit", least=1, most=MOST_EVENTS)
+        wait_ms = fields.integer("wait_ms", most=_MOST_WAIT_MS)
+        patience = trio.current_time() + _PATIENCE_S
+        while position.height > self._finals.newest():
+            if trio.current_time() > patience:
+                raise _NoAnswer("foreign_cursor", f"height {position.height} is not final here")
+            await trio.sleep(_LOOK_EVERY_S)
+        answer = EventsAnswer(min(self._index.height, position.height), position, ())
+        with trio.move_on_after(wait_ms / 1_000):
+            while True:
+                if self._index.height >= position.height:
+                    self._require_own_chain(position)
+                    answer = read(position, limit)
+                    if answer.blocks or answer.next != position:
+                        return answer
+                await self._happened_to(stream)
+        return answer
+
+    async def _happened_to(self, account: bytes) -> None:
+        """Returns when something has."""
+        news = self._news.setdefault(account, trio.Event())
+        try:
+            await news.wait()
+        finally:
+            if not news.statistics().tasks_waiting and self._news.get(account) is news:
+                del self._news[account]
+
+    def _require_own_chain(self, position: Position) -> None:
+        index, height = self._index, position.height
+        if position.block and height >= index.base:
+            there = index.block_at(height) or b""
+            if not there.startswith(position.block):
+                named, found = position.block.hex()[:16], there.hex()[:16]
+                sentence = (
+                    f"the cursor names block {named} at height {height}, and final there is {found}: it comes from "
+                    "another network, or from a chain that was set back"
+                )
+                raise _NoAnswer("foreign_cursor", sentence)
+
+    def _page(self, account: bytes, asset: bytes, position: Position, limit: int, explained: bool) -> EventsAnswer:
+        index, blocks = self._index, []
+        newest = index.height  # First: a stream with an end stops if there is nothing up to this height.
+        for block in index.entries(account, position.height, position.skip, limit, explained=explained):
+            position = Position(block.height, block.block, block.entries[-1][0])
+            some = [entry for entry in block.entries if not asset or (entry[2] == _MOVEMENT and entry[3] == asset)]
+            if some:
+                blocks.append(BlockEntries(block.height, block.block, block.time_ms, tuple(some), block.ids))
+        return EventsAnswer(newest, position, tuple(blocks))
+
+
+_Respond = Callable[[Service, Identity, Fields], Awaitable[Reply | tuple[Value, ...]]]
+_KINDS: Final[dict[str, tuple[int, _Respond]]] = {
+    "index_status": (0, Service._status),
+    "outcomes": (1, Service._outcomes),
+    "events": (7, Service._events),
+    "explained_events": (7, Service._explained_events),
+    "executions": (6, Service._executions),
+    "moment": (3, Service._moment),
+    "at": (3, Service._at),
+    "retired": (2, Service._retired),
+}
+"""kind -> (number of arguments, the function)."""

@@ -1,0 +1,221 @@
+"""The single entry point for moving units between accounts or buckets, and the order of the guards.
+
+``move`` checks that a movement is possible (amount, bucket, overflow), has the guards validate it, writes it, and
+notifies the guards. Every rule that moves units calls ``move``; nothing else writes rows of HOLDINGS, LOCKS and
+ENCUMBRANCES.
+
+A guard validates a movement when one of its flags is set on the asset or on either account. Plain rows have no flags
+and meet no guard. Guards are defined in ``conditions/`` and listed here. A *supply guard* validates every creation and
+destruction regardless of flags: these never take the bulk path.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext, require_account, require_amount, require_asset, require_room
+from p2pledger.engine.ledger.tables import AccountFlag, Asset, AssetFlag, Flow
+from p2pledger.market.conditions.certificates import AuthorisedGuard, CertificateGuard
+from p2pledger.market.conditions.corporate_actions import MaturityGuard, RecordGuard
+from p2pledger.market.conditions.debts import DebtGuard
+from p2pledger.market.conditions.holders import HolderGuard
+from p2pledger.market.conditions.instruments import InstrumentGuard, IssueGuard
+from p2pledger.market.conditions.limits import TrustGuard
+from p2pledger.market.conditions.money import MONEY_GUARD, MONEY_SUPPLY_GUARD
+from p2pledger.market.conditions.omnibus import OmnibusGuard
+from p2pledger.market.conditions.order_guard import ORDER_GUARD
+from p2pledger.market.conditions.permissions import PLAIN, PermissionGuard, presumed_flags
+from p2pledger.market.conditions.pools import PoolGuard
+from p2pledger.market.conditions.programs import ProgramGuard
+from p2pledger.market.conditions.reorganisations import converting_asset, register_closed
+from p2pledger.market.conditions.restrictions import RestrictionGuard
+from p2pledger.market.holdings.buckets import Spot, put_into, require_in, take_from
+from p2pledger.market.holdings.movement import Cause, Guard, Movement, SupplyGuard
+from p2pledger.market.holdings.prior_rights import note_change
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.frozen_records import replace
+
+__all__ = ["GUARDS", "SUPPLY_GUARDS", "move"]
+
+GUARDS: Final[tuple[Guard, ...]] = (
+    RecordGuard(),
+    CertificateGuard(),
+    ProgramGuard(),
+    PoolGuard(),
+    InstrumentGuard(),
+    MaturityGuard(),
+    PermissionGuard(),
+    OmnibusGuard(),
+    RestrictionGuard(),
+    HolderGuard(),
+    TrustGuard(),
+    MONEY_GUARD,
+    ORDER_GUARD,
+    DebtGuard(),
+)
+"""The record-date and certificate guards are first: they must see a movement before other guards cause more.
+The omnibus guard precedes the holder guard, because it reallocates to the house the units that an order takes. The
+order guard may move incoming units on, so it follows all guards that count them. The debt guard reserves the units that
+orders leave."""
+
+_COUNTING_GUARDS: Final = tuple(guard for guard in GUARDS if isinstance(guard, HolderGuard))
+_CLOSED: Final = int(AssetFlag.CLOSED)
+
+SUPPLY_GUARDS: Final[tuple[SupplyGuard, ...]] = (IssueGuard(), MONEY_SUPPLY_GUARD, AuthorisedGuard())
+
+GUARD_GATES: Final[Mapping[type, Gate]] = {RestrictionGuard: Gate.RESTRICTED_SHARES}
+"""The classes of the guards that a later rules version added, each with its gate. They stand above in their places, and
+earlier versions skip them. A guard that only changes its answer asks ``place.has`` itself. The bulk path knows no
+guards, so a new one needs a flag that keeps its rows out of it."""
+
+
+def move(books: Books, place: BlockContext, movement: Movement) -> None:
+    """Moves units, or refuses, in this order.
+
+    ``zero_amount``; ``unknown_account`` (of the target), ``unknown_asset``; ``insufficient_free``,
+    ``insufficient_locked`` or ``insufficient_encumbered``; ``overflow`` of the asset's sums and of the target's
+    holding; then what the guards say: of supply, for the source, for the target. A refusal leaves the books as they
+    were only because a transaction that fails is forgotten as a whole.
+    """
+    _move(books, place, movement, GUARDS, True)
+
+
+def force(books: Books, place: BlockContext, movement: Movement) -> None:
+    """Make a movement that a reorganisation prescribes. The guards are notified, but cannot refuse it."""
+    _move(books, place, movement, GUARDS, False)
+
+
+def restate(books: Books, place: BlockContext, movement: Movement) -> None:
+    """Create or destroy units because their size changes. The rows of other guards follow afterwards."""
+    _move(books, place, movement, _COUNTING_GUARDS, False)
+
+
+def _move(books: Books, place: BlockContext, movement: Movement, known: tuple[Guard, ...], may_refuse: bool) -> None:
+    asset, source, target, amount = movement.asset, movement.source, movement.target, movement.amount
+    changes_hands = source != target
+    require_amount(amount)
+    account_flags = 0 if target is None else require_account(books, target).flags
+    row = require_asset(books, asset)
+    if row.flags & _CLOSED and not books.is_reorganising and converting_asset(books) == asset:
+        raise register_closed(asset)
+    if source is not None and changes_hands:
+        owner = books.account(source)
+        account_flags |= 0 if owner is None else owner.flags
+    asset_flags = row.flags | presumed_flags(books) if movement.operation in PLAIN else row.flags
+    guards = [
+        guard
+        for guard in known
+        if (guard.asset_flags & asset_flags or guard.account_flags & account_flags) and _exists(guard, place)
+    ]
+
+    # What cannot be is refused before what may not be.
+    if source is not None:
+        require_in(books, asset, source, movement.source_spot, amount)
+    sums = _sums_after(books, movement, row) if source is None or target is None else None
+    if target is not None and changes_hands:
+        require_room(books.holding(asset, target).total, amount)
+
+    # The guards see the books as they were before the movement.
+    if may_refuse and movement.cause in (Cause.CREATION, Cause.DESTRUCTION):
+        for supply_guard in SUPPLY_GUARDS:
+            if _exists(supply_guard, place):
+                supply_guard.judge(books, place, movement)
+    asked = _asked(guards, movement.cause) if may_refuse else []
+    if source is not None:
+        for guard in asked:
+            guard.leaving(books, place, movement)
+    if target is not None and changes_hands:
+        for guard in asked:
+            guard.entering(books, place, movement)
+
+    if source is not None:
+        take_from(books, asset, source, movement.source_spot, amount)
+        note_change(books, asset, source, movement.source_spot, -amount)
+    if target is not None:
+        put_into(books, asset, target, movement.target_spot, amount)
+        note_change(books, asset, target, movement.target_spot, amount)
+    if isinstance(sums, Asset):
+        books.put_asset(asset, sums)
+    elif sums is not None:
+        books.put(Flow, asset, sums)
+    books.told.append(movement)
+
+    for guard in guards:
+        for consequence in guard.moved(books, place, movement) or ():
+            move(books, place, consequence)
+
+
+def ask_guards(books: Books, place: BlockContext, movement: Movement, account: bytes) -> None:
+    """Have the guards validate one account's side of a voluntary movement, without making it."""
+    asset_flags, account_flags = require_asset(books, movement.asset).flags, require_account(books, account).flags
+    for guard in GUARDS if asset_flags or account_flags else ():
+        if (guard.asset_flags & asset_flags or guard.account_flags & account_flags) and _exists(guard, place):
+            (guard.leaving if account == movement.source else guard.entering)(books, place, movement)
+
+
+def is_unguarded(books: Books, asset: bytes, *accounts: bytes) -> bool:
+    """Return whether no guard has a part when a scheduled task moves an asset between these and unflagged accounts."""
+    if require_asset(books, asset).flags & ~(AssetFlag.PERMISSIONED | AssetFlag.CLAIMS).value:
+        return False
+    return not any(require_account(books, account).flags for account in accounts)
+
+
+def is_counted(books: Books, asset: bytes) -> bool:
+    """Return whether a guard hears when the units of an unflagged account are restated."""
+    flags = require_asset(books, asset).flags
+    return any(guard.asset_flags & flags for guard in _COUNTING_GUARDS)
+
+
+def debit_for_run(books: Books, asset: bytes, account: bytes, spot: Spot, amount: int) -> None:
+    """Take the units that the core has credited to a run of holders (``holdings/bulk_tasks.py``)."""
+    take_from(books, asset, account, spot, amount)
+    note_change(books, asset, account, spot, -amount)
+
+
+def restate_for_run(books: Books, asset: bytes, change: int) -> None:
+    """Add to the supply the units that the core has created for a run of holders, or subtract those it destroyed."""
+    row = require_asset(books, asset)
+    if change > 0:
+        flow = books.row(Flow, asset) or Flow()
+        require_room(max(row.issued, row.circulating + flow.arrived - flow.departed), change)
+    books.put_asset(asset, replace(row, issued=row.issued + max(change, 0), redeemed=row.redeemed - min(change, 0)))
+
+
+def _exists(guard: Guard | SupplyGuard, place: BlockContext) -> bool:
+    gate = GUARD_GATES.get(type(guard))
+    return gate is None or place.has(gate)
+
+
+def _asked(guards: list[Guard], cause: Cause) -> list[Guard]:
+    """Which of the guards that are told may also refuse: the table of causes in ``holdings/movement.py``."""
+    if cause is Cause.ORDER:
+        return []
+    if cause is Cause.SETTLEMENT or cause is Cause.RETURN or cause is Cause.REDEMPTION:
+        return [
+            guard
+            for guard in guards
+            if guard.asset_flags & AssetFlag.ORDERED or guard.account_flags & AccountFlag.ORDERED
+        ]
+    return guards
+
+
+def _sums_after(books: Books, movement: Movement, row: Asset) -> Asset | Flow:
+    """The sums of an asset that change when units come into its register or leave it, as they are then."""
+    amount, flow = movement.amount, books.row(Flow, movement.asset) or Flow()
+    if movement.source is None:
+        # A register's total of an asset stays below 2^64. So no sum of holdings overflows, and reserved units always
+        # fit into their receiver's holding at settlement.
+        require_room(row.circulating + flow.arrived - flow.departed, amount)
+    if movement.cause is Cause.CREATION:
+        require_room(row.issued, amount)
+        return replace(row, issued=row.issued + amount)
+    if movement.cause is Cause.DESTRUCTION or movement.cause is Cause.REDEMPTION:
+        require_room(row.redeemed, amount)
+        return replace(row, redeemed=row.redeemed + amount)
+    if movement.cause is Cause.ARRIVAL:
+        require_room(flow.arrived, amount)
+        return replace(flow, arrived=flow.arrived + amount)
+    require_room(flow.departed, amount)
+    return replace(flow, departed=flow.departed + amount)

@@ -1,0 +1,79 @@
+"""Views for programs: the directory of parties, an operation's required signers, and read access."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from typing import Final
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import Refused
+from p2pledger.engine.ledger.tables import Party, Table
+from p2pledger.market.catalogue import RULES
+from p2pledger.market.conditions.parties import Owner
+from p2pledger.market.holdings.due import Parked
+from p2pledger.market.reading.access import PAGE, Reading, operations_of, optional
+from p2pledger.market.reading.readers import is_closed, keepers_of, wants_closed
+from p2pledger.market.reading.redaction import Redacted
+from p2pledger.primitives.codec import Fields, encode
+from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.responses.views import Directory, DirectoryLine, KeeperLine, Readers, Signers
+from p2pledger.primitives.schema.forms import Operation
+
+__all__ = ["directory", "readers", "signers"]
+
+_PRIVATE: Final[Mapping[int, Callable[[bytes], bool]]] = {
+    **dict.fromkeys((Table.CONTRACTS, Table.REPOS, Table.CREDIT), lambda key: False),
+    Parked.table: lambda key: key[0] != Parked.kind,
+}
+
+
+def directory(read: Reading, fields: Fields) -> Directory:
+    """Parties with their names, and their registered accounts, sorted by account.
+
+    Only readers with full access see the owners of these accounts; others find their own among their positions.
+    """
+    after = optional(fields, "after")
+    lines: dict[bytes, DirectoryLine] = {}
+    for key, party in read.books.rows(Party, after=after or None):
+        if len(lines) == PAGE:
+            break
+        lines[key] = DirectoryLine(key, party.name, party.roles, party.lei, party.country, key)
+    last = max(lines) if len(lines) == PAGE else b"\xff" * 32
+    for key, row in read.books.rows(Owner, after=after or None) if read.scope.reads_all else ():
+        if key > last or len(lines) == 2 * PAGE:
+            break
+        lines.setdefault(key, DirectoryLine(key, "", (), "", "", row.owner))
+    ordered = [lines[key] for key in sorted(lines)][:PAGE]
+    return Directory(tuple(ordered), ordered[-1].account if len(ordered) == PAGE else b"")
+
+
+def signers(read: Reading, fields: Fields) -> Signers:
+    """The required signers of operations in this state. Signers that cannot be determined yet are omitted.
+
+    In a closed network, the sides of a contract, repo, limit or parked task are named only to one of them.
+    """
+    accounts: dict[bytes, None] = {}
+    for operation in operations_of(fields):
+        found = _must_sign(read.known, operation)
+        if not read.scope.reads_all:
+            public = _must_sign(Books(Redacted(read.scope.known(read.version), _PRIVATE)), operation)
+            given = encode(operation.values())  # Anybody can name itself in an operation.
+            if not read.scope.may_read_any([each for each in found if each not in given] or (*found, *public)):
+                found = public
+        accounts.update(dict.fromkeys(found))
+    return Signers(tuple(accounts))
+
+
+def _must_sign(books: Books, operation: Operation) -> tuple[bytes, ...]:
+    try:
+        return tuple(RULES[type(operation)].must_sign(books, operation))
+    except Refused:
+        return ()
+    except InvalidInput as error:  # It would stop the node; other errors only fail the query.
+        raise RuntimeError("a rule is faulty") from error
+
+
+def readers(read: Reading, fields: Fields) -> Readers:
+    """Whether the network is open or closed, the register keepers' votes, and the reader's access."""
+    keepers = [KeeperLine(each, read.name(each), wants_closed(read.books, each)) for each in keepers_of(read.books)]
+    return Readers(is_closed(read.books), tuple(keepers), read.scope.all_because)

@@ -1,0 +1,205 @@
+"""Views of holdings: an account's positions, an investor across all registers, and beneficial owners.
+
+Two of these views look through accounts to their beneficiaries, and answer only readers that ``custody.py`` entitles.
+The reader names one of its accounts, whose policy must contain the session's key, and the response names the
+entitlement that was used. An investor's holdings are filtered by that entitlement, for each account and asset.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from itertools import chain, count
+from typing import Final
+
+from p2pledger.engine.ledger import queries
+from p2pledger.engine.ledger.rule import Refused
+from p2pledger.engine.ledger.tables import NOBODY, register_of
+from p2pledger.market.conditions.custody import (
+    LOOK_THROUGH,
+    allocated,
+    entitlement,
+    is_omnibus,
+    look_through,
+)
+from p2pledger.market.conditions.held import UNREAD_SPOT, Held, holds_on
+from p2pledger.market.conditions.instruments import is_mirror
+from p2pledger.market.conditions.orders import orders_over
+from p2pledger.market.conditions.parties import holder_of
+from p2pledger.market.features.parties.indexes import SHARES
+from p2pledger.market.holdings.buckets import Bucket, Spot, encumbrances_of, locked_by
+from p2pledger.market.lookup import encumbrancer_of
+from p2pledger.market.reading.access import PAGE, NoView, Reading
+from p2pledger.market.reading.budget import cursor_of, page_of
+from p2pledger.primitives.codec import Fields
+from p2pledger.primitives.responses.pages import BeneficiariesPage, InvestorPage, PositionsPage
+from p2pledger.primitives.responses.views import (
+    Beneficiaries,
+    BucketLine,
+    HeldLine,
+    Investor,
+    InvestorLine,
+    PositionLine,
+    Positions,
+    ShareLine,
+)
+
+__all__ = ["investor", "look_through_account", "positions"]
+
+MAX_LISTED_ORDERS: Final = 1_000
+"""The trading orders that a holding lists one by one. A holding is one line of a page, so it must fit a response."""
+
+
+def positions(read: Reading, fields: Fields) -> Positions:
+    """Every holding of an account, or of all accounts of a party, by bucket."""
+    subject = fields.binary("subject", 32)
+    lines = tuple(_position_lines(read, subject, b""))
+    return Positions(subject, read.owner_name(subject), lines)
+
+
+def positions_page(read: Reading, fields: Fields) -> PositionsPage:
+    """A page of the holdings of an account or a party, by account and asset."""
+    subject, after = fields.binary("subject", 32), cursor_of(fields)
+
+    def position(line: PositionLine) -> bytes:
+        return _rank(subject, line.account) + line.asset
+
+    page = page_of(_position_lines(read, subject, after), position, after)
+    return PositionsPage(subject, read.owner_name(subject), *page)
+
+
+def _rank(subject: bytes, account: bytes) -> bytes:
+    """A party's own account comes before its others."""
+    return bytes((account != subject,)) + account
+
+
+def _position_lines(read: Reading, subject: bytes, after: bytes) -> Iterator[PositionLine]:
+    accounts, has_lines = read.accounts(subject), False
+    for line in queries.holdings_of_all(read.version, [x for x in accounts if _rank(subject, x) >= after[:33]]):
+        account = line.account
+        if not read.scope.may_read(account, line.asset):
+            continue
+        free = [] if not line.holding.free else [BucketLine("free", b"", "", line.holding.free)]
+        encumbered, summed = _encumbered(read, line.asset, account)
+        held = holds_on(read.books, read.place, line.asset, account)
+        has_lines = True
+        yield PositionLine(
+            account,
+            line.asset,
+            read.decimals(line.asset),
+            line.holding.total,
+            (*free, *encumbered),
+            orders_over(read.books, line.asset, account),
+            tuple(map(_held_line, _merged(held, summed))),
+        )
+    if not has_lines:
+        read.scope.require("the positions of", accounts[:1])
+
+
+def _encumbered(read: Reading, asset: bytes, account: bytes) -> tuple[list[BucketLine], set[Spot]]:
+    """Return the lines of a holding's locks and encumbrances, and the trading orders that the last line sums."""
+    lines, summed, orders = [], dict[Spot, int](), count(1)
+    for spot, amount in chain(locked_by(read.books, asset, account), encumbrances_of(read.books, asset, account)):
+        keeper = encumbrancer_of(read.books, spot)
+        what = "" if keeper is None else keeper.name
+        if what == "trading_order" and next(orders) > MAX_LISTED_ORDERS:
+            summed[spot] = amount
+        else:
+            lines.append(BucketLine(spot.bucket.name.lower(), spot.reference, what, amount))
+    if summed:
+        lines.append(BucketLine("escrowed", b"", "trading_order", sum(summed.values())))
+    return lines, set(summed)
+
+
+def _merged(holds: list[Held], summed: set[Spot]) -> Iterator[Held]:
+    """Yield the holds, with one for each regulatory order in place of those on the summed trading orders."""
+    sums: dict[bytes, Held] = {}
+    for held in holds:
+        if held.spot in summed:
+            before = sums[held.order].amount if held.order in sums else 0
+            sums[held.order] = Held(held.order, Spot(Bucket.ESCROWED, NOBODY), before + held.amount, held.outcome)
+        else:
+            yield held
+    yield from sums.values()
+
+
+def _held_line(held: Held) -> HeldLine:
+    """Units beyond the limit on spots are held as a sum, and have no reference."""
+    if held.spot == UNREAD_SPOT:
+        return HeldLine(held.order, "encumbered", b"", held.amount, "as in the bucket of each unit")
+    reference = held.spot.reference if any(held.spot.reference) else b""
+    return HeldLine(held.order, held.spot.bucket.name.lower(), reference, held.amount, held.outcome.words)
+
+
+def investor(read: Reading, fields: Fields) -> Investor:
+    """A party's holdings across all registers: in its own accounts, and its shares of omnibus accounts."""
+    reader, party = fields.binary("reader", 32), fields.binary("party", 32)
+    read.require_account(party)
+    read.require_reader(reader)
+    is_himself = holder_of(read.books, reader) == party
+    seen_as: dict[str, None] = {}
+    sums: dict[bytes, tuple[int, int, int]] = {}
+
+    def add(asset: bytes, account: bytes, free: int, encumbered: int, held: int) -> None:
+        entitled = "himself" if is_himself else entitlement(read.scope.books, reader, account, asset)
+        if entitled:
+            seen_as[entitled] = None
+            before = sums.get(asset, (0, 0, 0))
+            sums[asset] = before[0] + free, before[1] + encumbered, before[2] + held
+
+    for line in queries.holdings_of_all(read.version, read.accounts(party)):
+        account = line.account
+        # What an omnibus account of his holds for others is not his.
+        others = allocated(read.books, account, line.asset) if is_omnibus(read.books, account) else 0
+        add(line.asset, account, line.holding.free - others, line.holding.locked, 0)
+    for key, share in read.indexed(SHARES, {party}):
+        add(key[32:48], key[:32], share.amount, 0, share.amount)
+    if not seen_as and not is_himself:
+        raise NoView("not_entitled", f"{LOOK_THROUGH}: nothing of this investor is within the reader's scope")
+    lines = tuple(
+        InvestorLine(
+            asset[:12], register_of(asset), asset, read.decimals(asset), free, encumbered, held,
+            is_mirror(read.books, asset),
+        )
+        for asset, (free, encumbered, held) in sorted(sums.items())
+    )  # fmt: skip
+    return Investor(party, read.name(party), "; ".join(seen_as) or "himself", lines)
+
+
+def investor_page(read: Reading, fields: Fields) -> InvestorPage:
+    """A page of a party's holdings across all registers, by asset."""
+    found = investor(read, fields)
+    page = page_of(found.lines, lambda line: line.asset, cursor_of(fields), 5 * PAGE)
+    return InvestorPage(found.party, found.name, found.seen_as, *page)
+
+
+def look_through_account(read: Reading, fields: Fields) -> Beneficiaries:
+    """The beneficial owners of an account's units. An entitled reader sees all; a beneficiary sees only itself."""
+    reader, account, asset = fields.binary("reader", 32), fields.binary("account", 32), fields.binary("asset", 16)
+    read.require_account(account)
+    read.require_reader(reader)
+    try:
+        shares = look_through(read.books, reader, account, asset, read.scope.books)
+    except Refused as refusal:
+        raise NoView("not_entitled", refusal.rule or str(refusal)) from None
+    seen_as = entitlement(read.scope.books, reader, account, asset)
+    total = read.books.holding(asset, account).total if seen_as else sum(amount for _, amount in shares)
+    return Beneficiaries(
+        account,
+        asset,
+        read.decimals(asset),
+        total,
+        seen_as or "beneficiaries see their own share",
+        tuple(ShareLine(party, read.name(party), amount) for party, amount in shares),
+    )
+
+
+def look_through_page(read: Reading, fields: Fields) -> BeneficiariesPage:
+    """A page of the beneficiaries of an account, by party."""
+    found = look_through_account(read, fields)
+    house = holder_of(read.books, found.account)
+
+    def position(line: ShareLine) -> bytes:
+        return _rank(house, line.party)
+
+    page = page_of(sorted(found.lines, key=position), position, cursor_of(fields), 5 * PAGE)
+    return BeneficiariesPage(found.account, found.asset, found.decimals, found.total, found.seen_as, *page)

@@ -1,0 +1,49 @@
+"""The view of shortages by account, asset and amount. A refusal or status code gives no such detail."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from p2pledger._moved import moved_names
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext, Refused
+from p2pledger.market.catalogue import RULES
+from p2pledger.market.reading.access import NoView, Reading, operations_of
+from p2pledger.market.reading.shortfalls import short_line
+from p2pledger.primitives.codec import Fields
+from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.market.programs import MAX_GAS, gas_limit_of
+from p2pledger.primitives.responses.views import Shortages
+
+__all__ = ["short_line", "shortages"]
+
+if not TYPE_CHECKING:
+    __getattr__ = moved_names(__name__)
+
+
+def shortages(read: Reading, fields: Fields) -> Shortages:
+    """The shortages of the first of these operations that one transaction would refuse for lack of units.
+
+    The reader must have access to all accounts that send the operations, since the result would reveal their holdings.
+    """
+    operations = list(operations_of(fields))
+    books, now = Books(read.version), read.place
+    most = now.spec.parameters.max_operations
+    if len(operations) > most:
+        raise NoView("bad_arguments", f"a transaction has at most {most} operations")
+    if gas_limit_of(operations) > MAX_GAS:
+        raise NoView("bad_arguments", f"a transaction has at most {MAX_GAS} gas")
+    place = BlockContext(now.height + 1, now.time_ms + 1, now.spec, now.rules_version)
+    try:
+        # As in a block: who has to sign is asked of all of them before anything is done.
+        signers = [account for each in operations for account in RULES[type(each)].must_sign(books, each)]
+        if not all(map(read.scope.may_read, signers)):
+            return Shortages(())
+        for operation in operations:
+            RULES[type(operation)].execute(books, operation, place)
+    except Refused as refusal:
+        if refusal.missing is not None and read.scope.may_read(*refusal.missing[:2]):
+            return Shortages((short_line(read, *refusal.missing),))
+    except InvalidInput as error:  # It would stop the node; other errors only fail the query.
+        raise RuntimeError("a rule is faulty") from error
+    return Shortages(())

@@ -1,0 +1,41 @@
+"""The view ``tasks``: a party's pending actions in all features."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from p2pledger.market.catalogue import FEATURES
+from p2pledger.market.feature import NotApplicable
+from p2pledger.market.reading.access import Reading
+from p2pledger.market.reading.budget import cursor_of, page_of
+from p2pledger.primitives.codec import U64_MAX, Fields
+from p2pledger.primitives.responses.pages import TasksPage
+from p2pledger.primitives.responses.views import TaskLine, Tasks
+
+__all__ = ["tasks"]
+
+_PAGE: Final = 5_000
+"""Each page costs all of the party's tasks, since a shortfall depends on the trades before it."""
+
+
+def tasks(read: Reading, fields: Fields) -> Tasks:
+    """A party's tasks, earliest deadline first."""
+    party = fields.binary("party", 32)
+    accounts = set(read.accounts_for("the tasks of", party))
+    lines: list[TaskLine] = []
+    for feature in FEATURES:
+        if not isinstance(feature.tasks, NotApplicable):
+            lines += feature.tasks(read, accounts)
+    lines.sort(key=_position)
+    return Tasks(party, read.name(party), read.place.time_ms, tuple(lines))
+
+
+def tasks_page(read: Reading, fields: Fields) -> TasksPage:
+    """A page of a party's tasks, earliest deadline first."""
+    found = tasks(read, fields)
+    return TasksPage(found.party, found.name, found.time_ms, *page_of(found.lines, _position, cursor_of(fields), _PAGE))
+
+
+def _position(line: TaskLine) -> bytes:
+    deadline = (line.deadline_ms or U64_MAX).to_bytes(8, "big")
+    return deadline + line.reference.ljust(32, b"\0") + line.what.encode().ljust(32, b"\0") + line.account

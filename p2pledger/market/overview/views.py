@@ -1,0 +1,111 @@
+"""The table of all views, and the function that answers one by name.
+
+A view is a pure function of one version of the state, so each response is one consistent read. Views are no part of
+the rules: changing one needs no rules version. ``reading/readers.py`` decides who may read what.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from types import MappingProxyType
+from typing import Any, Final
+
+from p2pledger.engine.ledger.books import Books, Readable
+from p2pledger.engine.ledger.parameters_in_force import spec_in_force
+from p2pledger.engine.ledger.rule import BlockContext
+from p2pledger.market.catalogue import FEATURES
+from p2pledger.market.feature import View
+from p2pledger.market.features.retention.views import explained
+from p2pledger.market.overview import directory, holdings, identifiers, settled, shortages, tasks
+from p2pledger.market.reading import budget
+from p2pledger.market.reading.access import NoView, Reading
+from p2pledger.market.reading.budget import CURSOR
+from p2pledger.market.reading.readers import NotEntitled, Reader, Tells
+from p2pledger.primitives.codec import Fields, Value
+from p2pledger.primitives.responses.identifiers import MAX_REFERENCE_BYTES
+from p2pledger.primitives.responses.views import MAX_RESPONSE_BYTES, pack
+from p2pledger.primitives.schema.fields import (
+    Account,
+    AssetName,
+    Blob,
+    Number,
+    Text,
+)
+from p2pledger.primitives.schema.forms import ListOf
+
+__all__ = ["ARGUMENTS", "VIEWS", "NoView", "view"]
+
+_OPERATIONS: Final = ListOf("operations", Blob("operation", 1, 65_536), 1, 256)
+_ALL: Final = (
+    View("positions", holdings.positions, (Account("subject"),), Tells.OWN),
+    View("positions_page", holdings.positions_page, (Account("subject"), CURSOR), Tells.OWN),
+    View("investor", holdings.investor, (Account("reader"), Account("party")), Tells.OWN),
+    View("investor_page", holdings.investor_page, (Account("reader"), Account("party"), CURSOR), Tells.OWN),
+    View(
+        "look_through",
+        holdings.look_through_account,
+        (Account("reader"), Account("account"), AssetName("asset")),
+        Tells.OWN,
+    ),
+    View(
+        "look_through_page",
+        holdings.look_through_page,
+        (Account("reader"), Account("account"), AssetName("asset"), CURSOR),
+        Tells.OWN,
+    ),
+    View("tasks", tasks.tasks, (Account("party"),), Tells.OWN),
+    View("tasks_page", tasks.tasks_page, (Account("party"), CURSOR), Tells.OWN),
+    # Parties are public. Their accounts are listed only for readers who may read everything.
+    View("directory", directory.directory, (Account("after", optional=True),), Tells.PUBLIC),
+    View("signers", directory.signers, (_OPERATIONS,), Tells.PUBLIC),
+    View("readers", directory.readers, (), Tells.PUBLIC),
+    View("shortages", shortages.shortages, (_OPERATIONS,), Tells.OWN),
+    View("settled", settled.settled, (Number("height"), Number("skip")), Tells.OWN),
+    View("identifiers", identifiers.identifiers, (Text("kind", 1, 16), Text("digits", 4, 64)), Tells.OWN),
+    View("contracts_named", identifiers.contracts_named, (Text("reference", 1, MAX_REFERENCE_BYTES),), Tells.OWN),
+    *(each for feature in FEATURES for each in feature.views),
+)
+
+VIEWS: Final = MappingProxyType({each.name: (len(each.arguments), each.respond) for each in _ALL})
+"""Name -> (number of arguments, function). A released response never changes: more detail needs a new view."""
+ARGUMENTS: Final = MappingProxyType({each.name: each.arguments for each in _ALL})
+"""Name -> the schema of its arguments."""
+AUDIENCES: Final = MappingProxyType({each.name: each.audience for each in _ALL})
+"""Name -> who gets an answer in a closed network."""
+
+
+def view(
+    version: Readable,
+    place: BlockContext,
+    reader: bytes,
+    name: str,
+    arguments: tuple[Value, ...],
+    scope: Reader | None = None,
+) -> bytes:
+    """Return the encoded response of a view. NoView if there is none; PeerFault for malformed arguments.
+
+    ``place`` has the height and block time of the version, and ``reader`` is the public key of the client. ``scope``
+    gives the client's entitlements where more than its key is known.
+    """
+    if name not in VIEWS:
+        raise NoView("unknown_view", f"there is no view {name!r}; known are: {', '.join(VIEWS)}")
+    place = replace(place, spec=spec_in_force(place.spec, version, place.rules_version))
+    try:
+        data = pack(response_of(Reading(version, place, reader, scope), name, arguments))
+    except NotEntitled as refusal:
+        raise NoView("not_entitled", str(refusal)) from None
+    except NoView as refusal:
+        raise explained(refusal, Books(version), arguments) from None
+    if len(data) > MAX_RESPONSE_BYTES:
+        paged = f"{name.removesuffix('_with_progress')}_page"
+        step = f"Ask the view {paged}" if paged in VIEWS else "Ask for fewer lines, or through the HTTP API"
+        raise NoView("too_large", f"the view {name} has more than the {MAX_RESPONSE_BYTES:,} bytes of a reply. {step}")
+    return data
+
+
+def response_of(read: Reading, name: str, arguments: tuple[Value, ...]) -> Any:
+    """Return the response of a view, within the row budget. Every view of a node or an HTTP server runs here."""
+    count, respond = VIEWS[name]
+    fields = Fields(arguments, what=f"view {name}", count=count)
+    state = budget.Budgeted(read.version, name, budget.MAX_ROWS)
+    return respond(Reading(state, read.place, read.reader, read.scope), fields)

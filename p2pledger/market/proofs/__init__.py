@@ -1,0 +1,1 @@
+"""Proofs of holdings and of retired records, which anybody can check offline."""

@@ -1,0 +1,198 @@
+"""The context of a view: its state, the reader's identity, and the error for a missing response."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator
+from functools import cached_property
+from heapq import merge
+from itertools import groupby, takewhile
+from typing import Any, Final, TypeVar
+
+from p2pledger.engine.ledger import queries
+from p2pledger.engine.ledger.books import Books, Readable, Row, decoded_row
+from p2pledger.engine.ledger.rule import BlockContext
+from p2pledger.engine.ledger.tables import Table
+from p2pledger.market.conditions.parties import accounts_of, holder_of, party_named, party_of
+from p2pledger.market.holdings.due import DueItem, DueKind, Parked, Postponed
+from p2pledger.market.reading.indexes import COMPLETE, SUBJECT_BYTES, Index, progress_of, stored_entries
+from p2pledger.market.reading.readers import Reader
+from p2pledger.primitives.chain.transactions import read_operation
+from p2pledger.primitives.codec import Fields, Value, decode, encode
+from p2pledger.primitives.errors import PeerFault
+from p2pledger.primitives.schema.forms import Operation
+
+__all__ = ["PAGE", "NoView", "Reading", "operations_of", "optional"]
+
+RowT = TypeVar("RowT", bound=Row)
+
+PAGE: Final = 1_000
+"""Most lines of an answer that comes in pages."""
+_MOST_OPERATIONS: Final = 256
+"""Most operations that one question is about."""
+_MOST_OPERATION_BYTES: Final = 65_536
+"""Most bytes of one of them."""
+
+
+class NoView(Exception):
+    """There is no answer: a code for programs, a sentence for people."""
+
+    def __init__(self, code: str, sentence: str) -> None:
+        super().__init__(sentence)
+        self.code, self.sentence = code, sentence
+
+
+class Reading:
+    """What a view reads from, for whom, by the key of his session, and how much he may read."""
+
+    def __init__(self, version: Readable, place: BlockContext, reader: bytes, scope: Reader | None = None) -> None:
+        self.version, self.place, self.reader = version, place, reader
+        self.scope = scope or Reader(version, reader)
+        self.books = Books(version)
+        self.subjects: frozenset[bytes] = frozenset()
+        """The accounts to which an exposure report is limited, if it is. A feature may skip the rows of all others."""
+        self._decimals: dict[bytes, int] = {}
+        self._queue: list[bytes] | None = None
+
+    def decimals(self, asset: bytes) -> int:
+        if asset not in self._decimals:
+            row = self.books.asset(asset)
+            self._decimals[asset] = 0 if row is None else row.decimals
+        return self._decimals[asset]
+
+    def name(self, party: bytes | None) -> str:
+        """The name of a party; empty for accounts of nobody."""
+        row = None if party is None else party_named(self.books, party)
+        return "" if row is None else row.name
+
+    @cached_property
+    def known(self) -> Books:
+        """The books without the owners that the reader may not know. Names and filters by party must use these."""
+        return self.books if self.scope.reads_all else Books(self.scope.known(self.version))
+
+    def owner_name(self, account: bytes) -> str:
+        """The name of an account's party; empty if it has none, or the reader may not know it."""
+        return self.name(party_of(self.known, account))
+
+    def called(self, account: bytes) -> str:
+        """The same, or else the account's first digits."""
+        return self.owner_name(account) or account.hex()[:16]
+
+    def rows_with(self, kind: type[RowT], value: Value, after: bytes = b"") -> Iterator[tuple[bytes, RowT]]:
+        """(key, row) of the rows that may have this value in some field: those whose bytes have the value's.
+
+        Whoever looks for few rows in a great table does not decode the others.
+        """
+        wanted = encode(value)
+        for key, data in queries.rows(self.version, kind.table, after=after or None):
+            if wanted in data:
+                yield key, kind.decode(data)
+
+    @cached_property
+    def has_indexes(self) -> bool:
+        """Whether the indexes are complete: not before rules version 5, nor in the first blocks after an upgrade."""
+        progress = progress_of(self.books)
+        return progress is not None and progress.cursor == COMPLETE
+
+    def indexed(
+        self, index: Index[RowT], subjects: Collection[bytes] | None, after: bytes = b""
+    ) -> Iterator[tuple[bytes, RowT]]:
+        """Yield (key, row) of the rows that have one of these subjects, or any if None, in key order after a key.
+
+        Without the indexes this scans the table.
+        """
+        rows: Iterable[tuple[bytes, RowT]]
+        if self.has_indexes:
+            rows = self.candidates(index, index.row, subjects, after)
+        else:
+            rows = self.books.rows(index.row, index.row_prefix, after or None)
+        for key, row in rows:
+            if any(subjects is None or each in subjects for each in index.subjects(self.books, key, row)):
+                yield key, row
+
+    def candidates(
+        self, index: Index[Any], kind: type[RowT], subjects: Collection[bytes] | None, after: bytes = b""
+    ) -> Iterator[tuple[bytes, RowT]]:
+        """Yield the rows of a kind whose keys begin as an entry of these subjects does. It needs ``has_indexes``."""
+        start = after[len(index.row_prefix) :][: index.width]
+
+        def parts_of(subject: bytes) -> Iterator[bytes]:
+            entries = stored_entries(self.version, index, subject + start)
+            return (each[SUBJECT_BYTES:] for each in takewhile(lambda each: each.startswith(subject), entries))
+
+        parts: Iterable[bytes]
+        if subjects is None:
+            parts = sorted({each[SUBJECT_BYTES:] for each in stored_entries(self.version, index)})
+        else:
+            parts = merge(*map(parts_of, {subject[:SUBJECT_BYTES] for subject in subjects}))
+        for part, _ in groupby(parts):
+            for key, data in queries.rows(self.version, kind.table, index.row_prefix + part, after or None):
+                yield key, decoded_row(kind, data)
+
+    def queued(self, index: Index[RowT], subjects: Collection[bytes], kind: DueKind) -> Iterator[tuple[bytes, RowT]]:
+        """As ``indexed``, for rows that have a scheduled task of this kind while they have a subject.
+
+        Without the indexes this reads the queue instead of the table, which also has the finished rows.
+        """
+        if self.has_indexes:
+            yield from self.indexed(index, subjects)
+            return
+        for reference in sorted({item.reference for item in self.scheduled(kind)}):
+            for key, row in self.books.rows(index.row, index.row_prefix + reference):
+                if any(each in subjects for each in index.subjects(self.books, key, row)):
+                    yield key, row
+
+    def scheduled(self, *kinds: DueKind) -> list[DueItem]:
+        """Return the queued, postponed and parked tasks of these kinds, the earliest first, of all parties."""
+        if self._queue is None:
+            parked = [key[1 : 1 + Table.DUE.key_width] for key, _ in self.books.rows(Parked)]
+            self._queue = sorted([*parked, *self.task_keys()])
+        wanted = frozenset(kinds)
+        return [DueItem.of(key) for key in self._queue if key[8] in wanted]
+
+    def task_keys(self, after: bytes = b"") -> Iterator[bytes]:
+        """Yield the keys of the queue in order, with those of the tasks that wait for a reorganisation."""
+        postponed = self.books.rows(Postponed, after=Postponed.key(after) if after else None)
+        queued = queries.rows(self.version, Table.DUE, after=after or None)
+        return merge((key for key, _ in queued), (key[1 : 1 + Table.DUE.key_width] for key, _ in postponed))
+
+    def require_account(self, account: bytes) -> None:
+        if self.books.account(account) is None:
+            raise NoView("unknown_account", f"there is no account {account.hex()}")
+
+    def accounts(self, subject: bytes) -> list[bytes]:
+        """A party's accounts, as far as the reader may know them. An account that is no party stands for itself."""
+        self.require_account(subject)
+        return list(accounts_of(self.known, subject)) or [subject]
+
+    def accounts_for(self, what: str, subject: bytes) -> list[bytes]:
+        """The same, where he may read what concerns each of them. ``what``: ``the tasks of``."""
+        accounts = self.accounts(subject)
+        for account in accounts:
+            self.scope.require(what, [account])
+        return accounts
+
+    def require_reader(self, account: bytes) -> None:
+        """NoView unless the key of the session belongs today to the account as which somebody wants to read.
+
+        One reads as a party, or as an account of nobody; not as an account of a party's that a custodian may have the
+        key of: he would see through it what the party has with others.
+        """
+        row = self.scope.books.account(account)
+        if row is None or self.reader not in (key for key, _ in row.policy.keys):
+            raise NoView("not_entitled", "the key of this session does not act for the account that is named as reader")
+        if holder_of(self.scope.books, account) != account:
+            raise NoView("not_entitled", "the account that is named as reader is a party's: one reads as the party")
+
+
+def operations_of(fields: Fields) -> Iterator[Operation]:
+    """The operations that a question is about, given as their canonical arrays."""
+    for data in fields.binaries("operations", most=_MOST_OPERATIONS):
+        yield read_operation(decode(data, limit_bytes=_MOST_OPERATION_BYTES, what="operation"))
+
+
+def optional(fields: Fields, name: str, width: int = 32) -> bytes:
+    """Bytes of this width, or none."""
+    value = fields.binary(name, most=width)
+    if value and len(value) != width:
+        raise PeerFault(f"{name} has {len(value)} bytes, not {width} or none", code="malformed")
+    return value

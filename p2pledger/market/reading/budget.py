@@ -1,0 +1,100 @@
+"""The row budget of a view, and the two ways in which a list is cut into pages."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator
+from typing import Final, TypeVar
+
+from p2pledger.engine.ledger.books import Readable
+from p2pledger.market.reading.access import PAGE, NoView, Reading
+from p2pledger.primitives.codec import Fields
+from p2pledger.primitives.responses.views import pack
+from p2pledger.primitives.schema.fields import Blob
+
+T = TypeVar("T")
+
+MAX_ROWS: Final = 2_000_000
+"""The rows that one view may read. A scan of a million two-sided trades fits, as rules without indexes need."""
+CURSOR: Final = Blob("after", 0, 128)
+"""The last argument of a view that uses ``page_of``."""
+_PAGE_BYTES: Final = 524_288
+"""Half of what a client accepts."""
+
+
+class Budgeted:
+    """A state that counts the rows that are read, and refuses with ``too_many_rows`` beyond a budget."""
+
+    def __init__(self, state: Readable, view: str, budget: int) -> None:
+        self._state, self._view, self._budget = state, view, budget
+        self.rows = 0
+
+    @property
+    def is_nearly_spent(self) -> bool:
+        return self.rows >= self._budget - self._budget // 10
+
+    def get(self, table: int, key: bytes) -> bytes | None:
+        self._spend(1)
+        return self._state.get(table, key)
+
+    def scan(
+        self, table: int, prefix: bytes = b"", after: bytes | None = None, limit: int = 1_000
+    ) -> list[tuple[bytes, bytes]]:
+        page = self._state.scan(table, prefix, after, limit)
+        self._spend(len(page) or 1)
+        return page
+
+    def _spend(self, rows: int) -> None:
+        self.rows += rows
+        if self.rows > self._budget:
+            raise NoView(
+                "too_many_rows",
+                f"the view {self._view} would read more than {self._budget:,} rows. Ask for one party, account or "
+                "record, or use the commands of 'p2pledger report', which read a node's files without a limit",
+            )
+
+
+class Pager:
+    """Ends the scan of a paged view before the budget refuses it. ``next`` is then the cursor, else empty.
+
+    The scan ends between two key prefixes of ``depth`` bytes, so the cursor names no row of another party.
+    """
+
+    def __init__(self, read: Reading, depth: int = 2, max_rows: int = 0) -> None:
+        self._state, self._depth, self._max_rows = read.version, depth, max_rows
+        self.next = b""
+
+    def rows(self, rows: Iterable[tuple[bytes, T]]) -> Iterator[tuple[bytes, T]]:
+        prefix = b""
+        for count, (key, row) in enumerate(rows):
+            if prefix and not key.startswith(prefix) and (0 < self._max_rows <= count or self._is_nearly_spent()):
+                self.next = prefix.ljust(len(key), b"\xff")
+                return
+            prefix = key[: self._depth]
+            yield key, row
+
+    def _is_nearly_spent(self) -> bool:
+        return isinstance(self._state, Budgeted) and self._state.is_nearly_spent
+
+
+def page_of(
+    lines: Iterable[T], order: Callable[[T], bytes], after: bytes, limit: int = PAGE
+) -> tuple[tuple[T, ...], bytes]:
+    """Return a page of lines that ascend by ``order``, and the cursor of the next page; empty after the last one.
+
+    The cursor is the position of a line in the page, so lines that come or go do not shift the others. Lines of one
+    position share a page.
+    """
+    page: list[T] = []
+    last, size = b"", 0
+    for line in lines:
+        if (position := order(line)) <= after:
+            continue
+        if position != last and (len(page) >= limit or size >= _PAGE_BYTES):
+            return tuple(page), last
+        page.append(line)
+        last, size = position, size + len(pack(line))
+    return tuple(page), b""
+
+
+def cursor_of(fields: Fields) -> bytes:
+    return fields.binary(CURSOR.name, most=CURSOR.most)

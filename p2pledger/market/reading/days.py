@@ -1,0 +1,41 @@
+"""The close of a day, for statements and as-of-date queries.
+
+A register follows its keeper's calendar. Its day ends with the last millisecond of the local day, as record dates do:
+the holder of a bond at the close of the record date receives the interest.
+
+Money is mostly in registers whose keepers have no calendar. These follow the calendar of another register's keeper, so
+that both legs of a trade fall on the same day.
+"""
+
+from __future__ import annotations
+
+from itertools import islice
+
+from p2pledger.engine.ledger.books import Books, Readable
+from p2pledger.engine.ledger.tables import Register
+from p2pledger.market.conditions.calendars import NO_CALENDAR, CalendarRow
+from p2pledger.market.conditions.membership import SuccessorRow
+
+__all__ = ["calendar_of", "close_of"]
+
+
+def calendar_of(state: Readable, register: bytes = b"", limit: int | None = None) -> CalendarRow:
+    """The calendar by which the days of a register (4 bytes) end, or those of all registers; ``NO_CALENDAR``, which
+    goes by UTC, where no keeper has made one. Of several of one keeper the first by name counts. A register
+    keeps its calendar under a successor.
+
+    ``limit`` bounds the number of registers and of calendars that are read.
+    """
+    books = Books(state)
+    keepers = {code: row.depository for code, row in islice(books.rows(Register), limit)}
+    own = keepers.get(register, b"")
+    former = {key[1:33]: row for key, row in islice(books.rows(SuccessorRow), limit) if row.registers}
+    first = next((member for member, row in former.items() if register in row.registers), own)
+    owners = {*keepers.values(), *former}
+    found = [row for _, row in islice(books.rows(CalendarRow), limit) if row.owner in owners]
+    return min(found, key=lambda row: (row.owner != first, row.owner != own, row.name), default=NO_CALENDAR)
+
+
+def close_of(calendar: CalendarRow, day: int) -> int:
+    """The last millisecond of a day."""
+    return calendar.time_ms(day + 1, 0) - 1

@@ -1,0 +1,196 @@
+"""Indexes in the state, by which a view finds the rows of one subject without reading those of others.
+
+A feature declares an ``Index``: a kind of row, and a function that names the *subjects* of such a row, usually
+accounts. No rule writes to an index. After each block, ``features/indexes/`` applies the function to the rows that
+changed, so an entry comes and goes with its row, whoever wrote or retired it.
+
+    entry = subject (first 6 bytes) | key of the row (first ``width`` bytes, after the kind of a ``PartRow``)
+
+Both parts are truncated, because instructions are numerous. An entry therefore only names candidates, and the reader
+checks each row. Equal entries are stored as often as they occur.
+
+The sorted entries of an index are packed into pages. A page's key is its upper bound, so one seek finds the page of an
+entry. A full page splits, and a sparse one moves its entries into the next.
+
+``native/market/instruction_indexes.c`` writes the same pages: keep both in sync.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from typing import Any, ClassVar, Final, Generic, TypeVar
+
+from p2pledger import core
+from p2pledger.engine.ledger.books import Books, Readable, Row, decoded_row
+from p2pledger.engine.ledger.rule import BlockContext
+from p2pledger.engine.ledger.tables import PART_KEY_WIDTH, PartRow, Table
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.deferred import dataclass
+
+RowT = TypeVar("RowT", bound=Row)
+
+SUBJECT_BYTES: Final = 6
+PAGE_BYTES: Final = 576
+"""A page is hashed whenever it changes, and an index node stores each of its versions, so pages are small."""
+EVERYBODY: Final = bytes(32)
+"""The subject of rows that are few, and whose readers the row does not name."""
+COMPLETE: Final = b"\xff"
+"""The cursor after all rows."""
+ON_REQUEST: Final = frozenset({Table.CREDIT})
+"""Tables whose rows change with every trade, while their subjects stay. Comparing them after each block would put
+Python on the hot path, so a rule that creates or deletes a row, or changes its subjects, calls ``request_indexing``."""
+
+
+@dataclass(frozen=True, slots=True)
+class IndexPage(PartRow):
+    """Under the number of an index and an upper bound, padded with 0xff: the entries since the previous bound."""
+
+    table: ClassVar[Table] = Table.SHARED
+    kind: ClassVar[int] = 80
+
+    entries: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class IndexCount(PartRow):
+    """Under the number of a counting index and a subject: how many rows have that subject. Zero is not stored."""
+
+    table: ClassVar[Table] = Table.SHARED
+    kind: ClassVar[int] = 81
+
+    count: int
+
+
+@dataclass(frozen=True, slots=True)
+class IndexProgress(PartRow):
+    """The rows up to ``cursor`` (a table's number and a key) are indexed. Views use the indexes once all are.
+
+    ``has_failed``: an index function had a fault. The indexes are no longer written or used.
+    """
+
+    table: ClassVar[Table] = Table.SHARED
+    kind: ClassVar[int] = 82
+
+    cursor: bytes
+    has_failed: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class IndexRequest(PartRow):
+    """Under the number of a table in ``ON_REQUEST``: the last block that changed the subjects of one of its rows."""
+
+    table: ClassVar[Table] = Table.SHARED
+    kind: ClassVar[int] = 155
+
+    height: int
+
+
+@dataclass(frozen=True, slots=True)
+class Index(Generic[RowT]):
+    """An index of the rows of one kind. It is part of the state, so a released one never changes.
+
+    ``number``    unique, from 0 to 255
+    ``subjects``  names the subjects of a row, of at least 6 bytes each; none to leave the row out. It must not raise.
+                  The result may depend on other rows only if these are ``inputs``, change with the row, or never do
+    ``width``     the bytes of a key that an entry keeps, at most 72. The default suits keys that begin with a hash.
+                  With 0 the index only counts the rows of each subject, which is not truncated then
+    ``inputs``    other kinds in the same table, whose rows under the same key ``subjects`` reads
+    ``prefix``    the first byte of the keys, if ``row`` is no ``PartRow`` and shares its table
+    """
+
+    number: int
+    row: type[RowT]
+    subjects: Callable[[Books, bytes, RowT], Iterable[bytes]]
+    width: int = 6
+    inputs: tuple[type[PartRow], ...] = ()
+    prefix: bytes = b""
+
+    @property
+    def row_prefix(self) -> bytes:
+        """The bytes with which all keys of the indexed rows begin."""
+        return self.row.prefix() if issubclass(self.row, PartRow) else self.prefix
+
+    def entries_of(self, books: Books, key: bytes, row: RowT) -> set[bytes]:
+        subjects = self.subjects(books, key, row)
+        if not self.width:
+            return set(subjects)
+        part = key[len(self.row_prefix) :][: self.width]
+        return {subject[:SUBJECT_BYTES] + part for subject in subjects}
+
+
+def at_height(height: int) -> bytes:
+    """Return a height as a subject."""
+    return (height % 256**SUBJECT_BYTES).to_bytes(SUBJECT_BYTES, "big")
+
+
+def progress_of(books: Books) -> IndexProgress | None:
+    """Return None before the first block that has the indexes and a row for them."""
+    return books.row(IndexProgress, IndexProgress.key())
+
+
+def request_indexing(books: Books, place: BlockContext, table: Table) -> None:
+    """Have the changes of a table in ``ON_REQUEST`` indexed at the end of this block."""
+    if place.has(Gate.VIEW_INDEXES):
+        books.put(IndexRequest, IndexRequest.key(bytes((table,))), IndexRequest(place.height))
+
+
+def count_of(books: Books, index: Index[Any], subject: bytes) -> int:
+    row = books.row(IndexCount, IndexCount.key(bytes((index.number,)), subject))
+    return 0 if row is None else row.count
+
+
+def _split(index: Index[Any], page: bytes) -> list[bytes]:
+    size, entries = SUBJECT_BYTES + index.width, decoded_row(IndexPage, page).entries
+    return [entries[at : at + size] for at in range(0, len(entries), size)]
+
+
+def stored_entries(state: Readable, index: Index[Any], start: bytes = b"") -> Iterator[bytes]:
+    """Yield the entries that are not below ``start``, in order. Pages are read as they are needed."""
+    prefix, limit = IndexPage.prefix(bytes((index.number,))), 1
+    after = (prefix + start).ljust(PART_KEY_WIDTH, b"\0")
+    while pages := state.scan(IndexPage.table, prefix, after, limit):
+        for _, data in pages:
+            yield from (entry for entry in _split(index, data) if entry >= start)
+        after, limit = pages[-1][0], min(2 * limit, 64)
+
+
+def change_entries(branch: core.Branch, index: Index[Any], changes: Mapping[bytes, int]) -> None:
+    """Add each entry so many times, or remove it for a negative number. Removing a missing entry has no effect."""
+    books = Books(branch)
+    number, waiting = bytes((index.number,)), sorted((entry for entry in changes if changes[entry]), reverse=True)
+    if not index.width:
+        for subject in waiting:
+            count = count_of(books, index, subject) + changes[subject]
+            books.put(IndexCount, IndexCount.key(number, subject), IndexCount(count) if count > 0 else None)
+        books.post(branch)
+        return
+    prefix, capacity = IndexPage.prefix(number), PAGE_BYTES // (SUBJECT_BYTES + index.width)
+
+    def key_of(bound: bytes) -> bytes:
+        return (prefix + bound).ljust(PART_KEY_WIDTH, b"\xff")
+
+    key, last = b"", key_of(b"")
+    entries: list[bytes] = []
+    while waiting or entries:
+        after = key if entries else (prefix + waiting[-1]).ljust(PART_KEY_WIDTH, b"\0")
+        [(key, page)] = branch.scan(IndexPage.table, prefix, after, 1) or [(last, IndexPage(b"").encode())]
+        counts = Counter(entries + _split(index, page))
+        while waiting and key_of(waiting[-1]) <= key:
+            entry = waiting.pop()
+            counts[entry] += changes[entry]
+        entries = sorted(counts.elements())
+        if not entries or (len(entries) < capacity // 4 and key != last):
+            books.put(IndexPage, key, None)
+            continue
+        start, pieces = 0, -(-len(entries) // capacity)
+        for piece in range(1, pieces):
+            end = len(entries) * piece // pieces
+            while end < len(entries) and entries[end] == entries[end - 1]:  # Equal entries share a page.
+                end += 1
+            if start < end < len(entries):
+                books.put(IndexPage, key_of(entries[end - 1]), IndexPage(b"".join(entries[start:end])))
+                start = end
+        books.put(IndexPage, key, IndexPage(b"".join(entries[start:])))
+        entries = []
+    books.post(branch)

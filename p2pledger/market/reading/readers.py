@@ -1,0 +1,400 @@
+"""Read access control for all queries, views, rows, blocks, batches and events.
+
+**Open or closed.** A network starts open: every admitted client reads everything. A register's keeper votes to close it
+by a claim about itself: topic ``readers``, value ``entitled``, no expiry. While more than half of the keepers have this
+claim, the network is *closed*, and each client reads only its own data. The decision is ledger state, so every node
+applies it from the same block, including restarted and new nodes, and block execution is unaffected. No change of seats
+or keepers opens a network (``features/governance/keepers.py``).
+
+**In a closed network**
+
+    reader                                      may read
+    a signer of an account                      everything about the account
+    its owner, and its custodians up the tiers  the same
+    the keeper of a register                    holdings and movements of its assets
+    the issuer of an asset                      the same, for this asset
+    a participant in a trade                    that trade, without others' fees; a venue, the trades it instructed
+    regulators, auditors                        everything
+    a validator or reader, by its node key      everything: its node holds it anyway
+    a node's operator, by that node's key       everything that this node serves
+    everybody                                   assets, parties with their names and roles, calendars, rules, supply,
+                                                validators, headers and certificates; the outcome of a transaction,
+                                                given its identifier; any proof handed to them
+
+In every network, an omnibus account's beneficiaries are visible only to entitled readers (``conditions/custody.py``).
+All this concerns clients: a node receives every block, and ``network/admission.py`` decides which nodes may connect.
+
+**The session key identifies the reader**: it may read an account's data if it is in the policy of an entitled account.
+No table maps keys to parties, so a supervisor also gives its name as the session name.
+
+A ``Reader`` serves one key and one state version, for all accounts of a page. Every new query or table must declare its
+readers in ``QUERIES`` or ``TABLES``; a test enforces this.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from enum import Enum
+from functools import cached_property
+from types import MappingProxyType
+from typing import TYPE_CHECKING, Final
+
+from p2pledger._moved import moved_names
+from p2pledger.engine.ledger.books import Books, Readable, validators_in_force
+from p2pledger.engine.ledger.tables import Asset, Register, Table
+from p2pledger.market.conditions.claims import Claim, topic_key
+from p2pledger.market.conditions.cross_ledger import Checkpoint, VoteRow
+from p2pledger.market.conditions.custody import SUPERVISORS, entitled_to, is_supervisor
+from p2pledger.market.conditions.lookalikes import NameKind, owner_of
+from p2pledger.market.conditions.membership import is_reader
+from p2pledger.market.conditions.parties import holder_of, party_named
+from p2pledger.market.reading.redaction import Redacted
+from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.names import account_named
+
+__all__ = [
+    "ENTITLED",
+    "QUERIES",
+    "READERS",
+    "TABLES",
+    "NotEntitled",
+    "Reader",
+    "Tells",
+    "is_closed",
+    "keepers_of",
+    "wants_closed",
+]
+
+if not TYPE_CHECKING:
+    __getattr__ = moved_names(__name__)
+
+READERS: Final = "readers"
+"""The topic of the claim by which the keeper of a register decides."""
+ENTITLED: Final = "entitled"
+"""Its value: only those entitled are to read."""
+NODES: Final = "nodes hold everything"
+"""Why a node's key reads all data."""
+_ACCOUNT: Final = re.compile("[0-9a-f]{64}")
+_MOST_REMEMBERED: Final = 65_536
+"""Most answers that a reader remembers."""
+
+
+def keepers_of(books: Books) -> tuple[bytes, ...]:
+    """The parties that keep the registers, each once, in the order of these."""
+    return tuple(dict.fromkeys([row.depository for _, row in books.rows(Register)]))
+
+
+def wants_closed(books: Books, keeper: bytes) -> bool:
+    """Whether a keeper has decided that only those entitled read."""
+    claim = books.row(Claim, keeper + topic_key(READERS) + keeper)
+    return claim is not None and claim.value == ENTITLED and not claim.until_ms
+
+
+def is_closed(books: Books) -> bool:
+    """Whether only those entitled read in this network."""
+    if books.is_empty(Table.CLAIMS):
+        return False
+    keepers = keepers_of(books)
+    return 2 * sum(wants_closed(books, keeper) for keeper in keepers) > len(keepers)
+
+
+class NotEntitled(Exception):
+    """Somebody may not read this; the sentence says who, what, why, and who could change it."""
+
+
+class Reader:
+    """What one key may read in one version of the state. ``name`` is that of its session, ``node_key`` the key of the
+    node that answers."""
+
+    def __init__(self, state: Readable, key: bytes, name: str = "", node_key: bytes = b"") -> None:
+        self.key, self.name = key, name
+        self._books = Books(state)
+        self._remembered: dict[tuple[bytes, bytes | None], str] = {}
+        self.all_because = NODES if key == node_key != b"" else self._all_because(state)
+        """Why it may read everything; empty where it may not."""
+
+    @property
+    def books(self) -> Books:
+        """The state that decides access: the newest one, even if an earlier one is read."""
+        return self._books
+
+    @property
+    def reads_all(self) -> bool:
+        return bool(self.all_because)
+
+    def may_read(self, account: bytes, asset: bytes | None = None) -> str:
+        """Why it may read what concerns an account, or what this has of an asset; empty where it may not."""
+        if self.all_because:
+            return self.all_because
+        place = account, asset
+        if place not in self._remembered:
+            if len(self._remembered) >= _MOST_REMEMBERED:
+                self._remembered.clear()
+            self._remembered[place] = self._because(account, asset)
+        return self._remembered[place]
+
+    def may_read_any(self, accounts: Iterable[bytes], asset: bytes | None = None) -> bool:
+        """Whether it may read what concerns all of these, for one of them."""
+        return self.reads_all or any(self.may_read(account, asset) for account in accounts)
+
+    def may_read_asset(self, asset: bytes) -> bool:
+        """Whether it may read who holds an asset."""
+        return self.reads_all or any(map(self._signs_for, self._of_asset(asset)))
+
+    def known(self, state: Readable, asset: bytes | None = None) -> Readable:
+        """Return a state without the owners that the reader may not know, for names and for filters by party.
+
+        It knows an account's owner if it may read the account, one of its holdings, or what it holds of ``asset``.
+        """
+        if self.reads_all:
+            return state
+
+        def knows(account: bytes) -> bool:
+            if self.may_read(account, asset):
+                return True
+            return any(state.get(Table.HOLDINGS, each + account) is not None for each in self._whole_assets)
+
+        return Redacted(state, {Table.OWNERS: knows, Table.PARTY_ACCOUNTS: lambda key: knows(key[32:])})
+
+    @cached_property
+    def _whole_assets(self) -> tuple[bytes, ...]:
+        return tuple(asset for asset, _ in self._books.rows(Asset) if self.may_read_asset(asset))
+
+    def may_read_table(self, table: int) -> bool:
+        """Whether it may read a table from end to end."""
+        return self.reads_all or TABLES[table] is Tells.PUBLIC
+
+    def may_read_row(self, table: int, key: bytes) -> bool:
+        """Whether it may read what stands under a key."""
+        tells = TABLES[table]
+        if self.reads_all or tells in (Tells.PUBLIC, Tells.NAMED):
+            return True
+        if table == Table.LEDGER_LINKS and key[0] in (VoteRow.kind, Checkpoint.kind):
+            return True  # Anybody may relay them, and they name no account or amount.
+        if not isinstance(tells, Keyed):
+            return False
+        asset = key[:16] if tells.of_asset else None
+        return self.may_read_any((key[place : place + 32] for place in tells.accounts), asset)
+
+    def holders_in(self, places: Iterable[tuple[int, bytes]]) -> frozenset[bytes]:
+        """Of the holdings among these rows that it may read, the accounts and their parties: who may know a holding may
+        know whose it is, and whether an order lies on him."""
+        held = [key for table, key in places if table == Table.HOLDINGS and self.may_read_row(table, key)]
+        accounts = [key[16:] for key in held if self._books.read(Table.HOLDINGS, key) is not None]
+        return frozenset([*accounts, *(holder_of(self._books, account) for account in accounts)])
+
+    def may_see_beside(self, table: int, key: bytes, beside: bytes) -> bool:
+        """Whether it may have the proof that nothing stands under a key. That shows the row ``beside`` it.
+
+        Parties that hold in their own name are not in OWNERS. To prove what they hold they may show one row there. It
+        follows from their account which one that is, so nobody sees the table row by row.
+        """
+        if self.reads_all or TABLES[table] is Tells.PUBLIC:
+            return True
+        if table == Table.OWNERS and self._books.read(Table.PARTIES, key) is not None:
+            return True
+        if table == Table.LEDGER_LINKS and beside[0] == VoteRow.kind:
+            return False
+        return TABLES[table] is not Tells.NAMED and self.may_read_row(table, beside)
+
+    def require_proofs(self, proofs: Sequence[tuple[int, bytes, bytes]]) -> None:
+        """NotEntitled unless it may have all these proofs: (table, key, the key of the row that the proof shows)."""
+        if self.reads_all:
+            return
+        holders = self.holders_in((table, key) for table, key, _ in proofs)
+        for table, key, shown in proofs:
+            name, is_holders = Table(table).name, table in (Table.ACCOUNTS, Table.OWNERS) and key in holders
+            if not (is_holders or self.may_read_row(table, key)):
+                raise self.refusal(f"this row of table {name}")
+            if shown != key and not self.may_see_beside(table, key, shown):
+                raise self.refusal(f"the proof that this row is not in table {name}: it would show another")
+
+    def require(self, what: str, accounts: Iterable[bytes], asset: bytes | None = None) -> None:
+        """NotEntitled unless it may read what concerns one of these accounts. ``what``: ``the positions of``.
+
+        The refusal names the accounts, so they must come from the question and not from a record.
+        """
+        listed = tuple(accounts)
+        if not self.may_read_any(listed, asset):
+            raise self.refusal(f"{what} {' and '.join(map(self._called, listed))}")
+
+    def refusal(self, what: str) -> NotEntitled:
+        """To be raised where it may not read this."""
+        keepers = ", ".join(map(self._called, keepers_of(self._books)))
+        sentence = (
+            f"{self.name or self.key.hex()[:16]} may not read {what}. In this closed network members read only their "
+            f"own data. An owner can pass on a proof, and the register keepers ({keepers}) can open the network"
+        )
+        if not self.parties():
+            sentence += ". A regulator or auditor must connect under the name of its party"
+        return NotEntitled(sentence)
+
+    def parties(self) -> list[bytes]:
+        """Return the accounts that the session is named after and signs for."""
+        return list(filter(self._signs_for, dict.fromkeys(self._named())))
+
+    def _all_because(self, state: Readable) -> str:
+        if not is_closed(self._books):
+            return "this network is open"
+        if validators_in_force(state, U64_MAX).signer_of(self.key) is not None or is_reader(self._books, self.key):
+            return NODES
+        if any(is_supervisor(self._books, party) and self._signs_for(party) for party in self._named()):
+            return SUPERVISORS
+        return ""
+
+    def _named(self) -> Iterator[bytes]:
+        """The parties that the session may be named after: a member of the genesis, one that came later, or one by its
+        account in hexadecimal, as for names that do not fit."""
+        if _ACCOUNT.fullmatch(self.name):
+            yield bytes.fromhex(self.name)
+        yield account_named(self.name)
+        later = owner_of(self._books, NameKind.PARTY, self.name)
+        if later is not None:
+            yield later
+
+    def _because(self, account: bytes, asset: bytes | None) -> str:
+        if self._signs_for(account):
+            return "who signs for an account sees it"
+        for party, why in entitled_to(self._books, account, asset):
+            if self._signs_for(party):
+                return why
+        if asset is not None and any(map(self._signs_for, self._of_asset(asset))):
+            return "issuers see who holds what they have issued"
+        return ""
+
+    def _of_asset(self, asset: bytes) -> Iterator[bytes]:
+        """Who may read everything about an asset."""
+        register, row = self._books.register(asset[12:]), self._books.asset(asset)
+        if register is not None:
+            yield register.depository
+        if row is not None:
+            yield row.issuer
+
+    def _signs_for(self, account: bytes) -> bool:
+        row = self._books.account(account)
+        return row is not None and any(key == self.key for key, _ in row.policy.keys)
+
+    def _called(self, account: bytes) -> str:
+        """Parties are public. Whose another account is, a refusal must not tell."""
+        row = party_named(self._books, account)
+        return account.hex()[:16] if row is None else row.name
+
+
+class Tells(Enum):
+    """To whom a closed network tells something, beside those who may read everything."""
+
+    PUBLIC = "to everybody"
+    NAMED = "to whoever can name it by its identifier"
+    OWN = "as far as the reader may read the accounts that it is about"
+    ALL = "to nobody else: it is about everybody at once"
+
+
+QUERIES: Final[Mapping[str, Tells]] = MappingProxyType(
+    {
+        "status": Tells.PUBLIC,
+        "current": Tells.PUBLIC,
+        "holdings": Tells.OWN,
+        "holders": Tells.OWN,
+        "assets": Tells.PUBLIC,
+        "party": Tells.PUBLIC,
+        "block": Tells.PUBLIC,  # a header and hashes; its receipts go to those who may read everything
+        "batch": Tells.ALL,
+        "transactions": Tells.OWN,  # and whatever one can name
+        "lookup": Tells.NAMED,
+        "simulate": Tells.NAMED,  # with signatures that hold
+        "check": Tells.OWN,  # and to a venue about the accounts that have authorised it
+        "row": Tells.OWN,
+        "proofs": Tells.OWN,
+        "rows": Tells.OWN,
+        "index": Tells.PUBLIC,  # where it listens; it asks ``Reader`` itself
+        "head": Tells.PUBLIC,
+        "forks": Tells.PUBLIC,  # the identifiers of what fell out go to those who may read everything
+        "supply": Tells.PUBLIC,
+        "storage": Tells.PUBLIC,
+        "turns": Tells.PUBLIC,
+        "snapshot": Tells.ALL,
+        "view": Tells.OWN,  # as each view declares
+    }
+)
+"""Kind of a query -> to whom it is answered."""
+
+
+@dataclass(frozen=True, slots=True)
+class Keyed:
+    """A table whose keys name accounts, of 32 bytes, at these places; ``of_asset``: behind an asset's 16 bytes."""
+
+    accounts: tuple[int, ...]
+    of_asset: bool = False
+
+
+TABLES: Final[Mapping[int, Tells | Keyed]] = MappingProxyType(
+    {
+        Table.PARAMETERS: Tells.PUBLIC,
+        Table.ACCOUNTS: Keyed((0,)),
+        Table.ASSETS: Tells.PUBLIC,
+        Table.HOLDINGS: Keyed((16,), of_asset=True),
+        Table.LOCKS: Keyed((16, 48), of_asset=True),
+        Table.REGISTERS: Tells.PUBLIC,
+        Table.PARTIES: Tells.PUBLIC,
+        Table.VALIDATORS: Tells.PUBLIC,
+        Table.REPLAY: Tells.NAMED,
+        Table.NATIVE: Keyed((0,)),
+        Table.STAKES: Tells.PUBLIC,
+        Table.STAKED: Tells.PUBLIC,
+        Table.ENGINE: Tells.PUBLIC,
+        Table.EVIDENCE: Tells.PUBLIC,
+        Table.FINALITY: Tells.PUBLIC,
+        Table.ENCUMBRANCES: Keyed((16,), of_asset=True),
+        Table.DUE: Tells.ALL,
+        Table.OWNERS: Keyed((0,)),
+        Table.PARTY_ACCOUNTS: Keyed((0, 32)),
+        Table.BENEFICIARIES: Tells.ALL,
+        Table.PERMISSIONS: Tells.PUBLIC,
+        Table.INSTRUMENTS: Tells.PUBLIC,
+        Table.LOOKALIKES: Tells.PUBLIC,
+        Table.ACCREDITATIONS: Tells.PUBLIC,
+        Table.VENUES: Tells.PUBLIC,
+        Table.HOLDER_RULES: Tells.PUBLIC,
+        Table.HOLDER_SUMS: Tells.ALL,
+        Table.CLAIMS: Keyed((0, 48)),
+        Table.TRUSTED: Tells.PUBLIC,
+        Table.CALENDARS: Tells.PUBLIC,
+        Table.INSTRUCTIONS: Tells.ALL,
+        Table.LEGS: Tells.ALL,
+        Table.AFFIRMATIONS: Keyed((32,)),
+        Table.MATCHING: Tells.ALL,
+        Table.OFFERS: Tells.NAMED,  # whoever is given the identifier may take it
+        Table.LINKS: Tells.PUBLIC,
+        Table.FLOWS: Tells.PUBLIC,
+        Table.CROSSINGS: Tells.ALL,
+        Table.MONIES: Tells.PUBLIC,
+        Table.ATTESTATIONS: Tells.PUBLIC,
+        Table.PAYMENTS: Tells.ALL,
+        Table.PAYMENT_QUEUE: Tells.ALL,
+        Table.STATEMENTS: Tells.PUBLIC,
+        Table.ORDERS: Tells.ALL,
+        Table.ORDERS_OVER: Keyed((0,)),
+        Table.ESCROWS: Tells.ALL,
+        Table.GOVERNANCE: Tells.PUBLIC,
+        Table.RULES: Tells.PUBLIC,
+        Table.CAPACITY: Tells.PUBLIC,
+        Table.CORPORATE_ACTIONS: Tells.ALL,
+        Table.CONTRACTS: Tells.ALL,
+        Table.NETTING: Tells.ALL,
+        Table.REPOS: Tells.ALL,
+        Table.CREDIT: Tells.ALL,
+        Table.FAILS: Tells.ALL,
+        Table.DRAFTS: Tells.ALL,
+        Table.RECOVERY: Tells.ALL,
+        Table.ORDER_BOOKS: Tells.ALL,
+        Table.ISSUER_SERVICES: Tells.ALL,
+        Table.PROGRAMS: Keyed((1,)),
+        Table.LEDGER_LINKS: Tells.ALL,
+        Table.NOTES: Tells.ALL,
+        Table.OBLIGATIONS: Tells.ALL,
+        Table.SHARED: Tells.ALL,
+    }
+)
+"""Table -> to whom its rows are told. What stands under ALL is read through views, line by line."""

@@ -1,0 +1,29 @@
+"""A state in which some rows appear absent, so that code which knows nothing of readers cannot disclose them."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+
+from p2pledger.engine.ledger.books import Readable
+
+
+class Redacted:
+    """``shows``: for each redacted table, whether the row of a key is shown. Other tables are whole."""
+
+    def __init__(self, state: Readable, shows: Mapping[int, Callable[[bytes], bool]]) -> None:
+        self._state, self._shows = state, shows
+
+    def get(self, table: int, key: bytes) -> bytes | None:
+        row = self._state.get(table, key)
+        return row if row is None or table not in self._shows or self._shows[table](key) else None
+
+    def scan(
+        self, table: int, prefix: bytes = b"", after: bytes | None = None, limit: int = 1_000
+    ) -> list[tuple[bytes, bytes]]:
+        if table not in self._shows:
+            return self._state.scan(table, prefix, after, limit)
+        found: list[tuple[bytes, bytes]] = []
+        while len(found) < limit and (page := self._state.scan(table, prefix, after, limit)):
+            found += [(key, row) for key, row in page if self._shows[table](key)]
+            after = page[-1][0]
+        return found[:limit]

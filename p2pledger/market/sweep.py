@@ -1,0 +1,233 @@
+"""Retires finished records, at the start of a block and on a budget of its own (docs/market/retention.md).
+
+A *pass* reads all rows of one ``Retention`` in key order, over as many blocks as it needs, and retires those whose
+period has ended. A *round* makes the passes that were due at its start, in the order of the catalogue.
+
+The next pass over a kind is due when the period of the earliest row that was kept ends, but not within an hour, and at
+the latest at midnight UTC. So a record leaves within an hour of its time, a kind without finished rows is read once a
+day, and an idle network makes no other blocks for it.
+
+The sweep comes before the scheduled tasks, so a retired row is a row of the parent block's state: nothing can change
+and leave in the same block. It is no task, uses none of their budget, and is never a backlog.
+
+A fault in a feature's declaration (``market/containment.py``) leaves that row in the state, and the pass continues.
+
+The core makes the same visits at the same cost (``native/market/retirement.c``): keep both in sync.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from functools import cached_property
+from typing import Final
+
+from p2pledger import core
+from p2pledger.engine.ledger.books import Books, Readable, decoded_row
+from p2pledger.engine.ledger.parameters_in_force import parameters_in_force
+from p2pledger.engine.ledger.rule import BlockContext
+from p2pledger.engine.ledger.tables import PartRow, Table
+from p2pledger.market.catalogue import FEATURES, RETENTIONS
+from p2pledger.market.conditions.calendars import CalendarRow
+from p2pledger.market.conditions.retired import Horizon, horizon_day
+from p2pledger.market.containment import Fault, contain, is_compiled
+from p2pledger.market.feature import LONG_AGO_MS, ROW_COST, Retention
+from p2pledger.market.features.retention.rows import RetiredRoot, Sighting, Sweep, leaf_of, sighting_key
+from p2pledger.market.holdings.due import next_due_ms
+from p2pledger.market.holdings.packed import Page
+from p2pledger.market.reading.days import calendar_of
+from p2pledger.primitives.chain.parameters import DEFAULT_WINDOW_DAYS, Parameters
+from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.text.dates import DAY_MS
+
+BUDGET: Final = 8_192
+"""The cost of one block's sweep, in units of one row that the core reads. The last row may exceed it."""
+_FAULT_COST: Final = BUDGET // 16
+_MIN_INTERVAL_MS: Final = 3_600_000
+_MAX_CALENDARS: Final = 256
+_SWEEP: Final = Sweep.key()
+_BOOKKEEPING: Final = frozenset(
+    {Sighting.kind, *(row.kind for feature in FEATURES for row in feature.rows if issubclass(row, Page))}
+)
+"""The kinds of rows of SHARED that are no records, so that a block does not commit to them."""
+
+
+@dataclass(frozen=True, slots=True)
+class Swept:
+    """A block's sweep: its cost, the sorted leaves of ``RetiredRoot``, and the number of rows that Python read."""
+
+    cost: int = 0
+    retired: tuple[bytes, ...] = ()
+    faults: tuple[Fault, ...] = ()
+    in_python: int = 0
+
+
+NOT_SWEPT: Final = Swept()
+
+
+def next_work_ms(state: Readable) -> int | None:
+    """Return when the ledger next needs a block without transactions: for a scheduled task, or for the sweep."""
+    due_ms, plan = next_due_ms(state), _plan(state, parameters_in_force(state))
+    return due_ms if plan is None else min(*plan.due_ms, U64_MAX if due_ms is None else due_ms)
+
+
+def _plan(state: Readable, parameters: Parameters) -> Sweep | None:
+    """Return the sweep's row, or None if retention is off. After a change of the parameters all passes are due."""
+    if not parameters.retention_days:
+        return None
+    fresh = Sweep(parameters.retention_days, parameters.duplicate_window_days, (0,) * len(RETENTIONS))
+    row = Books(state).row(Sweep, _SWEEP) or fresh
+    is_current = (row.retention_days, row.duplicate_window_days) == (fresh.retention_days, fresh.duplicate_window_days)
+    return row if is_current and len(row.due_ms) == len(RETENTIONS) else fresh
+
+
+def run_sweep(branch: core.Branch, place: BlockContext, *, in_bulk: bool = True) -> Swept:
+    """Continue the passes that are due at the block's time, until the budget is spent."""
+    plan = _plan(branch, place.spec.parameters)
+    if plan is None or min(plan.due_ms) > place.time_ms:
+        return NOT_SWEPT
+    books = Books(branch)
+    first_day = place.time_ms // DAY_MS - (plan.duplicate_window_days or DEFAULT_WINDOW_DAYS)
+    books.put(Horizon, Horizon.key(), Horizon(max(horizon_day(books), first_day)))
+    books.post(branch)
+    run = _Run(branch, place, in_bulk and is_compiled(branch))
+    while run.spent < BUDGET and min(plan.due_ms) <= place.time_ms:
+        plan = run.advance(plan)
+    retired = sorted(run.retired)
+    books.put(Sweep, _SWEEP, plan)
+    if retired:
+        last = books.row(RetiredRoot, RetiredRoot.key())
+        until_ms = max(run.until_ms, 0 if last is None else last.until_ms)
+        root = RetiredRoot(place.height, len(retired), core.merkle_root(retired), until_ms)
+        books.put(RetiredRoot, RetiredRoot.key(), root)
+    books.post(branch)
+    return Swept(run.spent, tuple(retired), tuple(run.faults), run.in_python)
+
+
+def shifted_ms(calendar: CalendarRow, time_ms: int, days: int) -> int:
+    """Return the same time of day so many business days later, or earlier if ``days`` is negative.
+
+    A time on another day counts as the start of the next business day.
+    """
+    today = calendar.day_of(time_ms)
+    day = calendar.business_day_from(today)
+    offset_ms = time_ms - calendar.time_ms(day, 0) if day == today else 0
+    step = 1 if days > 0 else -1
+    for _ in range(abs(days)):
+        day += step
+        while not calendar.is_business_day(day):
+            day += step
+    return min(calendar.time_ms(day, 0) + offset_ms, U64_MAX) if day >= 0 else 0
+
+
+class _Run:
+    """The sweep of one block."""
+
+    def __init__(self, branch: core.Branch, place: BlockContext, in_bulk: bool) -> None:
+        self._branch, self._place, self._in_bulk = branch, place, in_bulk
+        self._earliest_ms = 0
+        self._written: set[tuple[Table, bytes]] = set()
+        self.spent = self.in_python = self.until_ms = 0
+        self.retired: list[bytes] = []
+        self.faults: list[Fault] = []
+
+    @cached_property
+    def _calendar(self) -> CalendarRow:
+        return calendar_of(self._branch, limit=_MAX_CALENDARS)
+
+    def advance(self, plan: Sweep) -> Sweep:
+        """Start a round, or continue its first pass that is due until that ends or the budget is spent."""
+        days, now_ms = plan.retention_days, self._place.time_ms
+        if not plan.started_ms:
+            before_ms = max(LONG_AGO_MS, shifted_ms(self._calendar, now_ms, -days))
+            plan = replace(plan, started_ms=now_ms, before_ms=before_ms, earliest_ms=now_ms)
+        started_ms, due_ms = plan.started_ms, list(plan.due_ms)
+        number = next(number for number, time_ms in enumerate(due_ms) if time_ms <= started_ms)
+        self._earliest_ms, self.until_ms = plan.earliest_ms, max(self.until_ms, plan.before_ms)
+        after = self._walk(RETENTIONS[number], plan.after, plan.before_ms)
+        if after is not None:
+            return replace(plan, earliest_ms=self._earliest_ms, after=after)
+        self.spent += 1
+        due_ms[number] = min((started_ms // DAY_MS + 1) * DAY_MS, U64_MAX)
+        if self._earliest_ms < started_ms:
+            ends_ms = shifted_ms(self._calendar, self._earliest_ms, days)
+            due_ms[number] = min(due_ms[number], max(ends_ms, started_ms + _MIN_INTERVAL_MS))
+        if min(due_ms) > started_ms:
+            return Sweep(days, plan.duplicate_window_days, tuple(due_ms))
+        return replace(plan, due_ms=tuple(due_ms), earliest_ms=started_ms, after=b"")
+
+    def _walk(self, kind: Retention, after: bytes, before_ms: int) -> bytes | None:
+        """Visit the rows after a key. Return the last key that is done, or None at the end of the rows."""
+        table, prefix = kind.row.table, kind.row.prefix() if issubclass(kind.row, PartRow) else b""
+        while self.spent < BUDGET:
+            if kind.is_in_core and self._in_bulk:
+                after = self._in_core(table, after, before_ms)
+                if self.spent >= BUDGET:
+                    break
+            page = self._branch.scan(table, prefix, after or None, 1)
+            if not page:
+                return None
+            key, value = page[0]
+            self.in_python += 1
+            try:
+                books, cost = self._visit(kind, key, value, before_ms)
+            except Exception as error:
+                item, is_final = f"retention of {kind.row.__name__}", self._in_bulk or not kind.is_in_core
+                self.faults.append(contain(error, self._place, item, key, is_final=is_final))
+                books, cost = None, _FAULT_COST
+            self.spent += cost
+            if books is None:
+                after = key
+            else:  # The same row is visited again if it is still there.
+                self._post(books)
+        return after
+
+    def _in_core(self, table: Table, after: bytes, before_ms: int) -> bytes:
+        """Let the core visit rows up to the first that it leaves to Python. Return the last key that is done."""
+        budget = BUDGET - self.spent
+        cost, after, earliest_ms, retired = self._branch.sweep(table, after, self._place.time_ms, before_ms, budget)
+        self.spent += cost
+        self._earliest_ms = min(self._earliest_ms, earliest_ms)
+        self.retired += retired
+        return after
+
+    def _visit(self, kind: Retention, key: bytes, value: bytes, before_ms: int) -> tuple[Books | None, int]:
+        """Return the writes for one row, if there are any, and the cost."""
+        books, place, table = Books(self._branch), self._place, kind.row.table
+        row, unit = decoded_row(kind.row, value), 1 if kind.is_in_core else ROW_COST
+        finished_ms, seen = kind.finished_ms(books, key, row), b""
+        if finished_ms is None:
+            return None, unit
+        if finished_ms == 0:
+            seen = sighting_key(table, key, value)
+            if (sighting := books.row(Sighting, seen)) is None:
+                books.put(Sighting, seen, Sighting(int(table), key, place.time_ms))
+                return books, ROW_COST
+            finished_ms = sighting.time_ms
+        if finished_ms > before_ms:
+            self._earliest_ms = min(self._earliest_ms, finished_ms)
+            return None, ROW_COST if seen else unit
+        cost = unit * (1 + kind.retire(books, place, key, row))
+        books.encode_rows()
+        if not any(data != self._branch.get(*where) for where, data in _writes(books).items()):
+            if finished_ms > max(LONG_AGO_MS, before_ms - DAY_MS):  # Whatever needs it is likely to retire soon.
+                self._earliest_ms = min(self._earliest_ms, finished_ms)
+            return None, cost
+        if seen and books.read(table, key) != value:
+            books.put(Sighting, seen, None)
+        return books, cost
+
+    def _post(self, books: Books) -> None:
+        """A row that this sweep wrote gets no leaf: the index rebuilds the leaves from the parent block's state."""
+        for (table, key), data in _writes(books).items():
+            is_record = table is not Table.SHARED or key[0] not in _BOOKKEEPING
+            if data is not None:
+                self._written.add((table, key))
+            elif is_record and (table, key) not in self._written and (value := self._branch.get(table, key)):
+                self.retired.append(leaf_of(table, key, value))
+        books.post(self._branch)
+
+
+def _writes(books: Books) -> Mapping[tuple[Table, bytes], bytes | None]:
+    return {(table, key): books.read(table, key) for table, key in books.written()}

@@ -1,0 +1,1 @@
+"""Reports, exports, disclosures and offline checks, for supervisors and auditors."""

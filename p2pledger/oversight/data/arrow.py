@@ -1,0 +1,66 @@
+"""Rows as Arrow batches, for Parquet and for SQL. Only this file and the SQL worker need pyarrow."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from pathlib import Path
+from typing import IO, Any, Final
+
+import pyarrow
+import pyarrow.parquet
+
+from p2pledger.oversight.data.columns import Column, Kind, Row
+
+__all__ = ["batch_of", "read_parquet", "schema_of", "values_of", "write_parquet"]
+
+_TYPES: Final = {
+    Kind.INTEGER: pyarrow.int64(),
+    Kind.TEXT: pyarrow.string(),
+    Kind.AMOUNT: pyarrow.decimal128(38, 18),
+    Kind.TIME: pyarrow.timestamp("ms", "UTC"),
+    Kind.DAY: pyarrow.date32(),
+    Kind.FLAG: pyarrow.bool_(),
+}
+
+
+def schema_of(columns: Sequence[Column]) -> pyarrow.Schema:
+    return pyarrow.schema([(column.name, _TYPES[column.kind]) for column in columns])
+
+
+def batch_of(columns: Sequence[Column], rows: Sequence[Row]) -> pyarrow.RecordBatch:
+    """At least one row."""
+    arrays = [_array(column.kind, values) for column, values in zip(columns, zip(*rows, strict=True), strict=True)]
+    return pyarrow.record_batch(arrays, schema=schema_of(columns))
+
+
+def _array(kind: Kind, values: Sequence[Any]) -> pyarrow.Array:
+    if kind is Kind.AMOUNT:
+        return pyarrow.array(values, pyarrow.string()).cast(_TYPES[kind])
+    return pyarrow.array(values, _TYPES[kind])
+
+
+def values_of(batch: pyarrow.RecordBatch) -> Iterator[tuple[Any, ...]]:
+    """The rows of a batch as Python's own values."""
+    return zip(*(column.to_pylist() for column in batch.columns), strict=True)
+
+
+def write_parquet(
+    file: IO[bytes], columns: Sequence[Column], pages: Iterable[Sequence[Row]], notes: Mapping[str, str]
+) -> None:
+    """A row group for each page. ``notes`` become the file's metadata."""
+    with pyarrow.parquet.ParquetWriter(file, schema_of(columns).with_metadata(notes), compression="zstd") as writer:
+        for page in pages:
+            writer.write_batch(batch_of(columns, page))
+
+
+def read_parquet(path: Path, columns: Sequence[Column], page: int) -> Iterator[tuple[Any, ...]]:
+    """The rows as ``values_of`` gives them. ValueError for a file that is damaged or has other columns."""
+    with path.open("rb") as file:
+        try:
+            parquet = pyarrow.parquet.ParquetFile(file)
+            if not parquet.schema_arrow.equals(schema_of(columns)):
+                raise ValueError("it has other columns")
+            for batch in parquet.iter_batches(page, use_threads=False):
+                yield from values_of(batch)
+        except (pyarrow.ArrowException, OSError, OverflowError) as error:
+            raise ValueError(str(error)) from error

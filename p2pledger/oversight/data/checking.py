@@ -1,0 +1,164 @@
+"""Checks exported files against the table ``ledger``: its blocks give an index, and that must give the files."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from contextlib import closing, contextmanager
+from dataclasses import replace
+from itertools import zip_longest
+from pathlib import Path
+from typing import Final
+
+from p2pledger.engine.directory.config import INDEX_FOLDER, ServerConfig
+from p2pledger.engine.ledger.finality import Trusted, require_trusted
+from p2pledger.engine.storage.final_blocks import Finals
+from p2pledger.engine.storage.store import Store
+from p2pledger.market.index.follower import Follower
+from p2pledger.market.index.past import Past
+from p2pledger.market.index.store import Index
+from p2pledger.oversight.data import formats
+from p2pledger.oversight.data.columns import SCHEMA_VERSION, Row
+from p2pledger.oversight.data.export import Manifest, Part, parts_in
+from p2pledger.oversight.data.source import Selection, Source
+from p2pledger.oversight.data.tables import TABLES, DataTable
+from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.parameters import MOST_BLOCK_BATCHES
+from p2pledger.primitives.chain.records import BatchRecord, BlockRecord, CertificateRecord, FinalRecord, Record
+from p2pledger.primitives.chain.votes import Certificate
+from p2pledger.primitives.errors import P2PLedgerError, PeerFault
+from p2pledger.primitives.names import asset_id
+
+__all__ = ["check_part", "compare", "indexed", "ledger_parts", "stored"]
+
+_NO_KEY: Final = bytes(32)
+_RECORDS_AT_ONCE: Final = 256
+_CORRECTED: Final = (("reason", "CYCL", "OTHR"), ("reason", "FUTU", "OTHR"))
+"""(column, value in a file of an earlier release, present value). No file proves its release, so these are reported."""
+
+
+def ledger_parts(out: Path) -> list[Part]:
+    """The files of the table ``ledger``, in the format that reaches furthest."""
+    found = (parts_in(out, TABLES["ledger"], form) for form in formats.FORMATS)
+    return max(found, key=lambda parts: parts[-1].last if parts else -1)
+
+
+def _records(parts: Iterable[Part]) -> Iterator[tuple[str, bytes]]:
+    for part in parts:
+        try:
+            for _, _, kind, data, *_ in formats.read(part.path, TABLES["ledger"]):
+                yield kind, bytes.fromhex(data)
+        except (ValueError, TypeError) as error:
+            raise PeerFault(f"{part.path} cannot be read", why=str(error), code="malformed") from None
+
+
+@contextmanager
+def stored(parts: Iterable[Part], scratch: Path, genesis_hash: Trusted) -> Iterator[tuple[Genesis, Store]]:
+    """Write the blocks to a store in ``scratch``. Raises PeerFault unless they form a chain; nothing else is
+    checked."""
+    records = _records(parts)
+    kind, data = next(records, ("", b""))
+    if kind != "genesis":
+        raise PeerFault("the table ledger does not begin at height 0", code="broken_chain")
+    try:
+        genesis = Genesis.decode(data)
+    except P2PLedgerError as error:
+        raise PeerFault("the genesis of the export is invalid", why=str(error), code="bad_genesis") from None
+    genesis = require_trusted(genesis, genesis_hash, "export")
+    with Store.open(scratch, network_id=genesis.network_id, node_key=_NO_KEY, name="export", fresh=True) as store:
+        _fill(store, genesis, records)
+        yield genesis, store
+
+
+def _fill(store: Store, genesis: Genesis, records: Iterable[tuple[str, bytes]]) -> None:
+    last, batches, group = genesis.block, list[bytes](), list[Record]()
+    for kind, data in records:
+        broken = PeerFault(f"the table ledger is broken after height {last.height}", code="broken_chain")
+        if kind == "batch" and len(batches) < MOST_BLOCK_BATCHES:
+            batches.append(data)
+        elif kind == "block":
+            block = Block.decode(data)
+            if (block.height, block.header.parent, len(block.digests)) != (last.height + 1, last.id, len(batches)):
+                raise broken
+            group += [
+                BatchRecord(digest, _NO_KEY, 0, batch) for digest, batch in zip(block.digests, batches, strict=True)
+            ]
+            group += [
+                BlockRecord(block.id, block.height, block.header.view, last.id, data),
+                FinalRecord(block.height, block.id),
+            ]
+            last, batches = block, []
+        elif kind == "finalisation":
+            said = Certificate.decode(data)
+            if (said.block, said.epoch, said.view) != (last.id, last.header.epoch, last.header.view):
+                raise broken
+            group.append(CertificateRecord(int(said.kind), said.epoch, said.view, said.block, data))
+        else:
+            raise broken
+        if len(group) >= _RECORDS_AT_ONCE:
+            store.commit(group)
+            group = []
+    store.commit(group)
+
+
+@contextmanager
+def indexed(genesis: Genesis, scratch: Path) -> Iterator[Past]:
+    """An index of the blocks that ``stored`` wrote, once they have been found right."""
+    with (
+        closing(Finals(scratch, genesis.network_id, _NO_KEY)) as finals,
+        closing(Index(scratch / INDEX_FOLDER, genesis.network_id)) as index,
+    ):
+        follower = Follower(ServerConfig(scratch, "export"), genesis, finals, index)
+        while follower.behind:
+            follower.advance()
+        yield Past(genesis, _NO_KEY, finals, index)
+
+
+def check_part(past: Past, proved_height: int, table: DataTable, part: Part) -> str:
+    """Return a description of the file's proved content. Raises PeerFault for a missing, extra or different row."""
+    manifest = Manifest.read(part.folder)
+    if manifest.schema_version != SCHEMA_VERSION:
+        raise PeerFault(f"it has schema version {manifest.schema_version}", code="unknown_version")
+    if manifest.reader:
+        raise PeerFault("it was limited to what one member could read at the time", code="no_proof")
+    if part.last > proved_height:
+        raise PeerFault(f"the table ledger proves blocks only up to height {proved_height}", code="no_proof")
+    asset = asset_id(manifest.asset) if manifest.asset else part.asset
+    selection = Selection(part.first, part.last, asset, bytes.fromhex(manifest.party))
+    outdated = _compare_any_release(part.path, table, Source(past, selection))
+    filters = " and ".join(filter(None, (manifest.asset, manifest.party)))
+    proved = f"all rows about {filters}" if filters else "all rows"
+    return f"{proved}, except for an earlier release's reason: {outdated}" if outdated else proved
+
+
+def _compare_any_release(path: Path, table: DataTable, source: Source) -> str:
+    try:
+        return compare(path, table, table.rows(source))
+    except PeerFault as fault:
+        if table.read_earlier is None:
+            raise
+        try:
+            outdated = compare(path, table, replace(table, read=table.read_earlier).rows(source))
+        except PeerFault:
+            raise fault from None
+        return "; ".join(filter(None, ("a later change of a follower's reason is missing", outdated)))
+
+
+def compare(path: Path, table: DataTable, rows: Iterable[Row]) -> str:
+    """Raise PeerFault at the first wrong row. Return a description of the values in ``_CORRECTED``, if it has any."""
+    first, count = "", 0
+    pairs = zip_longest(formats.read(path, table), formats.as_read(path.suffix[1:], table, rows))
+    try:
+        for number, (found, right) in enumerate(pairs, 1):
+            if found is None or right is None:
+                raise PeerFault(f"row {number} is {'missing' if found is None else 'one too many'}", code="wrong_row")
+            for column, stated, value in zip(table.columns, found, right, strict=True) if found != right else ():
+                if stated == value:
+                    continue
+                difference = f"in row {number}, {column.name} should be {value}"
+                if (column.name, stated, value) not in _CORRECTED:
+                    raise PeerFault(difference, code="wrong_row")
+                first, count = first or difference, count + 1
+    except ValueError as error:
+        raise PeerFault("it cannot be read", why=str(error), code="malformed") from None
+    return f"{first} (rows like it: {count - 1})" if count > 1 else first

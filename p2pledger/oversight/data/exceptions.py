@@ -1,0 +1,165 @@
+"""The exceptions list: the findings of the audit rules, and their acknowledgements.
+
+Acknowledgements cannot be derived from the blocks, so this file is separate from the index. Nothing is deleted. An
+exception is *open*, *acknowledged*, or *cleared* once its rule no longer finds it. If it recurs, it reopens.
+"""
+
+from __future__ import annotations
+
+import json
+import sqlite3
+from collections import Counter
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, Final
+
+from p2pledger.engine.storage.errors import StorageFailed
+from p2pledger.primitives.errors import InvalidInput
+
+__all__ = ["EXCEPTIONS_FILE", "Acknowledgement", "ExceptionsList", "Finding"]
+
+EXCEPTIONS_FILE: Final = "audit-exceptions.db"
+_FORMAT: Final = 1
+_APPLICATION_ID: Final = int.from_bytes(b"p2lx", "big")
+_LEAST_DIGITS: Final = 6
+_TABLES: Final = """
+CREATE TABLE network (id BLOB NOT NULL);
+CREATE TABLE checks (number INTEGER PRIMARY KEY, rule TEXT NOT NULL, sql TEXT NOT NULL, height INTEGER NOT NULL);
+CREATE TABLE exceptions (
+    id TEXT PRIMARY KEY, rule TEXT NOT NULL, status TEXT NOT NULL, row TEXT NOT NULL,
+    first_height INTEGER NOT NULL, last_height INTEGER NOT NULL, last_check INTEGER NOT NULL);
+CREATE INDEX exceptions_by_rule ON exceptions (rule);
+CREATE TABLE acknowledgements (id TEXT NOT NULL, who TEXT NOT NULL, note TEXT NOT NULL, time TEXT NOT NULL);
+CREATE INDEX acknowledgements_by_id ON acknowledgements (id)
+"""
+_FOUND: Final = """
+INSERT INTO exceptions VALUES (?, ?, 'open', ?, ?, ?, ?) ON CONFLICT (id) DO UPDATE SET
+    status = iif(status = 'cleared', 'open', status), row = excluded.row,
+    last_height = excluded.last_height, last_check = excluded.last_check
+"""
+
+
+@dataclass(frozen=True, slots=True)
+class Acknowledgement:
+    by: str
+    note: str
+    time: str
+
+
+@dataclass(frozen=True, slots=True)
+class Finding:
+    """An exception. The heights are those of the first and the last check that found it."""
+
+    id: str
+    rule: str
+    status: str
+    row: dict[str, Any]
+    first_height: int
+    last_height: int
+    acknowledgements: tuple[Acknowledgement, ...]
+
+
+class ExceptionsList:
+    """The file; it is made where there is none. StorageFailed where it cannot be read or written."""
+
+    def __init__(self, path: Path, network_id: bytes | None = None) -> None:
+        """Without ``network_id`` the file must exist. InvalidInput ``bad_list`` for another kind of file or network."""
+        self._path = path
+        if network_id is None and not path.exists():
+            hint = "Run the rules first: p2pledger audit check"
+            raise InvalidInput("there is no exceptions list", where=str(path), hint=hint, code="no_list")
+        with self._told():
+            self._file = sqlite3.connect(path, isolation_level=None, timeout=60)
+        try:
+            self._open(network_id)
+        except BaseException:
+            self.close()
+            raise
+
+    def _open(self, network_id: bytes | None) -> None:
+        with self._told() if network_id is None else self._writing():
+            if network_id is not None and not self._one("SELECT count(*) FROM sqlite_master"):
+                for table in _TABLES.split(";"):
+                    self._file.execute(table)
+                self._file.execute("INSERT INTO network VALUES (?)", (network_id,))
+                self._file.execute(f"PRAGMA application_id = {_APPLICATION_ID}")
+                self._file.execute(f"PRAGMA user_version = {_FORMAT}")
+            if (self._one("PRAGMA application_id"), self._one("PRAGMA user_version")) != (_APPLICATION_ID, _FORMAT):
+                what = f"this is not an exceptions list of format {_FORMAT}"
+            elif network_id not in (None, self._one("SELECT id FROM network")):
+                what = "this exceptions list belongs to another network"
+            else:
+                return
+            raise InvalidInput(what, where=str(self._path), hint="Name another file with --list", code="bad_list")
+
+    def close(self) -> None:
+        self._file.close()
+
+    def record(self, rule: str, sql: str, height: int, found: Iterable[tuple[str, dict[str, Any]]]) -> Counter[str]:
+        """Notes all that a rule found at a height, or nothing. How many of its exceptions have each status then."""
+        with self._writing():
+            check = self._file.execute("INSERT INTO checks VALUES (NULL, ?, ?, ?)", (rule, sql, height)).lastrowid
+            rows = ((name, rule, json.dumps(row, ensure_ascii=False), height, height, check) for name, row in found)
+            self._file.executemany(_FOUND, rows)
+            self._file.execute(
+                "UPDATE exceptions SET status = 'cleared' WHERE rule = ? AND last_check < ?", (rule, check)
+            )
+            counts = self._file.execute("SELECT status, count(*) FROM exceptions WHERE rule = ? GROUP BY 1", (rule,))
+            return Counter(dict(counts.fetchall()))
+
+    def rules(self) -> list[str]:
+        """The names of all rules that were ever run."""
+        with self._told():
+            return [rule for (rule,) in self._file.execute("SELECT DISTINCT rule FROM checks ORDER BY rule")]
+
+    def findings(self, rule: str = "", *, only_open: bool = True) -> Iterator[Finding]:
+        """Return the exceptions by rule, oldest first."""
+        listed = """SELECT id, rule, status, row, first_height, last_height FROM exceptions
+            WHERE ? IN ('', rule) AND (status = 'open' OR NOT ?) ORDER BY rule, rowid"""
+        said = "SELECT who, note, time FROM acknowledgements WHERE id = ? ORDER BY rowid"
+        with self._told():
+            for name, of, status, row, first, last in self._file.execute(listed, (rule, only_open)):
+                notes = tuple(Acknowledgement(*each) for each in self._file.execute(said, (name,)))
+                yield Finding(name, of, status, json.loads(row), first, last, notes)
+
+    def acknowledge(self, identifiers: Iterable[str], said: Acknowledgement) -> int:
+        """All or none; how many. The first digits name an exception. InvalidInput ``unknown_exception``."""
+        with self._writing():
+            found = {self._named(text) for text in identifiers}
+            for name in found:
+                self._file.execute(
+                    "INSERT INTO acknowledgements VALUES (?, ?, ?, ?)", (name, said.by, said.note, said.time)
+                )
+                self._file.execute(
+                    "UPDATE exceptions SET status = 'acknowledged' WHERE id = ? AND status = 'open'", (name,)
+                )
+        return len(found)
+
+    def _named(self, text: str) -> str:
+        digits = text.strip().lower()
+        found = self._file.execute(
+            "SELECT id FROM exceptions WHERE id >= ? AND id < ? LIMIT 2", (digits, digits + "g")
+        ).fetchall()
+        if len(found) == 1 and len(digits) >= _LEAST_DIGITS:
+            return str(found[0][0])
+        what = f"{text!r} is too short to name one exception" if found else f"there is no exception {text!r}"
+        raise InvalidInput(what, hint="'p2pledger audit exceptions' lists them", code="unknown_exception")
+
+    def _one(self, sql: str) -> Any:
+        return self._file.execute(sql).fetchall()[0][0]
+
+    @contextmanager
+    def _writing(self) -> Iterator[None]:
+        with self._told(), self._file:
+            self._file.execute("BEGIN IMMEDIATE")
+            yield
+
+    @contextmanager
+    def _told(self) -> Iterator[None]:
+        try:
+            yield
+        except sqlite3.Error as error:
+            what, hint = "the exceptions list cannot be used", "Check the disk, or name another file with --list"
+            raise StorageFailed(what, where=str(self._path), why=str(error), hint=hint) from error

@@ -1,0 +1,124 @@
+"""A table as a file: Parquet, CSV or JSON Lines. CSV and JSON Lines need no other package."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from functools import lru_cache
+from pathlib import Path
+from typing import IO, Any, Final
+
+from p2pledger.oversight.data.columns import Column, Kind, Row
+from p2pledger.oversight.data.packages import require_packages
+from p2pledger.oversight.data.source import pages
+from p2pledger.oversight.data.tables import DataTable
+from p2pledger.primitives.text.dates import day_text, time_text
+from p2pledger.primitives.text.parsers import CsvRows, parse_json
+
+__all__ = ["FORMATS", "as_read", "csv_lines", "json_lines", "read", "text_cell", "write"]
+
+FORMATS: Final = ("parquet", "csv", "jsonl")
+
+_TEXTS: Final[Mapping[Kind, Callable[[int], str]]] = {Kind.TIME: lru_cache(1_024)(time_text), Kind.DAY: day_text}
+_NO_TEXT: Final = re.compile(
+    r"[\t\r]|\s*(?:['=+\-@＝＋－＠]|[\d.][\d.,:/%\- ]*(?:e[+-]?\d+)?\Z|(?:true|false)\Z)", re.I
+)
+"""Text that a spreadsheet would compute or convert. The apostrophe is included so that escaping is reversible."""
+_MOST_LINE: Final = 64 * 2**20
+"""Characters in a line that is read."""
+
+
+def write(file: IO[bytes], form: str, table: DataTable, rows: Iterable[Row], notes: Mapping[str, str]) -> int:
+    """Write the rows and return their number. Only Parquet stores ``notes``."""
+    count = 0
+
+    def counted() -> Iterator[Row]:
+        nonlocal count
+        for row in rows:
+            count += 1
+            yield row
+
+    if form == "parquet":
+        from p2pledger.oversight.data.arrow import write_parquet
+
+        write_parquet(file, table.columns, pages(counted(), table.page), notes)
+    else:
+        lines = (csv_lines if form == "csv" else json_lines)(table.columns, _as_text(table.columns, counted()))
+        file.writelines(line.encode() for line in lines)
+    return count
+
+
+def _as_text(columns: Sequence[Column], rows: Iterable[Row]) -> Iterator[list[Any]]:
+    """Times and days in ISO 8601."""
+    places = [(at, _TEXTS[column.kind]) for at, column in enumerate(columns) if column.kind in _TEXTS]
+    for row in rows:
+        values = list(row)
+        for at, text in places:
+            if values[at] is not None:
+                values[at] = text(values[at])
+        yield values
+
+
+def json_lines(columns: Sequence[Column], rows: Iterable[Sequence[Any]]) -> Iterator[str]:
+    """An object for each row."""
+    names, encode = [column.name for column in columns], json.JSONEncoder(ensure_ascii=False).encode
+    return (encode(dict(zip(names, row, strict=True))) + "\n" for row in rows)
+
+
+def csv_lines(columns: Sequence[Column], rows: Iterable[Sequence[Any]]) -> Iterator[str]:
+    """RFC 4180, with the byte order mark by which spreadsheets know UTF-8."""
+    names = [column.name if column.name.isidentifier() else text_cell(column.name) for column in columns]
+    yield "\ufeff" + ",".join(names) + "\r\n"
+    cells = [_CELLS.get(column.kind, str) for column in columns]
+    for row in rows:
+        yield ",".join(["" if value is None else cell(value) for cell, value in zip(cells, row, strict=True)]) + "\r\n"
+
+
+def text_cell(value: Any) -> str:
+    """Quote every text: some spreadsheets also split at semicolons and tabs, and a formula could follow one."""
+    text = value if isinstance(value, str) else json.dumps(value, ensure_ascii=False)
+    return ("\"'" if _NO_TEXT.match(text) else '"') + text.replace('"', '""') + '"'
+
+
+_CELLS: Final[Mapping[Kind, Callable[[Any], str]]] = {Kind.TEXT: text_cell, Kind.FLAG: json.dumps}
+
+
+def read(path: Path, table: DataTable) -> Iterator[Sequence[Any]]:
+    """The rows of a file, to be compared with ``as_read``. ValueError where it is no file of this table."""
+    if path.suffix == ".parquet":
+        require_packages("Parquet", "pyarrow")
+        from p2pledger.oversight.data.arrow import read_parquet
+
+        yield from read_parquet(path, table.columns, table.page)
+        return
+    with path.open(encoding="utf-8", newline="") as file:
+        yield from _parsed(path.suffix[1:], table.columns, iter(lambda: file.readline(_MOST_LINE), ""))
+
+
+def as_read(form: str, table: DataTable, rows: Iterable[Row]) -> Iterator[Sequence[Any]]:
+    """Return the rows as ``read`` would return them from a file."""
+    columns = table.columns
+    if form == "parquet":
+        require_packages("Parquet", "pyarrow")
+        from p2pledger.oversight.data.arrow import batch_of, values_of
+
+        return (row for page in pages(rows, table.page) for row in values_of(batch_of(columns, page)))
+    return _parsed(form, columns, (csv_lines if form == "csv" else json_lines)(columns, _as_text(columns, rows)))
+
+
+def _parsed(form: str, columns: Sequence[Column], lines: Iterator[str]) -> Iterator[Sequence[Any]]:
+    names = [column.name for column in columns]
+    if form == "jsonl":
+        for line in lines:
+            pairs = parse_json(line, make_object=tuple)
+            if not isinstance(pairs, tuple) or [name for name, _ in pairs] != names:
+                raise ValueError("it has other columns")
+            yield [value for _, value in pairs]
+        return
+    if next(lines, "").strip("\ufeff\r\n").split(",") != names:
+        raise ValueError("it has other columns")
+    for row in CsvRows(lines, max_row_length=_MOST_LINE):
+        if len(row) != len(names):
+            raise ValueError("a row has other columns")
+        yield row

@@ -1,0 +1,85 @@
+"""Audit rules. A rule is a named query over the whole ledger, and each row that it returns is an exception."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import re
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, Final
+
+from p2pledger.engine.storage.files import read_input
+from p2pledger.oversight.data.sql import Result
+from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.names import suggestion
+from p2pledger.primitives.text.saved_text import text_of, toml_of
+
+__all__ = ["BUILT_IN", "Rule", "load_rules"]
+
+BUILT_IN: Final = Path(__file__).with_name("rules.toml")
+_FIELDS: Final = ("sql", "description", "key")
+_FORM: Final = 'A rule is a line [its-name], and below it sql = "SELECT ..." (docs/integrating/export-and-sql.md)'
+
+
+@dataclass(frozen=True, slots=True)
+class Rule:
+    """``key``: the columns by which an exception is known again in a later check; all of them if it is empty."""
+
+    name: str
+    description: str
+    sql: str
+    key: tuple[str, ...]
+    file: Path
+
+    def findings(self, result: Result) -> Iterator[tuple[str, dict[str, Any]]]:
+        """(identifier, row) of each exception. The identifier follows from the rule's name and the key alone."""
+        names = [column.name for column in result.columns]
+        for column in self.key:
+            if column not in names:
+                what = f"the key of rule {self.name} names {column!r}, which its query does not return"
+                raise InvalidInput(what, where=str(self.file), hint=suggestion(column, names), code="bad_rule")
+        for values in result.rows():
+            row = dict(zip(names, values, strict=True))
+            known_by = json.dumps([self.name, {name: row[name] for name in self.key or names}], sort_keys=True)
+            yield hashlib.sha256(known_by.encode()).hexdigest(), row
+
+
+def load_rules(files: Iterable[Path] = (), names: Iterable[str] = ()) -> list[Rule]:
+    """The built-in rules and those of the files; only the named ones, if there are names. InvalidInput."""
+    rules: dict[str, Rule] = {}
+    for path in (BUILT_IN, *files):
+        text = text_of(read_input(path), str(path), code="bad_rule")
+        tables = toml_of(text, str(path), "a file of rules", code="bad_rule")
+        if not tables:
+            raise InvalidInput("the file has no rule", where=str(path), hint=_FORM, code="bad_rule")
+        for name, fields in tables.items():
+            if name in rules:
+                what, hint = f"there is a rule {name} already", "Give this one another name"
+                raise InvalidInput(what, where=str(path), hint=hint, code="bad_rule")
+            rules[name] = _rule(name, fields, path)
+    wanted = dict.fromkeys(names)
+    for name in wanted:
+        if name not in rules:
+            raise InvalidInput(f"there is no rule {name!r}", hint=suggestion(name, list(rules)), code="unknown_rule")
+    return [rules[name] for name in wanted or rules]
+
+
+def _rule(name: str, fields: Any, path: Path) -> Rule:
+    def wrong(why: str, hint: str = _FORM) -> InvalidInput:
+        return InvalidInput(f"{name!r} is not a rule", where=str(path), why=why, hint=hint, code="bad_rule")
+
+    if not isinstance(fields, dict):
+        raise wrong("it is not a TOML table")
+    if not re.fullmatch(r"\w[\w-]{0,63}", name):
+        raise wrong("a name has up to 64 letters, digits and hyphens")
+    for field in fields:
+        if field not in _FIELDS:
+            raise wrong(f"{field!r} is not a field of a rule", suggestion(field, _FIELDS))
+    sql, description, key = fields.get("sql"), fields.get("description", ""), fields.get("key", [])
+    if not isinstance(sql, str) or not isinstance(description, str):
+        raise wrong("sql must be given, and sql and description are texts")
+    if not isinstance(key, list) or not all(isinstance(column, str) for column in key):
+        raise wrong("key is a list of column names", 'For example key = ["asset", "account"]')
+    return Rule(name, description, sql.strip(), tuple(key), path)

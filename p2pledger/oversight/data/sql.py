@@ -1,0 +1,144 @@
+"""SQL over the tables, read-only and under limits.
+
+DuckDB runs the queries, since it adds decimals exactly. It does so in a process of its own (``sql_worker.py``): a query
+can keep DuckDB from looking at its own limits, but a process can always be ended.
+"""
+
+from __future__ import annotations
+
+import json
+import pickle
+import resource
+import select
+import subprocess
+import time
+from collections.abc import Iterator
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import TYPE_CHECKING, Any, Final
+
+from p2pledger.engine.server.children import module_command
+from p2pledger.oversight.data.columns import Column, Kind
+from p2pledger.oversight.data.packages import require_packages
+from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
+
+if TYPE_CHECKING:
+    from p2pledger.oversight.data.source import Selection
+
+__all__ = ["MOST_DISK_BYTES", "RESULT_FILE", "Limits", "Result", "Session", "too_much_memory"]
+
+RESULT_FILE: Final = "result.jsonl"
+MOST_DISK_BYTES: Final = 4 * 2**30
+"""The disk limit for a query's result. DuckDB may use as much again for sorting."""
+_LOOK_EVERY_S: Final = 0.02
+_START_S: Final = 120.0
+_LESS: Final = "Read less with --from, --to, --asset or --party"
+
+
+@dataclass(frozen=True, slots=True)
+class Limits:
+    """The limits of one query, including the reading of its tables."""
+
+    seconds: float = 30.0
+    memory_mib: int = 1_024
+
+
+@dataclass(frozen=True, slots=True)
+class Result:
+    """A result on disk. It is readable until the session's next query."""
+
+    columns: tuple[Column, ...]
+    count: int
+    path: Path
+
+    def rows(self) -> Iterator[list[Any]]:
+        """Values as JSON has them. Decimals are exact texts, and times are ISO 8601."""
+        with self.path.open("rb") as file:
+            for page in file:
+                yield from json.loads(page)
+
+
+def too_much_memory(limits: Limits) -> InvalidInput:
+    what = f"the query needs more than {limits.memory_mib:,} MiB of memory"
+    return InvalidInput(what, hint=f"{_LESS}, or allow more with --memory", code="sql_too_much_memory")
+
+
+class Session:
+    """Runs queries in sequence. Queries on the same selection read each table only once.
+
+    The worker starts immediately, and loads while the caller determines the selection.
+    """
+
+    def __init__(self, limits: Limits) -> None:
+        require_packages("SQL", "duckdb", "pyarrow")
+        self._limits = limits
+        self._scratch = TemporaryDirectory(prefix="p2pledger-sql-")
+        self._worker: subprocess.Popen[bytes] | None = _start_worker()
+        self._about: tuple[Path, Selection] | None = None
+
+    def close(self) -> None:
+        self._stop()
+        self._scratch.cleanup()
+
+    def query(self, directory: Path, selection: Selection, sql: str) -> Result:
+        """Query the index of the node in ``directory``.
+
+        A refusal raises InvalidInput with a code that begins with ``sql_``. The session remains usable.
+        """
+        sql.encode()  # Half a letter is told as such, and not as a fault of the worker.
+        scratch = Path(self._scratch.name)
+        if self._about != (directory, selection):
+            if self._about is not None:
+                self._stop()
+            self._worker = self._worker or _start_worker()
+            self._ask((directory, selection, self._limits, scratch), _START_S)
+            self._about = directory, selection
+        answer = self._ask(sql, self._limits.seconds)
+        if "refusal" in answer:
+            raise InvalidInput(**answer["refusal"])
+        columns = tuple(Column(name, Kind[kind]) for name, kind in answer["columns"])
+        return Result(columns, answer["count"], scratch / RESULT_FILE)
+
+    def _ask(self, question: object, seconds: float) -> Any:
+        worker, until_s = self._worker, time.monotonic() + seconds
+        assert worker is not None
+        assert worker.stdin is not None
+        assert worker.stdout is not None
+        try:
+            with suppress(BrokenPipeError):  # That it has ended is told below.
+                worker.stdin.write(pickle.dumps(question))
+                worker.stdin.flush()
+            while not select.select([worker.stdout], [], [], _LOOK_EVERY_S)[0]:
+                if _resident_mib(worker.pid) > self._limits.memory_mib:
+                    raise too_much_memory(self._limits)
+                if time.monotonic() > until_s:
+                    hint = f"{_LESS}, or allow more with --seconds"
+                    raise InvalidInput(f"the query runs longer than {seconds:g} s", hint=hint, code="sql_too_long")
+            line = worker.stdout.readline()
+            if not line.endswith(b"\n"):
+                raise P2PLedgerError("the SQL engine has ended", why=f"exit code {worker.wait()}", code="sql_failed")
+            answer = json.loads(line)
+            if "failure" in answer:
+                raise P2PLedgerError(**answer["failure"])
+            return answer
+        except BaseException:
+            self._stop()
+            raise
+
+    def _stop(self) -> None:
+        if self._worker is not None:
+            self._worker.kill()
+            self._worker.communicate()
+            self._worker = self._about = None
+
+
+def _start_worker() -> subprocess.Popen[bytes]:
+    """In a session of its own: Ctrl-C reaches only this process, which ends the worker."""
+    command = module_command("p2pledger.oversight.data.sql_worker")
+    return subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, start_new_session=True)
+
+
+def _resident_mib(process: int) -> float:
+    return int(Path(f"/proc/{process}/statm").read_bytes().split()[1]) * resource.getpagesize() / 2**20

@@ -1,0 +1,67 @@
+"""The debts between parties, by asset. ``valued_exposure.py`` values and groups them."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from copy import copy
+from dataclasses import dataclass
+from decimal import Decimal
+from functools import cache, partial
+from typing import Final
+
+from p2pledger.market.catalogue import FEATURES
+from p2pledger.market.conditions.parties import accounts_of, holder_of
+from p2pledger.market.feature import NotApplicable
+from p2pledger.market.reading.access import Reading
+from p2pledger.oversight.reports.names import party_text
+from p2pledger.primitives.text.amounts import amount_of
+
+__all__ = ["Exposure", "exposures"]
+
+_DEBTS: Final = ("trades", "payments", "loans", "overdue")
+
+
+@dataclass(frozen=True, slots=True)
+class Exposure:
+    """A debtor's debts to a creditor in one asset.
+
+    ``gross`` is the sum of matched unsettled ``trades``, queued ``payments``, the principal of ``loans`` and repos, and
+    ``overdue`` payments and penalties. ``net`` deducts the opposite debts. ``secured`` is the debtor's reservations and
+    pledges for the creditor in this asset. ``conditional`` is set aside for the creditor, but not owed yet.
+    """
+
+    creditor: str
+    debtor: str
+    asset: bytes
+    trades: Decimal
+    payments: Decimal
+    loans: Decimal
+    overdue: Decimal
+    gross: Decimal
+    net: Decimal
+    secured: Decimal
+    conditional: Decimal = Decimal(0)
+
+
+def exposures(read: Reading, *, party: bytes = b"", asset: bytes = b"") -> tuple[Exposure, ...]:
+    """Return the exposures by asset, largest first. ``party`` may be on either side. ``asset``: 16 bytes, or an
+    ISIN."""
+    if party:
+        read, holder = copy(read), holder_of(read.known, party)
+        read.subjects = frozenset((holder, *accounts_of(read.known, holder)))
+    named = cache(partial(party_text, read.known))
+    sums: defaultdict[tuple[str, str, bytes], Counter[str]] = defaultdict(Counter)
+    for feature in FEATURES:
+        for each in () if isinstance(feature.exposure, NotApplicable) else feature.exposure(read):
+            pair = each.creditor_name or named(each.creditor), named(each.debtor)
+            is_wanted = each.asset.startswith(asset) and (not party or named(party) in pair)
+            if each.amount and pair[0] != pair[1] and is_wanted:
+                sums[*pair, each.asset][each.column] += each.amount
+    gross = {place: sum(columns[name] for name in _DEBTS) for place, columns in sums.items()}
+    lines = []
+    for place, columns in sums.items():
+        one, other, owed = place
+        net = gross[place] - gross.get((other, one, owed), 0)
+        numbers = *(columns[name] for name in _DEBTS), gross[place], net, columns["secured"], columns["conditional"]
+        lines.append(Exposure(*place, *(amount_of(number, read.decimals(owed)) for number in numbers)))
+    return tuple(sorted(lines, key=lambda line: (line.asset, -line.gross, line.creditor, line.debtor)))

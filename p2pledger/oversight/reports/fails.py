@@ -1,0 +1,123 @@
+"""Settlement fails: matched instructions that the ledger tried to settle and could not. A matched pair counts once."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Iterator
+from decimal import Decimal
+from itertools import chain
+from typing import Final
+
+from p2pledger.engine.ledger.rule import require_asset
+from p2pledger.engine.ledger.tables import NOBODY
+from p2pledger.market.conditions.calendars import require_calendar
+from p2pledger.market.features.settlement.fees import visible_legs
+from p2pledger.market.features.settlement.reasons import Standing
+from p2pledger.market.features.settlement.rows import IsoReason, require_instruction
+from p2pledger.market.index.past import Past
+from p2pledger.market.reading.access import Reading
+from p2pledger.oversight.reports.instructions import Instructions
+from p2pledger.oversight.reports.names import party_text
+from p2pledger.oversight.reports.outcomes import Timeline, is_failing
+from p2pledger.oversight.reports.period import reading_at
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.names import AssetKind
+from p2pledger.primitives.text.amounts import amount_of
+
+__all__ = ["Fail", "FailGroup", "fails", "grouped"]
+
+_AGES: Final = ((0, "0 days"), (1, "1 day"), (4, "2-4 days"), (10, "5-10 days"))
+_NO_CAUSES: Final = (IsoReason.CANI, IsoReason.CYCL, IsoReason.FUTU, IsoReason.NONE)
+"""A wish to cancel or a released hold overwrites the reason of a fail. Its first reason counts then."""
+_OLDEST: Final = "over 10 days"
+_GROUPINGS: Final = ("total", "party", "reason", "age")
+
+
+@dataclass(frozen=True, slots=True)
+class Fail:
+    """One fail, with the last reason for which it failed. One that pays in several moneys has a line for each.
+
+    ``parties`` are at fault; none is where an order or a rule stops it. ``age`` counts business days from the
+    settlement day to its end or to the report. ``status`` is failing, settled or cancelled. ``value`` is the sum of its
+    payments; a delivery free of payment has none.
+    """
+
+    id: bytes
+    reference: str
+    status: str
+    settle_day: int
+    age: int
+    parties: tuple[str, ...]
+    reason: str
+    securities: tuple[bytes, ...]
+    value: Decimal | None
+    money: bytes
+    why: str
+
+
+@dataclass(frozen=True, slots=True)
+class FailGroup:
+    """Number and value of the fails of one group in one money. ``by`` is total, party, reason or age."""
+
+    by: str
+    group: str
+    count: int
+    value: Decimal | None
+    money: bytes
+
+
+def fails(past: Past, read: Reading, after: int | None = None) -> tuple[Fail, ...]:
+    """Return the current fails, oldest first. With ``after``, include those that ended above that height."""
+    found: list[Fail] = []
+    instructions = Instructions(past, read)
+    failing = (each for each in instructions.open() if is_failing(each.row))
+    ended = (
+        instructions.at(change.key, change.height)
+        for change in (() if after is None else instructions.ended(after))
+        if change.before.startswith(("failing", "locked"))  # Only its lock and its end take the status of a fail away.
+    )
+    for each in chain(failing, ended):
+        key, row = each.key, each.row
+        if not (row.is_principal and instructions.may_read(each)):
+            continue
+        timeline = Timeline(past, key, row, each.height)
+        if not timeline.last_failing:
+            continue
+        then = read if row.is_open else reading_at(past, timeline.last_failing, read.scope)
+        if require_instruction(then.books, key).reason in _NO_CAUSES:
+            then = reading_at(past, timeline.first_failing(), read.scope)
+        status = "failing" if row.is_open else "settled" if row.final.height else "cancelled"
+        found += _lines(then, key, status, past.index.time_at(timeline.ended or read.place.height) or 0)
+    return tuple(sorted(found, key=lambda fail: (-fail.age, fail.reference, fail.id)))
+
+
+def _lines(read: Reading, key: bytes, status: str, until_ms: int) -> Iterator[Fail]:
+    """``read``: a state in which it is failing."""
+    books = read.books
+    row = require_instruction(books, key)
+    standing, calendar = Standing(read, key, row), require_calendar(books, row.calendar)
+    age = sum(map(calendar.is_business_day, range(row.effective_day + 1, calendar.day_of(until_ms) + 1)))
+    parties = tuple(sorted({party_text(read.known, account) for account in standing.at_fault}))
+    paid: Counter[bytes] = Counter()
+    legs = visible_legs(read.scope, books, key, row)
+    for leg in legs:
+        if require_asset(books, leg.asset).kind is AssetKind.MONEY:
+            paid[leg.asset] += leg.amount
+    securities = tuple(sorted({leg.asset for leg in legs} - paid.keys()))
+    common = key, row.reference, status, row.effective_day, age, parties, standing.code(NOBODY), securities
+    for money in sorted(paid) or [b""]:
+        yield Fail(*common, amount_of(paid[money], read.decimals(money)) if money else None, money, standing.sentence)
+
+
+def grouped(found: Iterable[Fail]) -> tuple[FailGroup, ...]:
+    """Totals, then by party, reason and age. Parties that are at fault together form a group, so each grouping adds up
+    to the total."""
+    groups: defaultdict[tuple[int, int, str, bytes], list[Decimal]] = defaultdict(list)
+    for fail in found:
+        age = next((each for each in _AGES if fail.age <= each[0]), (_AGES[-1][0] + 1, _OLDEST))
+        for by, group in enumerate(((0, ""), (0, ", ".join(fail.parties)), (0, fail.reason), age)):
+            groups[by, *group, fail.money].append(fail.value or Decimal(0))
+    return tuple(
+        FailGroup(_GROUPINGS[by], name, len(values), sum(values, Decimal(0)) if money else None, money)
+        for (by, _, name, money), values in sorted(groups.items())
+    )

@@ -1,0 +1,188 @@
+"""How much of a trade has settled, over all its parts, allocations and sides with a central counterparty.
+
+An open or cancelled instruction's legs are the amounts that have not moved, and each successor's legs derive from its
+original's by position. So the unsettled amounts are traced back to the legs of the trade, exactly.
+
+A successor that was transformed later has other legs. Its original's amounts are then known only if all of them have
+settled, or none.
+
+A side can retire while its original stays. If that happened before the index begins, the side is *missing*: any amount
+of it may have settled. A status or an amount is then given only if it holds for every outcome of that side.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator
+from typing import Final, NamedTuple, Protocol
+
+from p2pledger.market.features.netting.novation import NOVATED, side_id
+from p2pledger.market.features.settlement.fails.parts import Pieces, trade_of
+from p2pledger.market.features.settlement.rows import LegRow, Settlement, legs_of
+from p2pledger.oversight.reports.instructions import Found, Instructions
+from p2pledger.oversight.reports.successors import agreed_legs
+from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.fails import part_id
+
+
+class Fulfilment(NamedTuple):
+    """The state of a trade over all its pieces."""
+
+    trade: Found
+    settled: dict[LegRow, int | None]
+    """The units that have moved, by agreed leg; None where that depends on a missing side."""
+    pieces: list[Found]
+    """The instructions that carry the rest."""
+    has_parts: bool
+    """Whether a settled part was cut from the trade or from one of its successors."""
+    is_complete: bool
+    """False if a side is missing. Such a side has ended, but it is unknown how."""
+
+    @property
+    def is_open(self) -> bool:
+        return any(each.row.is_open for each in self.pieces)
+
+    @property
+    def status(self) -> str:
+        is_settled = [bool(each.row.final.height) for each in self.pieces]
+        if all(is_settled):
+            return "settled" if self.is_complete else "finished_unknown"
+        if self.has_parts or any(is_settled):
+            return "partly_settled" if self.is_open else "partly_cancelled"
+        if not self.is_complete:
+            return "open_unknown" if self.is_open else "finished_unknown"
+        if not self.is_open:
+            return "cancelled"
+        is_failing = any(each.row.is_open and each.row.settlement is Settlement.FAILING for each in self.pieces)
+        return "failing" if is_failing else "pending"
+
+
+class Visibility(Protocol):
+    """The instructions that a reader sees and has selected."""
+
+    def shows(self, found: Found) -> bool: ...
+
+    def shows_side(self, legs: list[LegRow], height: int) -> bool:
+        """Return the same for a missing side, of which only the legs are known."""
+
+
+class _Rest(NamedTuple):
+    """The bounds of a leg's unsettled amount. They differ only because of a missing side."""
+
+    low: int
+    high: int
+
+    def plus(self, other: _Rest) -> _Rest:
+        return _Rest(self.low + other.low, self.high + other.high)
+
+    def settled_of(self, leg: LegRow) -> int | None:
+        return leg.amount - self.low if self.low == self.high else None
+
+
+class _Side(NamedTuple):
+    """``positions``: those of its legs in the whole. ``found`` is None if it retired before the index begins."""
+
+    account: bytes
+    positions: list[int]
+    found: Found | None
+
+
+_NOTHING: Final = _Rest(0, 0)
+
+
+def fulfilment_of(instructions: Instructions, trade: Found, height: int, visibility: Visibility) -> Fulfilment:
+    """Return a trade's state at a height. A leg of a novated trade counts as far as its shown sides have settled."""
+    pieces: list[Found] = []
+    has_parts, is_complete = False, True
+
+    def unsettled(found: Found) -> list[_Rest]:
+        nonlocal has_parts, is_complete
+        legs = legs_of(found.books, found.key)
+        has_parts |= (found.books.row(Pieces, Pieces.key(found.key)) or Pieces()).parts > 0
+        if found.row.rule == NOVATED:
+            larger: dict[int, _Rest] = {}
+            for _, positions, side in _shown_sides(instructions, found, height, visibility):
+                is_complete &= side is not None
+                if side is None:
+                    rests = [_Rest(0, legs[at].amount) for at in positions]
+                elif side.row.transformed_ms != found.row.transformed_ms:
+                    rests = all_or_none([side], [legs[at] for at in positions])
+                else:
+                    rests = unsettled(side)
+                for at, rest in zip(positions, rests, strict=True):
+                    larger[at] = _Rest(*map(max, larger.get(at, _NOTHING), rest))
+            # A leg of no shown side counts as unsettled.
+            return [larger.get(at, _Rest(leg.amount, leg.amount)) for at, leg in enumerate(legs)]
+        if instructions.is_allocated(found):
+            sums, allocations = [_NOTHING] * len(legs), list(_allocations(instructions, found, height))
+            if any(each.row.transformed_ms != found.row.transformed_ms for each in allocations):
+                return all_or_none(allocations, legs)
+            for piece, positions in zip(allocations, _positions(found, allocations), strict=True):
+                for at, rest in zip(positions, unsettled(piece), strict=True):
+                    sums[at] = sums[at].plus(rest)
+            return sums
+        pieces.append(found)
+        return [_NOTHING if found.row.final.height else _Rest(leg.amount, leg.amount) for leg in legs]
+
+    def all_or_none(successors: list[Found], legs: list[LegRow]) -> list[_Rest]:
+        nonlocal has_parts
+        first, had_parts, has_parts = len(pieces), has_parts, False
+        rests = [rest for each in successors for rest in unsettled(each)]
+        is_untouched = is_complete and not has_parts and not any(each.row.final.height for each in pieces[first:])
+        has_parts |= had_parts
+        if all(rest == _NOTHING for rest in rests):
+            return [_NOTHING] * len(legs)
+        return [_Rest(leg.amount * is_untouched, leg.amount) for leg in legs]
+
+    trade = instructions.latest(trade.key, trade.height, height) or trade
+    rests = list(zip(legs_of(trade.books, trade.key), unsettled(trade), strict=True))
+    if trade.books.row(Pieces, Pieces.key(trade.key)) is not None:
+        left = defaultdict[tuple[bytes, bytes, bytes], _Rest](lambda: _NOTHING)
+        for leg, rest in rests:
+            left[leg.giver, leg.taker, leg.asset] = left[leg.giver, leg.taker, leg.asset].plus(rest)
+        rests = [(leg, left[leg.giver, leg.taker, leg.asset]) for leg in agreed_legs(trade.books, trade.key)]
+    return Fulfilment(trade, {leg: rest.settled_of(leg) for leg, rest in rests}, pieces, has_parts, is_complete)
+
+
+def _shown_sides(instructions: Instructions, whole: Found, height: int, visibility: Visibility) -> list[_Side]:
+    """Return the sides that the reader sees, or all if it sees only the whole."""
+    legs, since = legs_of(whole.books, whole.key), instructions.closed_at(whole)
+    sides = [
+        _Side(
+            account,
+            [at for at, leg in enumerate(legs) for end in (leg.giver, leg.taker) if end == account],
+            instructions.latest(side_id(whole.key, account), since, height),
+        )
+        for account in dict.fromkeys(account for leg in legs for account in (leg.giver, leg.taker))
+    ]
+    central = next((side.found.row.by for side in sides if side.found), None)
+    if central is None:
+        return sides
+
+    def is_shown(side: _Side) -> bool:
+        if side.found:
+            return visibility.shows(side.found)
+        own = (legs[at] for at in side.positions)
+        novated = [
+            replace(leg, taker=central) if leg.giver == side.account else replace(leg, giver=central) for leg in own
+        ]
+        return visibility.shows_side(novated, whole.height)
+
+    return list(filter(is_shown, sides)) or sides
+
+
+def _allocations(instructions: Instructions, whole: Found, height: int) -> Iterator[Found]:
+    cuts = whole.books.row(Pieces, Pieces.key(whole.key)) or Pieces()
+    for number in range(cuts.parts, cuts.parts + cuts.allocations):
+        piece = instructions.latest(part_id(whole.key, number + 1), whole.height, height)
+        assert piece is not None, "an allocation stays as long as its original"
+        yield piece
+
+
+def _positions(whole: Found, allocations: list[Found]) -> Iterator[list[int]]:
+    """Yield the positions of each allocation's legs in the whole, by repeating the cuts."""
+    rest = trade_of(whole.books, whole.key, whole.row)
+    for piece in allocations:
+        [quantity] = (leg.amount for leg in agreed_legs(piece.books, piece.key) if leg.asset == rest.delivery.asset)
+        yield list(rest.numbers_in_piece(quantity))
+        rest = rest.cut(quantity)[1]

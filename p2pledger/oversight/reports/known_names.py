@@ -1,0 +1,94 @@
+"""The names of accounts, assets and nodes, read on demand because there may be millions."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from functools import cached_property
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.tables import Asset, Party, ValidatorsRow
+from p2pledger.market.conditions.lookalikes import NameKind, owner_of
+from p2pledger.market.conditions.membership import ReaderRow
+from p2pledger.primitives.names import account_named, node_names
+from p2pledger.primitives.notation.values import Names
+
+__all__ = ["KnownNames", "names_of"]
+
+
+class _Accounts(Mapping[str, bytes]):
+    """Name of a party -> its account."""
+
+    def __init__(self, books: Books) -> None:
+        self._books = books
+
+    def __getitem__(self, name: str) -> bytes:
+        for account in (account_named(name), owner_of(self._books, NameKind.PARTY, name)):
+            party = None if account is None else self._books.row(Party, account)
+            if account is not None and party is not None and party.name == name:
+                return account
+        raise KeyError(name)
+
+    def __iter__(self) -> Iterator[str]:
+        return (party.name for _, party in self._books.rows(Party))
+
+    def __len__(self) -> int:
+        return sum(1 for _ in self)
+
+
+class _Decimals(Mapping[bytes, int]):
+    """Asset -> its decimals."""
+
+    def __init__(self, books: Books) -> None:
+        self._books = books
+
+    def __getitem__(self, asset: bytes) -> int:
+        row = self._books.asset(asset)
+        if row is None:
+            raise KeyError(asset)
+        return row.decimals
+
+    def __iter__(self) -> Iterator[bytes]:
+        return (asset for asset, _ in self._books.rows(Asset))
+
+    def __len__(self) -> int:
+        return sum(1 for _ in self)
+
+
+class _Nodes(Mapping[bytes, str]):
+    """Node key -> its name."""
+
+    def __init__(self, books: Books, engine: str) -> None:
+        self._books, self._engine = books, engine
+
+    @cached_property
+    def _names(self) -> dict[bytes, str]:
+        seats = ((seat.key, seat.name) for _, row in self._books.rows(ValidatorsRow) for seat in row.members)
+        return node_names(self._engine, seats, ((key[1:33], row.name) for key, row in self._books.rows(ReaderRow)))
+
+    def __getitem__(self, key: bytes) -> str:
+        return self._names[key]
+
+    def __iter__(self) -> Iterator[bytes]:
+        return iter(self._names)
+
+    def __len__(self) -> int:
+        return len(self._names)
+
+
+@dataclass(frozen=True, slots=True)
+class KnownNames(Names):
+    """The names in one state."""
+
+    books: Books | None = None
+
+    def party_name(self, account: bytes) -> str | None:
+        party = None if self.books is None else self.books.row(Party, account)
+        return None if party is None else party.name
+
+    def has_account(self, account: bytes) -> bool:
+        return self.books is not None and self.books.account(account) is not None
+
+
+def names_of(books: Books, engine: str = "simplex") -> KnownNames:
+    return KnownNames(_Accounts(books), _Decimals(books), nodes=_Nodes(books, engine), books=books)

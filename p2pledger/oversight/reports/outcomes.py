@@ -1,0 +1,48 @@
+"""Finds when an instruction failed and ended, from the earlier versions of its row in the index."""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections.abc import Callable
+
+from p2pledger.market.features.settlement.rows import InstructionRow, IsoReason, Settlement
+from p2pledger.market.index.past import Past
+
+__all__ = ["Timeline", "is_failing"]
+
+
+def is_failing(row: InstructionRow) -> bool:
+    """Return whether the last settlement attempt failed. A locked instruction that an order blocks is stored as
+    pending."""
+    return row.settlement is Settlement.FAILING or (row.is_locked and row.reason is IsoReason.SBLO)
+
+
+class Timeline:
+    """The heights in the life of an instruction whose row is ``row`` at ``height``. Height 0: it has not happened."""
+
+    def __init__(self, past: Past, key: bytes, row: InstructionRow, height: int) -> None:
+        self._past, self._key, self._row = past, key, row
+        self.ended = 0 if row.is_open else row.final.height or self._first(lambda then: not then.is_open, height)
+        """The block that settled, cancelled or rejected it."""
+        # Only its lock and its end take the status of a fail away.
+        looks = sorted({self.ended - 1 if self.ended else height, row.irrevocable.height - 1}, reverse=True)
+        is_known = not 0 < self.ended <= past.index.base
+        self.last_failing = next((at for at in looks if is_known and self._holds(is_failing, at)), 0)
+        """The last block after which it was failing."""
+
+    def first_failing(self) -> int:
+        """The first block after which it was failing."""
+        unlocked = self._row.irrevocable.height - 1
+        until = unlocked if self._holds(is_failing, unlocked) else self.last_failing
+        return until and self._first(is_failing, until)
+
+    def _holds(self, test: Callable[[InstructionRow], bool], height: int) -> bool:
+        if height < self._row.entry.height:
+            return False
+        data = self._past.index.row(InstructionRow.table, self._key, height)
+        return data is not None and test(InstructionRow.decode(data))
+
+    def _first(self, test: Callable[[InstructionRow], bool], until: int) -> int:
+        """Events before the start of the index count at its base height, which is in no period."""
+        lowest = max(self._row.entry.height, self._past.index.base)
+        return bisect_left(range(until), True, lowest, key=lambda at: self._holds(test, at))

@@ -1,0 +1,65 @@
+"""From the heights, times and days that users name to the blocks that a report covers."""
+
+from __future__ import annotations
+
+import time
+
+from p2pledger.market.index.past import Past
+from p2pledger.market.reading.access import Reading
+from p2pledger.market.reading.days import calendar_of, close_of
+from p2pledger.market.reading.readers import Reader
+from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.text.typed_times import read_day, read_time
+
+__all__ = ["height_of", "period_of", "reading_at"]
+
+
+def reading_at(past: Past, height: int, scope: Reader) -> Reading:
+    """The state after a block, for a reader."""
+    return Reading(past.index.at(height), past.place(height), scope.key, scope)
+
+
+def period_of(past: Past, first: str = "", last: str = "") -> tuple[int, int]:
+    """(the height before the period, its last height). Both named ends belong to it; an empty one is open.
+
+    Each is a height, a time or a day. InvalidInput ``bad_time``.
+    """
+    newest = past.index.height
+    begins, ends = _bound(past, first, is_end=False), _bound(past, last, is_end=True)
+    if first and last and begins[0] == ends[0] and ends[1] <= begins[1]:
+        raise InvalidInput(f"{last} is before {first}", hint="Name the beginning with --from", code="bad_time")
+    after, until = (past.index.height_at(number) if is_time else number for is_time, number in (begins, ends))
+    until = max(0, min(until, newest))
+    if first:
+        past.require_state(max(0, after))
+    return max(0, min(after, until)), until
+
+
+def height_of(past: Past, text: str) -> int:
+    """Return the block for a height, a time or the end of a day; the newest block for an empty text.
+
+    Raises InvalidInput ``bad_time`` for one that has not come yet, whereas a period may end in the future.
+    """
+    is_time, number = _bound(past, text, is_end=True)
+    newest = past.index.height
+    now_ms = max(time.time_ns() // 1_000_000, past.index.time_at(newest) or 0)  # A cluster's clock can be ahead.
+    if number > (now_ms if is_time else newest):
+        what = "in the future" if ":" in text else "a day that has not ended" if is_time else f"after height {newest}"
+        raise InvalidInput(f"{text} is {what}", hint=f"The newest block has height {newest}", code="bad_time")
+    return period_of(past, last=text)[1]
+
+
+def _bound(past: Past, text: str, *, is_end: bool) -> tuple[bool, int]:
+    """(whether it is a time, the last height or millisecond of the period or before it)."""
+    text, before = text.strip(), 0 if is_end else 1
+    if not text:
+        return False, past.index.height if is_end else 0
+    try:
+        if text.isdecimal():
+            return False, int(text) - before
+        if ":" in text:
+            return True, read_time(text) - before
+        return True, close_of(calendar_of(past.index.at(past.index.height)), read_day(text) - before)
+    except ValueError as error:
+        hint = "Give a height, a day such as 2026-03-02, or a time such as 2026-03-02T17:00+08:00"
+        raise InvalidInput(f"{text!r} is not a height or a time", why=str(error), hint=hint, code="bad_time") from None

@@ -1,0 +1,167 @@
+"""The executions of a contract in one block, each with its inputs.
+
+The ledger stores a contract's state, not its events. So the events are computed again from the rows before the block,
+and count only if they lead to the stored state after it. Only single rows are read, so a proof covers every input, and
+its checker repeats the computation.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import suppress
+from dataclasses import fields
+from typing import Any, Final, cast
+
+from p2pledger.engine.ledger.books import Books, Readable
+from p2pledger.engine.ledger.rule import BlockContext, Refused
+from p2pledger.market.conditions.published import PublishedValue
+from p2pledger.market.conditions.reorganisations import Involved, Reorganised, chained_history
+from p2pledger.market.contracts.decimals import number_text
+from p2pledger.market.contracts.moments import moment_text
+from p2pledger.market.contracts.running import Event, State
+from p2pledger.market.features.contracts.rows import ContractRow
+from p2pledger.market.features.contracts.terms import recorded_progress
+from p2pledger.oversight.reports.trail.rows import Change, FieldChange, account_text, written_text
+from p2pledger.primitives.chain.blocks import Header
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.text.dates import day_text
+
+_SERIES_BYTES: Final = 65
+"""The kind, publisher and name with which the key of a published value begins. The day follows, counted backwards."""
+
+
+@dataclass(frozen=True, slots=True)
+class Observation:
+    """A published price or rate that an execution read."""
+
+    name: str
+    day: str
+    value: str
+    publisher: str
+
+
+@dataclass(frozen=True, slots=True)
+class ContractEvent:
+    """An ACTUS event. ``payoff`` is unrounded, and positive if the side ``by`` receives it."""
+
+    type: str
+    time: str
+    payoff: str
+    currency: str
+
+
+@dataclass(frozen=True, slots=True)
+class Execution:
+    """The events of one moment. Their inputs are the signed terms, ``state_before`` and the ``observed`` values."""
+
+    terms_hash: bytes
+    state_before: str
+    observed: tuple[Observation, ...]
+    events: tuple[ContractEvent, ...]
+    state_after: str
+
+
+class _DayByDay:
+    """A state that finds the newest published value by reading each day, which also proves that none is newer."""
+
+    def __init__(self, state: Readable, max_age_days: int, *, has_basis: bool) -> None:
+        self._has_basis = has_basis  # Only a contract with a ``basis_ms`` depends on reorganisations.
+        self.get, self._state, self._max_age_days = state.get, state, max_age_days
+        self.found: dict[bytes, bytes] = {}
+
+    def scan(
+        self, table: int, prefix: bytes = b"", after: bytes | None = None, limit: int = 1
+    ) -> list[tuple[bytes, bytes]]:
+        if table == Involved.table and prefix[:1] == Involved.prefix():  # These only delay an execution.
+            return []
+        if table == Reorganised.table and prefix[:1] == Reorganised.prefix():
+            keys = sorted(chained_history(Books(self._state), prefix[1:17])) if self._has_basis else []
+            return [(key, self.get(table, key) or b"") for key in keys if key > (after or b"")][:limit]
+        if table != PublishedValue.table or len(prefix) != _SERIES_BYTES or after is None:
+            return self._state.scan(table, prefix, after, limit)
+        first = int.from_bytes(after[_SERIES_BYTES : _SERIES_BYTES + 4], "big") + 1
+        for day in range(first, min(first + self._max_age_days + 1, 2**32)):
+            key = PublishedValue.key(prefix[1:], day.to_bytes(4, "big"))
+            if (row := self.get(table, key)) is not None:
+                self.found[key] = row
+                return [(key, row)]
+        return []
+
+
+def executions_of(identifier: bytes, header: Header, before: Readable, after: Books) -> tuple[Execution, ...]:
+    """Return the executions of a block. A state that changed otherwise, as by a set-off, has none."""
+    row, last = (books.row(ContractRow, ContractRow.key(identifier)) for books in (Books(before), after))
+    if row is None or last is None:
+        return ()
+    place = BlockContext(header.height, header.time_ms, cast(Any, None), header.protocol_version)  # Only for its gates.
+    found, end = [], State.decode(last.state).time
+    with suppress(InvalidInput, Refused):
+        while row.state != last.state and (state := State.decode(row.state)).time <= end:
+            inputs = _DayByDay(before, row.terms.greatest_age, has_basis=bool(row.basis_ms))
+            contract, opening = row.contract(Books(inputs), place), _state_text(state)
+            if contract.due_after(state) is None:
+                break
+            events, state = contract.step(state)
+            observed = tuple(_observation(after, *each) for each in inputs.found.items())
+            found.append(
+                Execution(contract.terms.hash, opening, observed, tuple(map(_event, events)), _state_text(state))
+            )
+            row = replace(row, state=state.encode(), progress=recorded_progress(contract, state))
+    return tuple(found) if row.state == last.state else ()
+
+
+def _observation(books: Books, key: bytes, data: bytes) -> Observation:
+    row = PublishedValue.decode(data)
+    return Observation(row.name, day_text(row.day), row.value, account_text(books, key[1:33]))
+
+
+def _event(event: Event) -> ContractEvent:
+    return ContractEvent(event.type, moment_text(event.time), number_text(event.payoff), event.currency)
+
+
+def _state_text(state: State) -> str:
+    return ", ".join(_state_parts(state))
+
+
+def _state_parts(state: State) -> Iterator[str]:
+    for field in fields(state):
+        name, value = field.name, getattr(state, field.name)
+        if name in ("time", "exercised") and value:
+            yield f"{name} {moment_text(value)}"
+        elif name == "legs":
+            yield from (f"leg {number} ({_state_text(leg)})" for number, leg in enumerate(value, 1))
+        elif name not in ("time", "rank", "tick", "rest") and value != field.default:
+            yield f"{name} {number_text(value)}"
+
+
+def readable(change: Change, key: bytes, before: Books, after: Books) -> Change:
+    """Return the change of a contract's row with its terms and state decoded."""
+    rows = [books.row(ContractRow, key) for books in (before, after)]
+    if rows[1] is None:
+        return replace(change, fields=(FieldChange("retired", "no", "yes"),))
+    shown = []
+    for each in change.fields:
+        if each.field == "state":
+            shown.append(FieldChange("state", *(_state_text(State.decode(row.state)) if row else "" for row in rows)))
+        elif each.field == "terms":
+            agreed, terms = rows[1].terms, rows[1].decoded_terms()
+            sides = {"by": (agreed.by,), "other": (agreed.other,), "publishers": agreed.publishers}
+            shown += [
+                FieldChange(name, "", ", ".join(account_text(after, one) for one in accounts))
+                for name, accounts in sides.items()
+                if accounts
+            ]
+            shown += [FieldChange(name, "", written_text(value)) for name, value in terms.written]
+            shown.append(FieldChange("terms_hash", "", terms.hash.hex()))
+        elif each.field in ("owed_at", "exercised"):
+            shown.append(
+                FieldChange(
+                    each.field,
+                    *(moment_text(int(at)) if at not in ("", "0") else "" for at in (each.before, each.after)),
+                )
+            )
+        elif each.field not in ("progress", "rests"):
+            shown.append(each)
+    return replace(change, fields=tuple(shown))

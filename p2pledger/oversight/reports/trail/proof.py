@@ -1,0 +1,410 @@
+"""A trail as a file that anybody checks offline, knowing only the hash of the genesis (docs/integrating/history.md).
+
+The file is a sequence of records, each preceded by its length in 4 bytes, so neither side holds it in memory:
+
+    ["trail", 1, kind, name, [mark, ...], [holding, ...]]
+    ["header", header]             of every block from the first of the period on, each the child of the one before
+    ["step", due, [[table, key], ...], count, [[index, signed, receipt, path], ...], [row proof], [row proof]]
+                                   about the last header but one: rows before and after it, and its transactions
+    ["close", [row proof, ...]]    the period ends below the last header; the rows that say who the subject is
+    ["ends", row proof, row proof] a followed row at the beginning and at the end of the period
+    ["header", header]             on to a block that has a certificate
+    ["final", finality proof]      of the last header, and so of all
+    ["sum", SHA-256]               of all bytes before this record
+
+Proved: each block is final; each value stood in the state; each transaction is in its block, with this outcome and
+valid signatures. A row whose key names the subject is *followed*: each value before must be the last value after, from
+the beginning of the period to its end. So no change of such a row can be left out, unless others cancel it.
+
+Not proved: that no row or transaction is left out altogether, and which transaction or task caused which change
+inside a block. That takes all blocks. The sum finds damage; a forger can write a new one.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import partial
+from hashlib import sha256
+from itertools import islice
+from typing import IO, Final
+
+from p2pledger import core
+from p2pledger.engine.ledger import proofs
+from p2pledger.engine.ledger.books import Books, Readable
+from p2pledger.engine.ledger.finality import Finality, FinalityProof, Trusted, Turn, check_finality, turn_of
+from p2pledger.engine.ledger.receipts import Receipt
+from p2pledger.engine.ledger.rule import Refused
+from p2pledger.engine.ledger.tables import KEY_WIDTHS, Table
+from p2pledger.market.index.past import Past
+from p2pledger.market.index.retired import retirement_of
+from p2pledger.market.reading.access import Reading
+from p2pledger.oversight.reports.period import reading_at
+from p2pledger.oversight.reports.trail.indexed import indexed_evidence, is_indexed, marked_heights
+from p2pledger.oversight.reports.trail.replay import Replayed, evidence_of, replay
+from p2pledger.oversight.reports.trail.steps import Evidence, Executed, Step, Witness, step_of
+from p2pledger.oversight.reports.trail.subject import BOOKKEEPING, KINDS, Subject, subject_of
+from p2pledger.oversight.reports.trail.trees import NotRebuilt, Trees
+from p2pledger.primitives.chain.blocks import Header
+from p2pledger.primitives.chain.transactions import SignedTransaction
+from p2pledger.primitives.chain.votes import Certificate, VoteKind
+from p2pledger.primitives.codec import Fields, Value, decode, encode
+from p2pledger.primitives.errors import InvalidInput, PeerFault
+
+__all__ = [
+    "ProvedTrail",
+    "check_trail",
+    "provable_height",
+    "proved_steps",
+    "read_records",
+    "records_of",
+    "write_records",
+]
+
+_FORMAT: Final = 1
+_MOST_RECORD_BYTES: Final = 256 * 1024 * 1024
+_MOST_ITEMS: Final = 1 << 22
+_Record = tuple[Value, ...]
+_Place = tuple[int, bytes]
+_Prover = Callable[[int, bytes], bytes]
+"""Returns the proof of a row of one state, by its table and key."""
+
+
+@dataclass(frozen=True, slots=True)
+class ProvedTrail:
+    """The scope of a proof: the blocks above height ``after`` up to ``height``. ``digest``: SHA-256 of the file."""
+
+    subject: Subject
+    after: int
+    height: int
+    steps: int
+    finality: Finality
+    digest: bytes
+
+
+# --- records ----------------------------------------------------------------------------------------------------------
+
+
+def _framed(record: _Record) -> bytes:
+    data = encode(record)
+    return len(data).to_bytes(4, "big") + data
+
+
+def write_records(file: IO[bytes], records: Iterable[_Record]) -> None:
+    """Writes them, and their sum."""
+    digest = sha256()
+    for data in map(_framed, records):
+        digest.update(data)
+        file.write(data)
+    file.write(_framed(("sum", digest.digest())))
+
+
+def read_records(file: IO[bytes]) -> Iterator[_Record]:
+    """From the beginning of a file, without the sum. PeerFault ``malformed`` or ``damaged``."""
+    digest, left = sha256(), file.seek(0, 2)
+    file.seek(0)
+    while True:
+        head = file.read(4)
+        size = int.from_bytes(head, "big")
+        left -= 4 + size
+        if left < 0 or size > _MOST_RECORD_BYTES:
+            raise PeerFault("the file is cut off, or is not an audit trail", code="malformed")
+        data = file.read(size)
+        record = decode(data, limit_bytes=_MOST_RECORD_BYTES, what="record of a trail")
+        if type(record) is not tuple or not record:
+            raise PeerFault("a record is not an array", code="malformed")
+        if record[0] == "sum":
+            if left or record != ("sum", digest.digest()):
+                raise PeerFault("the file was changed after it was written", code="damaged")
+            return
+        digest.update(head + data)
+        yield record
+
+
+# --- making -----------------------------------------------------------------------------------------------------------
+
+
+def _certificate(past: Past, height: int) -> bytes | None:
+    return past.finals.certificate(VoteKind.FINALISE, past.finals.block_id(height) or b"")
+
+
+def provable_height(past: Past) -> int:
+    """The newest height whose state a certified header carries. InvalidInput ``wrong_engine`` without certificates."""
+    if past.genesis.engine != "simplex":
+        what = f"under {past.genesis.engine} blocks have no finality certificates"
+        raise InvalidInput(what, hint="The trail can be shown without a proof", code="wrong_engine")
+    return next((height - 1 for height in range(past.finals.newest(), 0, -1) if _certificate(past, height)), 0)
+
+
+def proved_period(past: Past, read: Reading, subject: Subject, after: int = 0) -> tuple[Reading, int]:
+    """Return the reading and the height ``after`` for ``records_of``, which needs a header for each block.
+
+    The period of an instruction or contract begins with its first step, and ends before its retirement.
+    """
+    if subject.last_height:
+        read = reading_at(past, subject.last_height, read.scope)
+    after = min(after, read.place.height)
+    for mark in subject.marks if subject.kind == "instruction" else ():  # An earlier trade may have had its identifier.
+        after = max([after, *retirement_of(past.index, (Table.INSTRUCTIONS, mark), read.place.height)])
+    if subject.kind == "contract":
+        after = max(after, subject.entry_height - 1)
+    elif subject.kind == "instruction" and is_indexed(past, subject, after):
+        after = min(marked_heights(past.index, subject, after, read.place.height), default=after + 1) - 1
+    return read, after
+
+
+def records_of(past: Past, read: Reading, subject: Subject, after: int = 0) -> Iterator[_Record]:
+    """The proof of the trail above height ``after``, up to the reading's, which is at most ``provable_height``.
+
+    InvalidInput ``not_entitled`` unless the reader may read everything; ``no_certificate``.
+    """
+    if not read.scope.reads_all:
+        why = "the proof that a record did not exist shows its neighbour, which may be somebody else's"
+        hint = "Ask an auditor or a node's operator, or prove a holding: p2pledger proof holdings"
+        raise InvalidInput("only who may read everything gets this proof", why=why, hint=hint, code="not_entitled")
+    yield "trail", _FORMAT, subject.kind, subject.name, subject.marks, tuple(sorted(subject.holdings))
+    done = 0
+    if is_indexed(past, subject, after):
+        with suppress(NotRebuilt):
+            for record in _indexed_records(past, read, subject, after):
+                yield record
+                done += 1
+            return
+    yield from islice(_replayed_records(past, read, subject, after), done, None)  # Both give the same records.
+
+
+def _indexed_records(past: Past, read: Reading, subject: Subject, after: int) -> Iterator[_Record]:
+    last, index, turns, followed = read.place.height, past.index, past.turns(), set[_Place]()
+    steps, trees = indexed_evidence(past, read, subject, after), Trees(index, after, last)
+    evidence = next(steps, None)
+    for height in range(after + 1, past.finals.newest() + 1):
+        header = past.header(height)
+        yield "header", header.values()
+        if evidence and evidence.header.height == height - 1:
+            followed.update(place for place in evidence.changed if subject.is_in(place[1]))
+            leaves = core.receipts(*index.receipts(height - 1)[:2]) if evidence.transactions else []
+            yield _step_record(evidence, subject, leaves, *(partial(trees.prove, height - back) for back in (2, 1)))
+            evidence = next(steps, None)
+        if height == last + 1:
+            provers = partial(trees.prove, after), partial(trees.prove, last)
+            yield from _closing_records(subject, index.at(last), followed, *provers)
+        if height > last and (certificate := _certificate(past, height)):
+            if len(turns) < header.epoch - 1:
+                break
+            yield _final_record(past, header, turns, certificate)
+            return
+    raise NotRebuilt  # Executing the blocks gives the missing proofs of validators.
+
+
+def _closing_records(
+    subject: Subject, state: Readable, followed: set[_Place], opening: _Prover, closing: _Prover
+) -> Iterator[_Record]:
+    witness = Witness(state.get)
+    subject_of(Books(witness), subject.kind, subject.marks)
+    yield "close", _prove(closing, witness)
+    for place in sorted(followed):
+        yield "ends", opening(*place), closing(*place)
+
+
+def _final_record(past: Past, header: Header, turns: Sequence[Turn], certificate: bytes) -> _Record:
+    needed = tuple(turns[: max(0, header.epoch - 1)])
+    return "final", FinalityProof(past.genesis.encode(), needed, (header.encode(),), certificate).encode()
+
+
+def _replayed_records(past: Past, read: Reading, subject: Subject, after: int) -> Iterator[_Record]:
+    last, turns, followed = read.place.height, past.turns(), set[_Place]()
+    opening: core.Version | None = None
+    below: Replayed | None = None
+    for block in replay(past, past.finals.newest(), after):
+        header = block.header
+        if header.epoch == len(turns) + 1 and (certificate := _certificate(past, header.height)):
+            turns.append(turn_of(block.before, [header], Certificate.decode(certificate)))
+        if header.height <= after:
+            continue
+        yield "header", header.values()
+        opening = block.before if opening is None else opening
+        if below is not None and (evidence := evidence_of(below, subject, read)):
+            followed.update(place for place in evidence.changed if subject.is_in(place[1]))
+            leaves = [receipt.encode() for receipt in below.outcome.receipts()] if evidence.transactions else []
+            yield _step_record(evidence, subject, leaves, *map(_prover, (below.before, block.before)))
+        below = block if header.height <= last else None
+        if header.height == last + 1:
+            yield from _closing_records(subject, block.before, followed, _prover(opening), _prover(block.before))
+        needed = max(0, header.epoch - 1)
+        if header.height > last and len(turns) >= needed and (certificate := _certificate(past, header.height)):
+            yield _final_record(past, header, turns, certificate)
+            return
+    what = f"this node lacks the certificates that prove height {last}"
+    raise InvalidInput(what, hint="Take another node with --node", code="no_certificate")
+
+
+def _prover(version: core.Version) -> _Prover:
+    return partial(proofs.prove, version)
+
+
+def _prove(prover: _Prover, witness: Witness) -> tuple[bytes, ...]:
+    return tuple(prover(*place) for place in sorted(witness.seen))
+
+
+def _step_record(
+    evidence: Evidence, subject: Subject, leaves: Sequence[bytes], before: _Prover, after: _Prover
+) -> _Record:
+    _checked_step(evidence, subject)  # The witnesses learn which rows a checker will read.
+    transactions = tuple(
+        (each.index, each.signed, leaves[each.index], tuple(core.merkle_proof(leaves, each.index)))
+        for each in evidence.transactions
+    )
+    changed = tuple((int(table), key) for table, key in evidence.changed)
+    rows = _prove(before, evidence.before), _prove(after, evidence.after)
+    return "step", int(evidence.has_due_work), changed, len(leaves), transactions, *rows
+
+
+# --- checking ---------------------------------------------------------------------------------------------------------
+
+
+def check_trail(file: IO[bytes], genesis_hash: Trusted = None) -> ProvedTrail:
+    """Verify a file against a trusted genesis hash. With None, the file's own genesis is accepted.
+
+    Raises PeerFault with a code of ``check_finality``, or ``damaged``, ``bad_proof``, ``bad_signature``,
+    ``missing_row``, ``wrong_subject`` or ``gap``.
+    """
+    # Headers first: no row is decoded before a quorum has vouched for the root above it.
+    header: Header | None = None
+    finality: Finality | None = None
+    for record in read_records(file):
+        if record[0] == "header":
+            below, header = header, _header(record)
+            if below is not None and header.parent != below.id:
+                raise PeerFault(f"header {header.height} is not a child of the one before it", code="broken_chain")
+        elif record[0] == "final":
+            finality = check_finality(Fields(record[1:], what="final", count=1).binary("proof"), genesis_hash)
+    if finality is None or finality.header != header:
+        raise PeerFault("nothing proves the last header final", code="not_final")
+    checker = _Checker(file)
+    try:
+        steps = sum(1 for _ in checker.steps())
+    except (AssertionError, ValueError, TypeError, Refused) as error:
+        # Rows are decoded as the node's own. Those of an unknown network, or of a later version, may be anything.
+        raise PeerFault("the file has a record that cannot be read here", why=str(error), code="malformed") from None
+    file.seek(0)
+    digest = sha256()
+    while data := file.read(1 << 20):
+        digest.update(data)
+    return ProvedTrail(checker.subject, checker.after, checker.height, steps, finality, digest.digest())
+
+
+def proved_steps(file: IO[bytes]) -> Iterator[Step]:
+    """The steps in a file that has passed ``check_trail``."""
+    return _Checker(file).steps()
+
+
+def _header(record: _Record) -> Header:
+    return Header.of(Fields(record[1:], what="header", count=1).array("header", most=14))
+
+
+class _Checker:
+    """Holds rows and transactions against the headers. ``after`` and ``height`` are known when the steps have ended."""
+
+    def __init__(self, file: IO[bytes]) -> None:
+        self._records = read_records(file)
+        head = next(self._records, ("",))
+        fields = Fields(head[1:], what="trail", count=5, version=_FORMAT)
+        kind, name = fields.text("kind", most=16), fields.text("name", most=256)
+        marks = fields.binaries("marks", most=_MOST_ITEMS)
+        widths = (12, 16) if kind == "instrument" else (32,)
+        if head[0] != "trail" or kind not in KINDS or not marks or any(len(mark) not in widths for mark in marks):
+            raise PeerFault("the file names no subject", code="malformed")
+        self.subject = Subject(kind, name, marks, frozenset(fields.binaries("holdings", 48, most=_MOST_ITEMS)))
+        self.after = self.height = 0
+        self._followed: dict[_Place, tuple[bytes | None, bytes | None]] = {}
+        """The first value before and the last value after."""
+
+    def steps(self) -> Iterator[Step]:
+        first: Header | None = None
+        below: Header | None = None
+        header: Header | None = None
+        closing: Header | None = None
+        for record in self._records:
+            if record[0] == "header":
+                below, header = header, _header(record)
+                first = first or header
+            elif record[0] == "step" and below and header and not closing:
+                yield self._step(_evidence(record, below, header))
+                below = None
+            elif record[0] == "close" and first and header and not closing:
+                closing, self.after, self.height = header, first.height - 1, header.height - 1
+                rows = Fields(record[1:], what="close", count=1).binaries("rows", most=_MOST_ITEMS)
+                if subject_of(Books(_state(header, rows)), self.subject.kind, self.subject.marks) != self.subject:
+                    raise PeerFault("the subject is not what the file calls it", code="wrong_subject")
+            elif record[0] == "ends" and first and closing:
+                fields = Fields(record[1:], what="ends", count=2)
+                begun, ended = (proofs.verify(at.parent_state_root, fields.binary("row")) for at in (first, closing))
+                if begun[:2] != ended[:2] or self._followed.pop(begun[:2], None) != (begun[2], ended[2]):
+                    raise PeerFault("the first or last change of a record is left out", code="gap")
+            elif record[0] != "final":
+                raise PeerFault("a record is unknown or out of place", code="malformed")
+        if not closing or self._followed:
+            raise PeerFault("the state at the end of the period is left out", code="gap")
+
+    def _step(self, evidence: Evidence) -> Step:
+        for place in evidence.changed:
+            if self.subject.is_in(place[1]):
+                before = evidence.before.get(*place)
+                earliest, latest = self._followed.get(place, (before, before))
+                if latest != before:
+                    raise PeerFault(f"a change below height {evidence.header.height} is left out", code="gap")
+                self._followed[place] = earliest, evidence.after.get(*place)
+        return _checked_step(evidence, self.subject)
+
+
+def _checked_step(evidence: Evidence, subject: Subject) -> Step:
+    before, after = Books(evidence.before), Books(evidence.after)
+    for place in evidence.changed:
+        if before.read(*place) == after.read(*place) or not subject.covers(*place, before, after):
+            raise PeerFault(
+                f"a record at height {evidence.header.height} is not a change of the subject", code="wrong_subject"
+            )
+    return step_of(evidence, subject=subject)
+
+
+def _state(header: Header, rows: Sequence[bytes]) -> Witness:
+    """The state before a block, as far as these proofs show it."""
+    proved = {(table, key): row for table, key, row in (proofs.verify(header.parent_state_root, each) for each in rows)}
+
+    def get(table: int, key: bytes) -> bytes | None:
+        if (table, key) not in proved:
+            what = f"a row of {Table(table).name} at height {header.height - 1} has no proof"
+            raise PeerFault(what, code="missing_row")
+        return proved[table, key]
+
+    return Witness(get)
+
+
+def _evidence(record: _Record, header: Header, child: Header) -> Evidence:
+    fields = Fields(record[1:], what="step", count=6)
+    has_due_work, changed = bool(fields.integer("due", most=1)), set()
+    for item in fields.array("changed", most=_MOST_ITEMS):
+        place = Fields(item, what="changed row", count=2)
+        table = place.integer("table")
+        if table not in KEY_WIDTHS or table in BOOKKEEPING:
+            raise PeerFault(f"table {table} is not part of a trail", code="malformed")
+        changed.add((Table(table), place.binary("key", KEY_WIDTHS[table])))
+    count = fields.integer("count", most=1 << 24)
+    found = [_executed(item, count, child) for item in fields.array("transactions", most=_MOST_ITEMS)]
+    transactions = tuple(each for _, each in sorted({each.index: each for each in found}.items()))
+    before, after = (_state(at, fields.binaries("rows", most=_MOST_ITEMS)) for at in (header, child))
+    return Evidence(header, before, after, tuple(sorted(changed)), transactions, has_due_work)
+
+
+def _executed(item: Value, count: int, child: Header) -> Executed:
+    fields = Fields(item, what="transaction of a step", count=4)
+    index, data, leaf = fields.integer("index", most=count), fields.binary("signed"), fields.binary("receipt")
+    signed, receipt = SignedTransaction.decode(data, limit_bytes=len(data)), Receipt.decode(leaf)
+    path = fields.binaries("path", 32, most=32)
+    if receipt.id != signed.id or not core.merkle_verify(child.parent_receipts_root, leaf, index, count, path):
+        raise PeerFault(f"transaction {signed.id.hex()[:16]} is not so in block {child.height - 1}", code="bad_proof")
+    signatures, messages = b"".join(each for _, each in signed.signatures), [signed.transaction.message]
+    if set(core.verify_batch(b"".join(signed.signers), signatures, messages * len(signed.signers))) != {1}:
+        raise PeerFault(f"a signature of transaction {signed.id.hex()[:16]} is not valid", code="bad_signature")
+    return Executed(index, data, receipt)

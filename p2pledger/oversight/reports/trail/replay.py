@@ -1,0 +1,83 @@
+"""Makes a trail from the index (``indexed.py``), or by executing a node's chain again.
+
+Executing serves the whole life of a party or an instrument, and blocks that an earlier release has indexed. It compares
+each state with the root in the next header.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Sequence
+from dataclasses import dataclass
+
+from p2pledger import core
+from p2pledger.engine.ledger.books import Written
+from p2pledger.engine.ledger.chainspec import Chainspec
+from p2pledger.engine.storage.errors import DamagedStore
+from p2pledger.market.execution.transition import Outcome, execute_block
+from p2pledger.market.history.marks import retired_places
+from p2pledger.market.history.report import changed_rows, told
+from p2pledger.market.holdings.movement import Movement
+from p2pledger.market.index.past import Past
+from p2pledger.market.reading.access import Reading
+from p2pledger.oversight.reports.blocks import block_at
+from p2pledger.oversight.reports.trail.evidence import Candidates, Place, select_evidence
+from p2pledger.oversight.reports.trail.indexed import indexed_evidence, is_indexed
+from p2pledger.oversight.reports.trail.steps import Evidence, Step, step_of
+from p2pledger.oversight.reports.trail.subject import BOOKKEEPING, Subject
+from p2pledger.primitives.chain.blocks import Header
+
+__all__ = ["Replayed", "evidence_of", "replay", "trail"]
+
+
+@dataclass(frozen=True, slots=True)
+class Replayed:
+    """A block, the state before it, and its outcome."""
+
+    header: Header
+    batches: Sequence[core.Columns]
+    before: core.Version
+    outcome: Outcome
+
+
+def trail(past: Past, read: Reading, subject: Subject, after: int = 0) -> Iterator[Step]:
+    """The steps above height ``after``, as far as the reader may see them."""
+    if is_indexed(past, subject, after):
+        yield from (step_of(each, read.scope, subject) for each in indexed_evidence(past, read, subject, after))
+        return
+    for block in replay(past, read.place.height, after):
+        if block.header.height > after and (evidence := evidence_of(block, subject, read)):
+            yield step_of(evidence, read.scope, subject)
+
+
+def replay(past: Past, last: int, after: int = 0) -> Iterator[Replayed]:
+    """The blocks up to ``last``, at least those above ``after``. DamagedStore where one does not fit; Pruned."""
+    spec, (base, parent, state) = Chainspec.of(past.genesis), past.replay_base(after)
+    for height in range(base + 1, last + 1):
+        block, batches = block_at(past, height)
+        if (block.header.parent, block.header.parent_state_root) != (parent, state.root()):
+            hint = "Stop the node and run: p2pledger verify"
+            raise DamagedStore(f"block {height} does not follow from the stored blocks below it", hint=hint)
+        outcome = execute_block(state, batches, header=block.header, spec=spec)
+        yield Replayed(block.header, batches, state, outcome)
+        parent, state = block.id, outcome.version
+
+
+def evidence_of(block: Replayed, subject: Subject, read: Reading) -> Evidence | None:
+    """None where nothing in the block concerns the subject, or nothing that the reader may see."""
+    outcome = block.outcome
+
+    def causes(changed: Collection[Place]) -> set[int | None]:
+        found = {index for index, item in told(outcome, block.batches) if _touches(item, subject, changed)}
+        return found if set(changed).isdisjoint(retired_places(outcome)) else {*found, None}
+
+    rows = ((row.table, row.key) for row in changed_rows(block.before, outcome.version, without=BOOKKEEPING))
+    candidates = Candidates(block.header, block.batches, block.before, outcome.version, rows, causes, outcome.receipt)
+    return select_evidence(candidates, subject, read)
+
+
+def _touches(item: object, subject: Subject, changed: Collection[Place]) -> bool:
+    """Return whether a movement or written row concerns the subject, even if its transaction does not name it."""
+    if isinstance(item, Movement):
+        references = item.source_spot.reference, item.target_spot.reference
+        return subject.is_in(item.asset, item.source, item.target, *references)
+    return isinstance(item, Written) and (item.table, item.key) in changed

@@ -1,0 +1,78 @@
+"""Proofs of rows under past state roots, from the rows and table roots that the index keeps.
+
+Of a large table the index keeps the top of the tree (``market/history/subtrees.py``), so a proof needs one of its 256
+subtrees. That subtree, or a small table, is built once from the state at the start of the period, and then follows the
+changes.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+from functools import lru_cache
+
+from p2pledger import core
+from p2pledger.engine.ledger.tables import KEY_WIDTHS
+from p2pledger.market.history.subtrees import Top
+from p2pledger.market.index.reader import ROOTS, SUBTREES, IndexReader
+from p2pledger.primitives.codec import encode
+
+
+class NotRebuilt(Exception):
+    """The index lacks rows of a table (``marks.UNKEPT_KINDS``), so only executing the blocks gives its tree."""
+
+
+@dataclass(slots=True)
+class _Tree:
+    opening: core.Version
+    version: core.Version
+    changes: Iterator[tuple[int, bytes, bytes | None]]
+    waiting: tuple[int, bytes, bytes | None] | None
+
+
+class Trees:
+    """Proves rows at the height ``after``, and at ascending heights up to ``last``."""
+
+    def __init__(self, index: IndexReader, after: int, last: int) -> None:
+        self._index, self._after, self._last = index, after, last
+        self._trees: dict[tuple[int, bytes], _Tree] = {}
+        self._roots = lru_cache(2)(self._roots_at)
+        self._top = lru_cache(2 * ROOTS)(lambda height, table: Top(index.rows(SUBTREES, height, bytes([table]))))
+
+    def prove(self, height: int, table: int, key: bytes) -> bytes:
+        """Return the same bytes as ``proofs.prove`` on the state after a block. Raises NotRebuilt."""
+        roots, top = self._roots(height), self._top(height, table)
+        prefix, root, above = top.descend(key) if top.root == roots[table] else (b"", roots[table], [])
+        version = self._version(int(table), prefix, height)
+        if version.table_root(table) != root:
+            raise NotRebuilt
+        proof = version.prove(table, key)
+        return encode((1, int(table), key, proof.leaf, (*proof.path, *above), tuple(core.merkle_proof(roots, table))))
+
+    def _roots_at(self, height: int) -> list[bytes]:
+        stored = dict(self._index.rows(ROOTS, height))
+        return [stored.get(bytes([each]), bytes(32)) for each in range(ROOTS)]
+
+    def _version(self, table: int, prefix: bytes, height: int) -> core.Version:
+        if (table, prefix) not in self._trees:
+            with core.empty_state(KEY_WIDTHS).branch() as branch:
+                for page in self._index.pages(table, self._after, prefix):
+                    for key, value in page:
+                        branch.put(table, key, value)
+                opening = branch.commit()
+            changes = self._index.rows_between(table, self._after + 1, self._last, prefix)
+            self._trees[table, prefix] = _Tree(opening, opening, changes, next(changes, None))
+        tree = self._trees[table, prefix]
+        if height == self._after:
+            return tree.opening
+        if tree.waiting and tree.waiting[0] <= height:
+            with tree.version.branch() as branch:
+                while tree.waiting and tree.waiting[0] <= height:
+                    _, key, row = tree.waiting
+                    if row is None:
+                        branch.delete(table, key)
+                    else:
+                        branch.put(table, key, row)
+                    tree.waiting = next(tree.changes, None)
+                tree.version = branch.commit()
+        return tree.version

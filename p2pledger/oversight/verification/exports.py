@@ -1,0 +1,80 @@
+"""Checks exported files against the blocks that the validators signed. It needs no node."""
+
+from __future__ import annotations
+
+from contextlib import ExitStack
+from dataclasses import dataclass
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Any
+
+from p2pledger.engine.ledger.finality import Trusted, trusted_hash
+from p2pledger.market.index.past import Past
+from p2pledger.oversight.data.checking import check_part, indexed, ledger_parts, stored
+from p2pledger.oversight.data.export import Part, parts_in
+from p2pledger.oversight.data.formats import FORMATS
+from p2pledger.oversight.data.register_proofs import check_proofs, proofs_path
+from p2pledger.oversight.data.tables import TABLES
+from p2pledger.oversight.verification.walk import walk
+from p2pledger.primitives.errors import InvalidInput, PeerFault
+
+
+@dataclass(frozen=True, slots=True)
+class ExportAudit:
+    """The result for one export. ``block`` and ``height`` are the last proved ones, if it has the table ``ledger``."""
+
+    verdicts: list[dict[str, Any]]
+    """One for each file: file, ok, reason and sentence."""
+    genesis_hash: bytes | None
+    block: bytes
+    height: int
+    is_signed: bool
+    """False under engines where no validator signs finality."""
+
+
+def audit_export(out: Path, known: Trusted) -> ExportAudit:
+    """Checks every file in the folder ``out``. ``known`` is the trusted genesis or its hash, if there is one."""
+    parts = {
+        part.path: (each, part) for each in TABLES.values() for form in FORMATS for part in parts_in(out, each, form)
+    }
+    if not parts:
+        hint = "Name the folder that was given to 'p2pledger report export --out'"
+        raise InvalidInput("there is no export here", where=str(out), hint=hint, code="no_file")
+    verdicts: list[dict[str, Any]] = []
+    past, height, block, is_signed = None, 0, b"", True
+    genesis_hash = trusted_hash(known)
+    with ExitStack() as stack:
+        if ledger := ledger_parts(out):
+            past, height = _replay(stack, ledger, known)
+            genesis_hash, block = past.genesis.hash, past.index.block_at(height) or b""
+            is_signed = past.genesis.engine == "simplex"
+        reached: dict[tuple[str, str], int] = {}
+        # Also files of other names: a query over the folder would read them.
+        for path in sorted(path for name in TABLES for form in FORMATS for path in (out / name).rglob(f"*.{form}")):
+            try:
+                if path not in parts:
+                    raise PeerFault("this is not the name of an export file", code="no_proof")
+                each, part = parts[path]
+                if each.spans_blocks:
+                    before, reached[each.name, path.suffix] = reached.get((each.name, path.suffix)), part.last
+                    if before not in (None, part.first - 1):
+                        raise PeerFault(f"the file before it ends at height {before}", code="broken_chain")
+                if past is not None:
+                    sentence = check_part(past, height, each, part)
+                elif each.name == "register" and proofs_path(part).exists():
+                    genesis_hash, sentence = check_proofs(part, known or genesis_hash)
+                else:
+                    raise PeerFault("the export has neither the table ledger nor proofs of this file", code="no_proof")
+                verdicts.append({"file": str(path), "ok": True, "reason": "", "sentence": sentence})
+            except PeerFault as fault:
+                verdicts.append({"file": str(path), "ok": False, "reason": fault.code, "sentence": str(fault)})
+    return ExportAudit(verdicts, genesis_hash, block, height, is_signed)
+
+
+def _replay(stack: ExitStack, ledger: list[Part], known: Trusted) -> tuple[Past, int]:
+    """Validates the exported blocks like a store. Returns their index, and the height up to which they are proved."""
+    scratch = Path(stack.enter_context(TemporaryDirectory(prefix="p2pledger-verify-")))
+    with stored(ledger, scratch, known) as (genesis, store):
+        proved = (step.block.height for step in walk(genesis, store) if step.certificate or genesis.engine != "simplex")
+        height = max(proved, default=0)
+    return stack.enter_context(indexed(genesis, scratch)), height

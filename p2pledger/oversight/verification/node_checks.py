@@ -1,0 +1,106 @@
+"""The checks of ``node doctor`` on the nodes of a directory: safety stops, damage, snapshots, exports and health."""
+
+from __future__ import annotations
+
+import time
+from contextlib import suppress
+from pathlib import Path
+from typing import Any, Final
+
+import trio
+
+from p2pledger.client.access.directory import is_institution
+from p2pledger.cluster.node_health import NO_ANSWER, states_of
+from p2pledger.engine.directory.config import LOG_FILE, SNAPSHOTS_FOLDER, load_config
+from p2pledger.engine.server.health import HEALTHY
+from p2pledger.engine.server.journal import last_sentence, logged_events
+from p2pledger.engine.server.safety_stop import STOP_HINT, stop_in_force
+from p2pledger.engine.server.scrubbing import REPAIR_HINT, Progress
+from p2pledger.engine.storage.errors import DirectoryInUse, SnapshotFailed
+from p2pledger.engine.storage.holds import Hold, holds_in
+from p2pledger.engine.storage.lock import DirectoryLock
+from p2pledger.oversight.verification.headroom import node_folders
+from p2pledger.primitives.errors import P2PLedgerError
+from p2pledger.primitives.text.display import visible
+
+_FAILING: Final = (NO_ANSWER, "connecting", "stalled")
+_MAX_SHOWN: Final = 4
+_SNAPSHOT_ADVICE: Final = "check the disk; until a snapshot succeeds, restarts take longer and pruning cannot advance"
+_STATES_ADVICE: Final = "docs/operating/monitoring.md explains the states"
+_QUORUM_ADVICE: Final = "; if a quorum is lost for good, follow docs/operating/disaster-recovery.md"
+
+
+def node_checks(directory: Path | None) -> list[dict[str, Any]]:
+    """Return ``damage`` and ``health`` once they are known, and the other checks only if they find something."""
+    folders = [] if directory is None else node_folders(directory)
+    if directory is None or not folders:
+        return []
+    checks = []
+    if stops := [f"{folder.name}: {reason}" for folder in folders if (reason := stop_in_force(folder))]:
+        checks.append(_check("safety stop", False, _joined(stops), STOP_HINT))
+    progress = {folder.name: Progress.load(folder) for folder in folders}
+    if damage := [f"{name}: {one}" for name, scrubbed in progress.items() for one in scrubbed.findings]:
+        checks.append(_check("damage", False, _joined(damage), REPAIR_HINT))
+    elif passed_s := min(scrubbed.passed_s for scrubbed in progress.values()):
+        hours = max(0.0, time.time() - passed_s) / 3_600
+        checks.append(_check("damage", True, f"none; the last full check ended {hours:,.1f} hours ago"))
+    if failures := [f"{folder.name}: {why}" for folder in folders if (why := _snapshot_failure(folder))]:
+        checks.append(_check("snapshots", True, _joined(failures), _SNAPSHOT_ADVICE, warning=True))
+    if idle := [hold for folder in folders for hold in _idle_holds(folder)]:
+        found = [f"{hold.holder} is not running, and holds back pruning at height {hold.height:,}" for hold in idle]
+        advice = f"start it again; to give it up, delete {_joined([str(hold.path) for hold in idle], ', ')}"
+        checks.append(_check("exports", True, _joined(found), advice, warning=True))
+    return checks + _health_check(directory, folders)
+
+
+def _snapshot_failure(folder: Path) -> str:
+    """Return the reason why the node's last snapshot failed; empty if one was written since."""
+    failures = logged_events(folder / LOG_FILE, SnapshotFailed.code)
+    if not failures:
+        return ""
+    failed_s, line = failures[-1]
+    for path in (folder / SNAPSHOTS_FOLDER).glob("*.snapshot"):
+        with suppress(OSError):
+            if path.stat().st_mtime > failed_s:
+                return ""
+    return str(line.get("sentence", SnapshotFailed.code))
+
+
+def _idle_holds(folder: Path) -> list[Hold]:
+    """Return the holds whose exports do not run, if the node prunes."""
+    idle = []
+    with suppress(P2PLedgerError):
+        config = load_config(folder)
+        for hold in holds_in(folder) if config.keep_blocks or config.index_keep_days else ():
+            with suppress(DirectoryInUse):
+                DirectoryLock(hold.path.parent, "p2pledger node doctor", reading=True).release()
+                idle.append(hold)
+    return idle
+
+
+def _health_check(directory: Path, folders: list[Path]) -> list[dict[str, Any]]:
+    try:
+        states = trio.run(states_of, directory)
+    except P2PLedgerError as error:
+        if error.code == "not_joined":
+            return []
+        return [_check("health", True, f"unknown: {error.what}", error.hint, warning=True)]
+    if not states and is_institution(directory) and (last := last_sentence(folders[0] / LOG_FILE)):
+        found = f"{folders[0].name} does not listen; its log ends with {last}"
+        return [_check("health", True, found, "unless it is still starting: p2pledger node run", warning=True)]
+    unwell = {name: told for name, told in states.items() if told[0] not in HEALTHY}
+    if not unwell:
+        return [_check("health", True, f"healthy: {_joined(list(states), ', ')}")] if states else []
+    found = _joined([f"{name} {state}: {sentence}" for name, (state, sentence) in unwell.items()])
+    is_ok = all(state not in _FAILING for state, _ in unwell.values())
+    advice = _STATES_ADVICE + _QUORUM_ADVICE * any(state == "connecting" for state, _ in unwell.values())
+    return [_check("health", is_ok, found, advice, warning=is_ok)]
+
+
+def _joined(parts: list[str], separator: str = " | ") -> str:
+    more = [f"and {len(parts) - _MAX_SHOWN} more"] if len(parts) > _MAX_SHOWN else []
+    return separator.join(parts[:_MAX_SHOWN] + more)
+
+
+def _check(name: str, ok: bool, found: str, advice: str = "", *, warning: bool = False) -> dict[str, Any]:
+    return {"name": name, "ok": ok, "warning": warning, "found": visible(found), "advice": advice}

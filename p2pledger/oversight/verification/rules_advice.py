@@ -1,0 +1,90 @@
+"""The checks of ``node doctor`` on a network's rules: what an older version risks, and whether retention is on."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any, Final
+
+import trio
+
+from p2pledger.client.access.consortium import load_genesis
+from p2pledger.client.access.remote import Remote
+from p2pledger.client.api.retired import retirement_of
+from p2pledger.cluster.rules import rules_standing
+from p2pledger.engine.directory.config import GENESIS_FILE
+from p2pledger.primitives.chain.versions import NEWEST_RULES, Gate
+from p2pledger.primitives.errors import P2PLedgerError
+
+_ANSWER_S: Final = 20.0
+
+
+def rules_check(directory: Path | None) -> dict[str, Any] | None:
+    """Return the check ``rules``, which warns and never fails; None where the directory holds no readable network."""
+    if directory is None or not (directory / GENESIS_FILE).is_file():
+        return None
+    try:
+        first = load_genesis(directory).rules
+    except P2PLedgerError:
+        return None
+    version, found, activated = (first, f"version {first}", False)
+    if first < NEWEST_RULES:
+        version, found, activated = trio.run(_in_force, directory, first)
+    missing = [gate.description for gate in Gate if not gate.applies(version)]
+    advice = ""
+    if missing:
+        how = (
+            "have the members accept a proposal with the change activate_rules ('p2pledger network proposal')"
+            if Gate.VOTED_PARAMETERS.applies(version)
+            else "activate each later version with 'p2pledger network rules propose'"
+        )
+        advice = "\n".join(
+            [
+                f"Under version {version} a fault in one rule can stop every node, and known wrong results remain.",
+                f"    Version {NEWEST_RULES} corrects or adds:",
+                *(f"    - {sentence}" for sentence in missing),
+                "    Install this release on every node before the activated version begins."
+                if activated
+                else f"    To upgrade, install this release on every node, then {how}.",
+            ]
+        )
+    return {"name": "rules", "ok": True, "warning": bool(missing), "found": found, "advice": advice, "missing": missing}
+
+
+def retention_check(directory: Path | None) -> dict[str, Any] | None:
+    """Return the check ``retention``, which warns while it is off; None where there is no readable network."""
+    if directory is None or not (directory / GENESIS_FILE).is_file():
+        return None
+    try:
+        days = load_genesis(directory).parameters.retention_days
+    except P2PLedgerError:
+        return None
+    source = ""
+    try:
+        days = trio.run(_retention_days, directory)
+    except (P2PLedgerError, trio.TooSlowError):
+        source = " in the genesis; no node answers, so a vote may have changed that"
+    found = (f"retention_days is {days}" if days else "off") + source
+    advice = (
+        f"every finished record stays in memory; from rules version {Gate.RETENTION.since} on, switch it on with "
+        "'p2pledger network proposal make --set retention_days=2'"
+    )
+    return {"name": "retention", "ok": True, "warning": not days, "found": found, "advice": "" if days else advice}
+
+
+async def _retention_days(directory: Path) -> int:
+    with trio.fail_after(_ANSWER_S):
+        async with Remote(directory).connect() as client:
+            return (await retirement_of(client)).days
+
+
+async def _in_force(directory: Path, first: int) -> tuple[int, str, bool]:
+    """Return the version in force, a description of it, and whether the newest version is activated."""
+    try:
+        with trio.fail_after(_ANSWER_S):
+            standing = await rules_standing(Remote(directory))
+    except (P2PLedgerError, trio.TooSlowError):
+        return first, f"version {first} in the genesis; no node answers, so a later one may be in force", False
+    version = max(first, standing.in_force)
+    to_come = [(later, epoch) for later, epoch in standing.to_come if later > version]
+    found = f"version {version}" + "".join(f"; {later} from epoch {epoch:,}" for later, epoch in to_come)
+    return version, found, any(later >= NEWEST_RULES for later, _ in to_come)

@@ -1,0 +1,123 @@
+"""Verifies a node's store offline. Only the genesis is trusted.
+
+First the checksum of every row is compared (storage.verify). Then the final chain is replayed from the genesis
+(``walk.py``), and the resulting receipts must equal the stored ones. Under simplex, a quorum must also have signed the
+newest finalisation, which proves all blocks below it through the parent links.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+from p2pledger.client.access.consortium import load_genesis, node_directory, suggestion
+from p2pledger.client.access.institution import stored_nodes
+from p2pledger.engine.server.store_copies import at_rest
+from p2pledger.engine.storage.store import Store, verify_directory
+from p2pledger.oversight.verification.walk import closing_of, genesis_step, walk
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.errors import InvalidInput, P2PLedgerError, PeerFault
+
+__all__ = ["Audit", "audit_store"]
+
+_HOLDER: Final = "p2pledger verify"
+
+
+@dataclass(frozen=True, slots=True)
+class Audit:
+    """What the check of one store found. ``findings`` is empty if all is well. Roots are those after ``height``."""
+
+    name: str
+    height: int
+    transactions: int
+    state_root: str
+    findings: tuple[str, ...]
+    block_ids: tuple[bytes, ...] = ()
+    """Ids of the final blocks from ``first_height`` on, to compare stores with each other."""
+    first_height: int = 1
+    executed_from: int = 1
+    """A pruned store is executed again from its anchor on; ``transactions`` counts from this height."""
+
+    def differs_at(self, other: Audit) -> int | None:
+        """The lowest height at which both stores have a block, and not the same one."""
+        first = max(self.first_height, other.first_height)
+        pairs = zip(*(each.block_ids[first - each.first_height :] for each in (self, other)), strict=False)
+        return next((height for height, (own, others) in enumerate(pairs, first) if own != others), None)
+
+
+def audit_directory(directory: Path, node: str = "") -> tuple[list[Audit], set[str], list[str]]:
+    """Checks the store of ``node``, or all stores of a cluster or institution, and compares their final blocks.
+
+    Returns the audits, the names of the nodes whose store could not be read, and all findings.
+    """
+    genesis = load_genesis(directory)
+    seats = stored_nodes(directory)
+    if node and node not in seats:
+        raise InvalidInput(f"there is no node {node!r}", hint=suggestion(node, list(seats)), code="unknown_node")
+    audits: list[Audit] = []
+    unreadable: set[str] = set()
+    for name in [node] if node else sorted(seats):
+        store = node_directory(directory, name)
+        if not store.is_dir():
+            audits.append(Audit(name, 0, 0, "", (f"{store}: the node's store is missing",)))
+            continue
+        try:
+            audits.append(audit_store(genesis, store, node_key=seats[name].key, name=name))
+        except P2PLedgerError as error:
+            if error.code not in ("damaged_store", "wrong_store", "unknown_format", "storage_failed"):
+                raise
+            if error.code == "storage_failed":
+                # The machine refuses it: that says nothing about what is in it.
+                unreadable.add(name)
+            audits.append(Audit(name, 0, 0, "", (str(error),)))
+    findings = [f"{audit.name}: {finding}" for audit in audits for finding in audit.findings]
+    sound = [audit for audit in audits if not audit.findings]
+    for one in sound:
+        for other in sound:
+            if one.name < other.name and (at := one.differs_at(other)):
+                findings.append(f"{one.name} and {other.name} have different final blocks at height {at}")
+    return audits, unreadable, findings
+
+
+def audit_store(
+    genesis: Genesis,
+    directory: Path,
+    *,
+    node_key: bytes,
+    name: str,
+    progress: Callable[[int], None] = lambda height: None,
+) -> Audit:
+    """Checks one store in full, from a copy while its node runs. WrongStore if it is another node's."""
+    with at_rest(directory, _HOLDER) as folder:
+        if rows := [str(finding) for finding in verify_directory(folder, name=_HOLDER)]:
+            # Executing a damaged store would only report the first damage again.
+            return Audit(name, 0, 0, "", tuple(rows))
+        with Store.read(folder, network_id=genesis.network_id, node_key=node_key, name=_HOLDER) as store:
+            return _walk(genesis, store, name, progress)
+
+
+def _walk(genesis: Genesis, store: Store, name: str, progress: Callable[[int], None]) -> Audit:
+    last = genesis_step(genesis)
+    transactions = 0
+    finalised = 0
+    block_ids = [stored.id for stored in store.blocks(store.first_height, store.anchor_height)]
+
+    def ended(*findings: str) -> Audit:
+        root, heights = last.after.state_root.hex(), (store.first_height, store.anchor_height + 1)
+        return Audit(name, last.block.height, transactions, root, tuple(findings), tuple(block_ids), *heights)
+
+    try:
+        for last in walk(genesis, store):
+            transactions += len(last.after)
+            block_ids.append(last.block.id)
+            if last.certificate is not None or genesis.restart_at(last.block.height):
+                finalised = last.block.height
+            progress(last.block.height)
+        height = last.block.height
+        if genesis.engine == "simplex" and finalised != height and closing_of(genesis, store, last) is None:
+            return ended(f"no certificate proves the final blocks from height {finalised + 1} to {height}")
+    except PeerFault as fault:
+        return ended(str(fault))
+    return ended()

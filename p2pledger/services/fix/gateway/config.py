@@ -1,0 +1,263 @@
+"""The gateway's configuration file (docs/integrating/fix.md#configuration). Paths in it are relative to its folder."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import field
+from enum import StrEnum
+from functools import cache
+from ipaddress import ip_address
+from pathlib import Path
+from typing import Any, Final, NoReturn, TypeVar
+
+from p2pledger.engine.storage.files import read_bounded
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.errors import BadConfiguration
+from p2pledger.primitives.names import suggestion
+from p2pledger.primitives.text.saved_text import text_of, toml_of
+from p2pledger.services.fix.dictionary import FIX44, FIXT11, Dictionary
+from p2pledger.services.fix.quickfix import read_dictionary
+from p2pledger.services.fix.settings import DEFAULT_QUOTA_BYTES, Settings
+
+VERSIONS: Final = {"4.4": FIX44, "5.0SP2": FIXT11}
+ALL: Final = "*"
+"""In a venue's session: every account."""
+DEFAULT_PORT: Final = 9_880
+_MIB: Final = 2**20
+_MAX_QUOTA_MIB: Final = 2**30
+_REQUEST_QUOTA_MIB: Final = 4_096
+_PASSWORD_HASH: Final = re.compile(r"\$argon2id\$v=19\$m=\d{1,7},t=\d{1,2},p=1\$[A-Za-z0-9+/]{22}\$[A-Za-z0-9+/]{43}")
+_KINDS: Final = {str: "a text in quotes", int: "a whole number", list: "a list", dict: "a table"}
+_T = TypeVar("_T")
+
+
+class Right(StrEnum):
+    ORDERS = "orders"
+    TRADE_CAPTURE = "trade_capture"
+    """With allocation."""
+    DROP_COPY = "drop_copy"
+
+
+@dataclass(frozen=True, slots=True)
+class SessionConfig:
+    """``accounts`` maps a value of Account (1) to the ledger's name of the account."""
+
+    settings: Settings
+    rights: frozenset[Right]
+    accounts: Mapping[str, str]
+    username: str = ""
+    password_hash: str = field(default="", repr=False)
+    certificate_sha256: bytes = b""
+    ignored_tags: frozenset[int] = frozenset()
+    request_quota_bytes: int = _REQUEST_QUOTA_MIB * _MIB
+
+
+@dataclass(frozen=True, slots=True)
+class TenantConfig:
+    """``venue``: a broker's default venue. ``assets``: those that an ISIN or currency means if several match."""
+
+    party: str
+    key: Path
+    comp_id: str
+    sessions: tuple[SessionConfig, ...]
+    venue: str = ""
+    assets: tuple[str, ...] = ()
+    mic: str = ""
+    """The code by which orders may name that venue, or the tenant if it is one."""
+
+
+@dataclass(frozen=True, slots=True)
+class LedgerConfig:
+    """The directory of a cluster or an institution, or else a node's address and the genesis."""
+
+    directory: Path | None = None
+    host: str = ""
+    port: int = 0
+    genesis: Path | None = None
+    node_key: bytes | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Tls:
+    certificate: Path
+    key: Path
+    client_authority: Path | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Config:
+    """``max_order_age_s``: a new or replacing order that could not be signed for so long is refused as stale."""
+
+    host: str
+    port: int
+    store: Path
+    tls: Tls | None
+    ledger: LedgerConfig
+    tenants: tuple[TenantConfig, ...]
+    max_order_age_s: int = 300
+
+
+class _Table:
+    """One table of the file. Its errors name the table."""
+
+    def __init__(self, values: Mapping[str, Any], file: Path, place: str, known: str) -> None:
+        self._values, self._file, self._place = values, file, place
+        for name in values:
+            if name not in known.split():
+                self.refuse(f"there is no setting {name!r}", suggestion(name, known.split()))
+
+    @property
+    def where(self) -> str:
+        return f"{self._file}{self._place}"
+
+    def refuse(self, what: str, hint: str = "") -> NoReturn:
+        raise BadConfiguration(what, where=self.where, hint=hint)
+
+    def __contains__(self, name: str) -> bool:
+        return name in self._values
+
+    def is_table(self, name: str) -> bool:
+        return isinstance(self._values.get(name), dict)
+
+    def get(self, name: str, kind: type[_T], default: _T | None = None) -> _T:
+        value = self._values.get(name, default)
+        if value is None:
+            self.refuse(f"{name} is missing")
+        if type(value) is not kind:
+            self.refuse(f"{name} must be {_KINDS[kind]}")
+        if isinstance(value, str) and (not value.isprintable() or (default is None and not value)):
+            self.refuse(f"{name} is empty, or has a control character")
+        return value
+
+    def items(self, name: str, kind: type[_T]) -> list[_T]:
+        values = self.get(name, list, [])
+        if any(type(each) is not kind for each in values):
+            self.refuse(f"each entry of {name} must be {_KINDS[kind]}")
+        return values
+
+    def number(self, name: str, default: int | None, least: int, most: int) -> int:
+        if not least <= (value := self.get(name, int, default)) <= most:
+            self.refuse(f"{name} must be from {least} to {most}")
+        return value
+
+    def digest(self, name: str) -> bytes:
+        text = self.get(name, str, "").replace(":", "")
+        if text and not re.fullmatch("[0-9a-fA-F]{64}", text):
+            self.refuse(f"{name} must have 64 hexadecimal digits")
+        return bytes.fromhex(text)
+
+    def path(self, name: str, default: str | None = None) -> Path:
+        return self._file.parent / self.get(name, str, default)
+
+    def optional_path(self, name: str) -> Path | None:
+        return self.path(name) if name in self else None
+
+    def table(self, name: str, known: str) -> _Table:
+        return _Table(self.get(name, dict), self._file, f"{self._place}, [{name}]", known)
+
+    def tables(self, name: str, known: str) -> Iterator[_Table]:
+        if not (found := self.items(name, dict)):
+            self.refuse(f"there are no {name}")
+        for number, values in enumerate(found, 1):
+            yield _Table(values, self._file, f"{self._place}, {name.removesuffix('s')} {number}", known)
+
+
+def load_config(path: Path) -> Config:
+    """Read and check a file, and the dictionaries that it names. Raises BadConfiguration."""
+    try:
+        text = text_of(read_bounded(path), str(path), error=BadConfiguration)
+    except OSError as error:
+        why, hint = error.strerror or str(error), "Make one with: p2pledger fix init"
+        raise BadConfiguration("the configuration cannot be read", where=str(path), why=why, hint=hint) from None
+    return config_of(toml_of(text, str(path), "the configuration", error=BadConfiguration), path)
+
+
+def config_of(values: Mapping[str, Any], path: Path) -> Config:
+    """Check the tables of the file at ``path``. Raises BadConfiguration."""
+    top = _Table(values, path, "", "host port store max_order_age_s tls ledger tenants")
+    host, tls = top.get("host", str, "127.0.0.1"), None
+    if "tls" in top:
+        table = top.table("tls", "certificate key client_authority")
+        tls = Tls(table.path("certificate"), table.path("key"), table.optional_path("client_authority"))
+    elif not _is_loopback(host):
+        top.refuse(f"without TLS the gateway listens on loopback only, not on {host!r}", "Add a [tls] table")
+    tenants: dict[str, TenantConfig] = {}
+    dictionaries = cache(read_dictionary)
+    for table in top.tables("tenants", "party key comp_id venue mic assets sessions"):
+        tenant = _tenant(table, tls, dictionaries)
+        if tenants.setdefault(tenant.comp_id, tenant) is not tenant:
+            table.refuse(f"two tenants have the comp_id {tenant.comp_id!r}")
+    ledger = _ledger(top.table("ledger", "directory host port genesis node_key"))
+    port, age_s = top.number("port", DEFAULT_PORT, 0, 65_535), top.number("max_order_age_s", 300, 1, 7 * 86_400)
+    return Config(host, port, top.path("store", "store"), tls, ledger, tuple(tenants.values()), age_s)
+
+
+def _is_loopback(host: str) -> bool:
+    try:
+        return ip_address(host).is_loopback
+    except ValueError:
+        return host == "localhost"
+
+
+def _ledger(table: _Table) -> LedgerConfig:
+    if "directory" not in table:
+        address = table.get("host", str), table.number("port", None, 1, 65_535)
+        return LedgerConfig(None, *address, table.path("genesis"), table.digest("node_key") or None)
+    if any(name in table for name in ("host", "port", "genesis", "node_key")):
+        table.refuse("give either directory, or host, port and genesis")
+    return LedgerConfig(table.path("directory"))
+
+
+def _tenant(table: _Table, tls: Tls | None, dictionaries: Callable[[Path, Path | None], Dictionary]) -> TenantConfig:
+    party = table.get("party", str)
+    comp_id, sessions = table.get("comp_id", str, party), dict[str, SessionConfig]()
+    known = "comp_id version rights accounts username password_hash certificate_sha256 ignored_tags dictionary"
+    for each in table.tables("sessions", f"{known} transport_dictionary request_quota_mib message_quota_mib"):
+        session = _session(each, comp_id, tls, dictionaries)
+        if sessions.setdefault(session.settings.name, session) is not session:
+            each.refuse(f"the session {session.settings.name} is defined twice")
+    venue, assets = table.get("venue", str, ""), tuple(table.items("assets", str))
+    key, mic = table.path("key"), table.get("mic", str, "")
+    return TenantConfig(party, key, comp_id, tuple(sessions.values()), venue, assets, mic)
+
+
+def _session(
+    table: _Table, own: str, tls: Tls | None, dictionaries: Callable[[Path, Path | None], Dictionary]
+) -> SessionConfig:
+    if (version := VERSIONS.get(table.get("version", str).replace(" ", "").upper())) is None:
+        table.refuse('version must be "4.4" or "5.0SP2"')
+    rights = table.items("rights", str)
+    if not rights or not set(rights) <= set(Right):
+        table.refuse(f"rights must list some of {', '.join(Right)}")
+    if table.is_table("accounts"):
+        accounts = table.get("accounts", dict)
+    else:
+        accounts = {name: name for name in table.items("accounts", str)}
+    if not accounts or not all(type(name) is str and name for name in accounts.values()):
+        table.refuse("accounts must name at least one account", 'Write ["broker-1"], or { "A1" = "broker-1" }')
+    for text, name in accounts.items():
+        if not re.fullmatch("[ -~]{1,64}", text) or (text == ALL) != (name == ALL):
+            hint = 'Map a value of Account (1) to it: { "A1" = "the name" }'
+            table.refuse(f"the account {text!r} is not 1 to 64 printable ASCII characters", hint)
+    password_hash, certificate = table.get("password_hash", str, ""), table.digest("certificate_sha256")
+    if not (_PASSWORD_HASH.fullmatch(password_hash) if password_hash else certificate):
+        what = "password_hash is not an Argon2id hash" if password_hash else "password_hash is missing"
+        table.refuse(what, "Make one with: p2pledger fix password")
+    if certificate and not (tls and tls.client_authority):
+        table.refuse("certificate_sha256 needs client_authority in [tls]")
+    dictionary, transport = table.optional_path("dictionary"), table.optional_path("transport_dictionary")
+    if transport and not dictionary:
+        table.refuse("transport_dictionary needs dictionary")
+    theirs = table.get("comp_id", str)
+    request_quota = table.number("request_quota_mib", _REQUEST_QUOTA_MIB, 1, _MAX_QUOTA_MIB) * _MIB
+    message_quota = table.number("message_quota_mib", DEFAULT_QUOTA_BYTES // _MIB, 1, _MAX_QUOTA_MIB) * _MIB
+    try:
+        read = dictionaries(dictionary, transport) if dictionary else None
+        settings = Settings(version, own, theirs, read, quota_bytes=message_quota)
+    except BadConfiguration as error:
+        error.where = error.where or table.where
+        raise
+    login = table.get("username", str, ""), password_hash, certificate
+    ignored = frozenset(table.items("ignored_tags", int))
+    return SessionConfig(settings, frozenset(map(Right, rights)), accounts, *login, ignored, request_quota)

@@ -1,0 +1,273 @@
+"""Reports the ledger's executions to the sessions that own the orders, and to drop-copy sessions.
+
+The stream has final blocks only. A page of it, the reports that it causes and its cursor are one transaction of the
+store, so each execution is reported once, however often the gateway dies.
+
+A store that was restored or lost lacks some requests. An order's identifier derives from its session and its ClOrdID,
+which is its reference on the ledger, so its next execution is enough to write its rows again.
+"""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime
+from typing import Final
+
+import trio
+
+from p2pledger.client.api.executions import Execution, Executions
+from p2pledger.primitives.market.trading import EnterTradingOrder, Side
+from p2pledger.primitives.names import isin_is_valid, object_id
+from p2pledger.primitives.reasons import Reason
+from p2pledger.services.fix.dictionary import FIX44
+from p2pledger.services.fix.gateway.config import ALL, Right
+from p2pledger.services.fix.gateway.fields import ISIN, NO_SYMBOL, wire_text
+from p2pledger.services.fix.gateway.market import Market
+from p2pledger.services.fix.gateway.orders import GOOD_TILL_DATE, LIMIT, TIMES_IN_FORCE
+from p2pledger.services.fix.gateway.records import Order, Request, State, packed, unpacked
+from p2pledger.services.fix.gateway.reports import (
+    CANCELED,
+    EXPIRED,
+    FILLED,
+    NEW,
+    PARTIALLY_FILLED,
+    REPLACED,
+    RESTATED,
+    TRADE,
+    execution_report,
+    explained,
+    terms_of,
+)
+from p2pledger.services.fix.gateway.rounds import salt_of
+from p2pledger.services.fix.gateway.tenant import Tenant
+from p2pledger.services.fix.message import Message, Value, format_timestamp
+from p2pledger.services.fix.tags import Tag
+
+_EXEC_TYPES: Final = {"accepted": NEW, "replaced": REPLACED, "fill": TRADE, "cancelled": CANCELED, "expired": EXPIRED}
+_LIQUIDITY: Final = {"resting": 1, "incoming": 2, "auction": 4}
+_TIMES_IN_FORCE: Final = {kind: text for text, kind in TIMES_IN_FORCE.items() if text != GOOD_TILL_DATE}
+_LAST_MS: Final = int(datetime(9999, 12, 31, tzinfo=UTC).timestamp()) * 1_000
+_CORPORATE_ACTION: Final = 0
+_BY_VENUE: Final = 8
+_BY_OTHERS: Final = 99
+"""Values of ExecRestatementReason (378)."""
+_AT_ONCE: Final = 100
+"""Executions in one transaction, which bounds the pause for other tasks."""
+
+
+def followed_accounts(tenant: Tenant, market: Market) -> set[bytes]:
+    """Return the accounts whose streams a tenant needs. A venue's stream has all orders in its books."""
+    sessions = [each for each in tenant.config.sessions if each.rights != {Right.TRADE_CAPTURE}]
+    if market.is_venue:
+        return {market.party} if sessions or tenant.records.cursor(market.party) else set()
+    configured = {market.accounts[name] for each in sessions for name in each.accounts.values()}
+    return configured | set(filter(tenant.records.cursor, tenant.records.accounts_in_use()))
+
+
+class Follower:
+    """Follows the stream of one account. ``run`` may be called again after an error of the client."""
+
+    def __init__(self, tenant: Tenant, market: Market, account: bytes) -> None:
+        self._tenant, self._records, self._market, self._account = tenant, tenant.records, market, account
+        self._copies = {
+            name: {market.accounts.get(known, b""): text for text, known in config.accounts.items()}
+            for name, config in tenant.configs.items()
+            if Right.DROP_COPY in config.rights
+        }
+        """For each drop-copy session, the value of Account by account. Under the empty account stands ``ALL``."""
+        self._trading = [name for name, config in tenant.configs.items() if Right.ORDERS in config.rights]
+
+    async def run(self) -> None:
+        market, cursor = self._market, self._records.cursor(self._account)
+        stream = Executions(market.client, market.names_of_assets, self._account.hex(), "", cursor)
+        try:
+            while page := await stream.page():
+                for start in range(0, len(page), _AT_ONCE):
+                    with self._tenant.store.transaction():
+                        for execution in page[start : start + _AT_ONCE]:
+                            self._report(execution)
+                        self._records.set_cursor(self._account, execution.cursor)
+                    await trio.lowlevel.checkpoint()
+        finally:
+            stream.close()
+
+    def _report(self, execution: Execution) -> None:
+        account = bytes.fromhex(execution.account)
+        if account != self._account and not self._market.is_venue:
+            return
+        order, request = self._owner_of(execution)
+        if request is None and (order is None or execution.replaces) and self._recover(execution, order):
+            order, request = self._owner_of(execution)
+        if order is None and not self._copies:
+            return
+        is_own, kind = order is not None, _EXEC_TYPES[execution.kind]
+        order = order or self._foreign(execution)
+        terms = before = unpacked(order.terms)
+        more = _details(execution)
+        if request is not None and kind != NEW:
+            more |= {Tag.ClOrdID: request.reference, Tag.OrigClOrdID: before[Tag.ClOrdID]}
+        if request is not None and kind in (NEW, REPLACED):
+            terms = terms_of(unpacked(request.message))
+            terms[Tag.Account] = before[Tag.Account]
+            if terms[Tag.Symbol] == NO_SYMBOL:
+                terms[Tag.Symbol] = execution.symbol
+        elif request is not None:
+            terms[Tag.ClOrdID] = request.reference
+        elif kind == REPLACED and is_own:
+            kind, terms = RESTATED, _terms_on_ledger(execution)
+            terms[Tag.ClOrdID], terms[Tag.Account], terms.header = (
+                before[Tag.ClOrdID],
+                before[Tag.Account],
+                before.header,
+            )
+            more |= {Tag.ExecRestatementReason: _BY_OTHERS, Tag.Text: "replaced outside this session"}
+        elif kind == REPLACED:
+            more[Tag.OrigClOrdID] = wire_text(execution.replaced_reference)
+        order.text = ""
+        if kind == CANCELED and request is None:
+            more[Tag.ExecRestatementReason] = _BY_OTHERS if execution.cancelled_by == "owner" else _BY_VENUE
+            if execution.reason == Reason.REGISTER_CLOSED.title:
+                more[Tag.ExecRestatementReason] = _CORPORATE_ACTION
+            order.text = wire_text(_why_cancelled(execution))
+        order.terms, order.account = packed(terms), account
+        _advance(order, execution)
+        report = execution_report(order, kind, execution.time_ms, more)
+        if is_own:
+            self._records.save(order)
+            if request is None:
+                self._tenant.send(order.session, _for_version(report, order.session))
+            else:
+                self._tenant.answer(request, report, is_kept=False)
+            self._tenant.release(order)
+        self._copy(report, account, order.session)
+
+    def _owner_of(self, execution: Execution) -> tuple[Order | None, Request | None]:
+        """Return the order of an execution if it came by FIX, and the request that the execution answers."""
+        records = self._records
+        if execution.kind in ("accepted", "replaced") and (request := records.maker_of(execution.order)):
+            order = records.order(request.chain)
+            if execution.kind == "accepted":
+                order.order_id = execution.order.hex()
+            return order, request
+        if (found := records.open_order(execution.replaces or execution.order)) is None:
+            return None, None
+        if execution.kind != "cancelled":
+            return found, None
+        cancels = (each for each in records.unanswered(found.number) if each.type == "F")
+        return found, next((each for each in cancels if each.transaction_id == execution.transaction), None)
+
+    def _session_of(self, execution: Execution) -> str | None:
+        """Return the session whose ClOrdID gives the identifier of an execution's trading order."""
+        is_signer = execution.is_by_venue or execution.account == self._account.hex()
+        for name in self._trading if is_signer and execution.reference else ():
+            salt = salt_of(name, Tag.ClOrdID, execution.reference)
+            if object_id(EnterTradingOrder.code, self._account, salt) == execution.order:
+                return name
+        return None
+
+    def _recover(self, execution: Execution, replaced: Order | None) -> bool:
+        """Store the request of a session's trading order that the store lacks. Return whether it did."""
+        if (session := self._session_of(execution)) is None or (replaced and replaced.session != session):
+            return False
+        records, market, tenant = self._records, self._market, self._tenant.config.comp_id
+        account, terms = bytes.fromhex(execution.account), _terms_on_ledger(execution)
+        texts = (
+            x for x, name in self._tenant.configs[session].accounts.items() if market.accounts.get(name) == account
+        )
+        terms[Tag.Account] = next(texts, None) or wire_text(market.name_of(account))
+        kind, request = "G" if replaced else "D", records.named(session, Tag.ClOrdID, execution.reference)
+        if request is None:
+            request = Request(records.next_number(), tenant, session, Tag.ClOrdID, execution.reference, b"", 0, b"")
+            request.type, request.chain = kind, replaced.number if replaced else request.number
+        elif request.type != kind or (replaced and request.chain != replaced.number):
+            return False  # Since the loss, the client has used this ClOrdID for another request.
+        is_answer = execution.kind in ("accepted", "replaced")
+        if not (is_answer and request.message and request.state == State.QUEUED):
+            request.message = packed(Message(kind, {**terms.values, Tag.ExDestination: execution.venue}))
+        request.state = State.EXECUTED if is_answer else State.ANSWERED
+        request.account, request.record, request.answer = account, execution.order, b""
+        records.save(request)
+        if replaced is None:
+            if execution.replaces:
+                terms[Tag.ClOrdID] = wire_text(execution.replaced_reference) or execution.reference
+            order_id = (execution.replaces or execution.order).hex()
+            records.save(Order(request.number, tenant, session, order_id, packed(terms), current=execution.order))
+        return True
+
+    def _foreign(self, execution: Execution) -> Order:
+        """Return an order that did not come by FIX. Its OrderID also stays the same over replacements."""
+        records = self._records
+        first = records.first_of(execution.replaces or execution.order)
+        if execution.replaces:
+            records.set_first(execution.replaces, None)
+        if first != execution.order:
+            records.set_first(execution.order, first if execution.remaining else None)
+        return Order(0, "", "", first.hex(), packed(_terms_on_ledger(execution)))
+
+    def _copy(self, report: Message, account: bytes, owner: str) -> None:
+        for name, accounts in self._copies.items():
+            if name != owner and (text := accounts.get(account) or accounts.get(b"")):
+                copy = Message("8", report)
+                copy[Tag.Account] = wire_text(self._market.name_of(account)) if text == ALL else text
+                copy[Tag.CopyMsgIndicator] = True
+                self._tenant.send(name, _for_version(copy, name))
+
+
+def _for_version(report: Message, session: str) -> Message:
+    """FIX 4.4 has no TrdMatchID in this message, and no value of LastLiquidityInd for auctions."""
+    if not session.startswith(FIX44) or Tag.TrdMatchID not in report:
+        return report
+    plain = Message("8", report, report.header)
+    plain[Tag.TrdMatchID] = None
+    if plain.get(Tag.LastLiquidityInd) == str(_LIQUIDITY["auction"]):
+        plain[Tag.LastLiquidityInd] = None
+    return plain
+
+
+def _details(execution: Execution) -> dict[int, Value]:
+    details: dict[int, Value] = {Tag.ExecID: execution.execution_id, Tag.SecondaryOrderID: execution.order.hex()}
+    if execution.kind == "fill":
+        details |= {
+            Tag.LastQty: execution.fill_quantity,
+            Tag.LastPx: execution.fill_price,
+            Tag.GrossTradeAmt: execution.fill_value,
+            Tag.LastLiquidityInd: _LIQUIDITY[execution.liquidity],
+            Tag.SecondaryExecID: execution.trade_id,
+            Tag.TrdMatchID: execution.trade_id,
+        }
+    return details
+
+
+def _advance(order: Order, execution: Execution) -> None:
+    if execution.kind in ("cancelled", "expired"):
+        order.status = _EXEC_TYPES[execution.kind]
+    else:
+        order.status = FILLED if not execution.remaining else PARTIALLY_FILLED if execution.filled else NEW
+    order.current = execution.order if execution.remaining else b""
+    order.filled, order.remaining = f"{execution.filled:f}", f"{execution.remaining:f}"
+    order.average_price = f"{execution.average_price:f}"
+
+
+def _why_cancelled(execution: Execution) -> str:
+    if execution.reason:
+        return explained(Reason[execution.reason.upper()], execution.rule)
+    return (
+        "cancelled by the venue" if execution.cancelled_by == "venue" else "cancelled by its owner, not by this session"
+    )
+
+
+def _terms_on_ledger(execution: Execution) -> Message:
+    code, expires_ms = execution.security.partition("@")[0], min(execution.expires_ms, _LAST_MS)
+    time_in_force = _TIMES_IN_FORCE[execution.time_in_force]
+    terms: dict[int, Value] = {
+        Tag.ClOrdID: wire_text(execution.reference),
+        Tag.Symbol: execution.symbol,
+        **({Tag.SecurityID: code, Tag.SecurityIDSource: ISIN} if isin_is_valid(code) else {}),
+        Tag.Side: "1" if execution.side is Side.BUY else "2",
+        Tag.OrderQty: execution.quantity,
+        Tag.OrdType: LIMIT,
+        Tag.Price: execution.price,
+        Tag.Currency: execution.money.partition("@")[0],
+        Tag.TimeInForce: GOOD_TILL_DATE if expires_ms else time_in_force,
+        Tag.ExpireTime: format_timestamp(expires_ms) if expires_ms else None,
+    }
+    return Message("8", terms)

@@ -1,0 +1,217 @@
+"""Takes requests from FIX sessions: each is refused at once, or stored for ``rounds.py``.
+
+A request with a known identifier is never executed. If it has PossDupFlag or PossResend and the same fields, the client
+gets its order's status, or the earlier answer. Otherwise it is refused as a duplicate (FIX 4.4, volume 4, appendix D,
+matrices F.1.a and F.1.b).
+
+Requests stay in the store, so each session has a quota. Beyond it nothing is stored but valid cancellations, which may
+use as much again.
+"""
+
+from __future__ import annotations
+
+import logging
+import re
+from hashlib import sha256
+from typing import Final
+
+from p2pledger.services.fix.gateway.config import Right, SessionConfig
+from p2pledger.services.fix.gateway.fields import Cause, Refusal, account_of, drop, named, refusal_of
+from p2pledger.services.fix.gateway.market import account_text
+from p2pledger.services.fix.gateway.orders import check_change, check_order
+from p2pledger.services.fix.gateway.post_trade import check_allocation, check_trade, is_cancellation
+from p2pledger.services.fix.gateway.records import Order, Request, State, packed, unpacked
+from p2pledger.services.fix.gateway.reports import NO_ORDER_ID, ORDER_STATUS, REJECTED, execution_report, terms_of
+from p2pledger.services.fix.gateway.tenant import Tenant
+from p2pledger.services.fix.message import (
+    ROUTING_TAGS,
+    BusinessReason,
+    BusinessReject,
+    Fields,
+    Message,
+    Reason,
+    Reject,
+    parse_timestamp,
+)
+from p2pledger.services.fix.session import Application, Session
+from p2pledger.services.fix.tags import Tag
+
+MAX_WAITING: Final = 4_096
+"""Requests of one session without an outcome. Beyond that the gateway stops reading its connection."""
+_MESSAGES: Final = {
+    **dict.fromkeys("DFGH", (Right.ORDERS, Tag.ClOrdID)),
+    "AE": (Right.TRADE_CAPTURE, Tag.TradeReportID),
+    "J": (Right.TRADE_CAPTURE, Tag.AllocID),
+}
+"""The right that each needs, and the field that identifies it."""
+_IDENTIFIER: Final = re.compile("[ -~]{1,64}")
+_MAX_ROUTE_LENGTH: Final = 64
+"""Of a header field such as SenderSubID, which every report about the request repeats."""
+_LEDGER_ID: Final = re.compile("[0-9a-f]{64}")
+_MAY_CHANGE: Final = frozenset({Tag.TransactTime, Tag.Text})
+"""Between a request and its repetition."""
+_WARNING_SHARE: Final = 0.8
+
+_log: Final = logging.getLogger("p2pledger.fix")
+
+
+def _content(fields: Fields) -> list[tuple[int, object]]:
+    """Return what a repetition must share with its request: each field, in its own entry of a group."""
+    return [
+        (tag, value if isinstance(value, str) else [*map(_content, value)])
+        for tag, value in sorted(fields.items())
+        if tag not in _MAY_CHANGE
+    ]
+
+
+def _first_sent_ms(message: Message, now_ms: int) -> int:
+    """A resent request may have waited for the gateway, or have traded before the store was restored."""
+    times = [message.header.get(Tag.OrigSendingTime)] if message.header.flag(Tag.PossDupFlag) else []
+    if message.header.flag(Tag.PossResend):
+        times.append(message.get(Tag.TransactTime))
+    return min([now_ms, *(each for each in map(parse_timestamp, times) if each is not None)])
+
+
+class Intake(Application):
+    """The application of one tenant's sessions."""
+
+    def __init__(self, tenant: Tenant) -> None:
+        self._tenant, self._records = tenant, tenant.records
+        self._warned: set[str] = set()
+
+    async def ready(self, session: Session) -> None:
+        while self._records.count_waiting(session.name) >= MAX_WAITING:
+            await self._tenant.changed(session.name)
+
+    def on_message(self, session: Session, message: Message) -> None:
+        tenant, config = self._tenant, self._tenant.configs[session.name]
+        if message.type not in _MESSAGES:
+            raise BusinessReject(BusinessReason.UNSUPPORTED_MESSAGE_TYPE)
+        if config.ignored_tags:
+            drop(message, config.ignored_tags)
+            drop(message.header, config.ignored_tags)
+        right, kind = _MESSAGES[message.type]
+        reference = message.get(kind)
+        if right not in config.rights:
+            raise BusinessReject(BusinessReason.NOT_AUTHORIZED, f"This session lacks the right {right}", reference[:64])
+        if message.type == "H":
+            return self._report_status(session.name, message)
+        if not reference:
+            raise BusinessReject(BusinessReason.CONDITIONALLY_REQUIRED_FIELD_MISSING, f"{named(kind)} is missing")
+        if not _IDENTIFIER.fullmatch(reference):
+            raise Reject(Reason.VALUE_IS_INCORRECT, kind, f"{named(kind)} must be 1 to 64 printable ASCII characters")
+        for tag in ROUTING_TAGS:
+            if len(message.header.get(tag)) > _MAX_ROUTE_LENGTH:
+                raise Reject(Reason.VALUE_IS_INCORRECT, tag, f"{named(tag)} has over {_MAX_ROUTE_LENGTH} characters")
+        digest = sha256(repr((message.type, _content(message))).encode()).digest()[:16]
+        if (earlier := self._records.named(session.name, kind, reference)) is not None:
+            return self._repeat(earlier, message, is_same=earlier.digest == digest)
+        number, at_ms = self._records.next_number(), _first_sent_ms(message, tenant.clock.utc_ms())
+        request = Request(number, tenant.config.comp_id, session.name, kind, reference, digest, at_ms, packed(message))
+        request.type = message.type
+        try:
+            self._check(request, message, config)
+        except (Refusal, Reject) as error:
+            self._charge(request, config.request_quota_bytes)
+            return tenant.refuse(request, refusal_of(error), is_at_once=True)
+        cancels = message.type == "F" or (message.type == "AE" and is_cancellation(message))
+        self._charge(request, config.request_quota_bytes * (2 if cancels else 1))
+        self._records.save(request)
+        return tenant.notify(session.name)
+
+    def _charge(self, request: Request, quota_bytes: int) -> None:
+        """Raises BusinessReject, which rolls the request's rows back."""
+        used = self._records.charge(request)
+        if used > quota_bytes * _WARNING_SHARE and request.session not in self._warned:
+            self._warned.add(request.session)
+            _log.warning("%s has used %d MiB for requests: raise request_quota_mib", request.session, used >> 20)
+        if used >= quota_bytes:
+            text = "This session has used up its request_quota_mib"
+            raise BusinessReject(BusinessReason.OTHER, text, request.reference)
+
+    def _check(self, request: Request, message: Message, config: SessionConfig) -> None:
+        """Check a new request, and link it to its order or trade."""
+        if message.type == "D":
+            terms = terms_of(message)
+            order = Order(request.number, request.tenant, request.session, NO_ORDER_ID, packed(terms))
+            request.chain = order.number
+            try:
+                check_order(message, config)
+                terms[Tag.Account] = account_text(config, account_of(message))
+                order.terms, order.remaining = packed(terms), message[Tag.OrderQty]
+            finally:
+                self._records.save(order)
+        elif message.type in ("F", "G"):
+            order = self._order_of(request.session, message, Tag.OrigClOrdID)
+            request.chain = order.number
+            check_change(message, unpacked(order.terms), config)
+            if order.has_ended:
+                raise Refusal(Cause.TOO_LATE, "the order has ended")
+            cancels = (each for each in self._records.unanswered(order.number) if each.type == "F")
+            if any(each.state not in (State.REFUSED, State.HELD) for each in cancels):
+                raise Refusal(Cause.PENDING_CANCEL, "a cancellation of the order is pending")
+        elif message.type == "AE":
+            check_trade(message)
+            if is_cancellation(message):
+                request.chain = self._trade_named(request.session, message[Tag.TradeReportRefID])
+        else:
+            text = check_allocation(message)
+            if _LEDGER_ID.fullmatch(text) and not self._records.named(request.session, Tag.TradeReportID, text):
+                request.target = bytes.fromhex(text)
+            else:
+                request.chain = self._trade_named(request.session, text)
+
+    def _trade_named(self, session: str, reference: str) -> int:
+        if (found := self._records.named(session, Tag.TradeReportID, reference)) is None or found.chain:
+            raise Refusal(Cause.UNKNOWN_RECORD, f"this session has reported no trade {reference[:64]}")
+        return found.number
+
+    def _order_of(self, session: str, message: Message, tag: Tag) -> Order:
+        """Find an order by any ClOrdID that it has had, or else by its OrderID."""
+        found, order_id = None, message.get(Tag.OrderID)
+        if tag in message:
+            found = self._records.named(session, Tag.ClOrdID, message[tag])
+        elif _LEDGER_ID.fullmatch(order_id):
+            found = self._records.maker_of(bytes.fromhex(order_id))
+        if found is None or not found.chain or (found.session, found.kind) != (session, Tag.ClOrdID):
+            raise Refusal(Cause.UNKNOWN_RECORD, f"this session has no order with this {named(tag)}")
+        order = self._records.order(found.chain)
+        if order_id not in ("", NO_ORDER_ID, order.order_id):
+            raise Refusal(Cause.UNKNOWN_RECORD, f"{named(Tag.OrderID)} is not that of this {named(tag)}")
+        return order
+
+    def _unknown_order(self, session: str, message: Message) -> Order:
+        return Order(0, self._tenant.config.comp_id, session, NO_ORDER_ID, packed(terms_of(message)), REJECTED)
+
+    def _report_status(self, session: str, message: Message) -> None:
+        tenant = self._tenant
+        try:
+            order = self._order_of(session, message, Tag.ClOrdID)
+            report = execution_report(order, ORDER_STATUS, tenant.clock.utc_ms(), {})
+        except Refusal as refusal:
+            report = tenant.rejection(session, message, self._unknown_order(session, message), refusal)
+        report[Tag.OrdStatusReqID] = message.get(Tag.OrdStatusReqID)[:128]
+        tenant.send(session, report)
+
+    def _repeat(self, earlier: Request, message: Message, *, is_same: bool) -> None:
+        tenant, session = self._tenant, earlier.session
+        order = self._records.order(earlier.chain) if earlier.kind == Tag.ClOrdID and earlier.chain else None
+        if not (is_same and (message.header.flag(Tag.PossDupFlag) or message.header.flag(Tag.PossResend))):
+            refusal = Refusal(Cause.DUPLICATE, f"{named(earlier.kind)} {earlier.reference} was used before")
+            if message.type == "D":
+                order = order or self._unknown_order(session, message)
+            elif message.type in ("F", "G"):
+                try:
+                    order = self._order_of(session, message, Tag.OrigClOrdID)
+                except Refusal:
+                    order = None
+            answer = tenant.rejection(session, message, order, refusal)
+            if message.type == "D":
+                answer[Tag.ClOrdID] = earlier.reference
+            tenant.send(session, answer)
+        elif earlier.answer:
+            answer = unpacked(earlier.answer)
+            answer.header[Tag.PossResend] = True
+            tenant.send(session, answer)
+        elif order is not None:
+            tenant.send(session, execution_report(order, ORDER_STATUS, tenant.clock.utc_ms(), {}))

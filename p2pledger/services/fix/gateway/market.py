@@ -1,0 +1,228 @@
+"""Resolves the accounts, books, assets and calendars that a tenant's requests name."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from functools import partial
+from math import inf
+from typing import Final
+
+import trio
+
+from p2pledger.client.access.remote import TableReader, table_rows
+from p2pledger.client.api.client import Client
+from p2pledger.client.api.ledger import all_decimals, all_names
+from p2pledger.client.api.names import rows_of_kind
+from p2pledger.client.api.paging import all_pages
+from p2pledger.client.api.signing import keys_for
+from p2pledger.engine.ledger.tables import Table
+from p2pledger.market.conditions.calendars import NO_CALENDAR, CalendarRow
+from p2pledger.market.conditions.membership import SuccessorRow
+from p2pledger.market.reading.days import calendar_of
+from p2pledger.primitives.errors import BadConfiguration
+from p2pledger.primitives.keys import Keypair
+from p2pledger.primitives.market.trading import MAX_SYMBOL_BYTES
+from p2pledger.primitives.names import asset_text, suggestion
+from p2pledger.primitives.notation.values import Names
+from p2pledger.primitives.responses.trading import BookLine
+from p2pledger.services.fix.gateway.config import ALL, SessionConfig, TenantConfig
+from p2pledger.services.fix.gateway.fields import Cause, Refusal, isin_of, named, symbol_of
+from p2pledger.services.fix.message import Fields
+from p2pledger.services.fix.tags import Tag
+
+_CACHE_S: Final = 5.0
+
+
+def code_of(asset: bytes) -> str:
+    """Return the ISIN or the currency of an asset."""
+    return asset_text(asset).partition("@")[0]
+
+
+class Market:
+    """One tenant's view of the ledger. Look-ups raise ``Refusal``, or the client's errors while no node answers."""
+
+    def __init__(self, client: Client, config: TenantConfig, names: Names) -> None:
+        """Use ``open``."""
+        self.client, self._config, self._names = client, config, names
+        self._names_s = self._round_s = trio.current_time()
+        self._cleared_s = -inf
+        self._books: dict[tuple[bytes, str, str], list[BookLine]] = {}
+        self._calendars: TableReader | None = None
+        self._called = {account: name for name, account in names.accounts.items()}
+        self.party = self._configured(config.party)
+        self.is_venue = False
+        self.accounts = {
+            name: self._configured(name) for each in config.sessions for name in each.accounts.values() if name != ALL
+        }
+        """The accounts of all sessions, by their names on the ledger."""
+        self._venue = self._configured(config.venue) if config.venue else b""
+
+    @classmethod
+    async def open(cls, client: Client, config: TenantConfig, keypair: Keypair) -> Market:
+        """Raises InvalidInput if the ledger lacks a name of the configuration, or the key cannot sign."""
+        market = cls(client, config, await all_names(client))
+        market.is_venue = "venue" in (await client.party(market.party)).roles and market._venue in (b"", market.party)
+        signers = [market.party]
+        if market.is_venue:
+            market._venue = market.party
+        elif any(ALL in each.accounts for each in config.sessions):
+            raise BadConfiguration(f'only a venue\'s sessions have the account "{ALL}"', hint="List the accounts")
+        else:
+            trading = (each for each in config.sessions if each.rights != {"drop_copy"})
+            signers += {market.accounts[name] for each in trading for name in each.accounts.values()}
+        await keys_for(client, signers, [keypair], market._names)
+        assets = [asset_text(asset) for asset in market._names.decimals]
+        for name in config.assets:
+            if name not in assets:
+                raise BadConfiguration(f"there is no asset {name!r}", hint=suggestion(name, assets))
+        return market
+
+    def _configured(self, name: str) -> bytes:
+        if (account := self._names.find_account(name)) is None:
+            hint = suggestion(name, list(self._names.accounts))
+            raise BadConfiguration(f"there is no party or account {name!r}", hint=hint)
+        return account
+
+    def begin_round(self) -> None:
+        """A name that is unknown is fetched again once for each round, and other answers after some seconds."""
+        self._round_s = trio.current_time()
+        if self._round_s > self._cleared_s + _CACHE_S:
+            self._books, self._calendars, self._cleared_s = {}, None, self._round_s
+
+    async def _fresh_names(self) -> Names:
+        if self._names_s < self._round_s:
+            began_s = trio.current_time()
+            self._names, self._names_s = await all_names(self.client), began_s
+            self._called = {account: name for name, account in self._names.accounts.items()}
+        return self._names
+
+    async def names_of_assets(self, fresh: bool) -> Names:
+        """Return names for a stream. They have no accounts, so it gives these in hexadecimal."""
+        return Names({}, await all_decimals(self.client) if fresh else self._names.decimals)
+
+    def name_of(self, account: bytes) -> str:
+        return self._called.get(account) or account.hex()
+
+    def decimals(self, asset: bytes) -> int:
+        return self._names.decimals[asset]
+
+    async def any_account(self, text: str) -> bytes:
+        """Return the account of a party's name, or of 64 hexadecimal digits."""
+        account = self._names.find_account(text) or (await self._fresh_names()).find_account(text)
+        if account is None:
+            raise Refusal(Cause.ACCOUNT, f"there is no party or account {text[:64]}")
+        return account
+
+    async def own_account(self, session: SessionConfig, text: str) -> bytes:
+        """Return the account that a session means by a value of Account."""
+        text = account_text(session, text)
+        return self.accounts[session.accounts[text]] if text in session.accounts else await self.any_account(text)
+
+    async def book(self, message: Fields) -> BookLine:
+        """Return the one book that the venue, Symbol, SecurityID and Currency of a message describe."""
+        venue, symbol, isin = await self._venue_of(message), symbol_of(message), isin_of(message)
+        if not symbol and not isin:
+            raise Refusal(Cause.INSTRUMENT, f"{named(Tag.Symbol)} or {named(Tag.SecurityID)} is missing")
+        found = await self._listed(venue, symbol, isin)
+        if not found:
+            wanted = " with ISIN ".join(text[:64] for text in (symbol, isin) if text)
+            raise Refusal(Cause.INSTRUMENT, f"{self.name_of(venue)} has no book {wanted}")
+        for tag in (Tag.Currency, Tag.SettlCurrency):
+            if not (paid := [each for each in found if message.get(tag) in ("", code_of(each.money))]):
+                what = f"{named(tag)} = {message[tag][:32]} is not supported: the book is in {code_of(found[0].money)}"
+                raise Refusal(Cause.UNSUPPORTED, what)
+            found = paid
+        if len(found) > 1:
+            symbols = ", ".join(each.symbol for each in found)
+            raise Refusal(Cause.INSTRUMENT, f"{isin} has the books {symbols}: give {named(Tag.Symbol)}")
+        return found[0]
+
+    async def _venue_of(self, message: Fields) -> bytes:
+        venues = set()
+        for tag in (Tag.ExDestination, Tag.SecurityExchange):
+            if text := message.get(tag):
+                try:
+                    is_default = text == self._config.mic or (self.is_venue and text == self._config.comp_id)
+                    venues.add(self._venue if is_default and self._venue else await self.any_account(text))
+                except Refusal:
+                    raise Refusal(Cause.UNSUPPORTED, f"{named(tag)} = {text[:64]} is no venue on the ledger") from None
+                if len(venues) > 1 or (self.is_venue and self.party not in venues):
+                    raise Refusal(Cause.UNSUPPORTED, f"{named(tag)} = {text[:64]} names another venue")
+        if not venues and not self._venue:
+            raise Refusal(Cause.INSTRUMENT, f"{named(Tag.ExDestination)} is missing: it names the venue")
+        return venues.pop() if venues else self._venue
+
+    async def _listed(self, venue: bytes, symbol: str, isin: str) -> list[BookLine]:
+        if (found := self._books.get((venue, symbol, isin))) is not None:
+            return found
+        found = []
+        if not symbol:
+            for security in await self._assets(isin):
+                found += await self._pages(venue, security, "")
+        elif len(symbol.encode()) <= MAX_SYMBOL_BYTES:
+            found = [each for each in await self._pages(venue, b"", symbol) if isin in ("", code_of(each.security))]
+        if found:
+            self._books[venue, symbol, isin] = found
+        return found
+
+    async def _pages(self, venue: bytes, security: bytes, symbol: str) -> list[BookLine]:
+        found = await all_pages(partial(self.client.books, venue=venue, security=security, symbol=symbol))
+        return [line for line in found.statement.lines if symbol in ("", line.symbol)]
+
+    async def _assets(self, text: str) -> list[bytes]:
+        def matching(names: Names) -> list[bytes]:
+            return [asset for asset in names.decimals if text in (code_of(asset), asset_text(asset))]
+
+        return matching(self._names) or matching(await self._fresh_names())
+
+    async def asset(self, text: str, preferred: Sequence[bytes] = ()) -> bytes:
+        """Return the asset of an ISIN, a currency or a full name such as ``CNY@ICBC``."""
+        found = await self._assets(text)
+        chosen = [each for each in found if each in preferred]
+        found = chosen or [each for each in found if asset_text(each) in self._config.assets] or found
+        if len(found) != 1:
+            known = " and ".join(map(asset_text, found))
+            what = f"may be {known}; the gateway's setting assets decides" if found else "is not on the ledger"
+            raise Refusal(Cause.INSTRUMENT, f"{text[:64]} {what}")
+        return found[0]
+
+    async def instrument(self, message: Fields) -> tuple[bytes, BookLine | None]:
+        """Return the security of a message, and its book if Symbol is one at the tenant's venue."""
+        symbol, isin = symbol_of(message), isin_of(message)
+        if not symbol and not isin:
+            raise Refusal(Cause.INSTRUMENT, f"{named(Tag.Symbol)} or {named(Tag.SecurityID)} is missing")
+        book = next(iter(await self._listed(self._venue, symbol, "")), None) if symbol and self._venue else None
+        if book is not None:
+            security = await self.asset(asset_text(book.security))
+        else:  # Beside an ISIN, a symbol that the ledger does not know is a description.
+            security = await self.asset(symbol if "@" in symbol or not isin else isin)
+        if isin not in ("", code_of(security)):
+            raise Refusal(Cause.INSTRUMENT, f"{named(Tag.Symbol)} is {code_of(security)}, not {isin[:64]}")
+        return security, book
+
+    async def books_of(self, security: bytes) -> list[BookLine]:
+        """Return a security's books at the tenant's venue."""
+        return await self._listed(self._venue, "", asset_text(security)) if self._venue else []
+
+    async def calendar(self, security: bytes, name: str = "") -> CalendarRow:
+        """Return the calendar of this name, or else that of the security's register."""
+        if (reader := self._calendars) is None:
+            wanted = int(Table.REGISTERS), int(Table.CALENDARS)
+            tables = {table: (await table_rows(self.client, [table]))[1][table] for table in wanted}
+            tables[Table.GOVERNANCE] = await rows_of_kind(self.client, Table.GOVERNANCE, SuccessorRow.prefix())
+            reader = self._calendars = TableReader(tables)
+        if not name:
+            return calendar_of(reader, security[12:])
+        rows = (CalendarRow.decode(row) for _, row in reader.scan(Table.CALENDARS, limit=2**32))
+        return next((row for row in rows if row.name == name), NO_CALENDAR)
+
+
+def account_text(session: SessionConfig, text: str) -> str:
+    """Return a value of Account that the session may use. A session with one account need not give it."""
+    if not text and len(session.accounts) == 1 and ALL not in session.accounts:
+        return next(iter(session.accounts))
+    if not text:
+        raise Refusal(Cause.ACCOUNT, f"{named(Tag.Account)} is missing")
+    if text == ALL or (text not in session.accounts and ALL not in session.accounts):
+        raise Refusal(Cause.ACCOUNT, f"this session may not use the account {text[:64]}")
+    return text

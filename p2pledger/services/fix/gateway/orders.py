@@ -1,0 +1,142 @@
+"""Translates NewOrderSingle (D) and OrderCancelReplaceRequest (G) into trading orders."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from p2pledger.market.reading.days import close_of
+from p2pledger.primitives.market.trading import EnterTradingOrder, SelfTradePolicy, TimeInForce
+from p2pledger.primitives.responses.trading import BookLine
+from p2pledger.primitives.text.prices import PRICE_DECIMALS
+from p2pledger.services.fix.gateway.config import SessionConfig
+from p2pledger.services.fix.gateway.fields import (
+    COMMON,
+    SIDES,
+    Cause,
+    Refusal,
+    account_of,
+    day,
+    isin_of,
+    named,
+    positive,
+    require_supported,
+    symbol_of,
+    tags,
+    units,
+)
+from p2pledger.services.fix.gateway.market import Market, account_text
+from p2pledger.services.fix.message import Fields, Message
+from p2pledger.services.fix.tags import Tag
+
+MARKET: Final = "1"
+LIMIT: Final = "2"
+GOOD_TILL_DATE: Final = "6"
+TIMES_IN_FORCE: Final = {
+    "0": TimeInForce.DAY,
+    "1": TimeInForce.GTC,
+    "3": TimeInForce.IOC,
+    "4": TimeInForce.FOK,
+    GOOD_TILL_DATE: TimeInForce.GTC,
+}
+_SELF_TRADE: Final = {"1": SelfTradePolicy.CANCEL_INCOMING, "2": SelfTradePolicy.CANCEL_RESTING}
+_PRICE_TYPES: Final = {1: "2", 100: "1"}
+"""By ``quoted_per``: per unit, or a percentage."""
+
+_OF_CANCELS: Final = COMMON | tags("OrigClOrdID ClOrdLinkID OrderQty ExDestination SecurityExchange")
+_OF_ORDERS: Final = _OF_CANCELS | tags("Price ExpireTime ExpireDate ManualOrderIndicator TradeOriginationDate")
+_CHOICES: Final[dict[int, tuple[str, ...]]] = {
+    Tag.Side: tuple(SIDES),
+    Tag.OrdType: (MARKET, LIMIT),
+    Tag.TimeInForce: tuple(TIMES_IN_FORCE),
+    Tag.SelfMatchPreventionInstruction: tuple(_SELF_TRADE),
+    Tag.HandlInst: ("1", "2"),
+    Tag.SettlType: ("0", "1"),
+    Tag.QtyType: ("0",),
+    Tag.CashMargin: ("1",),
+    Tag.LocateReqd: ("N",),
+    Tag.ForexReq: ("N",),
+}
+
+
+def check_order(message: Message, session: SessionConfig) -> None:
+    """Refuse a D or a G for any fault that shows without the ledger."""
+    require_supported(message, _OF_ORDERS, _CHOICES)
+    positive(message, Tag.OrderQty, Cause.QUANTITY)
+    _price(message)
+    _time_in_force(message)
+    isin_of(message)
+    if message.type == "D":
+        account_text(session, account_of(message))
+
+
+def check_change(message: Message, terms: Fields, session: SessionConfig) -> None:
+    """Refuse an F or a G that does not describe the order with these terms."""
+    if message.type == "F":
+        require_supported(message, _OF_CANCELS, _CHOICES)
+    else:
+        check_order(message, session)
+    given = {
+        Tag.Side: message[Tag.Side],
+        Tag.Symbol: symbol_of(message),
+        Tag.SecurityID: isin_of(message),
+        Tag.Account: account_of(message),
+    }
+    for tag, text in given.items():
+        if text and (known := symbol_of(terms) if tag == Tag.Symbol else terms.get(tag)) not in ("", text):
+            raise Refusal(Cause.MISMATCH, f"{named(tag)} of the order is {known}")
+
+
+def _price(message: Message) -> int:
+    """Return the limit, or the cap of a market order; 0 if it has none."""
+    if message[Tag.OrdType] == MARKET and not (Tag.Price in message and message.decimal(Tag.Price)):
+        return 0
+    return units(message, Tag.Price, PRICE_DECIMALS, Cause.PRICE)
+
+
+def _time_in_force(message: Message) -> TimeInForce:
+    text = message.get(Tag.TimeInForce, "0")
+    expiries = [tag for tag in (Tag.ExpireTime, Tag.ExpireDate) if tag in message]
+    if text == GOOD_TILL_DATE and len(expiries) != 1:
+        what = f"good till date needs either {named(Tag.ExpireTime)} or {named(Tag.ExpireDate)}"
+        raise Refusal(Cause.UNSUPPORTED, what)
+    if text != GOOD_TILL_DATE and expiries:
+        raise Refusal(Cause.UNSUPPORTED, f"{named(expiries[0])} needs {named(Tag.TimeInForce)} = 6")
+    time_in_force = TIMES_IN_FORCE[text]
+    if message[Tag.OrdType] != MARKET:
+        return time_in_force
+    if time_in_force is TimeInForce.GTC:
+        raise Refusal(Cause.UNSUPPORTED, f"a market order does not rest: {named(Tag.TimeInForce)} must be 0, 3 or 4")
+    return TimeInForce.FOK if time_in_force is TimeInForce.FOK else TimeInForce.IOC
+
+
+async def _expiry_ms(market: Market, message: Message, book: BookLine) -> int:
+    if Tag.ExpireTime in message:
+        return max(1, message.timestamp_ms(Tag.ExpireTime))
+    if Tag.ExpireDate in message:
+        return max(1, close_of(await market.calendar(book.security, book.calendar), day(message, Tag.ExpireDate)))
+    return 0
+
+
+async def trading_order(
+    market: Market, message: Message, account: bytes, salt: bytes, replaces: bytes
+) -> EnterTradingOrder:
+    """Return the operation of a message that ``check_order`` has passed."""
+    book = await market.book(message)
+    if message.get(Tag.PriceType) not in ("", _PRICE_TYPES.get(book.quoted_per)):
+        what = f"{named(Tag.PriceType)} is not supported: the book quotes a price for {book.quoted_per} units"
+        raise Refusal(Cause.UNSUPPORTED, what)
+    signer = market.party if market.is_venue else account
+    return EnterTradingOrder(
+        by=signer,
+        salt=salt,
+        book=book.book,
+        side=SIDES[message[Tag.Side]],
+        quantity=units(message, Tag.OrderQty, book.security_decimals, Cause.QUANTITY),
+        price=_price(message),
+        time_in_force=_time_in_force(message),
+        expires_ms=await _expiry_ms(market, message, book),
+        self_trade=_SELF_TRADE[message.get(Tag.SelfMatchPreventionInstruction, "1")],
+        reference=message[Tag.ClOrdID],
+        account=b"" if signer == account else account,
+        replaces=replaces,
+    )

@@ -1,0 +1,269 @@
+"""Translates TradeCaptureReport (AE) into a settlement instruction, and AllocationInstruction (J) into its allocation.
+
+FIX 4.4 has a trade's currency and amounts in each side, and FIX 5.0 SP2 some of them in the body. Both are read, and
+must agree.
+"""
+
+from __future__ import annotations
+
+import re
+from fractions import Fraction
+from typing import Final
+
+from p2pledger.client.api.client import RequestFailed
+from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.market.fails import AllocateBlock, Allocation
+from p2pledger.primitives.market.instructions import Instruct, Leg, Origin
+from p2pledger.primitives.market.trading import Side
+from p2pledger.primitives.responses.trading import BookLine
+from p2pledger.primitives.responses.views import InstructionStatement
+from p2pledger.primitives.text.amounts import amount_text
+from p2pledger.primitives.text.dates import day_text
+from p2pledger.services.fix.gateway.config import SessionConfig
+from p2pledger.services.fix.gateway.fields import (
+    COMMON,
+    SIDES,
+    Cause,
+    Refusal,
+    account_of,
+    day,
+    named,
+    party_in_role,
+    positive,
+    require_supported,
+    required,
+    tags,
+    units,
+    walk,
+)
+from p2pledger.services.fix.gateway.market import Market, code_of
+from p2pledger.services.fix.message import Fields, Message
+from p2pledger.services.fix.tags import Tag
+
+_BUSINESS_DAYS: Final = {"1": 0, "2": 1, "3": 2, "4": 3, "5": 4, "9": 5}
+"""From the trade date to the settlement date, by SettlType."""
+_CONTRA_FIRM: Final = 17
+_MAX_REFERENCE_BYTES: Final = 35
+_MAX_ALLOCATIONS: Final = 128
+
+_OF_BOTH: Final = COMMON | tags(
+    """TradeDate SettlDate GrossTradeAmt NetMoney AccruedInterestAmt LastQty LastPx LastMkt SecurityExchange ExecID
+    SecondaryExecID TradeID PreviouslyReported OrderQty"""
+)
+_OF_TRADES: Final = _OF_BOTH | tags(
+    """TradeReportID TradeReportRefID TrdMatchID NoSides MatchStatus AggressorIndicator NumDaysInterest NoRootPartyIDs
+    RootPartyID RootPartyIDSource RootPartyRole NoRootPartySubIDs RootPartySubID RootPartySubIDType"""
+)
+_OF_ALLOCATIONS: Final = _OF_BOTH | tags(
+    """AllocID AllocNoOrdersType NoOrders NoExecs LastCapacity Quantity AvgPx NoAllocs TotNoAllocs AllocAccount AllocQty
+    AllocPrice AllocAvgPx IndividualAllocID AllocText NoNestedPartyIDs NestedPartyID NestedPartyIDSource
+    NestedPartyRole NoNestedPartySubIDs NestedPartySubID NestedPartySubIDType"""
+)
+_CHOICES: Final[dict[int, tuple[str, ...]]] = {
+    Tag.Side: tuple(SIDES),
+    Tag.SettlType: ("0", "6", *_BUSINESS_DAYS),
+    Tag.PriceType: ("1", "2"),
+    Tag.QtyType: ("0",),
+    Tag.TradeReportTransType: ("0", "1"),
+    Tag.TradeReportType: ("0", "6"),
+    Tag.TrdType: ("0", "1", "22"),  # Regular, block, privately negotiated.
+    Tag.ExecType: ("0", "F", "4", "H"),
+    Tag.AllocTransType: ("0",),
+    Tag.AllocType: ("1", "2"),
+    Tag.LastFragment: ("Y",),
+}
+
+
+def is_cancellation(report: Message) -> bool:
+    return report.get(Tag.TradeReportTransType) == "1" or report.get(Tag.TradeReportType) == "6"
+
+
+def check_trade(report: Message) -> None:
+    """Refuse an AE for any fault that shows without the ledger."""
+    require_supported(report, _OF_TRADES, _CHOICES)
+    if is_cancellation(report):
+        required(report, Tag.TradeReportRefID)
+        return
+    if Tag.TradeReportRefID in report or report.get(Tag.ExecType) in ("4", "H"):
+        what = f"{named(Tag.TradeReportRefID)} or {named(Tag.ExecType)} is that of a cancellation"
+        raise Refusal(Cause.UNSUPPORTED, f"{what}, which needs {named(Tag.TradeReportTransType)} = 1")
+    positive(report, Tag.LastQty, Cause.QUANTITY)
+    positive(report, Tag.LastPx, Cause.PRICE)
+    day(report, Tag.TradeDate)
+    sides = [required(each, Tag.Side) for each in report.group(Tag.NoSides)]
+    if not sides or len(set(sides)) != len(sides):
+        raise Refusal(Cause.OTHER, f"{named(Tag.NoSides)} must have one side, or a buyer and a seller")
+    if Tag.SettlDate not in report and report.get(Tag.SettlType) not in _BUSINESS_DAYS:
+        raise Refusal(Cause.OTHER, f"{named(Tag.SettlDate)} is missing, and {named(Tag.SettlType)} names no day")
+    if len(report.get(Tag.TrdMatchID).encode()) > _MAX_REFERENCE_BYTES:
+        raise Refusal(Cause.OTHER, f"{named(Tag.TrdMatchID)} has more than {_MAX_REFERENCE_BYTES} bytes")
+
+
+def _agreed(message: Message, *wanted: Tag) -> Fields:
+    """Return these fields, wherever they stand in the message."""
+    found = Fields()
+    for tag, text in walk(message):
+        if tag in wanted:
+            is_number = tag not in (Tag.Currency, Tag.SettlCurrency)
+            if tag in found and (
+                found.decimal(tag) != Fields({tag: text}).decimal(tag) if is_number else found[tag] != text
+            ):
+                raise Refusal(Cause.MISMATCH, f"{named(tag)} has two values")
+            found[tag] = text
+    return found
+
+
+def _currency(message: Message) -> str:
+    found = set(_agreed(message, Tag.Currency, Tag.SettlCurrency).values.values())
+    if len(found) > 1:
+        raise Refusal(Cause.UNSUPPORTED, f"{named(Tag.SettlCurrency)} differs from {named(Tag.Currency)}")
+    return str(found.pop()) if found else ""
+
+
+def _cash(message: Message, exact: Fraction, decimals: int) -> int:
+    """Return the payment in smallest units. ``exact`` is quantity times price, which only the sender may round."""
+    given = _agreed(message, Tag.GrossTradeAmt, Tag.AccruedInterestAmt, Tag.NetMoney)
+    exact *= 10**decimals
+    interest = 0
+    if Tag.AccruedInterestAmt in given and given.decimal(Tag.AccruedInterestAmt):
+        interest = units(given, Tag.AccruedInterestAmt, decimals, Cause.PRICE)
+    gross = {units(given, Tag.GrossTradeAmt, decimals, Cause.PRICE)} if Tag.GrossTradeAmt in given else set()
+    if Tag.NetMoney in given:
+        gross.add(units(given, Tag.NetMoney, decimals, Cause.PRICE) - interest)
+    if not gross and exact.denominator != 1:
+        what = f"quantity times price has more than {decimals} decimals: give {named(Tag.GrossTradeAmt)}"
+        raise Refusal(Cause.PRICE, what)
+    if len(gross) > 1 or any(abs(each - exact) >= 1 for each in gross):
+        what = f"{named(Tag.GrossTradeAmt)}, or {named(Tag.NetMoney)} less accrued interest"
+        raise Refusal(Cause.PRICE, f"{what}, is not quantity times price, {amount_text(round(exact), decimals)}")
+    if not 0 < (cash := (gross.pop() if gross else int(exact)) + interest) <= U64_MAX:
+        raise Refusal(Cause.PRICE, "the payment is zero or too large")
+    return cash
+
+
+async def _quoted_per(market: Market, message: Message, security: bytes, book: BookLine | None) -> int:
+    """Without PriceType a price is quoted as in the venue's books, whichever field names the security."""
+    if Tag.PriceType in message:
+        return 100 if message[Tag.PriceType] == "1" else 1
+    found = {each.quoted_per for each in ([book] if book else await market.books_of(security))}
+    if len(found) > 1:
+        raise Refusal(Cause.PRICE, f"{named(Tag.PriceType)} is missing, and the books are quoted differently")
+    return found.pop() if found else 1
+
+
+async def _sides(market: Market, session: SessionConfig, report: Message) -> tuple[bytes, bytes, bytes]:
+    """Return the sender of the instruction, the buyer and the seller."""
+    sides = {SIDES[each[Tag.Side]]: each for each in report.group(Tag.NoSides)}
+    if market.is_venue:  # A venue's instruction needs nobody's affirmation, so the session must speak for both.
+        if len(sides) != 2:
+            raise Refusal(Cause.ACCOUNT, f"a venue's trade needs both sides in {named(Tag.NoSides)}")
+        buyer, seller = [await market.own_account(session, account_of(sides[side])) for side in Side]
+        return market.party, buyer, seller
+    ours = [side for side, each in sides.items() if account_of(each) in session.accounts]
+    unnamed = [side for side, each in sides.items() if not account_of(each)]
+    if not ours and len(unnamed) > 1:
+        raise Refusal(Cause.ACCOUNT, f"{named(Tag.Account)} is missing: it says which side is this session's")
+    side = [*ours, *unnamed, *sides][0]
+    own = await market.own_account(session, account_of(sides[side]))
+    contra = party_in_role(sides[side], _CONTRA_FIRM)
+    if not (text := account_of(sides.get(side.opposite, Fields())) or contra):
+        what = f"give its side with {named(Tag.Account)}, or a party with {named(Tag.PartyRole)} = {_CONTRA_FIRM}"
+        raise Refusal(Cause.ACCOUNT, f"the counterparty is missing: {what}")
+    other = await market.any_account(session.accounts.get(text, text))
+    return (own, own, other) if side is Side.BUY else (own, other, own)
+
+
+async def instruction(market: Market, session: SessionConfig, report: Message, salt: bytes) -> Instruct:
+    """Return the instruction of a new trade that ``check_trade`` has passed."""
+    by, buyer, seller = await _sides(market, session, report)
+    security, book = await market.instrument(report)
+    if not (currency := _currency(report) or (code_of(book.money) if book else "")):
+        raise Refusal(Cause.INSTRUMENT, f"{named(Tag.Currency)} is missing")
+    money = await market.asset(currency, [book.money] if book else [])
+    quantity = units(report, Tag.LastQty, market.decimals(security), Cause.QUANTITY)
+    price = positive(report, Tag.LastPx, Cause.PRICE) / await _quoted_per(market, report, security, book)
+    cash = _cash(report, price * quantity / 10 ** market.decimals(security), market.decimals(money))
+    calendar, trade_day = await market.calendar(security), day(report, Tag.TradeDate)
+    if Tag.SettlDate in report:
+        settle_day = day(report, Tag.SettlDate)
+    else:
+        settle_day = calendar.business_days_after(trade_day, _BUSINESS_DAYS[report[Tag.SettlType]])
+    # Two parties' references must agree for a match, and only TrdMatchID is common to both.
+    reference = report.get(Tag.TrdMatchID)
+    if market.is_venue and not reference and len(report[Tag.TradeReportID]) <= _MAX_REFERENCE_BYTES:
+        reference = report[Tag.TradeReportID]
+    origin, counterparty = (Origin.VENUE, b"") if market.is_venue else (Origin.PARTY, seller if by == buyer else buyer)
+    legs = Leg(seller, buyer, security, quantity), Leg(buyer, seller, money, cash)
+    return Instruct(by, salt, origin, counterparty, reference, trade_day, settle_day, calendar.name, 0, len(legs), legs)
+
+
+def check_allocation(message: Message) -> str:
+    """Refuse a J for any fault that shows without the ledger, and return the text that names its trade."""
+    require_supported(message, _OF_ALLOCATIONS, _CHOICES)
+    shares = message.group(Tag.NoAllocs)
+    if not 0 < len(shares) <= _MAX_ALLOCATIONS:
+        raise Refusal(Cause.OTHER, f"{named(Tag.NoAllocs)} must be from 1 to {_MAX_ALLOCATIONS}")
+    if Tag.TotNoAllocs in message and message.integer(Tag.TotNoAllocs) != len(shares):
+        raise Refusal(Cause.UNSUPPORTED, f"fragments are not supported: {named(Tag.TotNoAllocs)} is too high")
+    total = sum(positive(each, Tag.AllocQty, Cause.QUANTITY) for each in shares)
+    if total != positive(message, Tag.Quantity, Cause.QUANTITY):
+        raise Refusal(Cause.QUANTITY, f"the sum of {named(Tag.AllocQty)} is not {named(Tag.Quantity)}")
+    for each in shares:
+        required(each, Tag.AllocAccount)
+        for tag in (Tag.AllocPrice, Tag.AllocAvgPx):
+            if tag in each and each.decimal(tag) != positive(message, Tag.AvgPx, Cause.PRICE):
+                raise Refusal(Cause.PRICE, f"{named(tag)} differs from {named(Tag.AvgPx)}: all get the block's price")
+    trades = [each.get(Tag.ExecID) or each.get(Tag.TradeID) for each in message.group(Tag.NoExecs)]
+    if not trades or any(re.fullmatch(r"[0-9]+E[0-9]+", each) for each in trades):
+        what = f"name a captured trade in {named(Tag.NoExecs)}: the fills of orders have settled"
+        raise Refusal(Cause.UNKNOWN_RECORD, f"{what}, and cannot be allocated")
+    if len(trades) > 1:
+        raise Refusal(Cause.UNSUPPORTED, f"{named(Tag.NoExecs)} must be 1: each trade is allocated by itself")
+    return trades[0]
+
+
+async def find_instruction(market: Market, identifier: bytes) -> InstructionStatement | None:
+    """Return None if the ledger lacks it, has retired it, or does not show it to the tenant."""
+    try:
+        return (await market.client.instruction(identifier)).statement
+    except RequestFailed as error:
+        if error.code not in ("unknown_instruction", "retired", "not_entitled"):
+            raise
+        return None
+
+
+async def allocation(market: Market, session: SessionConfig, message: Message, block: bytes) -> AllocateBlock:
+    """Return the operation of a message that ``check_allocation`` has passed."""
+    if market.is_venue:
+        raise Refusal(Cause.UNSUPPORTED, "a venue cannot allocate: the buyer or the seller signs, at its own gateway")
+    security, book = await market.instrument(message)
+    found = await find_instruction(market, block)
+    own = {market.accounts[name] for name in session.accounts.values()}
+    if found is None or not any(own & {leg.giver, leg.taker} for leg in found.legs):
+        raise Refusal(Cause.UNKNOWN_RECORD, f"this session's accounts have no instruction {block.hex()}")
+    if (delivery := next((leg for leg in found.legs if leg.asset == security), None)) is None:
+        raise Refusal(Cause.MISMATCH, f"the trade does not deliver {code_of(security)}")
+    account = delivery.taker if SIDES[message[Tag.Side]] is Side.BUY else delivery.giver
+    if account not in own:
+        raise Refusal(Cause.MISMATCH, f"{named(Tag.Side)} is the counterparty's side of the trade")
+    if units(message, Tag.Quantity, delivery.decimals, Cause.QUANTITY) != delivery.amount:
+        raise Refusal(Cause.QUANTITY, f"{named(Tag.Quantity)} is not {amount_text(delivery.amount, delivery.decimals)}")
+    for tag, known in (Tag.TradeDate, found.trade_day), (Tag.SettlDate, found.line.settle_day):
+        if tag in message and day(message, tag) != known:
+            raise Refusal(Cause.MISMATCH, f"{named(tag)} of the trade is {day_text(known)}")
+    payment = next((x for x in found.legs if (x.giver, x.taker) == (delivery.taker, delivery.giver)), None)
+    if payment is not None and _currency(message) not in ("", code_of(payment.asset)):
+        raise Refusal(Cause.MISMATCH, f"{named(Tag.Currency)} of the trade is {code_of(payment.asset)}")
+    if payment is not None and Tag.AvgPx in message:
+        price = positive(message, Tag.AvgPx, Cause.PRICE) / await _quoted_per(market, message, security, book)
+        if _cash(message, price * delivery.amount / 10**delivery.decimals, payment.decimals) != payment.amount:
+            paid = amount_text(payment.amount, payment.decimals)
+            raise Refusal(Cause.PRICE, f"{named(Tag.AvgPx)} and the amounts do not give the trade's payment, {paid}")
+    shares = [
+        Allocation(
+            await market.own_account(session, each[Tag.AllocAccount]),
+            units(each, Tag.AllocQty, delivery.decimals, Cause.QUANTITY),
+        )
+        for each in message.group(Tag.NoAllocs)
+    ]
+    return AllocateBlock(block, account, security, tuple(shares))

@@ -1,0 +1,220 @@
+"""Writes the gateway's answers: ExecutionReport (8), OrderCancelReject (9), AR and P."""
+
+from __future__ import annotations
+
+import secrets
+from collections.abc import Mapping
+from typing import Final
+
+from p2pledger.client.api.client import Outcome
+from p2pledger.primitives.reasons import Reason, sentence_of
+from p2pledger.primitives.responses.views import InstructionStatement
+from p2pledger.services.fix.dictionary import FIX44
+from p2pledger.services.fix.gateway.fields import NO_SYMBOL, Cause, Refusal, wire_text
+from p2pledger.services.fix.gateway.post_trade import is_cancellation
+from p2pledger.services.fix.gateway.records import Order, unpacked
+from p2pledger.services.fix.message import Fields, Message, Value, format_timestamp
+from p2pledger.services.fix.tags import Tag
+
+NEW: Final = "0"
+PARTIALLY_FILLED: Final = "1"
+FILLED: Final = "2"
+CANCELED: Final = "4"
+REPLACED: Final = "5"
+PENDING_CANCEL: Final = "6"
+REJECTED: Final = "8"
+PENDING_NEW: Final = "A"
+EXPIRED: Final = "C"
+RESTATED: Final = "D"
+PENDING_REPLACE: Final = "E"
+TRADE: Final = "F"
+TRADE_CANCEL: Final = "H"
+ORDER_STATUS: Final = "I"
+"""Values of ExecType (150) and OrdStatus (39)."""
+NO_ORDER_ID: Final = "NONE"
+
+_INSTRUMENT: Final = (Tag.Symbol, Tag.SecurityID, Tag.SecurityIDSource)
+_TERMS: Final = (
+    *(Tag.ClOrdID, Tag.SecondaryClOrdID, Tag.Account, *_INSTRUMENT, Tag.Side, Tag.OrderQty, Tag.OrdType, Tag.Price),
+    *(Tag.Currency, Tag.TimeInForce, Tag.ExpireDate, Tag.ExpireTime),
+)
+
+_CAUSES: Final[Mapping[int, Cause]] = {
+    Reason.UNKNOWN_BOOK: Cause.INSTRUMENT,
+    Reason.UNKNOWN_ASSET: Cause.INSTRUMENT,
+    Reason.BOOK_CLOSED: Cause.CLOSED,
+    Reason.INACTIVE: Cause.CLOSED,
+    Reason.REGISTER_CLOSED: Cause.CLOSED,
+    Reason.VENUE_OFF: Cause.CLOSED,
+    Reason.INSUFFICIENT_FREE: Cause.LIMIT,
+    Reason.OVER_LIMIT: Cause.LIMIT,
+    Reason.HOLDER_LIMIT: Cause.LIMIT,
+    Reason.OFF_LIMITS: Cause.PRICE_LIMIT,
+    Reason.NOT_FILLED: Cause.NOT_FILLED,
+    Reason.IDENTIFIER_USED: Cause.DUPLICATE,
+    Reason.UNKNOWN_ACCOUNT: Cause.ACCOUNT,
+    Reason.LATE: Cause.TOO_LATE,
+    Reason.WRONG_TIME: Cause.TOO_LATE,
+    Reason.TRADING_ORDER_ENDED: Cause.TOO_LATE,
+    Reason.UNKNOWN_TRADING_ORDER: Cause.TOO_LATE,
+    Reason.UNKNOWN_INSTRUCTION: Cause.UNKNOWN_RECORD,
+}
+_ORD_REJ_REASONS: Final = {
+    Cause.INSTRUMENT: 1,
+    Cause.CLOSED: 2,
+    Cause.LIMIT: 3,
+    Cause.TOO_LATE: 4,
+    Cause.UNKNOWN_RECORD: 5,
+    Cause.DUPLICATE: 6,
+    Cause.STALE: 8,
+    Cause.UNSUPPORTED: 11,
+    Cause.QUANTITY: 13,
+    Cause.ACCOUNT: 15,
+}
+_CXL_REJ_REASONS: Final = {
+    Cause.TOO_LATE: 0,
+    Cause.UNKNOWN_RECORD: 1,
+    Cause.CLOSED: 2,
+    Cause.PENDING_CANCEL: 3,
+    Cause.DUPLICATE: 6,
+}
+_ORD_REJ_REASONS_5: Final = _ORD_REJ_REASONS | {Cause.PRICE_LIMIT: 16, Cause.TICK: 18}
+_CXL_REJ_REASONS_5: Final = _CXL_REJ_REASONS | {Cause.PRICE_LIMIT: 8, Cause.TICK: 18}
+_TRADE_REJECT_REASONS: Final = {Cause.ACCOUNT: 1, Cause.INSTRUMENT: 2, Cause.UNSUPPORTED: 4}
+_ALLOC_REJ_CODES: Final = {
+    Cause.ACCOUNT: 0,
+    Cause.QUANTITY: 1,
+    Cause.PRICE: 2,
+    Cause.UNKNOWN_RECORD: 10,
+    Cause.MISMATCH: 11,
+}
+_OTHER: Final = 99
+_ALLOC_OTHER: Final = 7
+_ALLOC_RECEIVED: Final = 3
+_PENDING: Final = {"D": PENDING_NEW, "F": PENDING_CANCEL, "G": PENDING_REPLACE}
+
+
+def explained(code: int, rule: str) -> str:
+    """Return the ledger's reason as Text: its stable name, its sentence and the rule."""
+    name = next((each.title for each in Reason if each == code), f"reason_{code}")
+    return f"{name}: {sentence_of(code).rstrip('.')}" + (f" ({rule})" if rule else "")
+
+
+def refusal_by_ledger(outcome: Outcome) -> Refusal:
+    cause = _CAUSES.get(outcome.code, Cause.OTHER)
+    if outcome.code == Reason.BAD_TRADING_ORDER:
+        cause = {"tick": Cause.TICK, "lot": Cause.QUANTITY}.get(outcome.rule.partition(" ")[0], cause)
+    return Refusal(cause, explained(outcome.code, outcome.rule))
+
+
+def _echo(message: Fields, wanted: tuple[Tag, ...]) -> dict[int, Value]:
+    return {tag: message.get(tag)[:128] for tag in wanted}
+
+
+def terms_of(message: Message) -> Message:
+    """Return the fields of a request that its order's reports repeat, with the header that routes them back."""
+    terms = Message("8", _echo(message, _TERMS), message.reply_header())
+    terms[Tag.Symbol] = terms.get(Tag.Symbol, NO_SYMBOL)
+    return terms
+
+
+def execution_report(order: Order, kind: str, time_ms: int, more: Mapping[int, Value]) -> Message:
+    """Return a report of an order's present state. ``more`` adds fields, and may replace the random ExecID."""
+    report = unpacked(order.terms)
+    totals: dict[int, Value] = {
+        Tag.OrderID: order.order_id,
+        Tag.ExecID: "0" if kind == ORDER_STATUS else f"G{secrets.token_hex(10)}",  # The specification asks for 0.
+        Tag.ExecType: kind,
+        Tag.OrdStatus: order.status,
+        Tag.CumQty: order.filled,
+        Tag.LeavesQty: order.remaining,
+        Tag.AvgPx: order.average_price,
+        Tag.TransactTime: format_timestamp(time_ms),
+        Tag.Text: order.text,
+    }
+    for tag, value in {**totals, **more}.items():
+        report[tag] = value
+    return report
+
+
+def rejection(request: Message, order: Order | None, refusal: Refusal, version: str, time_ms: int) -> Message:
+    """Return the answer to a refused request. ``order`` is the one that a D, F, G or H names, in its present state."""
+    cause, text, is_44 = refusal.cause, wire_text(refusal.text), version == FIX44
+    body: dict[int, Value]
+    if request.type in ("D", "H"):
+        assert order is not None
+        kind = ORDER_STATUS if request.type == "H" else CANCELED if cause is Cause.NOT_FILLED else REJECTED
+        code = (_ORD_REJ_REASONS if is_44 else _ORD_REJ_REASONS_5).get(cause, _OTHER)
+        return execution_report(
+            order, kind, time_ms, {Tag.OrdRejReason: None if kind == CANCELED else code, Tag.Text: text}
+        )
+    if request.type == "AE":
+        code = _TRADE_REJECT_REASONS.get(cause, _OTHER)
+        body = {Tag.ExecType: REJECTED, Tag.TrdRptStatus: 1, Tag.TradeReportRejectReason: code}
+        return _trade_answer(request, body, text, time_ms)
+    if request.type == "J":
+        body = {Tag.AllocStatus: 1, Tag.AllocRejCode: _ALLOC_REJ_CODES.get(cause, _ALLOC_OTHER)}
+        return _allocation_answer(request, body, text, time_ms)
+    terms = Fields() if order is None else unpacked(order.terms)
+    body = {
+        Tag.OrderID: NO_ORDER_ID if order is None else order.order_id,
+        Tag.ClOrdID: request[Tag.ClOrdID],
+        Tag.OrigClOrdID: terms.get(Tag.ClOrdID) or request.get(Tag.OrigClOrdID, NO_ORDER_ID)[:128],
+        Tag.OrdStatus: REJECTED if order is None else order.status,
+        Tag.Account: terms.get(Tag.Account),
+        Tag.TransactTime: format_timestamp(time_ms),
+        Tag.CxlRejResponseTo: "1" if request.type == "F" else "2",
+        Tag.CxlRejReason: (_CXL_REJ_REASONS if is_44 else _CXL_REJ_REASONS_5).get(cause, _OTHER),
+        Tag.Text: text,
+    }
+    return Message("9", body, request.reply_header())
+
+
+def pending(request: Message, order: Order | None, reason: str, time_ms: int) -> Message:
+    """Return the interim answer to a request that the ledger has refused for ``reason``, and may yet execute."""
+    text = wire_text(f"pending, until it is executed or its transaction expires: {reason}")
+    if request.type == "AE":
+        return _trade_answer(request, {Tag.ExecType: PENDING_NEW}, text, time_ms)
+    if request.type == "J":
+        return _allocation_answer(request, {Tag.AllocStatus: _ALLOC_RECEIVED}, text, time_ms)
+    assert order is not None
+    kind = _PENDING[request.type]
+    more: dict[int, Value] = {Tag.OrdStatus: order.status if order.has_ended else kind, Tag.Text: text}
+    if request.type != "D":
+        more |= {Tag.ClOrdID: request[Tag.ClOrdID], Tag.OrigClOrdID: unpacked(order.terms)[Tag.ClOrdID]}
+    return execution_report(order, kind, time_ms, more)
+
+
+def acceptance(request: Message, identifier: bytes, found: InstructionStatement | None, time_ms: int) -> Message:
+    """Return the answer to an AE or a J that the ledger has executed. ``found`` is the instruction after that."""
+    if request.type == "J":
+        return _allocation_answer(request, {Tag.AllocStatus: 0}, "", time_ms)
+    kind, text = TRADE_CANCEL if is_cancellation(request) else TRADE, ""
+    if found is not None:
+        line = found.line
+        text = ", ".join(filter(None, (line.processing, line.matching, line.settlement, line.rule)))
+        if kind == TRADE_CANCEL and line.processing != "cancelled":
+            others = ", ".join(
+                each.name or each.account.hex() for each in found.participants if not each.wants_to_cancel
+            )
+            kind, text = PENDING_CANCEL, f"{text}; it is cancelled only if {others} also cancel"
+        elif kind == TRADE and (
+            others := ", ".join(x.name or x.account.hex() for x in found.participants if not x.affirmed)
+        ):
+            text += f"; it waits for {others}"
+    body: dict[int, Value] = {Tag.ExecType: kind, Tag.TrdRptStatus: 0, Tag.ExecID: identifier.hex()}
+    return _trade_answer(request, body, wire_text(text), time_ms)
+
+
+def _trade_answer(request: Message, body: dict[int, Value], text: str, time_ms: int) -> Message:
+    echoed = _echo(
+        request, (Tag.TradeReportID, Tag.TradeReportTransType, Tag.TradeReportRefID, Tag.TrdMatchID, *_INSTRUMENT)
+    )
+    echoed[Tag.Symbol] = echoed[Tag.Symbol] or NO_SYMBOL
+    more: dict[int, Value] = {Tag.TransactTime: format_timestamp(time_ms), Tag.Text: text}
+    return Message("AR", echoed | body | more, request.reply_header())
+
+
+def _allocation_answer(request: Message, body: dict[int, Value], text: str, time_ms: int) -> Message:
+    more: dict[int, Value] = {Tag.TransactTime: format_timestamp(time_ms), Tag.Text: text}
+    return Message("P", _echo(request, (Tag.AllocID, Tag.TradeDate)) | body | more, request.reply_header())

@@ -1,0 +1,276 @@
+"""Signs and submits the requests of one session, in rounds.
+
+A round is the oldest queued requests. Their transactions are stored, synced, and then submitted in one message, so the
+node keeps their order. The next round begins when all have an outcome, which the client gets through ``block_full``
+and failover by resubmitting the same bytes. After a restart the stored transactions are the first round.
+
+A cancellation or replacement need not wait for its new order: a trading order's identifier derives from its salt, and
+the salt from the session and the ClOrdID. It does wait for a replacement, whose outcome decides what it must name; so
+the round ends before it. The same holds for a trade and its cancellation or allocation.
+
+Inside a round a transaction can still overtake another, if that is deferred or the node changes. A refused transaction
+has no effect, so its request is signed again, for the next round, if
+
+    it has expired unexecuted
+    it names a trading order that was not there yet, or that somebody else has replaced
+    an earlier request of its round was executed in a later block, and may have released what this one lacked
+
+Some refusals leave no trace on the ledger, such as those for the fee or the signatures. The transaction is in a block,
+so anybody could submit it again, and a rejection would not be final. If the tenant cannot pay the fee, which concerns
+all requests, the round waits. Otherwise the request is *held*: it is reported as pending, later rounds pass it, and
+``watch`` submits the same bytes until they are executed, refused on record or expired. Transactions expire by height,
+and these submissions make the blocks that an idle network would not.
+
+Successes of orders are reported by ``following.py``, in the ledger's order.
+"""
+
+from __future__ import annotations
+
+import logging
+import os
+from collections.abc import Sequence
+from contextlib import closing, suppress
+from dataclasses import replace
+from hashlib import sha256
+from typing import Final
+
+import trio
+
+from p2pledger.client.api.client import Outcome
+from p2pledger.client.api.executions import Executions
+from p2pledger.primitives.chain.transactions import Operation, SignedTransaction
+from p2pledger.primitives.codec import encode
+from p2pledger.primitives.errors import InvalidInput, P2PLedgerError, PeerFault
+from p2pledger.primitives.keys import Keypair
+from p2pledger.primitives.market.instructions import Cancel
+from p2pledger.primitives.market.trading import CancelTradingOrder
+from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.responses.views import InstructionStatement
+from p2pledger.services.fix.gateway.fields import Cause, Refusal, isin_of, refusal_of, symbol_of
+from p2pledger.services.fix.gateway.market import Market
+from p2pledger.services.fix.gateway.orders import trading_order
+from p2pledger.services.fix.gateway.post_trade import allocation, find_instruction, instruction, is_cancellation
+from p2pledger.services.fix.gateway.records import Order, Request, State, unpacked
+from p2pledger.services.fix.gateway.reports import acceptance, refusal_by_ledger
+from p2pledger.services.fix.gateway.tenant import Tenant
+from p2pledger.services.fix.message import Reject
+from p2pledger.services.fix.tags import Tag
+
+MAX_ROUND: Final = 512
+_PATIENCE_S: Final = 3_600.0
+_CATCH_UP_S: Final = 20.0
+_RESUBMIT_S: Final = 0.1
+_GONE: Final = (Reason.UNKNOWN_TRADING_ORDER, Reason.TRADING_ORDER_ENDED)
+
+_log: Final = logging.getLogger("p2pledger.fix")
+
+
+def salt_of(session: str, kind: int, reference: str) -> bytes:
+    """Return the salt of a request, from its session's name, and the tag and the text of its identifier."""
+    return sha256(encode(("FIX", session, int(kind), reference))).digest()[:16]
+
+
+def _is_transient(error: Exception) -> bool:
+    """Return whether an error concerns the node or the signer, and not the request."""
+    return error.code in ("not_ready", "busy") if isinstance(error, InvalidInput) else isinstance(error, P2PLedgerError)
+
+
+class Rounds:
+    """``run`` and ``watch`` may be called again after an error of the client."""
+
+    def __init__(self, tenant: Tenant, market: Market, keypair: Keypair, session: str, max_order_age_s: int) -> None:
+        self._tenant, self._records, self._market, self._keypair = tenant, tenant.records, market, keypair
+        self._session, self._config, self._max_age_s = session, tenant.configs[session], max_order_age_s
+
+    async def run(self) -> None:
+        while True:
+            if signed := self._records.waiting(self._session, State.SIGNED, MAX_ROUND):
+                await self._tenant.store.sync()
+                await self._submit(signed)
+            elif queued := self._records.waiting(self._session, State.QUEUED, MAX_ROUND):
+                await self._sign(queued)
+            else:
+                await self._tenant.changed(self._session)
+                continue
+            self._tenant.notify(self._session)
+
+    async def watch(self) -> None:
+        """Resubmit the held requests. While the oldest stays held, it goes alone, to spare the ledger."""
+        oldest = 0
+        while True:
+            if not (held := self._records.waiting(self._session, State.HELD, MAX_ROUND)):
+                await self._tenant.changed(self._session)
+                continue
+            await self._submit(held[:1] if held[0].number == oldest else held)
+            oldest = held[0].number
+            self._tenant.notify(self._session)
+            await trio.sleep(_RESUBMIT_S)
+
+    async def _sign(self, queued: Sequence[Request]) -> None:
+        market = self._market
+        market.begin_round()
+        made: list[tuple[Request, Operation]] = []
+        refused: list[tuple[Request, Refusal]] = []
+        last: dict[int, Request] = {}
+        """By chain, the last request of this round that makes a record."""
+        for request in queued:
+            before = last.get(request.chain)
+            if before is not None and before.type != "D":
+                break
+            try:
+                made.append((request, await self._operation(request, before)))
+                if request.record:
+                    last[request.chain or request.number] = request
+            except (Refusal, Reject) as error:
+                refused.append((request, refusal_of(error)))
+            except Exception as error:  # One request must not stop its session for ever.
+                if _is_transient(error):
+                    raise
+                is_ours = isinstance(error, P2PLedgerError)
+                _log.warning("%s: request %s failed: %s", self._session, request.reference, error, exc_info=not is_ours)
+                refused.append((request, Refusal(Cause.OTHER, f"the gateway failed: {error}")))
+        if any(refusal.cause is Cause.STALE for _, refusal in refused):
+            await self._wait_for_streams()
+        if made:
+            draft = await market.client.draft([made[0][1]], market.party)
+            drafts = [replace(draft, salt=os.urandom(16), operations=(operation,)) for _, operation in made]
+            signed = await trio.to_thread.run_sync(
+                lambda: [each.sign([self._keypair]) for each in drafts], abandon_on_cancel=True
+            )
+        with self._tenant.store.transaction():
+            # Meanwhile the stream may have answered some, if the store was restored.
+            still_queued = {each.number for each in self._records.waiting(self._session, State.QUEUED, MAX_ROUND)}
+            refused = [each for each in refused if each[0].number in still_queued]
+            for number, (request, _) in enumerate(made):
+                if request.number not in still_queued:
+                    continue
+                try:
+                    request.transaction_id = SignedTransaction.decode(signed[number]).id
+                except PeerFault as fault:
+                    refused.append((request, Refusal(Cause.OTHER, str(fault))))
+                    continue
+                request.state, request.signed = State.SIGNED, signed[number]
+                self._records.save(request)
+            for request, refusal in refused:
+                request.record = b""
+                self._tenant.refuse(request, refusal)
+
+    async def _wait_for_streams(self) -> None:
+        """Let the streams catch up before a refusal: they may bring the order, if a restored store has missed it."""
+        market, names = self._market, self._config.accounts.values()
+        with trio.move_on_after(_CATCH_UP_S), suppress(P2PLedgerError):
+            height = await market.client.final_height()
+            for account in [market.party] if market.is_venue else [market.accounts[name] for name in names]:
+                while cursor := self._records.cursor(account):
+                    rest = Executions(market.client, market.names_of_assets, account.hex(), "", cursor, height)
+                    with closing(rest):
+                        if not await rest.page():
+                            break
+                    await trio.sleep(_CATCH_UP_S / 100)
+
+    def _head(self, order: Order) -> bytes:
+        """Return the order's newest trading order, even if the stream has not brought it yet; empty if it has ended."""
+        executed = [x.record for x in self._records.unanswered(order.number) if x.state == State.EXECUTED and x.record]
+        return executed[-1] if executed else order.current
+
+    async def _operation(self, request: Request, before: Request | None) -> Operation:
+        """Return the operation of a request, and note its account, record and target."""
+        market, message = self._market, unpacked(request.message)
+        salt = salt_of(request.session, request.kind, request.reference)
+        if request.type in ("AE", "J"):
+            if request.type == "AE" and not is_cancellation(message):
+                made = await instruction(market, self._config, message, salt)
+                request.account, request.record = made.by, made.id
+                return made
+            if request.chain:
+                trade = self._records.request(request.chain)
+                if trade.cause or not trade.record:
+                    raise Refusal(Cause.UNKNOWN_RECORD, f"trade {trade.reference} was refused")
+                request.account, request.target = trade.account, trade.record
+            if request.type == "AE":
+                return Cancel(request.target, request.account)
+            return await allocation(market, self._config, message, request.target)
+
+        order = self._records.order(request.chain)
+        terms = unpacked(order.terms)
+        if request.type != "D":
+            request.target, request.is_pipelined = before.record if before else self._head(order), before is not None
+            if not request.target:
+                raise Refusal(Cause.TOO_LATE, "the order has ended")
+        if request.type == "F":
+            request.account = before.account if before else self._records.request(order.number).account
+            return CancelTradingOrder(market.party if market.is_venue else request.account, request.target)
+        if self._tenant.clock.utc_ms() - request.received_ms > self._max_age_s * 1_000:
+            raise Refusal(Cause.STALE, f"the order did not reach the ledger within {self._max_age_s} s")
+        request.account = await market.own_account(self._config, terms[Tag.Account])
+        if request.type == "G":  # It stays in its book, and need not say again where that is.
+            first = unpacked(self._records.request(order.number).message)
+            where = [Tag.ExDestination, Tag.SecurityExchange, Tag.Currency]
+            if not symbol_of(message):
+                where += [Tag.Symbol] if isin_of(message) else [Tag.Symbol, Tag.SecurityID, Tag.SecurityIDSource]
+                message[Tag.Symbol] = None
+            for tag in where:
+                message[tag] = message.get(tag) or first.get(tag)
+        entered = await trading_order(market, message, request.account, salt, request.target)
+        request.record = entered.id
+        return entered
+
+    async def _submit(self, signed: Sequence[Request]) -> None:
+        market = self._market
+        outcomes = await market.client.submit_and_wait([each.signed for each in signed], timeout_s=_PATIENCE_S)
+        if any(outcome.code == Reason.IDENTIFIER_USED for outcome in outcomes):
+            await self._wait_for_streams()
+        instructions = {
+            request.number: await find_instruction(market, request.record or request.target)
+            for request, outcome in zip(signed, outcomes, strict=True)
+            if request.type == "AE" and outcome.ok
+        }
+        with self._tenant.store.transaction():
+            executed_height, unpaid = 0, None
+            for number, outcome in zip([each.number for each in signed], outcomes, strict=True):
+                request = self._records.request(number)
+                if outcome.ok:
+                    executed_height = max(executed_height, outcome.height)
+                if request.state not in (State.SIGNED, State.HELD):  # The stream was faster.
+                    continue
+                is_held = request.state == State.HELD
+                if outcome.ok:
+                    request.cause, request.text = "", ""
+                    self._executed(request, outcome, instructions.get(number))
+                elif is_held and outcome.code == Reason.EXPIRED:
+                    self._tenant.refuse(request, Refusal(Cause[request.cause], request.text))
+                elif is_held and (outcome.open_until or not outcome.height):
+                    continue
+                elif outcome.code == Reason.CANNOT_PAY_FEE and outcome.open_until:
+                    unpaid = outcome
+                elif outcome.open_until or (outcome.code == Reason.TOO_FAR_AHEAD and not outcome.height):
+                    self._tenant.hold(request, refusal_by_ledger(outcome))
+                elif self._was_premature(request, outcome, executed_height):
+                    request.state, request.signed, request.record = State.QUEUED, b"", b""
+                    self._records.save(request)
+                else:
+                    request.awaits_end = outcome.code in _GONE
+                    self._tenant.refuse(request, refusal_by_ledger(outcome))
+        if unpaid is not None:
+            unpaid.check()
+
+    def _executed(self, request: Request, outcome: Outcome, found: InstructionStatement | None) -> None:
+        if request.type not in ("AE", "J"):
+            request.state, request.signed = State.EXECUTED, b""
+            self._records.save(request)
+        elif found is not None and found.line.processing == "rejected":
+            self._tenant.refuse(request, Refusal(Cause.OTHER, f"the ledger rejected the trade: {found.line.rule}"))
+        else:
+            message, identifier = unpacked(request.message), request.record or request.target
+            self._tenant.answer(request, acceptance(message, identifier, found, outcome.time_ms))
+
+    def _was_premature(self, request: Request, outcome: Outcome, executed_height: int) -> bool:
+        if request.state == State.HELD and not (request.type == "F" and outcome.code in _GONE):
+            return False  # Later requests have passed it.
+        if outcome.code == Reason.EXPIRED or 0 < outcome.height < executed_height:
+            return True
+        if outcome.code not in _GONE:
+            return False
+        if outcome.code == Reason.UNKNOWN_TRADING_ORDER and request.is_pipelined:
+            return True
+        return self._head(self._records.order(request.chain)) not in (b"", request.target)

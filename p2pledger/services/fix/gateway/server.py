@@ -1,0 +1,208 @@
+"""Runs the tenants of a configuration behind one port.
+
+Each tenant has its own sessions with the ledger, under its own key. One that cannot start, or loses the ledger, tries
+again without harm to the others. Meanwhile its requests wait in the store.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager
+from pathlib import Path
+from typing import Final
+
+import trio
+
+from p2pledger.client.access.connecting import connect
+from p2pledger.client.access.consortium import load_genesis
+from p2pledger.client.access.control import running_state
+from p2pledger.client.access.directory import ClusterState, is_institution
+from p2pledger.client.access.keyfiles import KeyFile
+from p2pledger.client.access.remote import HOST
+from p2pledger.client.api.client import CannotConnect, Client, ConnectionLost, NodeRefused, Place
+from p2pledger.client.api.index import index_of
+from p2pledger.engine.storage.errors import StorageFailed
+from p2pledger.primitives.errors import BadConfiguration, P2PLedgerError
+from p2pledger.primitives.keys import Keypair
+from p2pledger.services.fix.acceptor import Acceptor, listen, server_tls
+from p2pledger.services.fix.gateway.config import Config, LedgerConfig
+from p2pledger.services.fix.gateway.credentials import admits
+from p2pledger.services.fix.gateway.following import Follower, followed_accounts
+from p2pledger.services.fix.gateway.intake import Intake
+from p2pledger.services.fix.gateway.market import Market
+from p2pledger.services.fix.gateway.rounds import MAX_ROUND, Rounds
+from p2pledger.services.fix.gateway.tenant import Tenant
+from p2pledger.services.fix.session import Session
+from p2pledger.services.fix.store import Store
+
+_MIN_PAUSE_S: Final = 0.1
+_MAX_PAUSE_S: Final = 5.0
+_STARTS_AT_ONCE: Final = 8
+_SPARE_CONNECTIONS: Final = 256
+
+_log: Final = logging.getLogger("p2pledger.fix")
+
+
+async def serve(config: Config, *, task_status: trio.TaskStatus[int] = trio.TASK_STATUS_IGNORED) -> None:
+    """Serve until cancelled, then log every session out. ``nursery.start`` returns the port.
+
+    Raises BadConfiguration, the first tenant's error if none can ever start, or StorageFailed; perhaps in a group.
+    """
+    tls = server_tls(config.tls.certificate, config.tls.key, config.tls.client_authority) if config.tls else None
+    keypairs = [KeyFile.load(each.key).keypair for each in config.tenants]
+    for keypair in keypairs:
+        keypair.unlock()
+    async with AsyncExitStack() as resources:
+        store = resources.enter_context(Store(config.store))
+        listeners = [await resources.enter_async_context(each) for each in await listen(config.host, config.port)]
+        tenants = [Tenant(each, store) for each in config.tenants]
+        for tenant in tenants:
+            intake = Intake(tenant)
+            tenant.sessions = {name: Session(each.settings, store, intake) for name, each in tenant.configs.items()}
+        configs = {tenant.sessions[name]: each for tenant in tenants for name, each in tenant.configs.items()}
+        acceptor = Acceptor(
+            configs,
+            authenticate=lambda session, given: admits(configs[session], given),
+            tls=tls,
+            max_connections=len(configs) + _SPARE_CONNECTIONS,
+        )
+        runners = [_Runner(config, tenant, keypair) for tenant, keypair in zip(tenants, keypairs, strict=True)]
+        async with trio.open_nursery() as nursery:
+            starting = trio.Semaphore(_STARTS_AT_ONCE)
+            for runner in runners:
+                nursery.start_soon(runner.run, starting)
+            for runner in runners:
+                await runner.has_tried.wait()
+            failures = [runner.failure for runner in runners if runner.failure is not None]
+            if all(runner.is_hopeless for runner in runners):
+                raise failures[0]
+            for failure in failures:
+                _log.error("%s", failure)
+            nursery.start_soon(acceptor.serve, listeners)
+            task_status.started(listeners[0].socket.getsockname()[1])
+
+
+class _Runner:
+    """Connects one tenant to the ledger, and runs its rounds and streams."""
+
+    def __init__(self, config: Config, tenant: Tenant, keypair: Keypair) -> None:
+        self._config, self._tenant, self._keypair = config, tenant, keypair
+        self._where = f"tenant {tenant.config.comp_id}"
+        self.has_tried = trio.Event()
+        self.failure: P2PLedgerError | None = None
+
+    @property
+    def is_hopeless(self) -> bool:
+        """Whether it has failed, unless it has worked before and only lacks the ledger now."""
+        is_new = not self._tenant.records.is_claimed()
+        return self.failure is not None and (is_new or isinstance(self.failure, BadConfiguration))
+
+    async def run(self, starting: trio.Semaphore) -> None:
+        while True:
+            try:
+                async with AsyncExitStack() as resources:
+                    async with starting:
+                        session = _connected(self._config.ledger, self._tenant.config.party, self._keypair)
+                        market, accounts = await self._prepare(await resources.enter_async_context(session))
+                    if self.failure is not None:
+                        _log.info("%s has started", self._where)
+                    self.failure = None
+                    self.has_tried.set()
+                    await self._work(market, accounts)
+            except StorageFailed:
+                raise
+            except P2PLedgerError as error:
+                error.where = ", ".join(filter(None, (self._where, error.where)))
+                if self.failure is not None and str(self.failure) != str(error):
+                    _log.error("%s", error)
+                self.failure = error
+                self.has_tried.set()
+            await trio.sleep(_MAX_PAUSE_S)
+
+    async def _prepare(self, client: Client) -> tuple[Market, set[bytes]]:
+        """Check the configuration against the ledger. A new stream begins now, before any order is signed."""
+        tenant, records = self._tenant, self._tenant.records
+        client.submitted_at_once = MAX_ROUND
+        market = await Market.open(client, tenant.config, self._keypair)
+        accounts = followed_accounts(tenant, market)
+        if new := [account for account in accounts if not records.cursor(account)]:
+            (await index_of(client)).hang_up()
+        height = await client.final_height()
+        with tenant.store.transaction():
+            records.claim(client.genesis.network_id, market.party)
+            for account in new:
+                records.set_cursor(account, str(height))
+        return market, accounts
+
+    async def _work(self, market: Market, accounts: set[bytes]) -> None:
+        tenant = self._tenant
+        async with trio.open_nursery() as nursery:
+            for name in tenant.sessions:
+                rounds = Rounds(tenant, market, self._keypair, name, self._config.max_order_age_s)
+                nursery.start_soon(_persist, rounds.run, market.client, name)
+                nursery.start_soon(_persist, rounds.watch, market.client, name)
+            for account in accounts:
+                nursery.start_soon(_persist, Follower(tenant, market, account).run, market.client, self._where)
+
+
+async def _persist(work: Callable[[], Awaitable[None]], client: Client, where: str) -> None:
+    """Run ``work`` again whenever the ledger or the signer fails. All its progress is in the store."""
+    pause_s, reported = _MIN_PAUSE_S, ""
+    while True:
+        began_s = trio.current_time()
+        try:
+            await work()
+        except StorageFailed:
+            raise
+        except P2PLedgerError as error:
+            if trio.current_time() - began_s > 4 * _MAX_PAUSE_S:
+                pause_s, reported = _MIN_PAUSE_S, ""
+            if reported != str(error):
+                reported = str(error)
+                _log.warning("%s waits for the ledger: %s", where, error)
+            await trio.sleep(pause_s)
+            pause_s = min(2 * pause_s, _MAX_PAUSE_S)
+            if isinstance(error, ConnectionLost):
+                await client.reconnect()
+
+
+@asynccontextmanager
+async def _connected(ledger: LedgerConfig, party: str, keypair: Keypair) -> AsyncIterator[Client]:
+    if ledger.directory is None:
+        place = {"host": ledger.host, "port": ledger.port, "genesis": ledger.genesis, "node_key": ledger.node_key}
+        opening = connect(member=party, keys=[keypair], **place)  # type: ignore[arg-type]
+    elif is_institution(ledger.directory):
+        opening = connect(ledger.directory, member=party)
+    else:
+        async with AsyncExitStack() as resources:
+            yield await _at_cluster(ledger.directory, party, keypair, resources.enter_async_context)
+        return
+    async with opening as opened:
+        yield opened.client
+
+
+async def _at_cluster(
+    directory: Path,
+    party: str,
+    keypair: Keypair,
+    enter: Callable[[AbstractAsyncContextManager[Client]], Awaitable[Client]],
+) -> Client:
+    """Connect to a development cluster. Unlike ``connect``, this reads none of the directory's keys."""
+    genesis = load_genesis(directory)
+    running_state(directory)
+
+    def places() -> list[Place]:
+        state = ClusterState.load(directory)
+        nodes = [node for node in (state.nodes if state else ()) if node.is_alive and node.port]
+        return [Place(HOST, node.port, bytes.fromhex(node.key)) for node in nodes]
+
+    failure: P2PLedgerError = CannotConnect("no node is running", where=str(directory))
+    for at in places():
+        try:
+            return await enter(
+                Client.connect(at.host, at.port, genesis, keypair, name=party, node_key=at.node_key, places=places)
+            )
+        except (CannotConnect, NodeRefused) as error:
+            failure = error
+    raise failure

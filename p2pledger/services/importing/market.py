@@ -1,0 +1,214 @@
+"""The ledger's standing data as an import sees it: what is there, and what the files will add."""
+
+from __future__ import annotations
+
+import time
+from collections import defaultdict
+from collections.abc import Collection, Iterable
+from contextlib import suppress
+from typing import Final, TypeAlias
+
+from p2pledger.client.access.remote import Remote, table_rows
+from p2pledger.client.api.client import AssetLine, Client, RequestFailed
+from p2pledger.client.api.ledger import all_names
+from p2pledger.client.api.paging import all_pages
+from p2pledger.cluster.rules import read_standing
+from p2pledger.engine.ledger.tables import Register, Table
+from p2pledger.market.conditions.calendars import NO_CALENDAR, CalendarRow
+from p2pledger.market.conditions.retired import Horizon
+from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.keys import Keypair
+from p2pledger.primitives.names import account_named, as_known, asset_text, suggestion
+from p2pledger.primitives.notation.values import Names
+from p2pledger.primitives.policies import Policy
+from p2pledger.primitives.responses.netting import NetLine
+from p2pledger.primitives.responses.views import DirectoryLine
+from p2pledger.primitives.text.amounts import amount_text
+from p2pledger.services.importing.staging import BadCell
+
+Position: TypeAlias = tuple[bytes, bytes]
+"""An account and an asset."""
+
+_PAGE: Final = 1_000
+_MAX_SUGGESTIONS: Final = 200
+
+
+class Market:
+    """Call ``load`` first. ``absent`` holds the accounts and assets of the files that are not on the ledger yet."""
+
+    def __init__(self, remote: Remote, client: Client) -> None:
+        self.remote, self.client = remote, client
+        self.parties: dict[bytes, DirectoryLine] = {}
+        self.assets: dict[bytes, AssetLine] = {}
+        self.keepers: dict[str, bytes] = {}
+        self.calendars = {"": NO_CALENDAR}
+        self.absent: set[bytes] = set()
+        self.listed: set[bytes] = set()
+        """The accounts and assets that have a row among the parties or instruments."""
+        self.bad_names: set[str] = set()
+        """The parties and instruments whose own rows have a problem."""
+        self.own: list[bytes] = []
+        """The parties whose keys are here: first the depositories, then the other founders."""
+        self.now_ms = self.rules_version = self.horizon_day = self.fee = 0
+        self.reads_all = True
+        self._names = Names()
+        self._accounts: dict[str, bytes] = {}
+        self.keypairs = {keypair.public_key: keypair for keypair in remote.consortium.member_keys.values()}
+        self._signing: dict[bytes, tuple[Keypair, ...]] = {}
+        self._by_code: defaultdict[str, list[bytes]] = defaultdict(list)
+        self._suggestions: dict[str, str] = {}
+        self._cash_markets: list[str] = []
+
+    async def load(self) -> None:
+        client, after = self.client, b""
+        self._names = await all_names(client)
+        self._accounts = dict(self._names.accounts)
+        directory = (await all_pages(client.directory)).statement
+        self.parties.update((line.account, line) for line in directory.lines if line.name)
+        while lines := (await client.assets(after=after, limit=_PAGE)).lines:
+            for line in lines:
+                self.add_asset(line)
+            after = lines[-1].asset
+        rows = (await table_rows(client, (Table.REGISTERS,)))[1][Table.REGISTERS]
+        self.keepers = {code.rstrip(b"\0").decode(): Register.decode(row).depository for code, row in rows.items()}
+        rows = (await table_rows(client, (Table.CALENDARS,)))[1][Table.CALENDARS]
+        self.calendars.update((each.name, each) for each in map(CalendarRow.decode, rows.values()))
+        for name in filter(None, self.calendars):
+            with suppress(RequestFailed):  # It has never netted.
+                if (await client.netting(name)).statement.mode == "cash":
+                    self._cash_markets.append(name)
+        header = Block.decode((await client.block(await client.final_height())).block).header
+        ahead_ms = 0 if self.remote.institution else self.remote.state.ahead_ms
+        self.now_ms = max(time.time_ns() // 1_000_000 + ahead_ms, header.time_ms)
+        self.rules_version = (await read_standing(client, self.remote.directory)).in_force
+        self.fee = await client.least_fee()
+        self.reads_all = bool((await client.readers()).statement.all_because)
+        with suppress(RequestFailed):  # If it is hidden, the ledger still refuses what is too old.
+            if row := (await client.row(Horizon.table, Horizon.key())).value:
+                self.horizon_day = Horizon.decode(row).day
+        founders = {member.account for member in client.genesis.members}
+        named = (self._names.find_account(name) for name in self.remote.consortium.member_keys)
+        own = [await self.read_policy(one) for one in dict.fromkeys(named) if one is not None and one in self.parties]
+        own = list(filter(self.keys_of, own))
+        self.own = sorted(own, key=lambda one: ("depository" not in self.parties[one].roles, one not in founders))
+
+    def add_party(self, line: DirectoryLine, keypair: Keypair | None) -> None:
+        """Make a new party known to the rows that follow."""
+        self.parties[line.account], self._accounts[line.name] = line, line.account
+        self._signing[line.account] = (keypair,) if keypair else ()
+        self.absent.add(line.account)
+
+    def add_asset(self, line: AssetLine) -> None:
+        self.assets[line.asset] = line
+        text = asset_text(line.asset)
+        for code in (text, text.partition("@")[0]):
+            self._by_code[code].append(line.asset)
+
+    def find_party(self, name: str) -> bytes | None:
+        return self._accounts.get(as_known(name, self._accounts))
+
+    async def account(self, column: str, name: str) -> bytes:
+        """Return the account of a party's name, or of 64 hexadecimal digits."""
+        if name in self._accounts:
+            return await self.read_policy(self._accounts[name])
+        if name in self.bad_names:
+            raise BadCell(column, "")
+        if name not in self._suggestions and (account := self.find_party(name) or self._names.find_account(name)):
+            with suppress(RequestFailed):
+                self._accounts[name] = await self.read_policy(account)
+                return account
+        raise BadCell(column, f"there is no party {name!r}. {self._suggest(name, self._accounts)}".strip())
+
+    def asset(self, column: str, code: str) -> AssetLine:
+        """Return the asset of ``ISIN@REGISTER``, or of an ISIN or currency that the files or the ledger have once."""
+        if code in self.bad_names:
+            raise BadCell(column, "")
+        found = self._by_code.get(code, [])
+        if len(found) > 1:
+            found = [asset for asset in found if asset in self.listed] or found
+        if len(found) > 1:
+            raise BadCell(column, f"{code} is in several registers. Write {' or '.join(map(asset_text, found))}")
+        if not found:
+            raise BadCell(column, f"there is no instrument {code}. {self._suggest(code, self._by_code)}".strip())
+        return self.assets[found[0]]
+
+    def namesakes(self, code: str) -> list[bytes]:
+        """Return all assets that a code may mean."""
+        return self._by_code[code]
+
+    def _suggest(self, text: str, known: Iterable[str]) -> str:
+        if text not in self._suggestions and len(self._suggestions) < _MAX_SUGGESTIONS:  # Each one is slow.
+            self._suggestions[text] = suggestion(text, list(known))
+        return self._suggestions.get(text, "")
+
+    def name(self, account: bytes) -> str:
+        return self.parties[account].name if account in self.parties else account.hex()
+
+    def amount(self, asset: bytes, units: int) -> str:
+        return f"{amount_text(units, self.assets[asset].decimals)} {asset_text(asset)}"
+
+    def keys_of(self, account: bytes) -> tuple[Keypair, ...]:
+        """Return the keys that sign for an account of ``read_policy``; none unless enough of them are here."""
+        return self._signing[account]
+
+    async def read_policy(self, account: bytes) -> bytes:
+        """Learn which keys sign for an account, and return it. Raises RequestFailed if it does not exist."""
+        if account not in self._signing:
+            policy = Policy.decode((await self.client.party(account)).policy)
+            held = [key for key, _ in policy.keys if key in self.keypairs]
+            self._signing[account] = tuple(self.keypairs[key] for key in held) if policy.satisfied_by(held) else ()
+        return account
+
+    def may_read(self, account: bytes, asset: bytes) -> bool:
+        """Whether this session surely sees a holding. A closed network leaves hidden ones out without a word."""
+        if self.reads_all:
+            return True
+        institution, keeper = self.remote.institution, self.keepers[asset_text(asset).partition("@")[2]]
+        return institution is not None and account_named(institution.card.name) in (
+            account,
+            keeper,
+            self.assets[asset].issuer,
+        )
+
+    async def holdings(self, accounts: Collection[bytes]) -> dict[Position, tuple[int, int]]:
+        """Return the free and the other units of all readable holdings of these accounts.
+
+        The other units are encumbered, or are the net cash that settled trades have booked to an open netting cycle.
+        """
+        found = {}
+        for account in accounts:
+            try:
+                lines = () if account in self.absent else (await self.client.holdings(account)).lines
+            except RequestFailed as error:
+                if error.code != "not_entitled":
+                    raise
+                continue
+            found.update({(account, line.asset): (line.free, line.locked) for line in lines})
+        for net in await self._booked_cash():
+            if net.account in accounts:
+                free, other = found.get((net.account, net.asset), (0, 0))
+                found[net.account, net.asset] = free, other + net.net
+        return found
+
+    async def _booked_cash(self) -> list[NetLine]:
+        lines: list[NetLine] = []
+        for name in self._cash_markets:
+            after = b""
+            while (page := (await self.client.cycle_nets(name, after=after)).statement).cycle.phase == "open":
+                lines += page.lines
+                if not (after := page.next):
+                    break
+        return lines
+
+
+def units(column: str, number: str, asset: AssetLine) -> int:
+    """Return a plain number in the asset's smallest units. Nothing is rounded."""
+    whole, _, fraction = number.partition(".")
+    if whole.startswith("-"):
+        raise BadCell(column, f"{number} is negative")
+    if len(fraction) > asset.decimals:
+        raise BadCell(column, f"{number} has more decimals than the {asset.decimals} of {asset_text(asset.asset)}")
+    if (count := int(whole + fraction.ljust(asset.decimals, "0"))) > U64_MAX:
+        raise BadCell(column, f"{number} is more than the ledger can count in 64 bits")
+    return count

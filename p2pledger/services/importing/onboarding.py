@@ -1,0 +1,208 @@
+"""Onboards parties from GLEIF's files: registers them by LEI, and records their flags and parents as claims.
+
+Only differences are sent, so it can run on every new file. A file may be a delta: what it does not mention stays.
+"""
+
+from __future__ import annotations
+
+import csv
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Final
+
+import trio
+
+from p2pledger.client.access.remote import Remote
+from p2pledger.client.api.client import Client
+from p2pledger.client.api.ledger import Ledger
+from p2pledger.market.conditions.claims import Claim, Trusted, topic_key
+from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.market.groups import DIRECT_PARENT, FLAGGED, ULTIMATE_PARENT, ultimate_parent
+from p2pledger.primitives.market.parties import lei_is_valid
+from p2pledger.primitives.policies import Policy
+from p2pledger.services.importing.gleif import Entity, Relationship, read_gleif
+from p2pledger.services.importing.market import Market
+from p2pledger.services.importing.run import import_market
+
+_TOPIC_OF: Final = {"IS_DIRECTLY_CONSOLIDATED_BY": DIRECT_PARENT, "IS_ULTIMATELY_CONSOLIDATED_BY": ULTIMATE_PARENT}
+_MAX_CLAIM_BYTES: Final = 64
+UNSIGNED: Final = "not signed yet"
+"""The match of a new party whose registration waits in a draft for its own signature."""
+
+
+@dataclass(frozen=True, slots=True)
+class Onboarded:
+    """A party with an LEI, and what the files say of it. ``changes`` counts the claims issued or revoked."""
+
+    party: str
+    lei: str
+    match: str
+    legal_name: str
+    flag: str
+    direct_parent: str
+    ultimate_parent: str
+    changes: int
+
+
+@dataclass(slots=True)
+class Extract:
+    """The parents of all companies, and the records of the wanted ones and their parents. An ended parent is ""."""
+
+    entities: dict[str, Entity] = field(default_factory=dict)
+    parents: dict[str, dict[str, str]] = field(default_factory=lambda: {DIRECT_PARENT: {}, ULTIMATE_PARENT: {}})
+
+    def parents_of(self, lei: str) -> dict[str, str]:
+        """Return the parents on which the files have a say, by topic."""
+        direct, ultimate = self.parents[DIRECT_PARENT], self.parents[ULTIMATE_PARENT]
+        found = {DIRECT_PARENT: direct[lei]} if lei in direct else {}
+        if found or lei in ultimate:
+            found[ULTIMATE_PARENT] = ultimate_parent(lei, direct, ultimate)
+        return {topic: "" if parent == lei else parent for topic, parent in found.items()}
+
+    def knows_top(self, lei: str) -> bool:
+        """Return whether the files go beyond the direct parent. A delta may only repeat that one."""
+        direct, ultimate = self.parents[DIRECT_PARENT], self.parents[ULTIMATE_PARENT]
+        return lei in ultimate or direct.get(lei) in direct or direct.get(lei) in ultimate
+
+    def claims_of(self, lei: str) -> dict[str, str]:
+        """Return the value of each claim on which the files have a say; "" if there should be none."""
+        claims = {FLAGGED: self.entities[lei].flag} if lei in self.entities else {}
+        for topic, parent in self.parents_of(lei).items():
+            name = self.entities[parent].legal_name if parent in self.entities else ""
+            claims[topic] = " ".join(f"{parent} {name}".split())
+        return {topic: each.encode()[:_MAX_CLAIM_BYTES].decode(errors="ignore") for topic, each in claims.items()}
+
+
+def extract(files: Sequence[str | Path], leis: Collection[str]) -> Extract:
+    """Read the files, relationships first. Later files overrule earlier ones."""
+    found = Extract()
+    of_relationships = [isinstance(next(read_gleif(each), None), Relationship) for each in files]
+    for path in (path for path, is_of in zip(files, of_relationships, strict=True) if is_of):
+        stated: dict[str, dict[str, str]] = {topic: {} for topic in found.parents}
+        for each in read_gleif(path):
+            if isinstance(each, Relationship) and (topic := _TOPIC_OF.get(each.kind)):
+                if each.is_in_force:
+                    stated[topic][each.child] = each.parent
+                else:  # The record of a former parent may follow that of the present one.
+                    stated[topic].setdefault(each.child, "")
+        for topic, parents in stated.items():
+            found.parents[topic] |= parents
+    wanted = {*leis, *(parent for lei in leis for parent in found.parents_of(lei).values())}
+    for path in (path for path, is_of in zip(files, of_relationships, strict=True) if not is_of):
+        found.entities.update((x.lei, x) for x in read_gleif(path) if isinstance(x, Entity) and x.lei in wanted)
+    return found
+
+
+async def onboard(
+    files: Sequence[str | Path],
+    directory: Path,
+    by: str,
+    *,
+    register: Mapping[str, str] | None = None,
+    roles: str = "investor",
+    accept_lapsed: bool = False,
+    dry_run: bool = False,
+    node: str = "",
+) -> list[Onboarded]:
+    """Check every party that has an LEI, as the depository, operator or regulator ``by``.
+
+    ``register`` maps the LEIs of new parties to their public keys; for an empty one a key is made in the directory.
+    A party whose key is elsewhere gets a draft to sign, and its claims in the first run after that.
+    """
+    remote, register = Remote(directory), register or {}
+    if bad := [lei for lei in register if not lei_is_valid(lei)]:
+        raise InvalidInput(f"{bad[0]} is no LEI", hint="Check its 20 characters for a typing error", code="bad_lei")
+    _, known = await _parties(remote, by, node)
+    async with remote.connect(by, node) as client:
+        for lei, key in register.items():
+            if key and lei in known:
+                await _require_key(client, lei, key, *known[lei])
+    found = await trio.to_thread.run_sync(extract, files, {*known, *register})
+    new = [_admissible(found, lei, accept_lapsed) for lei in register if lei not in known]
+    if new:
+        rows = [(each.legal_name, roles, each.country, each.lei, by, register[each.lei]) for each in new]
+        await _register(rows, directory, dry_run, node)
+    issuer, parties = await _parties(remote, by, node)
+    lines = []
+    async with remote.connect(by, node) as client:
+        ledger = Ledger(client, await remote.keypairs(client, [by]))
+        for lei, (name, account) in ({x.lei: (x.legal_name, b"") for x in new} | parties).items():
+            claims, entity = found.claims_of(lei), found.entities.get(lei)
+            is_unsigned = not account and not dry_run
+            operations = [] if is_unsigned else await _changes(client, issuer, account, claims)
+            if not found.knows_top(lei) and all(fields["topic"] != DIRECT_PARENT for _, fields in operations):
+                operations = [each for each in operations if each[1]["topic"] != ULTIMATE_PARENT]
+            if operations and not dry_run:
+                (await ledger.all_of(await _trust(client, issuer, operations) + operations)).check()
+            match = "not in the files" if entity is None else "matched" if lei in known else "new"
+            facts = (entity.legal_name, entity.flag) if entity else ("", "")
+            parents = claims.get(DIRECT_PARENT, ""), claims.get(ULTIMATE_PARENT, "")
+            lines.append(Onboarded(name, lei, UNSIGNED if is_unsigned else match, *facts, *parents, len(operations)))
+    return sorted(lines, key=lambda each: (not each.flag, each.party))
+
+
+async def _parties(remote: Remote, by: str, node: str) -> tuple[bytes, dict[str, tuple[str, bytes]]]:
+    """Return the account of ``by``, and the name and account of each party by its LEI."""
+    async with remote.connect(by, node) as client:
+        market = Market(remote, client)
+        await market.load()
+    if (issuer := market.find_party(by)) is None:
+        raise InvalidInput(f"there is no party {by!r}", code="unknown_account")
+    return issuer, {line.lei: (line.name, account) for account, line in market.parties.items() if line.lei}
+
+
+async def _require_key(client: Client, lei: str, key: str, name: str, account: bytes) -> None:
+    """Refuse a second key for an LEI. A party that has replaced its keys since its registration is not compared."""
+    policy = Policy.decode((await client.party(account)).policy)
+    if policy.version == 1 and key.lower() not in {each.hex() for each, _ in policy.keys}:
+        raise InvalidInput(f"cannot register {lei}", why=f"{name} has that LEI, and another key", code="bad_party")
+
+
+def _admissible(found: Extract, lei: str, accept_lapsed: bool) -> Entity:
+    entity = found.entities.get(lei)
+    if entity is None:
+        raise InvalidInput(f"the files have no record of {lei}", hint="Use a full file", code="unknown_lei")
+    is_lapsed = entity.flag == "registration lapsed"
+    if entity.flag and not (is_lapsed and accept_lapsed):
+        hint = "Have it renewed, or give --accept-lapsed" if is_lapsed else ""
+        raise InvalidInput(f"cannot register {lei}", why=entity.flag, hint=hint, code="flagged_lei")
+    return entity
+
+
+async def _register(rows: Sequence[Sequence[str]], directory: Path, dry_run: bool, node: str) -> None:
+    with TemporaryDirectory() as folder:
+        path = Path(folder) / "parties.csv"
+        with path.open("w", encoding="utf-8", newline="") as file:
+            csv.writer(file).writerows([("name", "roles", "country", "lei", "sponsor", "public_key"), *rows])
+        report = await import_market([path], directory, dry_run=dry_run, node=node)
+    if not report.ok:
+        why = "; ".join(str(each).replace(folder, "").lstrip("/") for each in report.problems[:3])
+        raise InvalidInput("cannot register the new parties", why=why, code="bad_party")
+
+
+async def _changes(
+    client: Client, issuer: bytes, account: bytes, claims: Mapping[str, str]
+) -> list[tuple[str, dict[str, str]]]:
+    operations = []
+    for topic, value in claims.items():
+        row = (await client.row(Claim.table, account + topic_key(topic) + issuer)).value if account else None
+        present, fields = Claim.decode(row).value if row else "", {"issuer": issuer.hex(), "subject": account.hex()}
+        if present and not value:
+            operations.append(("revoke_claim", {**fields, "topic": topic}))
+        elif value != present and not (topic != FLAGGED and present.startswith(f"{value} ")):  # Keep a known name.
+            operations.append(("issue_claim", {**fields, "topic": topic, "value": value}))
+    return operations
+
+
+async def _trust(
+    client: Client, issuer: bytes, operations: Sequence[tuple[str, dict[str, str]]]
+) -> list[tuple[str, dict[str, str]]]:
+    """Return the operations by which the issuer becomes trusted on the topics of these claims."""
+    topics = [fields["topic"] for name, fields in operations if name == "issue_claim"]
+    return [
+        ("trust_issuer", {"by": issuer.hex(), "issuer": issuer.hex(), "topic": topic, "on": "on"})
+        for topic in topics
+        if (await client.row(Trusted.table, topic_key(topic) + issuer)).value is None
+    ]

@@ -1,0 +1,190 @@
+"""One run of an import: read, check, enter, reconcile."""
+
+from __future__ import annotations
+
+import fcntl
+import os
+from collections import Counter
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from contextlib import ExitStack, asynccontextmanager, suppress
+from dataclasses import replace
+from decimal import Decimal
+from functools import partial
+from itertools import islice
+from pathlib import Path
+from typing import Any, Final
+
+import trio
+
+from p2pledger.client.access.remote import Remote
+from p2pledger.client.api.client import ConnectionLost, TimedOut
+from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.names import asset_text
+from p2pledger.services.importing.cells import Format
+from p2pledger.services.importing.columns import TABLES
+from p2pledger.services.importing.holdings import Holdings
+from p2pledger.services.importing.instructions import CANCELLED, PENDING, SETTLED
+from p2pledger.services.importing.market import Market, Position
+from p2pledger.services.importing.reading import Files, stage
+from p2pledger.services.importing.report import MAX_LISTED, Break, Counts, Problem, Report
+from p2pledger.services.importing.sending import Sender
+from p2pledger.services.importing.staging import PAGE, Progress, Staging, State
+from p2pledger.services.importing.standing import Standing
+from p2pledger.services.importing.trades import Trades
+
+_ATTEMPTS: Final = 3
+"""Of reading holdings and trades while neither changes."""
+_LOCK_POLL_S: Final = 0.1
+_ON_LEDGER: Final = (State.PRESENT, State.ENTERED)
+_STATED: Final = (*_ON_LEDGER, State.NEW, State.DRAFTED, State.WAITING)
+
+
+async def import_market(
+    files: Files,
+    directory: str | Path,
+    *,
+    dry_run: bool = False,
+    format: Format | None = None,
+    node: str = "",
+    timeout_s: float = 60.0,
+    progress: Progress = lambda stage, done, total: None,
+    on_problem: Callable[[Problem], None] = lambda problem: None,
+) -> Report:
+    """Import files into the network of a cluster's or an institution's ``directory``, with the keys there.
+
+    Nothing is sent if a row is bad, or in a ``dry_run``. Bad rows, refusals and breaks are in the report, not raised;
+    ``on_problem`` gets every problem, however many there are. ``progress`` may be called from another thread.
+    ``timeout_s`` is for each 1,024 rows. After any error or cancellation, calling it again continues the import.
+    It waits for other imports with the same directory.
+    """
+    async with exclusive(Path(directory), progress):
+        remote = Remote(Path(directory))
+        with Staging() as staging:
+
+            def reading(stage: str, done: int, total: int) -> None:
+                trio.from_thread.check_cancelled()
+                progress(stage, done, total)
+
+            await trio.to_thread.run_sync(stage, staging, files, format or Format(), reading)
+            try:
+                async with remote.connect(node=node) as client:
+                    client.remembered = 4 * PAGE  # No outcome is asked for after its page.
+                    market = Market(remote, client)
+                    await market.load()
+                    sender = Sender(market, staging, is_dry_run=dry_run, timeout_s=timeout_s)
+                    report = await _Run(market, staging, sender, progress).run()
+            except (TimedOut, ConnectionLost) as error:
+                error.hint = "Run the same import again: it continues, and enters no row twice"
+                raise
+            for problem in staging.problems():
+                on_problem(problem)
+            return report
+
+
+@asynccontextmanager
+async def exclusive(directory: Path, progress: Progress) -> AsyncIterator[None]:
+    """Two imports would each make a key for a new party. Without the lock, the ledger still refuses a row twice."""
+    with ExitStack() as stack:
+        with suppress(OSError):
+            handle = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
+            stack.callback(os.close, handle)
+            while True:
+                with suppress(BlockingIOError):
+                    fcntl.flock(handle, fcntl.LOCK_EX | fcntl.LOCK_NB)
+                    break
+                progress("waiting for another import", 0, 0)
+                await trio.sleep(_LOCK_POLL_S)
+        yield
+
+
+def import_market_sync(files: Files, directory: str | Path, **options: Any) -> Report:
+    """``import_market`` for programs without Trio. In asyncio, pass it to ``asyncio.to_thread``."""
+    return trio.run(partial(import_market, files, directory, **options))
+
+
+class _Run:
+    def __init__(self, market: Market, staging: Staging, sender: Sender, progress: Progress) -> None:
+        self._market, self._staging, self._sender, self._progress = market, staging, sender, progress
+        self._standing, self._holdings = Standing(market, staging), Holdings(market, staging)
+        self._trades = Trades(market, staging, progress)
+        self._accounts: set[bytes] = set()
+
+    async def run(self) -> Report:
+        market, holdings, trades = self._market, self._holdings, self._trades
+        if not market.own:
+            hint = "Put the key file of a registered party into keys/"
+            raise InvalidInput("no party's keys are here", where=str(market.remote.directory), hint=hint, code="no_key")
+        self._progress("checking", 0, 0)
+        await self._sender.load()  # Before the rows are looked up: a draft completed in between is not posted again.
+        for table in (self._standing, holdings, trades):
+            await table.check()
+        self._accounts = {account for account, _ in (*holdings.stated(*_STATED), *trades.positions)}
+        held = await self._steady(trades.search.all)
+        opening = Counter({place: sum(units) for place, units in held.items()})
+        opening.subtract(await trades.moved())
+        await holdings.check_empty(opening)
+        await trades.check_dates()
+        if not self._staging.problem_count:  # Otherwise every trade that depends on a bad row would be named too.
+            free = Counter({place: units for place, (units, _) in held.items()})
+            free.update(holdings.stated(State.NEW))
+            await trades.check_funds(free)
+        if self._staging.problem_count:
+            return self._report(is_valid=False)
+
+        for table in (self._standing, holdings, trades):
+            await table.enter(self._sender)
+        await self._sender.withdraw_superseded()
+        return self._report(is_valid=True) if self._sender.is_dry_run else await self._reconcile(opening)
+
+    async def _steady(self, read_trades: Callable[[], Awaitable[None]]) -> dict[Position, tuple[int, int]]:
+        """Return holdings that fit the statuses of the trades: the ledger may settle some while they are read."""
+        held = await self._market.holdings(self._accounts)
+        for _ in range(_ATTEMPTS):
+            await read_trades()
+            before, held = held, await self._market.holdings(self._accounts)
+            if held == before:
+                break
+        return held
+
+    async def _reconcile(self, opening: Mapping[Position, int]) -> Report:
+        """Compare each holding with its opening units plus the settled trades.
+
+        The files state the opening units by a row. Without one they are 0 if the party has other rows, and the files
+        list it or the asset. Otherwise they are ``opening``: what the ledger had, less the trades that had settled.
+        """
+        market = self._market
+        self._progress("reconciling", 0, 0)
+        held = await self._steady(self._trades.refresh)
+        moved, entered = await self._trades.moved(), self._holdings.stated(*_ON_LEDGER)
+        stated = self._holdings.stated(*_STATED).keys()
+        holders, places = {account for account, _ in stated}, stated | self._trades.positions
+        assets = {asset for _, asset in places}
+
+        def starts_from_files(place: Position) -> bool:
+            return place in stated or (place[0] in holders and not market.listed.isdisjoint(place))
+
+        places |= {place for place in held if place[1] in assets and starts_from_files(place)}
+        places = {place for place in places if market.absent.isdisjoint(place)}
+        readable, breaks = [place for place in places if market.may_read(*place)], []
+        for place in readable:
+            expected = (entered if starts_from_files(place) else opening).get(place, 0) + moved[place]
+            if expected != (actual := sum(held.get(place, ()))):
+                amounts = (Decimal(f"{units}e-{market.assets[place[1]].decimals}") for units in (expected, actual))
+                breaks.append(Break(market.name(place[0]), asset_text(place[1]), *amounts))
+        return replace(
+            self._report(is_valid=True),
+            reconciled=len(readable),
+            unreadable=len(places) - len(readable),
+            breaks=tuple(sorted(breaks, key=lambda each: (each.party, each.asset))),
+        )
+
+    def _report(self, *, is_valid: bool) -> Report:
+        staging, tables = self._staging, {}
+        for table in TABLES:
+            rows = staging.counts(table)
+            new, failed = rows[State.NEW] + rows[State.ENTERED], rows[State.FAILED] + rows[State.UNREADABLE]
+            tables[table] = Counts(new, rows[State.PRESENT], rows[State.DRAFTED], rows[State.WAITING], failed)
+        trades = dict.fromkeys((SETTLED, PENDING, CANCELLED), 0) | staging.statuses()
+        problems = tuple(islice(staging.problems(), MAX_LISTED))
+        sender = self._sender
+        return Report(is_valid, sender.is_dry_run, tables, trades, problems, staging.problem_count, sender.drafts)

@@ -1,0 +1,192 @@
+"""Sends each row as one transaction, or posts it as a draft if a signer's keys are elsewhere.
+
+The ledger refuses a row that it has, so a transaction may be signed anew at any time: expiry and the replay window do
+not matter here. A draft carries its row's salt, by which a later run finds it.
+"""
+
+from __future__ import annotations
+
+import os
+from collections import defaultdict
+from collections.abc import Awaitable, Callable, Iterable, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from hashlib import sha256
+from typing import Final, NamedTuple
+
+import trio
+
+from p2pledger.client.api.client import Outcome, Refused, RequestFailed
+from p2pledger.market.features.drafts.rules import MOST_OPEN
+from p2pledger.primitives.chain.transactions import Operation, Transaction
+from p2pledger.primitives.codec import Value, encode
+from p2pledger.primitives.market.drafts import DeclineDraft, PostDraft, SignDraft, encoded
+from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason, sentence_of
+from p2pledger.primitives.responses.keys import DraftLine
+from p2pledger.primitives.text.dates import DAY_MS
+from p2pledger.services.importing.market import Market
+from p2pledger.services.importing.report import MAX_LISTED
+from p2pledger.services.importing.staging import Row, Staging, State
+
+DRAFT_DAYS: Final = 7
+_WITHDRAWN: Final = "replaced by a later import"
+_ATTEMPTS: Final = 3
+"""Of a transaction that expires before a block takes it."""
+
+
+def salt_of(*key: Value) -> bytes:
+    """Return the salt of a row. It must never change: rows that were imported earlier would enter again."""
+    return sha256(b"p2pledger import\0" + encode(key)).digest()[:16]
+
+
+def refusal(outcome: Outcome) -> str:
+    """Return the cause of a refused row."""
+    return f"the ledger refused it: {sentence_of(outcome.code).rstrip('.')}" + f" ({outcome.rule})" * bool(outcome.rule)
+
+
+class Job(NamedTuple):
+    """The operations of a row. ``needs``: the accounts and assets that must exist before."""
+
+    row: Row
+    salt: bytes
+    operations: tuple[Operation, ...]
+    signers: tuple[bytes, ...]
+    needs: tuple[bytes, ...] = ()
+    missing: tuple[bytes, ...] = ()
+    """If the operations post a draft: who has yet to sign it."""
+
+
+class Sender:
+    """In a dry run it sends nothing, and every transaction succeeds."""
+
+    def __init__(self, market: Market, staging: Staging, *, is_dry_run: bool, timeout_s: float) -> None:
+        self._market, self._staging, self.is_dry_run, self._timeout_s = market, staging, is_dry_run, timeout_s
+        self._posted: defaultdict[bytes, list[DraftLine]] = defaultdict(list)
+        self._open: defaultdict[bytes, int] = defaultdict(int)
+        self.drafts: dict[str, tuple[str, ...]] = {}
+        """The open drafts of the rows, with who has yet to sign."""
+
+    async def load(self) -> None:
+        """Read the drafts that the parties here have posted."""
+        for account in self._market.own:
+            after = b""
+            while True:
+                try:
+                    page = (await self._market.client.posted_drafts(account, after=after)).statement
+                except RequestFailed as error:
+                    if error.code not in ("not_entitled", "unknown_view"):
+                        raise
+                    break
+                for line in page.lines:
+                    if line.by == account and line.status in ("open", "declined"):
+                        self._posted[bytes.fromhex(line.salt)].append(line)
+                        self._open[account] += line.status == "open"
+                if not (after := page.next):
+                    break
+
+    async def enter(
+        self,
+        pages: Iterable[Sequence[Job]],
+        done: Callable[[Job, Outcome], object],
+        after_page: Callable[[], Awaitable[None]] = trio.lowlevel.checkpoint,
+    ) -> None:
+        """Send pages of jobs in order, and call ``done`` for each that was sent. Mark the rows of the others.
+
+        A thread signs the next page while the ledger executes this one.
+        """
+        signed: list[tuple[Job, bytes]] = []
+        with ThreadPoolExecutor(1) as thread:
+            for page in pages:
+                ready = [sendable for job in page if (sendable := await self._sendable(job))]
+                signing = thread.submit(self._sign, ready)
+                await self._deliver(signed, done)
+                await after_page()
+                signed = await trio.to_thread.run_sync(signing.result)
+        await self._deliver(signed, done)
+        await after_page()
+
+    async def _sendable(self, job: Job) -> Job | None:
+        """Return the job itself, or one that posts its draft, or None after marking its row."""
+        market = self._market
+        if not market.absent.isdisjoint(job.needs):
+            self._staging.mark(job.row, State.WAITING)
+            return None
+        here = [account for account in job.signers if market.keys_of(account)]
+        missing = tuple(account for account in job.signers if account not in here)
+        for line in sorted(self._posted.pop(job.salt, ()), key=lambda line: line.status != "open"):
+            if not missing or PostDraft(line.by, job.salt, encoded(job.operations), line.expires_ms).id != line.id:
+                await self._withdraw(job, line)
+            elif line.status == "open":
+                self._note(job, line.id, line.missing)
+                return None
+            elif line.reason != _WITHDRAWN:
+                cause = f"{market.name(line.ended_by)} declined its draft" + f": {line.reason}" * bool(line.reason)
+                self._staging.fail(job.row, "", cause)
+                return None
+        if not missing:
+            return job
+        posters = [account for account in here if account in market.own] or market.own[:1]  # Those that ``load`` asks.
+        by = next((account for account in posters if self._open[account] < MOST_OPEN), None)
+        if by is None:
+            self._staging.mark(job.row, State.WAITING)
+            return None
+        self._open[by] += 1
+        post = PostDraft(by, job.salt, encoded(job.operations), market.now_ms + DRAFT_DAYS * DAY_MS)
+        operations = (post, *(SignDraft(post.id, account) for account in here))
+        return job._replace(operations=operations, signers=(by, *here), missing=missing)
+
+    def _sign(self, jobs: Sequence[Job]) -> list[tuple[Job, bytes]]:
+        if self.is_dry_run:
+            return [(job, b"") for job in jobs]
+        market, genesis, signed = self._market, self._market.client.genesis, []
+        window = genesis.parameters.replay_window
+        until = market.client.seen_height + window - window // 10
+        for job in jobs:
+            payer = market.own[0] if market.fee else job.signers[0]  # New parties have no native money.
+            fee = market.fee * len(job.operations)
+            transaction = Transaction(genesis.network_id, until, os.urandom(16), payer, job.operations, fee)
+            keys = (key for account in {payer, *job.signers} for key in market.keys_of(account))
+            signed.append((job, transaction.sign(keys)))
+        return signed
+
+    async def _deliver(self, signed: Sequence[tuple[Job, bytes]], done: Callable[[Job, Outcome], object]) -> None:
+        for attempts_left in reversed(range(_ATTEMPTS)):
+            if self.is_dry_run or not signed:
+                outcomes = [Outcome(b"", 0, 0, Reason.OK, WHOLE_TRANSACTION)] * len(signed)
+            else:
+                transactions = [data for _, data in signed]
+                outcomes = await self._market.client.submit_and_wait(transactions, timeout_s=self._timeout_s)
+            expired = []
+            for (job, _), outcome in zip(signed, outcomes, strict=True):
+                if outcome.code == Reason.EXPIRED and attempts_left:
+                    expired.append(job)
+                elif not isinstance(post := job.operations[0], PostDraft):
+                    done(job, outcome)
+                elif outcome.ok:
+                    self._note(job, b"" if self.is_dry_run else post.id, job.missing)
+                else:
+                    self._staging.fail(job.row, "", refusal(outcome))
+            if not expired:
+                return
+            await self._market.client.final_height()
+            signed = self._sign(expired)
+
+    def _note(self, job: Job, draft: bytes, missing: Sequence[bytes]) -> None:
+        self._staging.mark(job.row, State.DRAFTED)
+        if draft and len(self.drafts) < MAX_LISTED:
+            self.drafts[draft.hex()] = tuple(map(self._market.name, missing))
+
+    async def withdraw_superseded(self) -> None:
+        """Decline the drafts of trades that have reached the ledger in another way: they would enter twice."""
+        for salt, lines in self._posted.items():
+            if (row := self._staging.find("trades", salt)) and row.state == State.PRESENT:
+                for line in lines:
+                    with suppress(Refused):  # The draft itself was completed meanwhile.
+                        await self._withdraw(Job(row, salt, (), ()), line)
+
+    async def _withdraw(self, job: Job, line: DraftLine) -> None:
+        """Decline a row's outdated draft, so that nobody can complete both. Raises ``Refused`` if that is too late."""
+        if line.status == "open":
+            job = job._replace(operations=(DeclineDraft(line.id, line.by, _WITHDRAWN),), signers=(line.by,))
+            await self._deliver(self._sign([job]), lambda _, outcome: outcome.check())
+            self._open[line.by] -= 1

@@ -1,0 +1,186 @@
+"""The rows of one run and their states, in a temporary SQLite file, so that memory does not grow with the input.
+
+SQLite unlinks the file when it creates it: nothing is left after a crash, and nothing depends on it later.
+"""
+
+from __future__ import annotations
+
+import marshal
+import sqlite3
+from collections import Counter
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
+from enum import IntEnum
+from typing import Any, Final, NamedTuple, TypeAlias
+
+import trio
+
+from p2pledger.primitives.errors import P2PLedgerError
+from p2pledger.services.importing.report import Problem
+
+Progress: TypeAlias = Callable[[str, int, int], None]
+"""Called with a stage, the rows done and all rows (0 if not known yet)."""
+Changes: TypeAlias = list[tuple[tuple[bytes, bytes], int]]
+"""Accounts and assets, each with the units that it has gained or lost."""
+
+PAGE: Final = 1_024
+_SCHEMA: Final = """
+PRAGMA journal_mode = OFF;
+CREATE TABLE rows (id INTEGER PRIMARY KEY, tab TEXT, source INTEGER, line INTEGER, state INTEGER, day INTEGER, data);
+CREATE INDEX pages ON rows (tab, day);
+CREATE TABLE keys (tab TEXT, key BLOB, id INTEGER, PRIMARY KEY (tab, key)) WITHOUT ROWID;
+CREATE TABLE problems (source INTEGER, line INTEGER, col TEXT, cause TEXT);
+CREATE TABLE results (id INTEGER PRIMARY KEY, status TEXT, changes);
+"""
+
+
+class BadCell(Exception):
+    """A row cannot be entered. Without a ``cause``, that follows from another row's problem."""
+
+    def __init__(self, column: str, cause: str) -> None:
+        self.column, self.cause = column, cause
+
+
+class State(IntEnum):
+    """Where a row stands in this run."""
+
+    UNREADABLE = 0
+    """Some of its cells have a problem, and are None."""
+    NEW = 1
+    PRESENT = 2
+    ENTERED = 3
+    DRAFTED = 4
+    WAITING = 5
+    FAILED = 6
+    SHORT = 7
+    """A new trade that lacks units so far. Another one may still bring them."""
+
+
+class Row(NamedTuple):
+    """``data``: the cells in the order of the table's columns; later, what the table's module has made of them."""
+
+    id: int
+    source: int
+    line: int
+    state: int
+    day: int
+    data: Any
+
+
+class Staging:
+    """One thread at a time may use it."""
+
+    def __init__(self) -> None:
+        self._sql = sqlite3.connect("", check_same_thread=False)
+        self._sql.executescript(_SCHEMA)
+        self._sources: list[tuple[str, str]] = []
+        self.problem_count = 0
+
+    def __enter__(self) -> Staging:
+        return self
+
+    def __exit__(self, kind: object, error: BaseException | None, trace: object) -> None:
+        self._sql.close()
+        if isinstance(error, sqlite3.OperationalError):
+            hint = "Make room in the folder for temporary files (TMPDIR), and run the import again"
+            raise P2PLedgerError("the import's temporary file failed", why=str(error), hint=hint, code="file_system")
+
+    def add_source(self, file: str, sheet: str = "") -> int:
+        self._sources.append((file, sheet))
+        return len(self._sources) - 1
+
+    def add(self, table: str, source: int, line: int, data: Any) -> None:
+        values = (table, source, line, State.NEW, marshal.dumps(data))
+        self._sql.execute("INSERT INTO rows VALUES (NULL, ?, ?, ?, ?, 0, ?)", values)
+
+    def rewrite(self, row: Row, data: Any, state: State = State.NEW, day: int = 0) -> None:
+        """Replace a row's data. ``day`` orders the pages."""
+        values = (marshal.dumps(data), state, day, row.id)
+        self._sql.execute("UPDATE rows SET data = ?, state = ?, day = ? WHERE id = ?", values)
+
+    def mark(self, row: Row, state: State) -> None:
+        self._sql.execute("UPDATE rows SET state = ? WHERE id = ?", (state, row.id))
+
+    def pages(self, table: str, *states: State, by_day: bool = False) -> Iterator[list[Row]]:
+        """Yield the rows in these states (or all), in the order of the files. The caller may change them meanwhile."""
+        wanted = f"state IN ({_listed(states or State)})"
+        days = self._sql.execute("SELECT DISTINCT day FROM rows WHERE tab = ? ORDER BY day", (table,)).fetchall()
+        for (day,) in days if by_day else days[:1]:
+            where, after = f"tab = ? AND day = {day}" if by_day else "+tab = ?", 0
+            query = f"SELECT {_ROW} FROM rows WHERE {where} AND {wanted} AND id > ? ORDER BY id LIMIT {PAGE}"
+            while page := list(map(_row, self._sql.execute(query, (table, after)))):
+                yield page
+                after = page[-1].id
+
+    def rows(self, table: str, *states: State) -> Iterator[Row]:
+        return (row for page in self.pages(table, *states) for row in page)
+
+    async def check(self, table: str, check: Callable[[Row], Awaitable[None]]) -> None:
+        """Call ``check`` for each readable row, and note the ``BadCell`` that it raises."""
+        for page in self.pages(table, State.NEW):
+            for row in page:
+                try:
+                    await check(row)
+                except BadCell as bad:
+                    self.mark(row, State.FAILED)
+                    if bad.cause:
+                        self.problem(row.source, row.line, bad.column, bad.cause)
+            await trio.lowlevel.checkpoint()
+
+    def counts(self, table: str) -> dict[int, int]:
+        """Return the number of rows in each state. GROUP BY would sort them, in up to 2 MiB of further memory."""
+        found = Counter(state for (state,) in self._sql.execute("SELECT state FROM rows WHERE tab = ?", (table,)))
+        return {state: found[state] for state in State}
+
+    def claim(self, table: str, key: bytes, row: Row, column: str) -> None:
+        """Give a key to a row. Raises ``BadCell`` if an earlier row has it."""
+        if not self._sql.execute("INSERT OR IGNORE INTO keys VALUES (?, ?, ?)", (table, key, row.id)).rowcount:
+            first = self.find(table, key)
+            assert first is not None
+            elsewhere = "" if first.source == row.source else f" of {' '.join(self._sources[first.source]).strip()}"
+            raise BadCell(column.rpartition(" ")[2], f"row {first.line}{elsewhere} has the same {column}")
+
+    def find(self, table: str, key: bytes) -> Row | None:
+        query = f"SELECT {_ROW} FROM rows WHERE id = (SELECT id FROM keys WHERE tab = ? AND key = ?)"
+        return next(map(_row, self._sql.execute(query, (table, key))), None)
+
+    def set_status(self, row: Row, status: str, changes: Changes | None = None) -> None:
+        """Note a trade's status on the ledger, and its ``changes`` so far if it has been split or replaced."""
+        self._sql.execute("INSERT OR REPLACE INTO results VALUES (?, ?, ?)", (row.id, status, marshal.dumps(changes)))
+
+    def statuses(self) -> dict[str, int]:
+        return Counter(status for (status,) in self._sql.execute("SELECT status FROM results"))
+
+    def with_status(self, *statuses: str) -> Iterator[list[tuple[Row, str, Changes | None]]]:
+        """Yield pages of trades in the order of the files, each with the arguments of its ``set_status``."""
+        marks, after = ", ".join("?" * len(statuses)), 0
+        query = (
+            f"SELECT {_ROW}, status, changes FROM results JOIN rows USING (id) "
+            f"WHERE status IN ({marks}) AND id > ? ORDER BY id LIMIT {PAGE}"
+        )
+        while found := self._sql.execute(query, (*statuses, after)).fetchall():
+            yield [(_row(each), each[-2], marshal.loads(each[-1])) for each in found]
+            after = found[-1][0]
+
+    def problem(self, source: int, line: int, column: str, cause: str) -> None:
+        self.problem_count += 1
+        self._sql.execute("INSERT INTO problems VALUES (?, ?, ?, ?)", (source, line, column, cause))
+
+    def fail(self, row: Row, column: str, cause: str) -> None:
+        self.problem(row.source, row.line, column, cause)
+        self.mark(row, State.FAILED)
+
+    def problems(self) -> Iterator[Problem]:
+        """Yield all problems in the order of the files."""
+        for source, line, column, cause in self._sql.execute("SELECT * FROM problems ORDER BY source, line, rowid"):
+            yield Problem(self._sources[source][0], self._sources[source][1], line, column, cause)
+
+
+_ROW: Final = "id, source, line, state, day, data"
+
+
+def _row(found: Sequence[Any]) -> Row:
+    return Row(found[0], found[1], found[2], found[3], found[4], marshal.loads(found[5]))
+
+
+def _listed(states: Iterable[State]) -> str:
+    return ", ".join(str(int(state)) for state in states)

@@ -1,0 +1,187 @@
+"""Checks and enters the standing data: parties and instruments. The ledger has each name and each asset once."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Iterator, Sequence
+from hashlib import sha256
+from pathlib import Path
+from typing import Final
+
+import trio
+
+from p2pledger.client.access.keyfiles import KeyFile, key_path
+from p2pledger.client.api.client import AssetLine, Outcome
+from p2pledger.market.features.parties.registration import GRANTED_BY_DEPOSITORIES
+from p2pledger.primitives.chain.transactions import Define, Open
+from p2pledger.primitives.keys import Keypair
+from p2pledger.primitives.market.instruments import currency_is_valid
+from p2pledger.primitives.market.lookalikes import name_is_clean, skeleton
+from p2pledger.primitives.market.parties import RegisterParty, Role, RoleNumber, country_is_valid, lei_is_valid
+from p2pledger.primitives.names import AssetKind, account_opened, as_known, asset_id, isin_is_valid, suggestion
+from p2pledger.primitives.policies import Policy
+from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.responses.views import DirectoryLine
+from p2pledger.services.importing.market import Market
+from p2pledger.services.importing.sending import Job, Sender, refusal, salt_of
+from p2pledger.services.importing.staging import PAGE, BadCell, Row, Staging, State
+
+_MAX_DECIMALS: Final = 18
+
+
+def _require_same(column: str, given: object, present: object) -> None:
+    if given != present:
+        raise BadCell(column, f"it is {given}, but the ledger has {present or 'none'}. An import changes no entry")
+
+
+class Standing:
+    def __init__(self, market: Market, staging: Staging) -> None:
+        self._market, self._staging = market, staging
+        self._skeletons = {skeleton(line.name): line.name for line in market.parties.values()}
+        self._leis = {line.lei: line.name for line in market.parties.values() if line.lei}
+        self._keys: list[KeyFile] = []
+        self._openings: list[Job] = []
+        self._registrations: list[Job] = []
+        self._definitions: list[Job] = []
+
+    async def check(self) -> None:
+        staging, bad_names = self._staging, self._market.bad_names
+        await staging.check("parties", self._check_party)
+        bad_names.update(row.data[0] for row in staging.rows("parties", State.UNREADABLE, State.FAILED))
+        await staging.check("instruments", self._check_instrument)
+        for row in staging.rows("instruments", State.UNREADABLE, State.FAILED):
+            bad_names.update((row.data[0], f"{row.data[0]}@{row.data[1]}"))
+
+    async def _check_party(self, row: Row) -> None:
+        market = self._market
+        name, role_names, country, lei, sponsor_name, public_key = row.data
+        if not name_is_clean(name):
+            raise BadCell("name", "a name needs a letter or a digit, and only printable characters of Unicode 3.2")
+        self._staging.claim("parties", skeleton(name).encode(), row, "name")
+        roles = _roles(role_names)
+        if not country_is_valid(country):
+            raise BadCell("country", f"{country!r} is no code of two letters (ISO 3166), such as CN")
+        if lei and not lei_is_valid(lei):
+            raise BadCell("lei", f"{lei} is no LEI: it has 20 characters, and ends in two check digits (ISO 17442)")
+        if public_key and not re.fullmatch("[0-9A-F]{64}", public_key):
+            raise BadCell("public_key", "it must have 64 hexadecimal digits")
+        if account := market.find_party(name):
+            present = market.parties[account]
+            _require_same("roles", " ".join(sorted(roles)), " ".join(sorted(present.roles)))
+            _require_same("country", country, present.country or country)  # Founders may have none.
+            _require_same("lei", lei or present.lei, present.lei)
+            policy = Policy.decode((await market.client.party(account)).policy)
+            if public_key and policy.version == 1 and bytes.fromhex(public_key) not in dict(policy.keys):
+                raise BadCell("public_key", f"{name} is on the ledger with another key")
+            market.listed.add(account)
+            return self._staging.mark(row, State.PRESENT)
+        if other := self._skeletons.get(skeleton(name)):
+            raise BadCell("name", f"it looks like {other}, which is on the ledger")
+        if not lei and roles != [Role.INVESTOR]:
+            raise BadCell("lei", "it is empty, and only an investor needs none")
+        if lei and self._leis.setdefault(lei, name) != name:
+            raise BadCell("lei", f"it is the LEI of {self._leis[lei]}")
+        sponsor = await self._sponsor(sponsor_name, roles)
+        key = market.keypairs.get(bytes.fromhex(public_key)) if public_key else self._key(name)
+        policy, salt = Policy.of(key.public_key if key else bytes.fromhex(public_key)), salt_of("party", skeleton(name))
+        opener = market.own[0]
+        account = account_opened(opener, salt, policy.values())
+        numbers = tuple(sorted(RoleNumber[role.name] for role in roles))
+        registration = RegisterParty(sponsor, account, name, lei, country, numbers)
+        self._openings.append(Job(row, b"", (Open(opener, salt, policy),), (opener,)))
+        self._registrations.append(Job(row, salt, (registration,), (sponsor, account), (sponsor,)))
+        market.add_party(DirectoryLine(account, name, tuple(roles), lei, country, account), key)
+        return market.listed.add(account)
+
+    async def _sponsor(self, name: str, roles: Sequence[Role]) -> bytes:
+        market = self._market
+        if name:
+            sponsor = await market.account("sponsor", name)
+        else:
+            able = (one for one in market.own if {"depository", "operator"} & {*market.parties[one].roles})
+            if not (sponsor := next(able, b"")):
+                raise BadCell("sponsor", "name a depository or an operator, since the keys of none are here")
+        its_roles = market.parties[sponsor].roles if sponsor in market.parties else ()
+        if Role.OPERATOR not in its_roles:
+            if Role.DEPOSITORY not in its_roles:
+                raise BadCell("sponsor", f"{name} is neither a depository nor an operator")
+            if offices := sorted(set(roles) - GRANTED_BY_DEPOSITORIES):
+                raise BadCell("roles", f"a depository cannot give the role {offices[0]}; that takes a vote")
+        return sponsor
+
+    def _key(self, name: str) -> Keypair:
+        """Return the key that the directory has under this name, perhaps from a run that crashed, or a new one."""
+        there = self._market.remote.consortium.member_keys
+        if (known := as_known(name, there)) in there:
+            return there[known]
+        self._keys.append(KeyFile(name, Keypair.from_seed(os.urandom(32))))
+        return self._keys[-1].keypair
+
+    async def _check_instrument(self, row: Row) -> None:
+        market = self._market
+        code, register, name, issuer_name, decimals = row.data
+        kind = AssetKind.MONEY if currency_is_valid(code) else AssetKind.SECURITY
+        if kind is AssetKind.SECURITY and not isin_is_valid(code):
+            raise BadCell("instrument", f"{code} is neither a currency code nor an ISIN with its check digit")
+        if register not in market.keepers:
+            raise BadCell("register", f"there is no register {register}. Known: {', '.join(market.keepers)}")
+        if decimals and not (decimals.isdecimal() and int(decimals) <= _MAX_DECIMALS):
+            raise BadCell("decimals", f"it must be a whole number from 0 to {_MAX_DECIMALS}")
+        asset, keeper = asset_id(f"{code}@{register}"), await market.read_policy(market.keepers[register])
+        self._staging.claim("instruments", asset, row, "instrument")
+        issuer = await market.account("issuer", issuer_name) if issuer_name else keeper
+        market.listed.add(asset)
+        if present := market.assets.get(asset):
+            _require_same("name", name, present.name)
+            _require_same("decimals", decimals or str(present.decimals), str(present.decimals))
+            _require_same("issuer", market.name(issuer if issuer_name else present.issuer), market.name(present.issuer))
+            return self._staging.mark(row, State.PRESENT)
+        places = int(decimals or (2 if kind is AssetKind.MONEY else 0))
+        market.add_asset(AssetLine(asset, kind, places, issuer, 0, 0, name))
+        market.absent.add(asset)
+        operations, signers = (Define(asset, int(kind), places, issuer, name),), tuple(dict.fromkeys((keeper, issuer)))
+        return self._definitions.append(Job(row, salt_of("instrument", asset), operations, signers, (issuer,)))
+
+    async def enter(self, sender: Sender) -> None:
+        """A key is durable before its account is opened, and an account exists before it signs."""
+        if not sender.is_dry_run:
+            for key in self._keys:
+                await trio.to_thread.run_sync(key.save, free_key_path(self._market.remote.directory / "keys", key.name))
+        unopened = set()
+
+        def opened(job: Job, outcome: Outcome) -> None:
+            if outcome.code not in (Reason.OK, Reason.ACCOUNT_EXISTS):
+                unopened.add(job.row.id)
+                self._staging.fail(job.row, "", refusal(outcome))
+
+        await sender.enter(_pages(self._openings), opened)
+        await sender.enter(_pages([job for job in self._registrations if job.row.id not in unopened]), self._entered)
+        await sender.enter(_pages(self._definitions), self._entered)
+
+    def _entered(self, job: Job, outcome: Outcome) -> None:
+        """``asset_exists``: a run that was killed has sent it just before."""
+        if outcome.code not in (Reason.OK, Reason.ASSET_EXISTS):
+            return self._staging.fail(job.row, "", refusal(outcome))
+        [operation] = job.operations
+        assert isinstance(operation, RegisterParty | Define)
+        self._market.absent.discard(operation.party if isinstance(operation, RegisterParty) else operation.asset)
+        return self._staging.mark(job.row, State.ENTERED if outcome.ok else State.PRESENT)
+
+
+def _roles(text: str) -> list[Role]:
+    names = re.split(r"[\s,;/|]+", re.sub("central[ -]bank", "central_bank", text.lower()).strip(",;/| "))
+    known = [role.value for role in Role]
+    if unknown := [name for name in names if name not in known]:
+        raise BadCell("roles", f"there is no role {unknown[0]!r}. {suggestion(unknown[0], known)}")
+    return [Role(name) for name in dict.fromkeys(names)]
+
+
+def free_key_path(folder: Path, name: str) -> Path:
+    """A key file holds its party's name, so its own name need only be free."""
+    path = key_path(folder, name)
+    return key_path(folder, f"{name}-{sha256(name.encode()).hexdigest()[:8]}") if path.exists() else path
+
+
+def _pages(jobs: Sequence[Job]) -> Iterator[Sequence[Job]]:
+    return (jobs[start : start + PAGE] for start in range(0, len(jobs), PAGE))

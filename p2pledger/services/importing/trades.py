@@ -1,0 +1,234 @@
+"""Checks and enters trades. One transaction instructs and affirms a trade, and settles it if it is due.
+
+A trade with a calendar is left to its market, which has settlement times and may net.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator, Mapping
+
+import trio
+
+from p2pledger.client.api.client import Outcome
+from p2pledger.engine.ledger.rule import Refused
+from p2pledger.market.features.settlement.rows import EXPIRY_BUSINESS_DAYS, expiry_ms, settlement_day
+from p2pledger.primitives.chain.transactions import Operation
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.market.instructions import Affirm, Settle
+from p2pledger.primitives.names import AssetKind, asset_text, suggestion
+from p2pledger.primitives.reasons import Reason, sentence_of
+from p2pledger.primitives.text.dates import DAY_MS, day_of_text, day_text
+from p2pledger.services.importing.instructions import (
+    CANCELLED,
+    PENDING,
+    RETIRED,
+    SETTLED,
+    Search,
+    Trade,
+    reference_salt,
+)
+from p2pledger.services.importing.market import Market, Position, units
+from p2pledger.services.importing.sending import Job, Sender, refusal
+from p2pledger.services.importing.staging import BadCell, Progress, Row, Staging, State
+
+
+class Trades:
+    """After ``check``, a row's data are the fields of a ``Trade``, and its day is the settlement date."""
+
+    def __init__(self, market: Market, staging: Staging, progress: Progress) -> None:
+        self._market, self._staging, self._progress = market, staging, progress
+        self._today = market.now_ms // DAY_MS
+        self.search = Search(market, staging, progress)
+        self.positions: set[Position] = set()
+        """The holdings that the trades change."""
+
+    async def check(self) -> None:
+        await self._staging.check("trades", self._check)
+
+    async def _check(self, row: Row) -> None:
+        market = self._market
+        reference, traded, settles, seller, buyer, code, quantity, amount, currency, calendar = row.data
+        salt = reference_salt(reference)
+        self._staging.claim("trades", salt, row, "reference")
+        sides = await market.account("seller", seller), await market.account("buyer", buyer)
+        if sides[0] == sides[1]:
+            raise BadCell("buyer", "it is also the seller")
+        asset, money = market.asset("instrument", code), market.asset("currency", currency)
+        if money.kind != AssetKind.MONEY or money is asset:
+            raise BadCell("currency", f"{currency} is {'also the instrument' if money is asset else 'no money'}")
+        legs = asset.asset, units("quantity", quantity, asset), money.asset, units("amount", amount, money)
+        if calendar not in market.calendars:
+            known = suggestion(calendar, list(filter(None, market.calendars)))
+            raise BadCell("calendar", f"there is no calendar {calendar!r}. {known}".strip())
+        trade = Trade(salt, reference, day_of_text(traded), day_of_text(settles), *sides, *legs, calendar)
+        if not trade.quantity:
+            raise BadCell("quantity", "it is 0")
+        if trade.settle_day < trade.trade_day:
+            raise BadCell("settlement_date", f"{settles} is before the trade date, {traded}")
+        self.positions.update(position for position, _ in trade.changes())
+        self._staging.rewrite(row, tuple(trade), day=trade.settle_day)
+
+    async def check_dates(self) -> None:
+        """Refuse the new trades that the ledger would refuse today. Those that it has may be of any age."""
+        await self._staging.check("trades", self._check_dates)
+
+    async def _check_dates(self, row: Row) -> None:
+        market, trade = self._market, Trade(*row.data)
+        calendar = market.calendars[trade.calendar]
+        day, today = calendar.moved_on(trade.settle_day)[0], calendar.day_of(market.now_ms)
+        if trade.trade_day < market.horizon_day:
+            first = day_text(market.horizon_day)
+            raise BadCell("trade_date", f"the ledger cannot tell whether it had a trade from before {first}")
+        if trade.settle_day <= self.search.blind_day:
+            raise BadCell(
+                "settlement_date", "trades of that day have retired; it takes an index to rule out a duplicate"
+            )
+        if trade.trade_day > today + 1:  # Somewhere it is tomorrow already.
+            raise BadCell("trade_date", f"{day_text(trade.trade_day)} is in the future")
+        if day < today and calendar.is_business_day(day):
+            if not Gate.PAST_SETTLEMENT_DATES.applies(market.rules_version):
+                raise BadCell("settlement_date", f"{day_text(day)} has passed, which needs rules version 5")
+            if market.now_ms > expiry_ms(calendar, day):
+                cause = f"{day_text(day)} was more than {EXPIRY_BUSINESS_DAYS} business days ago"
+                raise BadCell("settlement_date", f"{cause}. Include older trades in the opening holdings")
+            day = calendar.business_day_from(today)
+        try:
+            settlement_day(calendar, day, market.now_ms, market.rules_version)
+        except Refused as refused:
+            raise BadCell("settlement_date", f"{sentence_of(refused.reason).rstrip('.')} ({refused.rule})") from None
+
+    async def check_funds(self, free: Mapping[Position, int]) -> None:
+        """Play the trades that will settle at once, as ``enter`` sends them, and refuse those that stay short.
+
+        Trades that wait for others count with what they bring, and are not checked themselves.
+        """
+        market, staging, left = self._market, self._staging, Counter(free)
+        for page in self._pending():
+            for row in page:
+                left.update({place: max(0, units) for place, units in Trade(*row.data).changes()})
+
+        def lacking(trade: Trade) -> tuple[Position, int] | None:
+            short = ((place, -units) for place, units in trade.changes() if left[place] < -units)
+            return next((each for each in short if each[1] > 0 and market.may_read(*each[0])), None)
+
+        state, has_advanced = State.NEW, True
+        while has_advanced:
+            has_advanced = False
+            for page in staging.pages("trades", state, by_day=True):
+                for row in page:
+                    if not self._is_due(trade := Trade(*row.data)):
+                        continue
+                    is_ours = market.keys_of(trade.seller) and market.keys_of(trade.buyer)
+                    if is_ours and lacking(trade):
+                        staging.mark(row, State.SHORT)
+                        continue
+                    for place, change in trade.changes():
+                        left[place] += change if is_ours else max(0, change)
+                    has_advanced = True
+                    if state is State.SHORT:
+                        staging.mark(row, State.NEW)
+                await trio.lowlevel.checkpoint()
+            state = State.SHORT
+        for row in staging.rows("trades", State.SHORT):
+            trade = Trade(*row.data)
+            (account, asset), needed = lacking(trade) or ((b"", b""), 0)
+            cause = f"{market.name(account)} needs {market.amount(asset, needed)}, and would have"
+            column = "quantity" if asset == trade.asset else "amount"
+            staging.fail(row, column, f"{cause} {market.amount(asset, left[account, asset])}")
+
+    def _is_due(self, trade: Trade) -> bool:
+        return not trade.calendar and trade.settle_day <= self._today
+
+    def _pending(self) -> Iterator[list[Row]]:
+        """Yield pages of the trades that are on the ledger and could settle now."""
+        for page in self._staging.with_status(PENDING):
+            yield [row for row, _, _ in page if self._is_due(Trade(*row.data))]
+
+    async def enter(self, sender: Sender) -> None:
+        """Send the trades by settlement date. Those that lack units are sent again, as long as others settle."""
+        staging, raced, settled_count, sent_count = self._staging, list[Row](), 0, 0
+        total = staging.counts("trades")[State.NEW]
+
+        def done(job: Job, outcome: Outcome) -> None:
+            nonlocal settled_count, sent_count
+            is_new, settles = len(job.operations) > 1, isinstance(job.operations[-1], Settle)
+            if outcome.ok and not sender.is_dry_run:
+                settled_count += settles
+                staging.set_status(job.row, SETTLED if settles else PENDING)
+            if not is_new:
+                return  # A trade that cannot settle yet stays pending, and the ledger tries it again.
+            if outcome.code == Reason.INSUFFICIENT_FREE:
+                staging.mark(job.row, State.SHORT)
+                return
+            if outcome.ok:
+                staging.mark(job.row, State.ENTERED)
+            elif outcome.code == Reason.IDENTIFIER_USED:  # Another run has sent it since the search.
+                raced.append(job.row)
+            else:
+                staging.fail(job.row, "", refusal(outcome))
+            sent_count += 1
+
+        async def after_page() -> None:
+            if raced:
+                await self.search.again(raced)
+                raced.clear()
+            if total and not sender.is_dry_run:
+                self._progress("trades", sent_count, total)
+
+        state = State.NEW
+        while state is State.NEW or settled_count:
+            settled_count = 0
+            await sender.enter(map(self._settlements, self._pending()), done)
+            pages = staging.pages("trades", state, by_day=True)
+            await sender.enter((list(map(self._job, page)) for page in pages), done, after_page)
+            state = State.SHORT
+        tables = map(staging.counts, ("parties", "instruments", "holdings", "trades"))
+        others_wait = any(counts[State.DRAFTED] for counts in tables) or any(self._pending())
+        for row in staging.rows("trades", State.SHORT, State.NEW):
+            trade = Trade(*row.data)
+            if row.state == State.NEW:
+                staging.fail(row, "reference", "the ledger has this reference, in a trade that cannot be read here")
+            elif others_wait:
+                staging.mark(row, State.WAITING)
+            else:
+                assets = f"the seller lacks {asset_text(trade.asset)}, or the buyer {asset_text(trade.money)}"
+                staging.fail(row, "", f"it was not entered: {assets}")
+
+    def _job(self, row: Row) -> Job:
+        trade, market = Trade(*row.data), self._market
+        instruct = trade.instruct()
+        identifier, sides = instruct.id, (trade.seller, trade.buyer)
+        operations: tuple[Operation, ...] = (instruct, Affirm(identifier, trade.buyer, instruct.digest))
+        if self._is_due(trade) and all(map(market.keys_of, sides)):  # A draft must not depend on the day or on funds.
+            operations += (Settle(identifier, trade.seller),)
+        return Job(row, trade.salt, operations, sides, (*sides, trade.asset, trade.money))
+
+    def _settlements(self, page: list[Row]) -> list[Job]:
+        jobs = []
+        for row in page:
+            trade = Trade(*row.data)
+            if by := next(filter(self._market.keys_of, (trade.seller, trade.buyer)), None):
+                jobs.append(Job(row, b"", (Settle(trade.id, by),), (by,)))
+        return jobs
+
+    async def refresh(self) -> None:
+        """Read the status of the pending trades that the ledger may have settled meanwhile."""
+
+        def rows() -> Iterator[Row]:
+            pages = self._staging.with_status(PENDING)
+            return (row for page in pages for row, _, _ in page if row.day <= self._today + 1)
+
+        await self.search.again(rows(), sum(1 for _ in rows()))
+
+    async def moved(self) -> Counter[Position]:
+        """Return the net change of each holding by the trades, and parts of trades, that have settled."""
+        moved = Counter[Position]()
+        for page in self._staging.with_status(SETTLED, RETIRED, PENDING, CANCELLED):
+            for row, status, changes in page:
+                if changes is None and status in (SETTLED, RETIRED):
+                    changes = list(Trade(*row.data).changes())
+                for place, change in changes or ():
+                    moved[place] += change
+            await trio.lowlevel.checkpoint()
+        return moved

@@ -1,0 +1,142 @@
+"""Finds the instruction or message that a user names, and asks the ledger what its answer has to say."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from p2pledger.client.api.index import Earlier
+from p2pledger.client.api.queries import Questions
+from p2pledger.client.api.references import instruction_named
+from p2pledger.engine.ledger.tables import Table
+from p2pledger.market.conditions.calendars import NO_CALENDAR, CalendarRow, calendar_key
+from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.notation.descriptions import meant
+from p2pledger.primitives.notation.values import Names
+from p2pledger.primitives.responses.views import InstructionReasons, InstructionStatement
+from p2pledger.services.iso20022.entering import find_instruction, instruction_id, parts_of, replacement_of
+from p2pledger.services.iso20022.inbox import Inbox, Message
+from p2pledger.services.iso20022.incoming import cancellation_in, entered_request
+from p2pledger.services.iso20022.outgoing import Recipient, cancellation_advice, confirmation, rejection, status_advice
+from p2pledger.services.iso20022.settings import Settings
+
+__all__ = ["Answers"]
+
+
+@dataclass(frozen=True, slots=True)
+class Answers:
+    """``may_see`` says which messages of the inbox are for this reader; ``client`` follows the ledger's own rule.
+
+    An instruction is named by its TxId, its reference or the first digits of its identifier. ``account`` is the side
+    that the answer is for; empty: its maker. InvalidInput ``unknown_instruction`` suggests the nearest name.
+    """
+
+    client: Questions
+    inbox: Inbox
+    settings: Settings
+    names: Names
+    may_see: Callable[[Message], bool] = lambda message: True
+
+    async def status(self, text: str, account: bytes = b"") -> bytes:
+        """A sese.024. A message that has not entered gets its rejection."""
+        found = await self._find(text, account)
+        if isinstance(found, Message):
+            return rejection(found, self.settings)
+        reasons, recipient = await self.own_side(found, text, account)
+        return status_advice(reasons, recipient, is_overdue=await self._is_overdue(reasons.told))
+
+    async def cancellation(self, message: Message) -> bytes:
+        """The sese.027 for a cancellation request of the inbox. InvalidInput ``usage`` for any other message."""
+        if (envelope := cancellation_in(self.inbox.body(message.number))) is None:
+            hint = "'p2pledger message queue --all' lists the messages"
+            raise InvalidInput(f"message {message.number} is no cancellation request", hint=hint, code="usage")
+        found = (await self.client.instruction(message.instruction)).statement if message.instruction else None
+        return cancellation_advice(message, envelope, found, self.settings)
+
+    async def _is_overdue(self, told: InstructionStatement) -> bool:
+        """Whether the cut-off of the settlement date has passed. An idle network makes no block then."""
+        client, calendar = self.client, NO_CALENDAR
+        if told.calendar:
+            before = (int.from_bytes(calendar_key(told.calendar)) - 1).to_bytes(16)
+            calendar = CalendarRow.decode((await client.rows(int(Table.CALENDARS), after=before, limit=1)).lines[0][1])
+        now_ms = time.time_ns() // 1_000_000
+        if isinstance(client, Earlier):
+            now_ms = max(client.of.time_ms, min(client.of.asked_ms, now_ms))
+        elif height := (await client.status()).final_height:
+            now_ms = max(now_ms, Block.decode((await client.block(height)).block).header.time_ms)
+        return now_ms >= calendar.cut_off_ms(calendar.moved_on(told.line.settle_day)[0])
+
+    async def confirmation(self, text: str, account: bytes = b"", part: int = 0) -> bytes:
+        """A sese.025: for a part, counted from 1, or else for what settled last. InvalidInput ``not_settled``."""
+        found = await self._find(text, account)
+        if isinstance(found, Message):
+            raise InvalidInput(f"{text} has not entered", why=found.reason, code="not_settled")
+        reasons, recipient = await self.own_side(found, text, account)
+        told, parts = reasons.told, await parts_of(self.client, reasons.told)
+        if not 0 <= part <= len(parts):
+            raise InvalidInput(f"{text} has no part {part}", why=f"it has {len(parts)}", code="not_settled")
+        if replacement_of(told) and parts and all(each.line.settlement == "settled" for each in parts):
+            # Allocations leave no rest, so the one that settled last completes the trade.
+            last = max(range(len(parts)), key=lambda at: (max(each.height for each in parts[at].moments), at))
+            if part in (0, last + 1):
+                return confirmation(told, parts[last], recipient, "PARC")
+        if part:
+            return confirmation(told, parts[part - 1], recipient, "PAIN")
+        if parts and told.line.settlement != "settled":
+            hint = f"Confirm its parts with --part, from 1 to {len(parts)}"
+            raise InvalidInput(f"{text} has not settled in full", hint=hint, code="not_settled")
+        return confirmation(told, await self.principal(told), recipient, "PARC" if parts else "")
+
+    async def _find(self, text: str, account: bytes) -> bytes | Message:
+        if account and (own := await find_instruction(self.client, instruction_id(account, text))):
+            return own.line.id
+        named = [each for each in self.inbox.named(text) if self.may_see(each)]
+        if account:  # The other side's TxId names the trade, too; its rejected messages do not.
+            named = [each for each in named if each.account == account] or [each for each in named if each.instruction]
+        entered = {each.instruction for each in named} - {b""}
+        if len(entered) > 1 or len({each.account for each in named if each.status != "dismissed"} - {b""}) > 1:
+            what = f"several accounts have sent a message with TxId {text}"
+            raise InvalidInput(what, hint="Say whose you mean with --for", code="unknown_instruction")
+        if named:
+            return entered.pop() if entered else named[-1]
+        try:
+            return await instruction_named(self.client, self.names, text, rather=lambda line: line.by == account)
+        except InvalidInput as error:
+            if "--by" in error.hint:
+                error.hint = "Say whose you mean with --for, or give the first digits of its identifier"
+            else:
+                known = [each.tx_id for each in self.inbox.messages(with_closed=True) if self.may_see(each)]
+                error.hint = meant(text, [each for each in known if each not in ("", text)]) or error.hint
+            raise
+
+    async def own_side(self, identifier: bytes, text: str, account: bytes) -> tuple[InstructionReasons, Recipient]:
+        """The recipient's own instruction, where both sides have instructed."""
+        found = (await self.client.instruction_reasons(identifier)).statement
+        if found.told.pair and account == found.told.line.counterparty:
+            found = (await self.client.instruction_reasons(found.told.pair)).statement
+        line = found.told.line
+        account = account or line.by
+        if account not in (line.by, line.counterparty, *(a for leg in found.told.legs for a in (leg.giver, leg.taker))):
+            raise InvalidInput(f"{self.names.name_of(account) or account.hex()} has no part in {text}", code="usage")
+        origin = self.inbox.origin_of(line.id) if account == line.by else None
+        if origin is None or not self.may_see(origin):
+            tx_id = text if line.id == instruction_id(account, text) else ""
+            return found, Recipient(account, self.names, self.settings, tx_id=tx_id)
+        request = entered_request(self.inbox.body(origin.number))
+        return found, Recipient(account, self.names, self.settings, request, request.tx_id)
+
+    async def principal(self, told: InstructionStatement) -> InstructionStatement:
+        """The instruction whose legs settled. The amounts of a matched pair may differ within their tolerance."""
+        if not told.pair or told.line.settlement != "settled":
+            return told
+        other = (await self.client.instruction(told.pair)).statement
+        if set(other.legs) == set(told.legs):
+            return told
+        height, skip = max(moment.height for moment in told.moments), 0
+        while lines := (await self.client.settled(height, skip=skip)).statement.lines:
+            if any(line.id == told.pair for line in lines):
+                return other
+            skip += len(lines)
+        return told

@@ -1,0 +1,357 @@
+"""Puts the messages of the inbox on the ledger, each once.
+
+The identifier of an instruction follows from its account and the message's TxId. The ledger refuses a used identifier.
+So a message enters once, whoever sends it, how often, and whatever became of the inbox.
+
+With retention the ledger forgets an identifier after the duplicate window. It then refuses the old message for its
+trade date, and the inbox refuses other terms under the old TxId.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+from functools import partial
+from hashlib import sha256
+from typing import Final
+
+from p2pledger.client.access.remote import TableReader, table_rows
+from p2pledger.client.api.client import Client, RequestFailed
+from p2pledger.client.api.ledger import Ledger, signed_by
+from p2pledger.client.api.names import rows_of_kind
+from p2pledger.client.api.queries import Questions
+from p2pledger.client.api.references import instruction_named
+from p2pledger.client.api.signing import policy_keys
+from p2pledger.cluster.rules import read_standing
+from p2pledger.engine.ledger.tables import Table
+from p2pledger.market.conditions.membership import SuccessorRow
+from p2pledger.market.reading.days import calendar_of
+from p2pledger.primitives.chain.transactions import Operation
+from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.keys import Keypair
+from p2pledger.primitives.market.fails import AllowPartial, part_id
+from p2pledger.primitives.market.instructions import Affirm, Cancel, Instruct, Origin, SetHold
+from p2pledger.primitives.names import asset_text, isin_is_valid, object_id
+from p2pledger.primitives.notation.values import Names
+from p2pledger.primitives.reasons import Reason, sentence_of
+from p2pledger.primitives.responses.views import InstructionStatement
+from p2pledger.services.iso20022.identifiers import Identifiers, parties_by_lei
+from p2pledger.services.iso20022.inbox import Inbox, Message
+from p2pledger.services.iso20022.incoming import (
+    Cancellation,
+    Envelope,
+    Rejected,
+    Request,
+    entered_request,
+    identity_of,
+    read_cancellation,
+    read_request,
+)
+from p2pledger.services.iso20022.settings import Settings
+
+__all__ = ["Gateway", "Processed", "find_instruction", "instruction_id", "parts_of"]
+
+_CALENDAR_TABLES: Final = (Table.REGISTERS, Table.CALENDARS)
+_CODES: Final[Mapping[int, str]] = {
+    Reason.BAD_VALUE_DATE: "DDAT",
+    Reason.BEFORE_WINDOW: "DTRD",
+    Reason.LATE: "LATE",
+    Reason.UNKNOWN_ACCOUNT: "SAFE",
+    Reason.UNAUTHORISED: "SAFE",
+    Reason.SELF_TRADE: "ICAG",
+}
+"""Refusal of the ledger -> rejection reason; OTHR for the rest."""
+
+
+def _salt(tx_id: str) -> bytes:
+    return sha256(b"sese.023" + tx_id.encode()).digest()[:16]
+
+
+def instruction_id(account: bytes, tx_id: str) -> bytes:
+    """The identifier of the instruction that an account's message with this TxId becomes."""
+    return object_id(Instruct.code, account, _salt(tx_id))
+
+
+async def find_instruction(client: Questions, identifier: bytes) -> InstructionStatement | None:
+    """None if the ledger has no such instruction. RequestFailed ``retired`` if it has retired and no index answers."""
+    try:
+        return (await client.instruction(identifier)).statement
+    except RequestFailed as error:
+        if error.code != "unknown_instruction":
+            raise
+        return None
+
+
+async def parts_of(client: Questions, whole: InstructionStatement) -> list[InstructionStatement]:
+    """The pieces that were cut from an instruction, in order."""
+    parts: list[InstructionStatement] = []
+    while part := await find_instruction(client, part_id(whole.line.id, len(parts) + 1)):
+        parts.append(part)
+    return parts
+
+
+@dataclass(frozen=True, slots=True)
+class Processed:
+    """``outcome`` is entered, duplicate or queued."""
+
+    outcome: str
+    message: Message
+
+
+@dataclass(frozen=True, slots=True)
+class Gateway:
+    """``keys``: of the members, by name. ``calendars``: registers, calendars and successors. ``open`` makes one."""
+
+    client: Client
+    inbox: Inbox
+    settings: Settings
+    keys: Mapping[str, Keypair]
+    names: Names
+    calendars: TableReader
+    rules_version: int
+    _leis: dict[str, list[bytes]] = field(default_factory=dict, init=False, repr=False, compare=False)
+    """Read when the first message has an LEI."""
+
+    @classmethod
+    async def open(cls, client: Client, inbox: Inbox, settings: Settings, keys: Mapping[str, Keypair]) -> Gateway:
+        """With the names, assets and calendars of this moment."""
+        tables = {table: (await table_rows(client, [table]))[1][table] for table in map(int, _CALENDAR_TABLES)}
+        standing = await read_standing(client)
+        names = await Ledger(client, ()).names()
+        tables[Table.GOVERNANCE] = await rows_of_kind(client, Table.GOVERNANCE, SuccessorRow.prefix())
+        return cls(client, inbox, settings, keys, names, TableReader(tables), standing.in_force)
+
+    async def process(self, number: int) -> Processed:
+        """Enters a message of the inbox, or notes why not. If the network fails, the error passes and it stays open."""
+        message, tx_id, account = self.inbox.get(number), "", b""
+        if message.instruction and await self._has_entered(message.instruction):
+            return Processed("duplicate", message)
+        try:
+            envelope = Envelope.open(self.inbox.body(number))
+            tx_id, named = identity_of(envelope.document)
+            with suppress(Rejected):
+                account = self._identifiers.account(named, "SAFE")
+            envelope.check(self.settings.schemas)
+            if envelope.is_cancellation:
+                identifier, is_new = await self._cancel(message, read_cancellation(envelope.document))
+            else:
+                request = read_request(envelope.document)
+                instruct = await self._instruct(request)
+                account, identifier, is_new = instruct.by, instruct.id, await self._enter(message, request, instruct)
+        except Rejected as error:
+            return Processed("queued", self.inbox.mark_failed(number, tx_id, account, error.code, str(error)))
+        message = self.inbox.mark_entered(number, tx_id, account, identifier)
+        if is_new and tx_id:
+            self.inbox.mark_replaced(message)
+        return Processed("entered" if is_new else "duplicate", message)
+
+    @property
+    def _identifiers(self) -> Identifiers:
+        return Identifiers(self.settings, self.names, self._leis)
+
+    async def _enter(self, message: Message, request: Request, instruct: Instruct) -> bool:
+        """Whether it is new."""
+        operations: list[Operation] = [instruct]
+        if request.pays and instruct.legs[-1].giver != instruct.by:
+            operations.append(Affirm(instruct.id, instruct.legs[-1].giver, instruct.digest))
+        if request.allows_parts is not None and AllowPartial.exists_in(self.rules_version):
+            own = dict.fromkeys([instruct.by, instruct.legs[-1].giver] if request.pays else [instruct.by])
+            operations += [AllowPartial(account, request.allows_parts, instruct.id) for account in own]
+        if request.on_hold:
+            operations.append(SetHold(instruct.id, instruct.by, True))
+        payer, keypairs = await self._signers(operations, message.sender)
+        is_known = self.inbox.origin_of(instruct.id) is not None
+        if is_known or await self._has_entered(instruct.id, ask_index=False):
+            if await self._is_there(request, instruct):
+                return False
+        # From here on an earlier rejection is no longer true, whether or not the outcome is heard.
+        self.inbox.mark_sent(message.number, request.tx_id)
+        outcome = await self.client.transact(operations, payer, keypairs)
+        if outcome.ok:
+            return True
+        if is_known and outcome.code == Reason.BEFORE_WINDOW:  # It has retired, and no index remembers it.
+            return False
+        if await self._is_there(request, instruct):  # Another process was faster.
+            return False
+        why = sentence_of(outcome.code) + (f" ({outcome.rule})" if outcome.rule else "")
+        raise Rejected("the ledger refused it", why=why, code=_CODES.get(outcome.code, "OTHR"))
+
+    async def _signers(self, operations: Sequence[Operation], sender: str) -> tuple[bytes, list[Keypair]]:
+        account = self.names.find_account(sender) if sender else None
+        own = await policy_keys(self.client, account) if account else ()
+        keys = [key for name, key in self.keys.items() if sender in ("", name) or key.public_key in own]
+        try:
+            return await signed_by(self.client, operations, keys, self.names)
+        except (InvalidInput, RequestFailed) as error:
+            if error.code not in ("no_key", "no_signers", "unknown_account"):
+                raise
+            what = f"{sender or 'this directory'} cannot sign for the account"
+            raise Rejected(what, why=error.what, code="SAFE") from None
+
+    async def _has_entered(self, identifier: bytes, *, ask_index: bool = True) -> bool:
+        """Whether an instruction is in the state or has retired. The node alone knows that for the duplicate window."""
+        view = self.client.view if ask_index else partial(Questions.view, self.client)
+        try:
+            await view(InstructionStatement, "instruction", identifier)
+        except RequestFailed as error:
+            if error.code not in ("unknown_instruction", "retired"):
+                raise
+            return error.code == "retired"
+        return True
+
+    async def _is_there(self, request: Request, instruct: Instruct) -> bool:
+        """Whether the ledger has this instruction. Rejected where it has another under this TxId."""
+        origin = self.inbox.origin_of(instruct.id)
+        first = request if origin is None else entered_request(self.inbox.body(origin.number))
+        try:
+            found = await find_instruction(self.client, instruct.id)
+        except RequestFailed as error:
+            if error.code != "retired":
+                raise
+            if origin is not None and first == request:
+                return True
+            raise _used(request, instruct, "has retired") from None
+        if found is None:
+            if first != request:
+                raise _used(request, instruct, "has other terms")
+            return False
+        # Parts that have settled were cut off its legs.
+        amounts: Counter[tuple[bytes, bytes, bytes]] = Counter()
+        for piece in (found, *await parts_of(self.client, found)):
+            amounts.update({(leg.giver, leg.taker, leg.asset): leg.amount for leg in piece.legs})
+        line = found.line
+        if origin is not None and first == request:
+            return True
+        if (
+            dict(amounts) != {(leg.giver, leg.taker, leg.asset): leg.amount for leg in instruct.legs}
+            or (line.counterparty, line.reference) != (instruct.counterparty, instruct.reference)
+            or (found.trade_day, line.settle_day) != (instruct.trade_day, instruct.settle_day)
+            or (first.on_hold, first.allows_parts) != (request.on_hold, request.allows_parts)
+            or first.type_element != request.type_element
+        ):
+            raise _used(request, instruct, "has other terms")
+        return True
+
+    async def _instruct(self, request: Request) -> Instruct:
+        texts = request.account, request.counterparty, *(lei for _, _, lei in request.aliases)
+        if not self._leis and any(re.fullmatch("[A-Z0-9]{18}[0-9]{2}", each) for each in texts):
+            self._leis.update(await parties_by_lei(self.client))
+        own = self._identifiers.account(request.account, "SAFE")
+        other = self._identifiers.account(request.counterparty, "ICAG", request.aliases)
+        legs = self._identifiers.legs(request, own, other)
+        if len(request.common_id.encode()) > 35:
+            raise Rejected("CmonId has more than 35 bytes in UTF-8", code="IIND")
+        if request.settle_day < request.trade_day:
+            raise Rejected("the settlement date is before the trade date", code="DDAT")
+        calendar = self.settings.calendar
+        if calendar is None:
+            calendar = calendar_of(self.calendars, legs[0].asset[12:]).name
+        if request.gross_only and await self._is_netted(calendar):
+            what = f"the ledger cannot follow SttlmParams/{request.gross_only}"
+            raise Rejected(what, why=f"market {calendar} nets its instructions", code="RTGS")
+        terms = request.common_id, request.trade_day, request.settle_day, calendar
+        return Instruct(own, _salt(request.tx_id), Origin.PARTY, other, *terms, 0, len(legs), legs)
+
+    async def _is_netted(self, calendar: str) -> bool:
+        try:
+            return bool(calendar) and (await self.client.netting(calendar)).statement.mode != "gross"
+        except RequestFailed as error:
+            if error.code not in ("unknown_market", "unknown_view"):
+                raise
+            return False
+
+    async def _cancel(self, message: Message, request: Cancellation) -> tuple[bytes, bool]:
+        """Return the instruction of a cancellation request, and whether the request is new."""
+        account = self._identifiers.account(request.account, "SAFE")
+        # The signer comes first, so that a refusal tells a stranger nothing about the instruction.
+        own = Cancel(instruction_id(account, request.tx_id), account)
+        payer, keypairs = await self._signers([own], message.sender)
+        found = await self._to_cancel(account, request)
+        if _is_cancelled_by(found, account):
+            return found.line.id, False
+        if why := replacement_of(found):
+            raise Rejected(f"instruction {request.tx_id} cannot be cancelled", why=why, code="OTHR")
+        self.inbox.mark_sent(message.number, "")
+        outcome = await self.client.transact([Cancel(found.line.id, account)], payer, keypairs)
+        if outcome.ok:
+            return found.line.id, True
+        found = await self._to_cancel(account, request)
+        if _is_cancelled_by(found, account):  # Another process was faster.
+            return found.line.id, False
+        code = denial_of(found) or ("DPRG" if outcome.code == Reason.CYCLE_CLOSED else "OTHR")
+        why = sentence_of(outcome.code) + (f" ({outcome.rule})" if outcome.rule else "")
+        raise Rejected(f"the ledger refused to cancel {request.tx_id}", why=why, code=code)
+
+    async def _to_cancel(self, account: bytes, request: Cancellation) -> InstructionStatement:
+        """Find the instruction by its TxId or, if it did not come as a message, by the ledger's identifier."""
+        ledger_id = request.ledger_id.lower()
+        try:
+            found = await find_instruction(self.client, instruction_id(account, request.tx_id))
+            if found is None and re.fullmatch("[0-9a-f]{32}", ledger_id):
+                found = await find_instruction(self.client, await instruction_named(self.client, self.names, ledger_id))
+        except (InvalidInput, RequestFailed) as error:
+            if error.code == "retired":
+                raise Rejected(f"instruction {request.tx_id} has ended and retired", code="LATE") from None
+            if error.code not in ("unknown_instruction", "not_entitled"):
+                raise
+            found = None
+        if found is None or account not in (each.account for each in found.participants):
+            raise Rejected(f"{request.account} has no instruction {request.tx_id} to cancel", code="NRGN")
+        deliveries = [leg for leg in found.legs if is_security(leg.asset)]
+        for element, agrees in {
+            "MktInfrstrctrTxId": ledger_id in ("", found.line.id[:16].hex()),
+            "SctiesMvmntTp": any(account == (leg.giver if request.delivers else leg.taker) for leg in deliveries),
+            "Pmt": not request.is_free or len(deliveries) == len(found.legs),
+            "TxDtls/FinInstrmId": any(leg.asset.startswith(request.isin.encode()) for leg in deliveries),
+            "TxDtls/SttlmQty": await self._has_quantity(found, request),
+        }.items():
+            if not agrees:
+                raise Rejected(f"{element} is not that of instruction {request.tx_id}", code="REFE")
+        return found
+
+    async def _has_quantity(self, found: InstructionStatement, request: Cancellation) -> bool:
+        """Whether a request names the instructed or the open quantity. No request can cancel less than is open."""
+        if request.quantity is None:
+            return True
+        parts = await parts_of(self.client, found)
+        for leg in (each for each in found.legs if is_security(each.asset)):
+            face = self.settings.face_values.get(leg.asset[:12].decode(), 0) if request.is_face_amount else 1
+            settled = sum(each.amount for part in parts for each in part.legs if each.asset == leg.asset)
+            if request.quantity.scaleb(leg.decimals) in (leg.amount * face, (leg.amount + settled) * face):
+                return True
+        return False
+
+
+def _used(request: Request, instruct: Instruct, state: str) -> Rejected:
+    what = f"TxId {request.tx_id} was used for instruction {instruct.id.hex()[:16]}, which {state}"
+    return Rejected(what, hint="Give a new instruction a new TxId", code="REFE")
+
+
+def replacement_of(found: InstructionStatement) -> str:
+    """Return why a cancelled instruction can still settle, as allocations or novated sides; empty for any other."""
+    if found.line.processing == "cancelled" and found.line.rule.startswith("replaced by"):
+        return f"it was {found.line.rule}, which must be cancelled one by one"
+    return ""
+
+
+def is_security(asset: bytes) -> bool:
+    return isin_is_valid(asset_text(asset).partition("@")[0])
+
+
+def denial_of(found: InstructionStatement) -> str:
+    """Return the reason of sese.027 why an instruction can no longer be cancelled; empty if it can."""
+    if found.line.settlement == "settled":
+        return "DSET"
+    if found.line.processing in ("cancelled", "rejected"):
+        return "DCAN"
+    return "DPRG" if any(each.name == "irrevocable" and each.height for each in found.moments) else ""
+
+
+def _is_cancelled_by(found: InstructionStatement, account: bytes) -> bool:
+    """Whether the ledger has this account's request already."""
+    if found.line.matching == "unmatched":
+        return (found.line.processing, found.line.code, found.line.by) == ("cancelled", "CANI", account)
+    return any(each.account == account and each.wants_to_cancel for each in found.participants)

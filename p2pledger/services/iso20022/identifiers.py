@@ -1,0 +1,106 @@
+"""Translates the accounts, securities and currencies of a message to those of the ledger."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from decimal import Decimal
+from fractions import Fraction
+
+from p2pledger.client.api.paging import all_pages
+from p2pledger.client.api.queries import Questions
+from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.market.instructions import Leg
+from p2pledger.primitives.names import as_known, asset_text
+from p2pledger.primitives.notation.descriptions import meant
+from p2pledger.primitives.notation.values import Names
+from p2pledger.services.iso20022.incoming import Rejected, Request
+from p2pledger.services.iso20022.settings import SETTINGS_FILE, Settings, translated
+
+
+async def parties_by_lei(client: Questions) -> dict[str, list[bytes]]:
+    found: dict[str, list[bytes]] = {}
+    for line in (await all_pages(client.directory)).statement.lines:
+        if line.lei and line.account == line.owner:
+            found.setdefault(line.lei, []).append(line.account)
+    return found
+
+
+@dataclass(frozen=True, slots=True)
+class Identifiers:
+    """Each method raises Rejected for an identifier that means nothing, or more than one thing."""
+
+    settings: Settings
+    names: Names
+    leis: Mapping[str, Sequence[bytes]]
+
+    def account(self, text: str, code: str, aliases: Sequence[tuple[str, str, str]] = ()) -> bytes:
+        """An exact entry of the settings or a party's name wins over other spellings, and those over an LEI."""
+        known, table = self.names.accounts, self.settings.accounts
+        issuer, lei = next((rest for name, *rest in aliases if name == text), ("", ""))
+        name = as_known(table.get(f"{issuer}/{text}") or table.get(text, text), known)
+        if name not in known and name == text:
+            name = as_known(translated(table, text) or translated({each: each for each in known}, text) or text, known)
+        if account := self.names.find_account(name):
+            return account
+        if name == text and len(parties := self.leis.get(lei or text, ())) == 1:
+            return parties[0]
+        hint = meant(name, [*known, *table]) or f"Add it to [accounts] in {SETTINGS_FILE}"
+        raise Rejected(f"there is no party or account {name!r}", hint=hint, code=code)
+
+    def legs(self, request: Request, own: bytes, other: bytes) -> tuple[Leg, ...]:
+        """Return the delivery, and the payment if there is one."""
+        isin = request.isin or self._isin(request.other_security_ids)
+        places = [each for each in (request.depository, *request.other_depositories) if each]
+        registers = {translated(self.settings.registers, each) or each for each in places}
+        if len(registers) > 1:
+            what = f"it names two depositories: {' and '.join(sorted(registers))}"
+            hint = f"If they are one, say so in [registers] of {SETTINGS_FILE}; else use 'asset link cross' first"
+            raise Rejected(what, hint=hint, code="DEPT")
+        security = self._asset(isin, places[0] if places else "", "DSEC", "DEPT")
+        face = self.settings.face_values.get(isin) if request.is_face_amount else Decimal(1)
+        if face is None:
+            hint = f"Give the quantity as Unit, or add {isin} to [face_values] in {SETTINGS_FILE}"
+            raise Rejected("the ledger counts units, and the face value of one is unknown", hint=hint, code="DQUA")
+        deliverer, receiver = (own, other) if request.delivers else (other, own)
+        delivery = Leg(deliverer, receiver, security, self._units(request.quantity, face, security, "DQUA"))
+        if request.amount is None:
+            return (delivery,)
+        money = self._asset(request.currency, "", "NCRR", "NCRR")
+        ours, theirs = (
+            self.account(text, "CASH", request.aliases) if text else account
+            for text, account in ((request.cash_account, own), (request.counterparty_cash_account, other))
+        )
+        payer, payee = (ours, theirs) if request.pays else (theirs, ours)
+        return delivery, Leg(payer, payee, money, self._units(request.amount, Decimal(1), money, "DMON"))
+
+    def _isin(self, identifiers: Sequence[str]) -> str:
+        found = {isin for each in identifiers if (isin := translated(self.settings.securities, each))}
+        if len(found) != 1:
+            what = f"OthrId {', '.join(identifiers[:5])} means {len(found)} securities"
+            raise Rejected(what, hint=f"Give the ISIN, or add it to [securities] in {SETTINGS_FILE}", code="DSEC")
+        return found.pop()
+
+    def _asset(self, instrument: str, depository: str, unknown: str, misplaced: str) -> bytes:
+        """The asset of an ISIN or currency; the codes say that there is none, or that its register is not clear."""
+        wanted, assets = instrument.encode().ljust(12, b"\0"), self.names.decimals
+        kept = {asset_text(asset).partition("@")[2]: asset for asset in assets if asset[:12] == wanted}
+        if not kept:
+            hint = meant(instrument, [asset_text(asset).partition("@")[0] for asset in assets])
+            raise Rejected(f"the ledger has no {instrument}", hint=hint, code=unknown)
+        register = translated(self.settings.registers, depository or instrument) or depository
+        if not register and len(kept) == 1:
+            [register] = kept
+        if register not in kept:
+            what = f"{instrument} is kept by {' and '.join(kept)}" + (f", not by {register}" if register else "")
+            hint = f"Add {depository or instrument} to [registers] in {SETTINGS_FILE}"
+            raise Rejected(what, hint=hint, code=misplaced)
+        return kept[register]
+
+    def _units(self, amount: Decimal, per_unit: Decimal, asset: bytes, code: str) -> int:
+        decimals = self.names.decimals[asset]
+        units = Fraction(amount) / Fraction(per_unit) * 10**decimals
+        if units.denominator != 1 or not 0 < units <= U64_MAX:
+            why = f"it must be a positive multiple of {per_unit.scaleb(-decimals):f}, within 64 bits"
+            raise Rejected(f"{amount:f} is no amount of {asset_text(asset)}", why=why, code=code)
+        return int(units)

@@ -1,0 +1,222 @@
+"""Every message that came in, and what became of it. The open ones are the exceptions queue.
+
+A message is on disk before anything is done with it, so after a crash it is either entered or still open. Entering it
+again does no harm: the ledger itself refuses a second instruction for the same message.
+
+The inbox is an SQLite file in ``messages/`` of the cluster's directory, named after the network. Any number of
+processes may use it at once. ``exceptions`` reads the queue without making a file.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+import time
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
+from dataclasses import dataclass, fields
+from hashlib import sha256
+from pathlib import Path
+from typing import Any, Final
+
+from p2pledger.engine.storage.errors import StorageFailed
+from p2pledger.engine.storage.files import sync_directory
+from p2pledger.market.reading.readers import Reader
+from p2pledger.primitives.errors import InvalidInput
+
+__all__ = ["FOLDER", "MOST_BYTES", "MOST_OPEN", "Inbox", "Message", "exceptions"]
+
+FOLDER: Final = "messages"
+MOST_BYTES: Final = 262_144
+"""Of one message."""
+MOST_OPEN: Final = 10_000
+_FORMAT: Final = 1
+_MOST_REASON: Final = 2_000
+_TABLES: Final = f"""
+BEGIN IMMEDIATE;
+CREATE TABLE IF NOT EXISTS messages (
+    number INTEGER PRIMARY KEY, received_ms INTEGER NOT NULL, source TEXT NOT NULL, sender TEXT NOT NULL,
+    account BLOB NOT NULL, tx_id TEXT NOT NULL DEFAULT '', status TEXT NOT NULL DEFAULT 'open',
+    code TEXT NOT NULL DEFAULT '', reason TEXT NOT NULL DEFAULT 'it has not been processed yet',
+    attempts INTEGER NOT NULL DEFAULT 0, changed_ms INTEGER NOT NULL DEFAULT 0, note TEXT NOT NULL DEFAULT '',
+    instruction BLOB NOT NULL DEFAULT x'', digest BLOB NOT NULL, body BLOB NOT NULL, UNIQUE (digest, sender));
+CREATE INDEX IF NOT EXISTS by_status ON messages (status);
+CREATE INDEX IF NOT EXISTS by_tx_id ON messages (tx_id);
+CREATE INDEX IF NOT EXISTS by_instruction ON messages (instruction);
+PRAGMA user_version = {_FORMAT};
+COMMIT;
+"""
+
+
+@dataclass(frozen=True, slots=True)
+class Message:
+    """A message in the inbox. ``status`` is open, entered, dismissed, or replaced by a corrected one.
+
+    ``source`` is its file. ``sender`` is the member whose key alone signs for it; empty: any key that is here.
+    ``account`` is the sender's, else the one that it instructs for, if known. ``code`` is an ISO 20022 rejection
+    reason; an open message without one was not judged yet. ``note`` says why it was dismissed. A cancellation
+    request has no ``tx_id``, and its ``instruction`` is the one that it cancels.
+    """
+
+    number: int
+    received_ms: int
+    source: str
+    sender: str
+    account: bytes
+    tx_id: str
+    status: str
+    code: str
+    reason: str
+    attempts: int
+    changed_ms: int
+    note: str
+    instruction: bytes
+
+
+_SELECT: Final = f"SELECT {', '.join(field.name for field in fields(Message))} FROM messages"
+
+
+def exceptions(directory: Path, network_id: bytes, scope: Reader) -> tuple[Message, ...]:
+    """The open messages that a reader may see, oldest first. ``directory``: the cluster's."""
+    if not inbox_path(directory, network_id).exists():
+        return ()
+    with closing(Inbox(directory, network_id)) as inbox:
+        found = inbox.messages()
+        return tuple(each for each in found if scope.reads_all or (each.account and scope.may_read(each.account)))
+
+
+def inbox_path(directory: Path, network_id: bytes) -> Path:
+    return directory / FOLDER / f"{network_id.hex()}.db"
+
+
+def _now_ms() -> int:
+    return time.time_ns() // 1_000_000
+
+
+class Inbox:
+    """Each change is durable when its method returns. StorageFailed where the disk does not take it."""
+
+    def __init__(self, directory: Path, network_id: bytes) -> None:
+        self.path = inbox_path(directory, network_id)
+        with self._errors():
+            self.path.parent.mkdir(mode=0o700, exist_ok=True)
+            self._file = sqlite3.connect(self.path, timeout=30, isolation_level=None)
+            try:
+                self._file.execute("PRAGMA synchronous = EXTRA")
+                [(found,)] = self._run("PRAGMA user_version")
+                if not found:
+                    self._file.executescript(_TABLES)
+                    sync_directory(directory)
+                elif found != _FORMAT:
+                    hint = "Use the version of p2pledger that wrote it"
+                    raise StorageFailed(f"the inbox has format {found}", where=str(self.path), hint=hint)
+            except BaseException:
+                self.close()
+                raise
+
+    def close(self) -> None:
+        self._file.close()
+
+    @contextmanager
+    def _errors(self) -> Iterator[None]:
+        try:
+            yield
+        except (sqlite3.Error, OSError) as error:
+            what = "the inbox of messages cannot be read or written"
+            hint = "Check the disk and its free space, then repeat the command: nothing enters twice"
+            raise StorageFailed(what, where=str(self.path), why=str(error), hint=hint) from error
+
+    def _run(self, sql: str, *values: object) -> list[Any]:
+        with self._errors():
+            return self._file.execute(sql, values).fetchall()
+
+    def _select(self, condition: str, *values: object) -> list[Message]:
+        return [Message(*row) for row in self._run(f"{_SELECT} WHERE {condition}", *values)]
+
+    def receive(self, body: bytes, source: str, sender: str = "", account: bytes = b"") -> Message:
+        """Stores a message, or finds the same bytes of the same sender. InvalidInput ``queue_full``.
+
+        Of a message that is too long, one byte more than the limit is kept, so that it stays too long.
+        """
+        body = body[: MOST_BYTES + 1]
+        digest = sha256(body).digest()
+        self._run(
+            "INSERT OR IGNORE INTO messages (received_ms, source, sender, account, digest, body) "
+            "SELECT ?, ?, ?, ?, ?, ? WHERE (SELECT count(*) FROM messages WHERE status = 'open') < ?",
+            *(_now_ms(), source, sender, account, digest, body, MOST_OPEN),
+        )
+        for message in self._select("digest = ? AND sender = ?", digest, sender):
+            return message
+        why, hint = f"{MOST_OPEN:,} messages are open", "Retry or dismiss some: p2pledger message queue"
+        raise InvalidInput(f"{source} was not taken", why=why, hint=hint, code="queue_full")
+
+    def get(self, number: int) -> Message:
+        """InvalidInput ``unknown_message``."""
+        for message in self._select("number = ?", number) if 0 < number < 2**63 else ():
+            return message
+        hint = "'p2pledger message queue --all' lists them"
+        raise InvalidInput(f"there is no message {number}", hint=hint, code="unknown_message")
+
+    def body(self, number: int) -> bytes:
+        """The bytes as they came."""
+        return bytes(self._run("SELECT body FROM messages WHERE number = ?", self.get(number).number)[0][0])
+
+    def messages(self, *, with_closed: bool = False) -> Iterator[Message]:
+        """The open messages, or all, oldest first. A slow reader holds no lock."""
+        after, which = 0, "" if with_closed else "status = 'open' AND"
+        while page := self._select(f"{which} number > ? ORDER BY number LIMIT 1000", after):
+            yield from page
+            after = page[-1].number
+
+    def named(self, tx_id: str) -> list[Message]:
+        """The messages with this TxId, oldest first."""
+        return self._select("tx_id = ? AND tx_id != '' ORDER BY number", tx_id)
+
+    def origin_of(self, instruction: bytes) -> Message | None:
+        """The message that became an instruction."""
+        return next(iter(self._select("instruction = ? AND tx_id != '' ORDER BY number LIMIT 1", instruction)), None)
+
+    def mark_sent(self, number: int, tx_id: str) -> None:
+        """It is about to be submitted."""
+        self._run(
+            "UPDATE messages SET status = 'open', code = '', tx_id = ?, changed_ms = ?, instruction = x'', "
+            "reason = 'it was sent to the ledger and may have entered; a retry finds out' WHERE number = ?",
+            *(tx_id, _now_ms(), number),
+        )
+
+    def mark_entered(self, number: int, tx_id: str, account: bytes, instruction: bytes) -> Message:
+        """It is on the ledger."""
+        self._run(
+            "UPDATE messages SET status = 'entered', code = '', reason = '', attempts = attempts + 1, changed_ms = ?, "
+            "tx_id = ?, account = iif(sender = '', ?, account), instruction = ? WHERE number = ?",
+            *(_now_ms(), tx_id, account, instruction, number),
+        )
+        return self.get(number)
+
+    def mark_replaced(self, by: Message) -> None:
+        """Closes the earlier rejected messages of the same account and TxId: this one has corrected them."""
+        self._run(
+            "UPDATE messages SET status = 'replaced', changed_ms = ?, note = ? "
+            "WHERE tx_id = ? AND account = ? AND number < ? AND status = 'open' AND code != ''",
+            *(_now_ms(), f"by message {by.number}", by.tx_id, by.account, by.number),
+        )
+
+    def mark_failed(self, number: int, tx_id: str, account: bytes, code: str, reason: str) -> Message:
+        """It stays in the queue, or comes back to it, for this reason."""
+        self._run(
+            "UPDATE messages SET status = 'open', code = ?, reason = ?, attempts = attempts + 1, changed_ms = ?, "
+            "tx_id = ?, account = iif(sender = '', ?, account), instruction = x'' WHERE number = ?",
+            *(code, reason[:_MOST_REASON], _now_ms(), tx_id, account, number),
+        )
+        return self.get(number)
+
+    def dismiss(self, number: int, note: str) -> Message:
+        """Takes an open message out of the queue and keeps it. InvalidInput ``not_open`` for any other."""
+        sql = "UPDATE messages SET status = 'dismissed', note = ?, changed_ms = ? WHERE number = ? AND status = 'open'"
+        values = note, _now_ms(), self.get(number).number
+        with self._errors():
+            is_dismissed = self._file.execute(sql, values).rowcount
+        if not is_dismissed:
+            raise InvalidInput(
+                f"message {number} is not open", why=f"it was {self.get(number).status}", code="not_open"
+            )
+        return self.get(number)

@@ -1,0 +1,323 @@
+"""Reads a settlement instruction (sese.023) or a cancellation request (sese.020). Nothing here knows the ledger.
+
+``elements.py`` decides which elements are refused. This file reads the honoured ones.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+from decimal import Decimal
+from itertools import islice
+from pathlib import Path
+from typing import Final
+from xml.etree.ElementTree import Element
+
+from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.text.dates import day_of_text
+from p2pledger.services.iso20022.bulk import MAX_FILE_BYTES, MAX_MESSAGES
+from p2pledger.services.iso20022.elements import INCOMING
+from p2pledger.services.iso20022.grammar import Group, refusals
+from p2pledger.services.iso20022.inbox import MOST_BYTES
+from p2pledger.services.iso20022.schemas import (
+    document_in,
+    faults_of,
+    message_of,
+    official_faults,
+    outermost,
+    parse_file,
+)
+from p2pledger.services.iso20022.settings import normalised
+from p2pledger.services.iso20022.versions import CANCELLATION, READ, family
+
+__all__ = ["Rejected", "Request", "identity_of", "read_document", "read_request"]
+
+_MAX_FAULTS: Final = 5
+_TRUE: Final = ("true", "1")
+_FALSE: Final = ("false", "0")
+_ACCOUNT: Final = ("SfkpgAcct/Id", "BlckChainAdrOrWllt/Id")
+_PARTY: Final = ("Id/PrtryId/Id", "Id/AnyBIC", "Id/NmAndAdr/Nm", "Id/Ctry", "Id/DgtlLdgrId")
+_QUANTITY: Final = ("Unit", "FaceAmt", "DgtlTknUnit")
+_CASH: Final = ("CshAcct/Prtry", "CshAcct/IBAN", "CshAcct/BlckChainCshWllt/Id")
+_PLACE: Final = ("TpAndId/Id", "Prtry/Id", "DgtlLdgrId")
+_GROSS: Final = {
+    "CCPElgblty/Ind": _FALSE,
+    "CshClrSys/Cd": ("GROS",),
+    "NetgElgblty/Ind": _FALSE,
+    "SctiesRTGS/Ind": _TRUE,
+}
+"""The parameters that forbid netting or novation, with the values that do."""
+
+
+class Rejected(InvalidInput):
+    """A message does not fit. ``code`` is a rejection reason of sese.024."""
+
+
+@dataclass(frozen=True, slots=True)
+class Request:
+    """``delivers`` and ``pays`` are said of ``account``. ``amount`` is None where it is free of payment."""
+
+    tx_id: str
+    common_id: str
+    account: str
+    cash_account: str
+    counterparty: str
+    counterparty_cash_account: str
+    depository: str
+    delivers: bool
+    pays: bool
+    isin: str
+    quantity: Decimal
+    is_face_amount: bool
+    amount: Decimal | None
+    currency: str
+    trade_day: int
+    settle_day: int
+    on_hold: bool
+    allows_parts: bool | None
+    """None leaves it to the account's standing consent."""
+    transaction_type: str
+    other_depositories: tuple[str, ...] = ()
+    """Further names of the place of settlement or safekeeping. All must mean one register."""
+    other_security_ids: tuple[str, ...] = ()
+    gross_only: str = ""
+    """The element that forbids netting or novation, if any."""
+    aliases: tuple[tuple[str, str, str], ...] = ()
+    """For a party that is named without an account: its identifier, the issuer of that, and its LEI."""
+    proprietary_type: tuple[tuple[str, str], ...] = ()
+    """The elements of a proprietary transaction type, which takes the place of ``transaction_type``."""
+
+    @property
+    def type_element(self) -> dict[str, str | dict[str, str]]:
+        """The content of ``SctiesTxTp`` in the answers."""
+        if self.proprietary_type:
+            return {"Prtry": dict(self.proprietary_type)}
+        return {"Cd": self.transaction_type or "TRAD"}
+
+
+@dataclass(frozen=True, slots=True)
+class Cancellation:
+    """A request to cancel the instruction ``tx_id`` of ``account``. ``ledger_id`` is its ``MktInfrstrctrTxId``.
+
+    ``isin`` and ``quantity`` are those of the optional ``TxDtls``.
+    """
+
+    tx_id: str
+    account: str
+    delivers: bool
+    is_free: bool
+    ledger_id: str
+    isin: str
+    quantity: Decimal | None
+    is_face_amount: bool
+
+
+@dataclass(frozen=True, slots=True)
+class Envelope:
+    """A Document of a version that the gateway reads, and the application headers (head.001) beside it."""
+
+    document: Element
+    headers: tuple[Element, ...]
+
+    @classmethod
+    def open(cls, body: bytes) -> Envelope:
+        """Rejected unless the bytes are XML with one such Document."""
+        if len(body) > MOST_BYTES:
+            bulk = f"a well-formed bulk file of at most {MAX_FILE_BYTES // 2**20} MiB and {MAX_MESSAGES:,} messages"
+            what = f"it has more than {MOST_BYTES:,} bytes and is not {bulk}; only its beginning is kept"
+            raise Rejected(what, code="OTHR")
+        try:
+            root = parse_file(body)
+            document = document_in(root)
+        except InvalidInput as error:
+            raise Rejected(str(error), code="OTHR") from None
+        if message_of(document) not in READ:
+            what = "it is no Document of sese.023.001.07 to .13 or sese.020.001.05 to .09"
+            raise Rejected(what, why=f"it is {document.tag[:100]}", code="OTHR")
+        return cls(document, tuple(each for each in outermost(root) if each is not document))
+
+    @property
+    def is_cancellation(self) -> bool:
+        return family(message_of(self.document)) == family(CANCELLATION)
+
+    @property
+    def reference(self) -> str:
+        """The sender's identifier of the message; empty without a header."""
+        return next((_text(header, "BizMsgIdr")[:35] for header in self.headers), "")
+
+    def check(self, schemas: Path | None = None) -> None:
+        """Rejected if it is a copy, contradicts its header, or breaks its schema in the folder ``schemas``."""
+        message = message_of(self.document)
+        for header in self.headers:
+            for mark in ((each.text or "").strip() for each in _all(header, "CpyDplct")):
+                if mark != "DUPL":
+                    raise Rejected(f"it is a copy for information (CpyDplct {mark[:35]})", code="OTHR")
+            if (announced := _text(header, "MsgDefIdr")) not in ("", message):
+                raise Rejected(f"the header's MsgDefIdr is {announced[:35]}, but it is {message}", code="OTHR")
+        if schemas is not None:
+            _require_valid(message, official_faults(self.document, schemas))
+
+
+def _all(element: Element, path: str) -> list[Element]:
+    return element.findall("/".join(f"{{*}}{name}" for name in path.split("/")))
+
+
+def _text(element: Element, *paths: str, under: str = "") -> str:
+    """Of the first of these elements that is there."""
+    return next(((found.text or "").strip() for path in paths for found in _all(element, under + path)), "")
+
+
+def read_document(body: bytes) -> Element:
+    """Rejected unless the bytes are XML with one sese.023 or sese.020 that is not a copy for information."""
+    envelope = Envelope.open(body)
+    envelope.check()
+    return envelope.document
+
+
+def identity_of(document: Element) -> tuple[str, str]:
+    """TxId and account, as far as they can be read, of a message that may be invalid. A cancellation has no TxId."""
+    account = _text(document, *_ACCOUNT, under="SctiesSttlmTxInstr/QtyAndAcctDtls/")
+    account = account or _text(document, *_ACCOUNT, under="SctiesTxCxlReq/")
+    return _text(document, "SctiesSttlmTxInstr/TxId")[:35], account[:140]
+
+
+def cancellation_in(body: bytes) -> Envelope | None:
+    """Return the envelope of a cancellation request, valid or not; None for any other bytes."""
+    try:
+        envelope = Envelope.open(body)
+    except Rejected:
+        return None
+    return envelope if envelope.is_cancellation else None
+
+
+def read_cancellation(document: Element) -> Cancellation:
+    """Rejected where a sese.020 breaks its schema or has a refused element."""
+    root, under = _accepted(document), "AcctOwnrTxId/SctiesSttlmTxId/"
+    _require_one_account(root, "", "SAFE")
+    quantity = _text(root, *_QUANTITY, under="TxDtls/SttlmQty/Qty/")
+    return Cancellation(
+        tx_id=_needed(root, "REFE", "TxId", under=under),
+        account=_needed(root, "SAFE", *_ACCOUNT),
+        delivers=_text(root, "SctiesMvmntTp", under=under) == "DELI",
+        is_free=_text(root, "Pmt", under=under) == "FREE",
+        ledger_id=_text(root, "MktInfrstrctrTxId"),
+        isin=_text(root, "TxDtls/FinInstrmId/ISIN"),
+        quantity=Decimal(quantity) if quantity else None,
+        is_face_amount=bool(_all(root, "TxDtls/SttlmQty/Qty/FaceAmt")),
+    )
+
+
+def read_request(document: Element) -> Request:
+    """Rejected where it breaks its schema, lacks what the ledger needs, or asks for what the ledger cannot do."""
+    root = _accepted(document)
+    request = _request(root)
+    _require_one_account(root, "QtyAndAcctDtls/", "SAFE")
+    _require_one_account(root, "RcvgSttlmPties/Pty1/" if request.delivers else "DlvrgSttlmPties/Pty1/", "ICAG")
+    debtor = "CshPties/Dbtr/" if request.pays else "CshPties/Cdtr/"
+    if len({normalised(_text(root, *_CASH, under=each)) for each in ("QtyAndAcctDtls/", debtor)} - {""}) > 1:
+        raise Rejected(f"QtyAndAcctDtls/CshAcct and {debtor}CshAcct differ", code="CASH")
+    return request
+
+
+def _require_one_account(root: Element, under: str, code: str) -> None:
+    if all(_all(root, under + each) for each in _ACCOUNT):
+        raise Rejected(f"{under}SfkpgAcct and BlckChainAdrOrWllt exclude each other", code=code)
+
+
+def entered_request(body: bytes) -> Request:
+    """Return the terms of a sese.023 that has entered. It is not validated again: releases differ in that."""
+    return _request(Envelope.open(body).document[0])
+
+
+def _accepted(document: Element) -> Element:
+    """Return the root of a message that is valid and has no refused element."""
+    message = message_of(document)
+    if message not in READ:
+        raise Rejected(f"it is {document.tag[:100]}, which the gateway does not read", code="OTHR")
+    _require_valid(message, faults_of(document, message))
+    [part] = INCOMING[family(message)].parts
+    assert isinstance(part.content, Group)
+    if found := list(islice(refusals(document[0], part.content), _MAX_FAULTS)):
+        why = "; ".join(dict.fromkeys(each.why for each in found))
+        raise Rejected(
+            f"the ledger cannot follow {', '.join(each.element for each in found)}", why=why, code=found[0].code
+        )
+    return document[0]
+
+
+def _require_valid(message: str, faults: Iterable[str]) -> None:
+    if found := list(islice(faults, _MAX_FAULTS + 1)):
+        told = [fault.removeprefix("Document/SctiesSttlmTxInstr/") for fault in found[:_MAX_FAULTS]]
+        why = "; ".join(told) + ("; and more" if found[_MAX_FAULTS:] else "")
+        raise Rejected(f"it is not valid by {message}", why=why, code="OTHR")
+
+
+def _request(root: Element) -> Request:
+    delivers = _text(root, "SttlmTpAndAddtlParams/SctiesMvmntTp") == "DELI"
+    own, other = ("DlvrgSttlmPties/", "RcvgSttlmPties/") if delivers else ("RcvgSttlmPties/", "DlvrgSttlmPties/")
+    amounts, is_free = _all(root, "SttlmAmt/Amt"), _text(root, "SttlmTpAndAddtlParams/Pmt") == "FREE"
+    amount = Decimal(_text(root, "SttlmAmt/Amt") or 0) or None
+    if (amount is not None) if is_free else not amounts:
+        raise Rejected("SttlmAmt must be there if Pmt is APMT, and only then may it exceed 0", code="DMON")
+    pays = amount is not None and _text(root, "SttlmAmt/CdtDbtInd") == "DBIT"
+    settle_day = _day(root, "TradDtls/SttlmDt/Dt/", "DDAT")
+    if _all(root, "SttlmAmt/ValDt") and _day(root, "SttlmAmt/ValDt/", "DDAT") != settle_day:
+        raise Rejected("SttlmAmt/ValDt is not the settlement date", why="both legs settle together", code="DDAT")
+    own_cash, other_cash = ("CshPties/Dbtr/", "CshPties/Cdtr/") if pays else ("CshPties/Cdtr/", "CshPties/Dbtr/")
+    other_ids = [
+        " ".join(filter(None, (_text(each, "Id"), _text(each, "Sfx")))) for each in _all(root, "FinInstrmId/OthrId")
+    ]
+    places = (
+        _text(root, *_PARTY, under=f"{own}Dpstry/"),
+        _text(root, *_PLACE, under="QtyAndAcctDtls/SfkpgPlc/SfkpgPlcFrmt/"),
+    )
+    transaction_type = _text(root, "SttlmParams/SctiesTxTp/Cd")
+    return Request(
+        tx_id=_needed(root, "REFE", "TxId"),
+        common_id=_text(root, "SttlmTpAndAddtlParams/CmonId"),
+        account=_needed(root, "SAFE", *_ACCOUNT, under="QtyAndAcctDtls/"),
+        cash_account=_text(root, *_CASH, under="QtyAndAcctDtls/") or _text(root, *_CASH, *_PARTY, under=own_cash),
+        counterparty=_needed(root, "ICAG", *_ACCOUNT, *_PARTY, under=f"{other}Pty1/"),
+        counterparty_cash_account=_text(root, *_CASH, *_PARTY, under=other_cash),
+        depository=_text(root, *_PARTY, under=f"{other}Dpstry/"),
+        delivers=delivers,
+        pays=pays,
+        isin=_text(root, "FinInstrmId/ISIN") if other_ids else _needed(root, "DSEC", "FinInstrmId/ISIN"),
+        quantity=Decimal(_needed(root, "DQUA", *_QUANTITY, under="QtyAndAcctDtls/SttlmQty/Qty/")),
+        is_face_amount=bool(_all(root, "QtyAndAcctDtls/SttlmQty/Qty/FaceAmt")),
+        amount=amount,
+        currency=amounts[0].attrib["Ccy"] if amount else "",
+        trade_day=_day(root, "TradDtls/TradDt/Dt/", "DTRD"),
+        settle_day=settle_day,
+        on_hold=_text(root, "SttlmParams/HldInd/Ind") in _TRUE,
+        allows_parts={"PART": True, "NPAR": False}.get(_text(root, "SttlmParams/PrtlSttlmInd")),
+        transaction_type="BYIY" if transaction_type == "BIYI" else transaction_type,  # Renamed in version 9.
+        other_depositories=tuple(filter(None, places)),
+        other_security_ids=tuple(other_ids),
+        gross_only=next((path for path, values in _GROSS.items() if _text(root, f"SttlmParams/{path}") in values), ""),
+        aliases=tuple(
+            (_text(party, *_PARTY), _text(party, "Id/PrtryId/Issr"), _text(party, "LEI"))
+            for path in (f"{other}Pty1", "CshPties/Dbtr", "CshPties/Cdtr")
+            for party in _all(root, path)
+            if not _text(party, *_ACCOUNT, *_CASH)
+        ),
+        proprietary_type=tuple(
+            (path, text)
+            for path in ("Id", "Issr", "SchmeNm")
+            if (text := _text(root, f"SttlmParams/SctiesTxTp/Prtry/{path}"))
+        ),
+    )
+
+
+def _needed(root: Element, code: str, *paths: str, under: str = "") -> str:
+    if text := _text(root, *paths, under=under):
+        return text
+    raise Rejected(f"the ledger needs {under}{' or '.join(paths)}", code=code)
+
+
+def _day(root: Element, under: str, code: str) -> int:
+    text = _needed(root, code, "Dt", "DtTm", under=under)[:10]
+    try:
+        return day_of_text(text)
+    except ValueError:
+        raise Rejected(f"{under}Dt is {text}, before 1970", code=code) from None

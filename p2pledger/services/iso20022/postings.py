@@ -1,0 +1,298 @@
+"""The statement of transactions (semt.017): the securities that an account received and delivered in a period.
+
+A posting is a movement that changes the holding. Movements between the buckets of one account are not postings.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from decimal import Decimal
+from functools import reduce
+from typing import Any, Final
+
+from p2pledger.client.api.account_statement import Span, account_statement, entries_in
+from p2pledger.client.api.client import Client, RequestFailed
+from p2pledger.client.api.events import Changed, Event, Moved, events_of
+from p2pledger.client.api.index import Earlier, earlier
+from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
+from p2pledger.primitives.market.fails import part_id
+from p2pledger.primitives.names import asset_id, asset_text
+from p2pledger.primitives.responses.views import InstructionStatement, LegLine
+from p2pledger.primitives.text.dates import day_text, time_text
+from p2pledger.primitives.text.typed_times import read_day
+from p2pledger.services.iso20022.answering import Answers
+from p2pledger.services.iso20022.entering import is_security
+from p2pledger.services.iso20022.grammar import AMOUNT
+from p2pledger.services.iso20022.outgoing import Recipient, owner_and_account, references, side, written
+from p2pledger.services.iso20022.versions import POSTINGS
+
+MAX_POSTINGS: Final = 10_000
+_Content = dict[str, Any]
+_Business = tuple[bytes | None, str] | bytes | str
+_NET: Final = "net_settlement"
+_TYPES: Final = {
+    "trade_purchase": "TRAD", "trade_sale": "TRAD", _NET: "NETT", "issue": "ISSU",
+    "internal_transfer": "OWNI", "account_porting": "PORT", "allotment": "PLAC", "option_exercise": "ISSU",
+}  # fmt: skip
+"""The securities transaction type of a business cause, for postings without an instruction."""
+_EVENTS: Final = {
+    "split": "SPLF", "stock_dividend": "DVSE", "spin_off": "SOFF", "merger": "MRGR", "partial_call": "PCAL",
+    "tender": "TEND", "conversion": "CONV", "exercise": "EXRI", "rights": "RHDI",
+}  # fmt: skip
+"""The corporate action event type of a business cause."""
+
+
+async def statement_of_transactions(client: Client, answers: Answers, subject: bytes, first: str, last: str) -> bytes:
+    """Return the semt.017 of an account, or of a party's accounts, from day ``first`` to day ``last`` or to now.
+
+    It needs an index. InvalidInput ``not_expressible`` beyond ``MAX_POSTINGS``.
+    """
+    async with account_statement(client, subject, first, last) as statement:
+        spans, balances = statement.spans, statement.balances
+    opening, closing = (defaultdict[tuple[bytes, str], Decimal](Decimal) for _ in range(2))
+    for balance in balances:
+        if is_security(asset_id(balance.asset)):
+            opening[balance.account, balance.asset] += balance.opening
+            closing[balance.account, balance.asset] += balance.closing
+    span_of = {register: span for span in spans for register in span.registers}
+    assets = {asset: (asset_text(asset), decimals) for asset, decimals in answers.names.decimals.items()}
+    postings, reached, count = defaultdict[tuple[bytes, str], list[_Content]](list), opening.copy(), 0
+    height = max((span.closing.height for span in spans), default=0)
+    async with earlier(client, height) as past:
+        wholes = _Wholes(past, assets, {})
+        for account in dict.fromkeys(account for account, _ in opening):
+            async for block in entries_in(past, account, b"", spans):
+                events = events_of(account, block, 0, bytes.hex, assets.__getitem__)
+                writer = None
+                for moved in events:
+                    if not (isinstance(moved, Moved) and moved.change and (account, moved.asset) in opening):
+                        continue
+                    span = span_of[asset_id(moved.asset)[12:]]
+                    if not span.opening.height < moved.height <= span.closing.height:
+                        continue
+                    if (count := count + 1) > MAX_POSTINGS:
+                        what = f"the period has more than {MAX_POSTINGS:,} postings"
+                        raise InvalidInput(what, hint="Choose a shorter one", code="not_expressible")
+                    writer = writer or await _Block.of(answers, wholes, account, events)
+                    postings[account, moved.asset].append(await writer.posting(moved))
+                    reached[account, moved.asset] += moved.change
+    if reached != closing:
+        raise P2PLedgerError("the postings do not add up to the closing balances", hint="See 'p2pledger statement'")
+    to, details = Recipient(subject, answers.names, answers.settings), defaultdict[bytes, list[_Content]](list)
+    for (account, asset), lines in sorted(postings.items(), key=lambda item: item[0]):
+        isin, _, register = asset.partition("@")
+        details[account].append(
+            {
+                "FinInstrmId/ISIN": isin,
+                "SfkpgPlc/SfkpgPlcFrmt/Prtry": {"Tp": {"Id": "RGST", "Issr": "p2pledger"}, "Id": register},
+                "OpngBal": {"ShrtLngInd": "LONG", "OpngBal/Frst/Qty": _quantity(isin, opening[account, asset], to)},
+                "ClsgBal": {"ShrtLngInd": "LONG", "ClsgBal/Fnl/Qty": _quantity(isin, closing[account, asset], to)},
+                "Tx": lines,
+            }
+        )
+    begins = read_day(first)
+    ends = read_day(last) if last else max([begins, *(span.closing.time_ms // 86_400_000 for span in spans)])
+    has_others = bool(details.keys() - {subject})
+    content: _Content = {
+        "Pgntn": {"PgNb": 1, "LastPgInd": True},
+        "StmtGnlDtls": {
+            "StmtId": f"{subject[:7].hex()}-{begins}-{height}",
+            "StmtPrd/FrDtToDt": {"FrDt": day_text(begins), "ToDt": day_text(ends)},
+            "Frqcy/Cd": "ADHO",
+            "UpdTp/Cd": "COMP",
+            "StmtBsis/Cd": "SETT",
+            "ActvtyInd": bool(details),
+            "SubAcctInd": has_others,
+        },
+        **owner_and_account(subject, to),
+    }
+    if has_others:
+        content["SubAcctDtls"] = [
+            {**owner_and_account(account, to), "ActvtyInd": True, "FinInstrmDtls": lines}
+            for account, lines in details.items()
+        ]
+    else:
+        content["FinInstrmDtls"] = details.get(subject)
+    return written(POSTINGS, {"SctiesTxPstngRpt": content}, answers.settings)
+
+
+def _quantity(isin: str, units: Decimal, to: Recipient) -> _Content:
+    face = to.settings.face_values.get(isin)
+    return {"FaceAmt": units * face} if face else {"Unit": units}
+
+
+def _terms(leg: LegLine) -> tuple[str, str, str, Decimal]:
+    return leg.giver.hex(), leg.taker.hex(), asset_text(leg.asset), Decimal(leg.amount).scaleb(-leg.decimals)
+
+
+@dataclass(frozen=True, slots=True)
+class _Wholes:
+    """Finds the instruction from which a part or an allocation was cut.
+
+    A piece keeps that instruction's block of entry, and its identifier follows from that instruction's and its number.
+    """
+
+    past: Earlier
+    assets: dict[bytes, tuple[str, int]]
+    entered: dict[tuple[bytes, int], set[bytes]]
+
+    async def of(self, account: bytes, piece: InstructionStatement) -> bytes:
+        """Return the piece's own identifier if it is none, or the index no longer has that block."""
+        suffix = re.search(r"(/[0-9]{1,9})+\Z", piece.line.reference)
+        numbers = [int(each) for each in suffix[0].split("/")[1:]] if suffix else []
+        height = next(each.height for each in piece.moments if each.name == "entry")
+        for whole in await self._entered_at(account, height) if numbers else ():
+            # The first numbers may belong to the instruction's own reference.
+            if any(reduce(part_id, numbers[at:], whole) == piece.line.id for at in range(len(numbers))):
+                return whole
+        return piece.line.id
+
+    async def _entered_at(self, account: bytes, height: int) -> set[bytes]:
+        if (account, height) not in self.entered:
+            found = self.entered[account, height] = set()
+            with suppress(RequestFailed):
+                span = Span(await self.past.moment(height - 1), await self.past.moment(height), ())
+                async for block in entries_in(self.past, account, b"", [span]):
+                    events = events_of(account, block, 0, bytes.hex, self.assets.__getitem__)
+                    found.update(each.identifier for each in events if isinstance(each, Changed) and not each.before)
+        return self.entered[account, height]
+
+
+@dataclass(frozen=True, slots=True)
+class _Block:
+    """An account's events in one block.
+
+    A movement does not always name its instruction, so ``settled`` finds it by the terms of a leg. Each leg explains
+    one movement. ``moves``: the movements that change a holding, by their business.
+    """
+
+    answers: Answers
+    wholes: _Wholes
+    account: bytes
+    settled: dict[tuple[str, str, str, Decimal], list[tuple[bytes | None, InstructionStatement]]]
+    moves: dict[_Business, list[Moved]]
+
+    @classmethod
+    async def of(cls, answers: Answers, wholes: _Wholes, account: bytes, events: Sequence[Event]) -> _Block:
+        block, seen = cls(answers, wholes, account, defaultdict(list), defaultdict(list)), set[bytes]()
+        for event in events:
+            if isinstance(event, Moved) and event.change:
+                block.moves[_business(event)].append(event)
+            elif isinstance(event, Changed) and event.what == "instruction" and event.identifier not in seen:
+                if event.after.startswith("settled") and not event.before.startswith("settled"):
+                    told = await answers.principal((await answers.client.instruction(event.identifier)).statement)
+                    seen.update((told.line.id, told.pair))
+                    for leg in told.legs:
+                        block.settled[_terms(leg)].append((event.transaction, told))
+        return block
+
+    async def posting(self, moved: Moved) -> _Content:
+        to = Recipient(self.account, self.answers.names, self.answers.settings)
+        asset, told = asset_id(moved.asset), self._instruction_of(moved)
+        posting: _Content = {
+            "AcctOwnrTxId": moved.own_reference[:35].strip() or "NONREF",
+            "AcctSvcrTxId": f"{moved.height}-{moved.cursor.rpartition('-')[2]}",
+        }
+        if told is None:
+            payments = list(self._payments_beside(moved))
+            posting["TradId"] = _trade_of(moved) or None
+        else:
+            own, to = await self.answers.own_side(told.line.id, "", self.account)
+            if (whole := await self.wholes.of(self.account, own.told)) != own.told.line.id:
+                own, to = await self.answers.own_side(whole, "", self.account)
+            posting |= {**references(own.told, to), "CmonId": own.told.line.reference}
+            payments = list(self._payments_of(told, moved, to))
+        cause = moved.business_cause or moved.operation or moved.cause
+        activity, kind = "SETT", "SctiesTxTp"
+        code = to.request.type_element if to.request else {"Cd": "TRAD" if told else _type_of(moved)}
+        if event := _event_of(moved):
+            activity, kind, code = "CORP", "CorpActnEvtTp", {"Cd": event}
+        posting["TxDtls"] = {
+            "TxActvty/Cd": activity,
+            f"SttlmTxOrCorpActnEvtTp/{kind}": code if all(code.values()) else None,
+            "SctiesMvmntTp": "DELI" if moved.change < 0 else "RECE",
+            "Pmt": "APMT" if payments else "FREE",
+            "PstngQty/Qty": _quantity(moved.asset.partition("@")[0], moved.amount, to),
+            "PstngAmt": payments[0] if len(payments) == 1 else None,
+            "TradDt/Dt/Dt": told and day_text(told.trade_day),
+            "FctvSttlmDt/DtTm": time_text(moved.time_ms),
+            "SttlmDt/Dt/Dt": told and day_text(told.line.settle_day),
+            "DlvrgSttlmPties": side(bytes.fromhex(moved.source), asset, to) if moved.source else None,
+            "RcvgSttlmPties": side(bytes.fromhex(moved.target), asset, to) if moved.target else None,
+            "TxAddtlDtls": ": ".join(filter(None, (cause.replace("_", " "), moved.cause_detail))),
+        }
+        return posting
+
+    def _instruction_of(self, moved: Moved) -> InstructionStatement | None:
+        if moved.business_cause == _NET:  # A net may happen to equal one of its trades.
+            return None
+        candidates = self.settled.get((moved.source, moved.target, moved.asset, moved.amount), [])
+        fitting = [each for each in candidates if each[0] == moved.transaction and moved.operation != "transfer"]
+        if moved.cause_id:
+            fitting = [each for each in fitting if moved.cause_id in (each[1].line.id.hex(), each[1].pair.hex())]
+        if not fitting:
+            return None
+        found = next((each for each in fitting if each[1].line.id.hex() == moved.reference), fitting[0])
+        candidates.remove(found)
+        return found[1]
+
+    def _payments_of(self, told: InstructionStatement, moved: Moved, to: Recipient) -> Iterator[_Content | None]:
+        """Yield the payments of an instruction; None for one that several deliveries share."""
+        payments = [leg for leg in told.legs if not is_security(leg.asset)]
+        for leg in payments:
+            goes_along = moved.source == leg.giver.hex() or moved.target == leg.taker.hex()
+            pays = to.request.pays if to.request else (moved.change < 0) == goes_along
+            yield _amount(*_terms(leg)[2:], pays=pays) if len(told.legs) == len(payments) + 1 else None
+
+    def _payments_beside(self, moved: Moved) -> Iterator[_Content | None]:
+        """Yield the money that moved the other way for the same business; None where it is not for this alone."""
+        if moved.business_cause in ("free_delivery", "free_receipt") or not (key := _business(moved)):
+            return
+        money = [each for each in self.moves[key] if not is_security(asset_id(each.asset))]
+        if moved.business_cause == _NET:  # The net of the money is for all securities, and may go either way.
+            yield from (None for _ in money)
+            return
+        sums = defaultdict[str, Decimal](Decimal)
+        for each in money:
+            if (each.change < 0) != (moved.change < 0):
+                sums[each.asset] += each.amount
+        for asset, amount in sums.items():
+            yield _amount(asset, amount, pays=moved.change > 0) if len(self.moves[key]) == len(money) + 1 else None
+
+
+def _trade_of(moved: Moved) -> str:
+    """Return the identifier of a trade in an order book, with which the detail of its movements begins."""
+    found = re.match(r"trade (\w+)", moved.cause_detail) if moved.operation == "enter_trading_order" else None
+    return found[1] if found else ""
+
+
+def _business(moved: Moved) -> _Business:
+    """Return a key that the movements of one business share; empty if there is none."""
+    if subject := _trade_of(moved) or moved.cause_id or moved.cause_detail:
+        return moved.transaction, subject
+    return moved.transaction or moved.reference
+
+
+def _event_of(moved: Moved) -> str:
+    """Return the corporate action event type of a posting; empty if it belongs to none."""
+    if moved.business_cause == "split" and moved.change < 0:
+        return "SPLR"
+    return _EVENTS.get(moved.business_cause, "REDM" if moved.cause == "redemption" else "")
+
+
+def _type_of(moved: Moved) -> str:
+    """Return the securities transaction type of a posting without an instruction; empty if the standard has none."""
+    if moved.business_cause in ("repo_opening", "repo_closing"):
+        return "REPU" if (moved.change < 0) == (moved.business_cause == "repo_opening") else "RVPO"
+    return _TYPES.get(moved.business_cause, "")
+
+
+def _amount(money: str, amount: Decimal, *, pays: bool) -> _Content | None:
+    """None for an amount that the standard cannot express, which must not cost the whole statement."""
+    if amount != round(amount, AMOUNT.decimals):
+        return None
+    return {"Amt": {"@Ccy": money.partition("@")[0], "#": amount}, "CdtDbt": "DBIT" if pays else "CRDT"}

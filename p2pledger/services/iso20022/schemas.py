@@ -1,0 +1,196 @@
+"""Parses, checks and writes ISO 20022 XML.
+
+``faults_of`` checks a document against the gateway's own tables. ISO's schemas are not part of the package;
+``official_faults`` validates against them with lxml where the operator has them.
+"""
+
+from __future__ import annotations
+
+import codecs
+import re
+from collections.abc import Iterator, Mapping
+from decimal import Decimal
+from functools import lru_cache
+from importlib.util import find_spec
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final
+from xml.etree.ElementTree import Element, ParseError, SubElement, fromstring, indent, tostring
+from xml.parsers.expat import ExpatError, ParserCreate
+
+from p2pledger.primitives.errors import BadConfiguration, InvalidInput
+from p2pledger.primitives.text.saved_text import text_of
+from p2pledger.services.iso20022.elements import INCOMING
+from p2pledger.services.iso20022.grammar import faults
+from p2pledger.services.iso20022.outgoing_elements import OUTGOING
+from p2pledger.services.iso20022.versions import ADVICE, CONFIRMATION, HOLDINGS, INSTRUCTION, family
+
+if TYPE_CHECKING:
+    from lxml.etree import XMLSchema
+
+__all__ = ["ADVICE", "CONFIRMATION", "HOLDINGS", "INSTRUCTION", "faults_of", "parse", "require_packages", "write"]
+
+MAX_DEPTH: Final = 64
+MAX_NAME_LENGTH: Final = 256
+"""Of an element, an attribute or a namespace. The parser copies a namespace into every name that uses it."""
+_NOT_CHARSETS: Final = ("idna", "punycode", "unicode-escape", "raw-unicode-escape")
+"""Python's codecs that are not character sets. The first two take quadratic time."""
+_URN: Final = "urn:iso:std:iso:20022:tech:xsd:"
+_NOT_XML: Final = re.compile("[\x00-\x08\x0b\x0c\x0e-\x1f\ud800-\udfff\ufffe\uffff]")
+
+
+def require_packages() -> None:
+    """BadConfiguration ``missing_package`` without the extra ``messages``, which validation by ISO's schemas needs."""
+    if find_spec("lxml") is None:
+        hint = "In a clone of p2pledger, run: pip install '.[messages]'"
+        raise BadConfiguration("validation by schemas needs the package lxml", hint=hint, code="missing_package")
+
+
+def parse(data: bytes, message: str) -> Element:
+    """The one Document in a file, which may stand in an envelope with its header. InvalidInput ``bad_message``."""
+    document = document_in(parse_file(data))
+    if message_of(document) != message:
+        why = f"it is {document.tag[:100]}"
+        raise InvalidInput(f"it is no Document of {_URN}{message}", why=why, code="bad_message")
+    return document
+
+
+def parse_file(data: bytes) -> Element:
+    """Return the root element. InvalidInput ``bad_message`` if the bytes are no XML or exceed its limits."""
+    try:
+        text = decoded(data).lstrip()
+        _check_limits(text)
+        return fromstring(text)
+    except (ParseError, ExpatError, ValueError, LookupError) as error:
+        raise InvalidInput("it is not well-formed XML", why=str(error)[:200], code="bad_message") from None
+
+
+def outermost(element: Element) -> list[Element]:
+    """Return the application headers and the Documents of ISO 20022 that are not inside another."""
+    if message_of(element) or element.tag.rpartition("}")[2] == "AppHdr":
+        return [element]
+    return [found for child in element for found in outermost(child)]
+
+
+def document_in(root: Element) -> Element:
+    """Return the only Document of ISO 20022, or else what stands in its place. InvalidInput ``bad_message``."""
+    documents = list(filter(message_of, outermost(root)))
+    if len(documents) > 1:
+        what, hint = f"it holds {len(documents)} messages", "In a bulk file, each header must come before its message"
+        raise InvalidInput(what, hint=hint, code="bad_message")
+    return (*documents, *root.findall(".//{*}Document"), root)[0]
+
+
+def message_of(document: Element) -> str:
+    """Return the identifier of a Document's message, such as ``sese.023.001.11``; empty for any other element."""
+    found = re.fullmatch(rf"\{{{_URN}([a-z]{{4}}\.[0-9]{{3}}\.[0-9]{{3}}\.[0-9]{{2}})\}}Document", document.tag)
+    return found[1] if found else ""
+
+
+def decoded(data: bytes) -> str:
+    """Return the text of an XML file, by its declared or apparent encoding."""
+    declared = re.match(rb"<\?xml[^>]*encoding=[\"'](?!(?i:utf))([\w-]{1,64})", data)
+    if not declared:
+        return text_of(data, "the message", code="bad_message")
+    if (encoding := codecs.lookup(declared[1].decode()).name) in _NOT_CHARSETS:
+        raise LookupError(f"unknown encoding: {encoding}")
+    return data.decode(encoding)
+
+
+def refuse_doctype(*declared: object) -> None:
+    """Without a DOCTYPE there are no entities."""
+    raise InvalidInput("it has a DOCTYPE, which ISO 20022 does not allow", code="bad_message")
+
+
+def check_element(name: str, attributes: Mapping[str, str], depth: int) -> None:
+    """InvalidInput ``bad_message`` if a start tag exceeds the limits."""
+    if depth > MAX_DEPTH:
+        raise InvalidInput(f"it is nested more than {MAX_DEPTH} levels deep", code="bad_message")
+    namespaces = [value for key, value in attributes.items() if key.partition(":")[0] == "xmlns"]
+    if max(map(len, (name, *attributes, *namespaces))) > MAX_NAME_LENGTH:
+        raise InvalidInput(f"a name or namespace has more than {MAX_NAME_LENGTH} characters", code="bad_message")
+
+
+def _check_limits(text: str) -> None:
+    """Read the text without building a tree or expanding namespaces."""
+    depth = 0
+
+    def start(name: str, attributes: dict[str, str]) -> None:
+        nonlocal depth
+        depth += 1
+        check_element(name, attributes, depth)
+
+    def end(name: str) -> None:
+        nonlocal depth
+        depth -= 1
+
+    parser = ParserCreate()
+    parser.StartDoctypeDeclHandler, parser.StartElementHandler, parser.EndElementHandler = refuse_doctype, start, end
+    parser.Parse(text, True)
+
+
+def faults_of(document: Element, message: str) -> Iterator[str]:
+    """Yield a Document's breaches of its schema, each with a path, in the elements that the gateway reads or writes."""
+    return faults(document, (INCOMING | OUTGOING).get(family(message)), "Document", f"{{{_URN}{message}}}")
+
+
+def official_faults(document: Element, folder: Path) -> list[str]:
+    """Return a Document's breaches of ISO's schema, if the folder has it as a file such as ``sese.023.001.11.xsd``.
+
+    BadConfiguration if that file is no schema, or lxml is missing.
+    """
+    message = message_of(document)
+    path = folder / f"{message}.xsd"
+    if not path.is_file():
+        return []
+    require_packages()
+    from lxml import etree
+
+    schema, alone = _schema(path), Element(document.tag, document.attrib)
+    alone.extend(document)  # Without the text that follows it in an envelope.
+    if schema.validate(etree.fromstring(tostring(alone, "unicode"))):
+        return []
+    errors: Any = schema.error_log
+    return [each.message.replace(f"{{{_URN}{message}}}", "")[:300] for each in errors]
+
+
+@lru_cache(maxsize=32)
+def _schema(path: Path) -> XMLSchema:
+    from lxml import etree
+
+    try:
+        return etree.XMLSchema(etree.parse(str(path), etree.XMLParser(resolve_entities=False, no_network=True)))
+    except (etree.LxmlError, OSError) as error:
+        raise BadConfiguration("it is no XML schema", where=str(path), why=str(error)[:200]) from None
+
+
+def write(message: str, content: Mapping[str, Any]) -> bytes:
+    """A checked Document in UTF-8. InvalidInput ``not_expressible`` where a value does not fit the schema.
+
+    Keys are names of elements, or paths such as ``TradDt/Dt/Dt``; ``@Ccy`` is an attribute and ``#`` the text beside
+    it. A list repeats its element. None and empty texts are left out.
+    """
+    document = Element("Document", xmlns=_URN + message)
+    _fill(document, content)
+    indent(document)
+    data = f'<?xml version="1.0" encoding="UTF-8"?>\n{tostring(document, "unicode")}\n'.encode()
+    for fault in faults_of(parse(data, message), message):
+        raise InvalidInput(f"{message} cannot express this", why=fault, code="not_expressible")
+    return data
+
+
+def _fill(element: Element, content: Any) -> None:
+    if not isinstance(content, Mapping):
+        text = f"{content:f}" if isinstance(content, Decimal) else str(content)
+        element.text = text.lower() if isinstance(content, bool) else _NOT_XML.sub("\ufffd", text)
+        return
+    for path, value in content.items():
+        if path == "#":
+            _fill(element, value)
+        elif path.startswith("@"):
+            element.set(path[1:], value)
+        elif value not in (None, ""):
+            for item in value if isinstance(value, list) else [value]:
+                inner = element
+                for name in path.split("/"):
+                    inner = SubElement(inner, name)
+                _fill(inner, item)

@@ -1,0 +1,96 @@
+"""``messages/settings.toml``: what the names in messages mean on the ledger. All of it is optional."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from decimal import Decimal
+from pathlib import Path
+from typing import Final
+
+from p2pledger.engine.storage.files import read_bounded
+from p2pledger.primitives.errors import BadConfiguration
+from p2pledger.primitives.names import suggestion
+from p2pledger.primitives.text.saved_text import text_of, toml_of
+from p2pledger.services.iso20022.inbox import FOLDER
+from p2pledger.services.iso20022.versions import WRITTEN, family
+
+__all__ = ["SETTINGS_FILE", "Settings"]
+
+SETTINGS_FILE: Final = f"{FOLDER}/settings.toml"
+_TABLES: Final = ("accounts", "registers", "face_values", "securities")
+_BIC: Final = re.compile("[A-Z]{6}[A-Z2-9][A-NP-Z0-9]([A-Z0-9]{3})?")
+"""Stricter than the schemas' pattern, which many account numbers fit."""
+
+
+@dataclass(frozen=True, slots=True)
+class Settings:
+    """``accounts``: BIC, IBAN or account number -> party or account. ``registers``: depository, ISIN or currency ->
+    register. ``face_values``: ISIN -> face amount of one unit. ``calendar`` None: that of the security's register.
+
+    ``securities``: another identifier -> ISIN. ``versions``: outgoing versions to use instead of the defaults.
+    ``schemas``: a folder of ISO's schemas, against which messages are validated.
+    """
+
+    accounts: Mapping[str, str] = field(default_factory=dict)
+    registers: Mapping[str, str] = field(default_factory=dict)
+    face_values: Mapping[str, Decimal] = field(default_factory=dict)
+    calendar: str | None = None
+    securities: Mapping[str, str] = field(default_factory=dict)
+    versions: tuple[str, ...] = ()
+    schemas: Path | None = None
+
+    @classmethod
+    def load(cls, directory: Path) -> Settings:
+        """From a cluster's directory. BadConfiguration names what is wrong."""
+        path = directory / SETTINGS_FILE
+        if not path.exists():
+            return cls()
+        where = str(path)
+        given = toml_of(text_of(read_bounded(path), where, error=BadConfiguration), where, "it", error=BadConfiguration)
+        calendar, versions, schemas = given.pop("calendar", None), given.pop("versions", []), given.pop("schemas", None)
+        if calendar is not None and not (isinstance(calendar, str) and len(calendar.encode()) <= 16):
+            raise BadConfiguration("calendar must be a name in quotes, of at most 16 bytes", where=where)
+        if not isinstance(versions, list) or not all(each in WRITTEN for each in versions):
+            raise BadConfiguration(f"versions must be a list of some of {', '.join(WRITTEN)}", where=where)
+        if schemas is not None and not (isinstance(schemas, str) and any((path.parent / schemas).glob("*.xsd"))):
+            raise BadConfiguration("schemas must name a folder of .xsd files", where=where)
+        for name, table in given.items():
+            if name not in _TABLES:
+                hint = suggestion(name, (*_TABLES, "calendar", "versions", "schemas"))
+                raise BadConfiguration(f"there is no setting {name!r}", where=where, hint=hint)
+            if not isinstance(table, dict) or not all(type(each) in (str, int) for each in table.values()):
+                raise BadConfiguration(f'[{name}] must be a table of lines such as NAME = "value"', where=where)
+        tables = ({key: str(each) for key, each in given.get(name, {}).items()} for name in _TABLES)
+        accounts, registers, faces, securities = tables
+        for isin, face in faces.items():
+            if not re.fullmatch(r"[0-9]{1,12}(\.[0-9]{1,5})?", face) or not Decimal(face):
+                raise BadConfiguration(f"the face value of {isin} is {face!r}, not a positive number", where=where)
+        face_values = {isin: Decimal(face) for isin, face in faces.items()}
+        folder = None if schemas is None else path.parent / schemas
+        return cls(accounts, registers, face_values, calendar, securities, tuple(versions), folder)
+
+    def version_of(self, message: str) -> str:
+        """Return the version in which a message is written, given its default one."""
+        return next((each for each in self.versions if family(each) == family(message)), message)
+
+
+def normalised(identifier: str) -> str:
+    """Return an identifier in capitals and without spaces. A head office's BIC loses its branch code XXX."""
+    compact = "".join(identifier.split()).upper()
+    return compact[:8] if re.fullmatch("[A-Z0-9]{4}[A-Z]{2}[A-Z0-9]{2}XXX", compact) else compact
+
+
+def translated(table: Mapping[str, str], identifier: str) -> str | None:
+    """Return the entry for an identifier, or else the one that all its other spellings agree on."""
+    if identifier in table:
+        return table[identifier]
+    wanted = normalised(identifier)
+    found = {value for key, value in table.items() if normalised(key) == wanted}
+    return found.pop() if len(found) == 1 else None
+
+
+def bic_of(table: Mapping[str, str], *names: str) -> str:
+    """Return the first BIC that a table translates to one of these names; empty if there is none."""
+    return next((key for key, value in table.items() if value in names and _BIC.fullmatch(key)), "")

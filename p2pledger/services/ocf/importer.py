@@ -1,0 +1,319 @@
+"""One run of an import: read, check, create parties and assets, enter the history, issue the shares.
+
+Like ``importing/``, it keeps no state of its own. The ledger has the number and the digest of the entries so far, so a
+later run recognises its own beginning, and continues.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from functools import partial, reduce
+from hashlib import sha256
+from pathlib import Path
+from typing import Any, Final
+
+import trio
+
+from p2pledger.client.access.remote import Remote
+from p2pledger.client.api.cap_table import cap_table_of
+from p2pledger.client.api.client import ConnectionLost, Outcome, RequestFailed, TimedOut
+from p2pledger.primitives.chain.transactions import Operation
+from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
+from p2pledger.primitives.market.cap_table import (
+    MAX_ENTRY_BYTES,
+    MAX_IMPORTED,
+    ImportedHolding,
+    ImportHistory,
+    IssueImported,
+    PastEntry,
+)
+from p2pledger.primitives.market.cap_table_events import MAX_CERTIFICATES, chained
+from p2pledger.primitives.market.lookalikes import skeleton
+from p2pledger.primitives.market.vesting import LAST_DAY
+from p2pledger.primitives.names import AssetKind, asset_id, asset_text, isin_is_valid
+from p2pledger.primitives.responses.cap_table import CapTable
+from p2pledger.primitives.text.dates import DAY_MS
+from p2pledger.services.importing.market import Market
+from p2pledger.services.importing.run import exclusive
+from p2pledger.services.importing.sending import Job, Sender, refusal
+from p2pledger.services.importing.staging import Progress, Row, Staging, State
+from p2pledger.services.importing.standing import Standing
+from p2pledger.services.ocf.package import Item, Package, read_package
+from p2pledger.services.ocf.recorder import Identities
+from p2pledger.services.ocf.terms import clipped
+from p2pledger.services.ocf.translation import Plan, translate
+
+_AGAIN: Final = "Run the same import again: it continues, and enters nothing twice"
+
+
+@dataclass(frozen=True, slots=True)
+class Report:
+    """The outcome of an import.
+
+    ``classes`` and ``parties`` map the package's identifiers to assets and names. Of the journal's ``entries``, this
+    run ``entered`` some, or would have in a dry run. ``omitted`` names what the ledger does not keep. The import waits
+    for ``drafts``, each with the parties that have yet to sign it.
+    """
+
+    company: str
+    is_complete: bool
+    is_dry_run: bool
+    classes: Mapping[str, str]
+    parties: Mapping[str, str]
+    entries: int
+    entered: int
+    warnings: tuple[str, ...]
+    omitted: tuple[str, ...]
+    drafts: Mapping[str, tuple[str, ...]]
+
+
+async def import_package(
+    path: str | Path,
+    directory: str | Path,
+    *,
+    company: str = "",
+    register: str = "",
+    parties: Mapping[str, str] | None = None,
+    isins: Mapping[str, str] | None = None,
+    money: Sequence[str] = (),
+    dry_run: bool = False,
+    node: str = "",
+    timeout_s: float = 60.0,
+    progress: Progress = lambda stage, done, total: None,
+) -> Report:
+    """Import an OCF package into the network of a cluster's or an institution's ``directory``, with the keys there.
+
+    The issuer and the stakeholders become parties under their legal names, or under ``company`` and the names that
+    ``parties`` gives to their ids. New ones get keys in the directory. Each class becomes an asset in ``register``,
+    under the ISIN that ``isins`` gives to its id, or a made-up one. ``money`` names the assets in which exercise prices
+    are paid. Raises InvalidInput before anything is sent. After any other error, calling it again continues the import.
+    """
+    package = await trio.to_thread.run_sync(read_package, Path(path))
+    outline = await trio.to_thread.run_sync(translate, package, _placeholders(), LAST_DAY)
+    package = await trio.to_thread.run_sync(read_package, Path(path))  # Without the notes of that trial.
+    async with exclusive(Path(directory), progress):
+        remote = Remote(Path(directory))
+        try:
+            async with remote.connect(node=node) as client:
+                market = Market(remote, client)
+                await market.load()
+                with Staging() as staging:
+                    sender = Sender(market, staging, is_dry_run=dry_run, timeout_s=timeout_s)
+                    run = _Run(package, market, staging, sender, progress)
+                    await run.stage(outline, company, register, parties or {}, isins or {})
+                    return await run.enter(money, node)
+        except (TimedOut, ConnectionLost) as error:
+            error.hint = _AGAIN
+            raise
+
+
+def import_package_sync(path: str | Path, directory: str | Path, **options: Any) -> Report:
+    """``import_package`` for programs without Trio."""
+    return trio.run(partial(import_package, path, directory, **options))
+
+
+def _placeholders() -> Identities:
+    return Identities(
+        bytes(32),
+        lambda name: sha256(name.encode()).digest(),
+        lambda name: asset_id(f"{made_up_isin('', name)}@OCF"),
+        lambda currency: asset_id(f"{currency}@OCF"),
+    )
+
+
+def made_up_isin(company: str, share_class: str) -> str:
+    """Return an ISIN of the user-assigned country ZZ. It must never change: an import would not find its classes."""
+    digest = sha256(f"{skeleton(company)}\0{share_class}".encode()).digest()
+    body = "ZZ" + "".join("0123456789BCDFGHJKLMNPQRSTVWXYZ"[byte % 31] for byte in digest[:9])
+    return next(isin for digit in "0123456789" if isin_is_valid(isin := body + digit))
+
+
+class _Run:
+    def __init__(self, package: Package, market: Market, staging: Staging, sender: Sender, progress: Progress) -> None:
+        self._package, self._market, self._staging, self._sender = package, market, staging, sender
+        self._progress, self._standing = progress, Standing(market, staging)
+        self._company, self._register = "", ""
+        self._names: dict[str, str] = {}
+        self._assets: dict[str, bytes] = {}
+        self._origins: list[Item] = []
+
+    def _add(self, table: str, item: Item, *cells: str) -> None:
+        self._staging.add(table, self._staging.add_source(item.file), len(self._origins), cells)
+        self._origins.append(item)
+
+    def _raise_problem(self, hint: str) -> None:
+        for problem in self._staging.problems():
+            raise self._origins[problem.row].error(f"{problem.column}: {problem.cause}".lstrip(": "), hint=hint)
+
+    async def stage(
+        self, outline: Plan, company: str, register: str, parties: Mapping[str, str], isins: Mapping[str, str]
+    ) -> None:
+        """Check the parties and assets against the ledger, without writing."""
+        market, issuer = self._market, self._package.issuer
+        stakeholders, classes = self._package.by_id("stakeholders"), self._package.by_id("stock_classes")
+        for what, given, known in (("stakeholder", parties, stakeholders), ("class", isins, classes)):
+            for identifier in given.keys() - known.keys():
+                raise InvalidInput(f"the package has no {what} with the id {identifier}", code="usage")
+        if not ImportHistory.exists_in(market.rules_version):
+            raise InvalidInput(f"cap tables need rules version {ImportHistory.rules_version}", code="needs_newer_rules")
+        if not market.own:
+            hint = "Put the key file of a registered party into keys/"
+            raise InvalidInput("no party's keys are here", where=str(market.remote.directory), hint=hint, code="no_key")
+        own = (code for code, keeper in sorted(market.keepers.items()) if keeper in market.own[:1])
+        self._register = register.upper() or next(own, "")
+        if self._register not in market.keepers:
+            what = f"there is no register {register}" if register else "the key of no register's keeper is here"
+            raise InvalidInput(what, hint=f"Give --register {' or '.join(market.keepers)}", code="usage")
+        self._company = await self._party(issuer, company or issuer.text("legal_name"), "--company NAME", bool(company))
+        taken = {skeleton(self._company)}
+        for identifier in outline.holders:
+            item = stakeholders[identifier]
+            name = item.part("name").text("legal_name")
+            if skeleton(name) in taken and identifier not in parties:
+                name = f"{name} ({identifier})"
+                self._package.warnings.add("two stakeholders have one name, so one becomes", name)
+            name = parties.get(identifier, name)
+            if skeleton(name) in taken and not market.find_party(name):
+                self._names[identifier] = name
+            else:
+                self._names[identifier] = await self._party(
+                    item, name, f"--party {identifier}=NAME", identifier in parties
+                )
+            taken.add(skeleton(name))
+        for identifier, item in classes.items():
+            isin = isins.get(identifier, "").upper() or made_up_isin(self._company, identifier)
+            if not isin_is_valid(isin):
+                raise InvalidInput(f"{isin} is no ISIN with its check digit", code="usage")
+            decimals = str(outline.decimals[identifier])
+            self._assets[identifier] = asset = asset_id(f"{isin}@{self._register}")
+            name = market.assets[asset].name if asset in market.assets else clipped(item.text("name"), 64)
+            self._add("instruments", item, isin, self._register, name, self._company, decimals)
+        await self._standing.check()
+        self._raise_problem("--company, --party, --register and --isin choose other names")
+
+    async def _party(self, item: Item, name: str, option: str, is_chosen: bool) -> str:
+        """Anybody can register a name, so a namesake gets shares only if its key is here or the user has chosen it."""
+        market = self._market
+        if not 0 < len(name.encode()) <= 200:
+            raise item.error("a party's name has 1 to 200 bytes", hint=f"Give another with {option}")
+        if (account := market.find_party(name)) is None:
+            self._add("parties", item, name, "investor", self._package.issuer.text("country_of_formation"), "", "", "")
+            return name
+        if not market.keys_of(await market.read_policy(account)) and not is_chosen:
+            hint = f"Confirm it, or choose a new name, with {option}"
+            raise item.error(f"the ledger has a party {name}, whose key is not here", hint=hint, code="name_taken")
+        return market.name(account)
+
+    def _money(self, chosen: Sequence[bytes], currency: str) -> bytes:
+        market = self._market
+        known = [each for each in market.namesakes(currency) if market.assets[each].kind == AssetKind.MONEY]
+        if len(found := [each for each in known if each in chosen] or known) == 1:
+            return found[0]
+        if found:
+            hint = f"Give --money {' or '.join(map(asset_text, found))}"
+            raise InvalidInput(f"several moneys could pay exercise prices in {currency}", hint=hint, code="usage")
+        what = "the ledger has no such money yet, so the company must sign each exercise that is paid in"
+        self._package.warnings.add(what, currency)
+        return currency.encode().ljust(16, b"\0")
+
+    async def enter(self, money: Sequence[str], node: str) -> Report:
+        market, package, sender = self._market, self._package, self._sender
+        chosen = [asset_id(each) for each in money]
+        for asset in chosen:
+            if asset not in market.assets or market.assets[asset].kind != AssetKind.MONEY:
+                raise InvalidInput(f"there is no money {asset_text(asset)}", code="unknown_asset")
+        company = await market.account("company", self._company)
+        if not market.keys_of(company):
+            raise InvalidInput(
+                f"the key of {self._company} is not here", where=str(market.remote.directory), code="no_key"
+            )
+        accounts = {identifier: await market.account("name", name) for identifier, name in self._names.items()}
+        identities = Identities(company, accounts.__getitem__, self._assets.__getitem__, partial(self._money, chosen))
+        self._progress("checking", 0, 0)
+        plan = await trio.to_thread.run_sync(translate, package, identities, market.now_ms // DAY_MS)
+        package.note_unread()
+        table = await self._table(company, node)
+        if table is None:
+            for asset in self._assets.values():
+                if market.assets[asset].issued > market.assets[asset].redeemed:
+                    raise InvalidInput(f"{asset_text(asset)} has holders already", code="bad_history")
+        done = self._entered(plan, table)
+        await sender.load()
+        await self._standing.enter(sender)
+        self._raise_problem(_AGAIN)
+        is_ready = not sender.is_dry_run and not market.absent
+        if is_ready:
+            for first, entries in _batches(plan.entries, done):
+                await self._send(company, ImportHistory(company, first + 1, entries))
+                self._progress("entering the history", first + len(entries), len(plan.entries))
+            for holdings in _unissued(await self._table(company, node)):
+                await self._send(company, IssueImported(company, holdings))
+        return Report(
+            self._company,
+            is_ready,
+            sender.is_dry_run,
+            {identifier: asset_text(asset) for identifier, asset in self._assets.items()},
+            self._names,
+            len(plan.entries),
+            len(plan.entries) - done if is_ready or sender.is_dry_run else 0,
+            package.warnings.lines(),
+            package.omitted.lines(),
+            sender.drafts,
+        )
+
+    async def _table(self, company: bytes, node: str) -> CapTable | None:
+        """It reads as the company, which sees all stakes in a closed network too."""
+        market = self._market
+        if company in market.absent:
+            return None
+        try:
+            if market.reads_all:
+                return (await cap_table_of(market.client, company)).statement
+            async with Remote(market.remote.directory).connect(self._company, node) as client:
+                return (await cap_table_of(client, company)).statement
+        except RequestFailed as error:
+            if error.code != "unknown_company":
+                raise
+            return None
+
+    def _entered(self, plan: Plan, table: CapTable | None) -> int:
+        """Return how many entries need not be sent. Once a company is live, the ledger expires its options itself."""
+        if table is None:
+            return 0
+        digest = reduce(chained, plan.entries[: table.imported], b"")
+        if digest != table.digest or (table.is_live and table.imported < plan.stated):
+            hint = "A cap table is imported once. Give --company NAME to import this one as another company"
+            raise InvalidInput(f"{self._company} has another history on the ledger", hint=hint, code="bad_history")
+        return len(plan.entries) if table.is_live else table.imported
+
+    async def _send(self, company: bytes, operation: Operation) -> None:
+        def check(job: Job, outcome: Outcome) -> None:
+            if not outcome.ok:
+                raise P2PLedgerError("the import has stopped", why=refusal(outcome), hint=_AGAIN, code="refused")
+
+        await self._sender.enter([[Job(Row(0, 0, 0, State.NEW, 0, None), b"", (operation,), (company,))]], check)
+
+
+def _batches(entries: Sequence[PastEntry], first: int) -> Iterator[tuple[int, tuple[PastEntry, ...]]]:
+    while first < len(entries):
+        batch, size = list[PastEntry](), 0
+        for entry in entries[first : first + MAX_IMPORTED]:
+            if (size := size + len(entry.event)) <= MAX_ENTRY_BYTES:
+                batch.append(entry)
+        yield first, tuple(batch)
+        first += len(batch)
+
+
+def _unissued(table: CapTable | None) -> Iterator[tuple[ImportedHolding, ...]]:
+    assert table is not None, "its history has been entered"
+    stakes = [each for each in table.stakes if each.unissued != "0"]
+    if not stakes and not table.is_live:
+        yield ()
+    plain = []
+    for stake in stakes:
+        if len(stake.certificates) > MAX_CERTIFICATES:
+            yield (ImportedHolding(stake.asset, stake.account),)
+        else:
+            plain.append(ImportedHolding(stake.asset, stake.account))
+    yield from (tuple(plain[at : at + MAX_IMPORTED]) for at in range(0, len(plain), MAX_IMPORTED))

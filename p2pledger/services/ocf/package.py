@@ -1,0 +1,358 @@
+"""Reads and writes the files of an OCF package: a manifest and the files that it lists, in a folder or a zip.
+
+Reading is tolerant where the standard's own samples are flawed, and notes each flaw. It also notes every field that
+nobody has asked for, so that nothing is dropped in silence.
+"""
+
+from __future__ import annotations
+
+import io
+import json
+import posixpath
+import re
+import zipfile
+import zlib
+from collections import defaultdict
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from fractions import Fraction
+from hashlib import md5
+from pathlib import Path
+from typing import Any, Final, TypeVar
+
+from p2pledger.engine.storage.files import read_bounded, read_stream, write_durably
+from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.text.dates import day_of_text
+from p2pledger.primitives.text.display import visible
+from p2pledger.primitives.text.parsers import parse_json, unique_names
+
+_T = TypeVar("_T")
+
+VERSION: Final = "1.2.0"
+MANIFEST: Final = "Manifest.ocf.json"
+MAX_PACKAGE_BYTES: Final = 128 * 2**20
+FILES: Final = {
+    "stakeholders": "Stakeholders",
+    "stock_classes": "StockClasses",
+    "stock_plans": "StockPlans",
+    "stock_legend_templates": "StockLegends",
+    "vesting_terms": "VestingTerms",
+    "valuations": "Valuations",
+    "transactions": "Transactions",
+    "financings": "Financings",
+    "documents": "Documents",
+}
+"""The kinds of files, with the names under which they are written."""
+_NUMERIC: Final = re.compile(r"[+-]?[0-9]{1,30}(\.[0-9]{1,10})?")
+_STANDARD_FIELDS: Final = frozenset(
+    [
+        "address",
+        "addresses",
+        "base_price",
+        "board_approval_date",
+        "comments",
+        "consideration_text",
+        "contact_info",
+        "conversion_price",
+        "conversion_rights",
+        "converts_to_future_round",
+        "cost_basis",
+        "country_subdivision_of_formation",
+        "current_relationship",
+        "dba",
+        "description",
+        "early_exercisable",
+        "email",
+        "exercise_price",
+        "first_name",
+        "initial_shares_authorized",
+        "issuance_type",
+        "issuer_assigned_id",
+        "last_name",
+        "liquidation_preference_multiple",
+        "name",
+        "option_grant_type",
+        "par_value",
+        "participation_cap_multiple",
+        "phone",
+        "price_per_share",
+        "primary_contact",
+        "reason_text",
+        "release_price",
+        "rounding_type",
+        "security_law_exemptions",
+        "settlement_date",
+        "share_numbers_issued",
+        "stakeholder_type",
+        "stock_legend_ids",
+        "stockholder_approval_date",
+        "tax_ids",
+        "termination_exercise_windows",
+        "vesting_terms_id",
+        "vestings",
+    ]
+)
+"""The fields of the standard that an import may leave unread."""
+
+
+class Notes:
+    """Sentences, each with the objects that it concerns."""
+
+    def __init__(self) -> None:
+        self._subjects: defaultdict[str, dict[str, None]] = defaultdict(dict)
+
+    def add(self, sentence: str, subject: str) -> None:
+        self._subjects[sentence][subject] = None
+
+    def lines(self) -> tuple[str, ...]:
+        return tuple(
+            visible(f"{sentence}: {', '.join([*subjects][:3])}")
+            + f" and {len(subjects) - 3:,} more" * (len(subjects) > 3)
+            for sentence, subjects in self._subjects.items()
+        )
+
+
+class Item:
+    """An object of a package, or a part of one. Each accessor raises InvalidInput for a missing or mistyped field."""
+
+    def __init__(self, values: object, file: str, parent: Item | None = None) -> None:
+        self.file, self._parts, self._read = file, dict[str, list[Item]](), {"id", "object_type"}
+        if not isinstance(values, dict):
+            raise InvalidInput("an object is expected", where=f"{file} {parent.id}" if parent else file, code="bad_ocf")
+        self._values: dict[str, Any] = values
+        self.id: str = parent.id if parent else ""
+        self.type: str = parent.type if parent else ""
+
+    def error(self, what: str, *, code: str = "bad_ocf", hint: str = "") -> InvalidInput:
+        return InvalidInput(
+            visible(what), where=visible(f"{self.file} {self.type} {self.id}".strip()), hint=hint, code=code
+        )
+
+    def has(self, name: str) -> bool:
+        return self._values.get(name) not in (None, "", [])
+
+    def is_empty_text(self, name: str) -> bool:
+        return self._values.get(name) == ""
+
+    def _get(self, name: str, kind: type[_T], what: str, default: _T | None) -> _T:
+        self._read.add(name)
+        if not self.has(name):
+            if default is None:
+                raise self.error(f"{name} is missing")
+            return default
+        if type(value := self._values[name]) is not kind:
+            raise self.error(f"{name} must be {what}")
+        return value
+
+    def text(self, name: str, default: str | None = None) -> str:
+        if type(self._values.get(name)) is int:
+            self._values[name] = str(self._values[name])
+        return self._get(name, str, "a text", default).encode(errors="replace").decode()
+
+    def texts(self, name: str) -> list[str]:
+        found = self._get(name, list, "a list", [])
+        if not all(isinstance(each, str) for each in found):
+            raise self.error(f"{name} must be a list of texts")
+        return [each.encode(errors="replace").decode() for each in found if each]
+
+    def flag(self, name: str) -> bool:
+        return self._get(name, bool, "true or false", False)
+
+    def numeric(self, name: str, default: str | None = None) -> str:
+        if not _NUMERIC.fullmatch(text := self.text(name, default)):
+            raise self.error(f"{name} is {text[:40]!r}, which is no number of up to ten decimals")
+        return text
+
+    def number(self, name: str) -> Fraction:
+        if (number := Fraction(self.numeric(name))) < 0:
+            raise self.error(f"{name} is negative")
+        return number
+
+    def integer(self, name: str) -> int:
+        if (number := self.number(name)).denominator > 1:
+            raise self.error(f"{name} must be a whole number")
+        return int(number)
+
+    def ratio(self, name: str) -> Fraction:
+        part = self.part(name)
+        if not (denominator := part.number("denominator")):
+            raise self.error(f"the denominator of {name} is 0")
+        return part.number("numerator") / denominator
+
+    def day(self, name: str) -> int:
+        try:
+            day = day_of_text(self.text(name))
+        except ValueError:
+            day = 0
+        if not day:
+            raise self.error(f"{name} is {self.text(name)[:40]!r}, which is no date after 1970-01-01")
+        return day
+
+    def choice(self, name: str, choices: Mapping[str, _T], default: str | None = None) -> _T:
+        if (text := self.text(name, default)) not in choices:
+            raise self.error(f"{name} is {text[:40]!r}, which is none of {', '.join([*choices][:8])}")
+        return choices[text]
+
+    def part(self, name: str) -> Item:
+        if name not in self._parts:
+            self._parts[name] = [Item(self._get(name, dict, "an object", None), self.file, self)]
+        return self._parts[name][0]
+
+    def parts(self, name: str) -> list[Item]:
+        if name not in self._parts:
+            self._parts[name] = [Item(each, self.file, self) for each in self._get(name, list, "a list", [])]
+        return self._parts[name]
+
+    def skip(self, *names: str) -> None:
+        """Mark fields, by default all, as dealt with."""
+        self._read.update(names or self._values)
+        if not names:
+            self._parts.clear()
+
+    def unread(self) -> Iterator[str]:
+        """Yield the fields that have a value, but that no accessor has read."""
+        yield from (name for name in self._values if name not in self._read and self.has(name))
+        yield from (name for parts in self._parts.values() for part in parts for name in part.unread())
+
+
+@dataclass(slots=True)
+class Package:
+    """``items``: the objects of each kind of ``FILES``. ``omitted`` names what the ledger does not keep."""
+
+    issuer: Item
+    items: dict[str, list[Item]]
+    warnings: Notes = field(default_factory=Notes)
+    omitted: Notes = field(default_factory=Notes)
+
+    def by_id(self, kind: str) -> dict[str, Item]:
+        found: dict[str, Item] = {}
+        for item in self.items[kind]:
+            if found.setdefault(item.text("id"), item) is not item:
+                raise item.error("two objects have this id")
+        return found
+
+    def omit(self, item: Item, what: str = "") -> None:
+        self.omitted.add(what or item.type, item.id)
+        item.skip()
+
+    def commented_day(self, item: Item, start: str) -> int:
+        """Return the date that an export has written after these words in a comment, or 0."""
+        day = 0
+        for comment in item.texts("comments"):
+            if comment.startswith(start):
+                day = Item({"comments": comment.removeprefix(start)}, item.file, item).day("comments")
+            else:
+                self.omitted.add(f"comments of {item.type}", item.id)
+        return day
+
+    def note_unread(self) -> None:
+        for item in (self.issuer, *(item for items in self.items.values() for item in items)):
+            for name in item.unread():
+                if name in _STANDARD_FIELDS:
+                    self.omitted.add(f"{name} of {item.type}", item.id)
+                else:
+                    self.warnings.add(
+                        f"the standard has no field {name[:40]} in {item.type}, so it is ignored", item.id
+                    )
+
+
+def read_package(path: Path) -> Package:
+    """Read a folder, a manifest or a zip. Raises InvalidInput."""
+    try:
+        if not path.is_dir() and (path.suffix.lower() == ".zip" or zipfile.is_zipfile(path)):
+            with zipfile.ZipFile(path) as archive:
+
+                def from_zip(name: str, limit: int) -> bytes:
+                    if (member := names.get(name)) is None:
+                        raise FileNotFoundError(2, "No such file in the zip", name)
+                    with archive.open(member) as file:
+                        return read_stream(file, name, limit)
+
+                names = {posixpath.normpath(name): name for name in archive.namelist()}
+                return _read(from_zip, _manifest_among(path, [*names]))
+        folder = path if path.is_dir() else path.parent
+        manifest = _manifest_among(path, [each.name for each in path.iterdir()]) if path.is_dir() else path.name
+        return _read(lambda name, limit: read_bounded(folder / name, limit), manifest)
+    except OSError as error:
+        why, where = error.strerror or str(error), str(error.filename or path)
+        raise InvalidInput("the package cannot be read", where=where, why=why, code="bad_ocf") from None
+    except (zipfile.BadZipFile, zlib.error, EOFError, RuntimeError, UnicodeError) as error:
+        raise InvalidInput("the zip cannot be read", where=str(path), why=str(error), code="bad_ocf") from None
+
+
+def _manifest_among(path: Path, names: Sequence[str]) -> str:
+    found = [name for name in names if re.fullmatch(r"(?!\.).*manifest.*\.json", posixpath.basename(name).lower())]
+    if len(found) != 1:
+        what = f"there are several manifests: {', '.join(sorted(found)[:3])}" if found else f"there is no {MANIFEST}"
+        raise InvalidInput(what, where=str(path), hint="Give a package's folder, manifest or zip", code="bad_ocf")
+    return found[0]
+
+
+def _parsed(data: bytes, name: str) -> Item:
+    try:
+        return Item(parse_json(data, make_object=unique_names, decimal=str), name)
+    except ValueError as error:
+        raise InvalidInput("the file is not JSON", where=name, why=str(error), code="bad_ocf") from None
+
+
+def _read(read: Callable[[str, int], bytes], name: str) -> Package:
+    manifest, left = _parsed(read(name, MAX_PACKAGE_BYTES), name), MAX_PACKAGE_BYTES
+    if manifest.text("file_type", "") != "OCF_MANIFEST_FILE":
+        raise manifest.error("this is no OCF manifest", hint=f"Give the package's {MANIFEST}, or its folder")
+    package = Package(manifest.part("issuer"), {kind: [] for kind in FILES})
+    package.issuer.type, package.issuer.id = "ISSUER", package.issuer.text("id", "issuer")
+    if not (version := manifest.text("ocf_version")).startswith("1."):
+        raise manifest.error(f"it is of OCF {version[:40]}, and only version 1 can be read")
+    if version != VERSION:
+        package.warnings.add(f"it is read as OCF {VERSION}, but states another version", version[:40])
+    for kind, items in package.items.items():
+        for entry in manifest.parts(f"{kind}_files"):
+            relative = posixpath.normpath(entry.text("filepath").replace("\\", "/"))
+            if relative.startswith(("/", "../")) or "\0" in relative:
+                raise manifest.error(f"the file {relative!r} is outside the package")
+            left -= len(data := read(posixpath.join(posixpath.dirname(name), relative), left))
+            if entry.text("md5", "").lower() != md5(data, usedforsecurity=False).hexdigest():
+                package.warnings.add("the manifest's MD5 sum does not fit", relative)
+            file = _parsed(data, relative)
+            if file.text("file_type") != f"OCF_{kind.upper()}_FILE":
+                raise file.error(f"the manifest lists it among {kind}, but its file_type differs")
+            for part in file.parts("items"):
+                part.id = part.text("id")
+                part.type = part.text("object_type").replace("PLAN_SECURITY", "EQUITY_COMPENSATION")
+                items.append(part)
+    return package
+
+
+def files_of(issuer: object, items: Mapping[str, Sequence[object]], as_of: str, generated_at: str) -> dict[str, bytes]:
+    """Return the files of a package by name, the manifest last."""
+
+    def encoded(value: object) -> bytes:
+        return json.dumps(value, indent=2, ensure_ascii=False).encode() + b"\n"
+
+    manifest = {"ocf_version": VERSION, "file_type": "OCF_MANIFEST_FILE", "issuer": issuer}
+    manifest |= {"as_of": as_of, "generated_at": generated_at}
+    files = {}
+    for kind, stem in FILES.items():
+        listed = []
+        if items.get(kind):
+            data = files[f"{stem}.ocf.json"] = encoded({"file_type": f"OCF_{kind.upper()}_FILE", "items": items[kind]})
+            listed.append({"filepath": f"./{stem}.ocf.json", "md5": md5(data, usedforsecurity=False).hexdigest()})
+        manifest[f"{kind}_files"] = listed
+    return {**files, MANIFEST: encoded(manifest)}
+
+
+def write_files(files: Mapping[str, bytes], path: Path) -> None:
+    """Write a new zip if the path ends in ``.zip``, else a new or empty folder."""
+    if path.exists() and not (path.is_dir() and path.suffix.lower() != ".zip" and not any(path.iterdir())):
+        raise InvalidInput(f"{path} exists already", hint="Name a new folder or zip", code="exists")
+    try:
+        if path.suffix.lower() == ".zip":
+            with zipfile.ZipFile(buffer := io.BytesIO(), "w", zipfile.ZIP_DEFLATED) as archive:
+                for name, data in files.items():
+                    archive.writestr(name, data)
+            return write_durably(path, buffer.getvalue())
+        path.mkdir(parents=True, exist_ok=True)
+        for name, data in files.items():
+            write_durably(path / name, data)
+    except OSError as error:
+        raise InvalidInput(f"{path} cannot be written", why=error.strerror or "", code="file_system") from None

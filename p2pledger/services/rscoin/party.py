@@ -1,0 +1,105 @@
+"""A party's session with the ledger, for the notes of one money."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from decimal import Decimal
+from typing import Final
+
+from p2pledger.client.api.client import Client, Outcome, RequestFailed
+from p2pledger.client.api.ledger import Ledger
+from p2pledger.client.api.references import with_accounts
+from p2pledger.client.api.signing import keys_for, policy_keys
+from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.keys import Keypair
+from p2pledger.primitives.market.rscoin import scheme_id
+from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.notation.values import Names, field_value
+from p2pledger.primitives.responses.rscoin import RscoinScheme
+from p2pledger.primitives.schema import fields
+from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.text.amounts import amount_of
+from p2pledger.services.rscoin.protocol import Period
+
+KEY_PREFIX: Final = "key:"
+
+
+async def account_named(client: Client, names: Names, who: str) -> bytes:
+    return bytes(field_value(fields.Account("party"), who, await with_accounts(client, names, who)))
+
+
+async def key_named(client: Client, names: Names, who: str) -> bytes:
+    """Return the key of ``key:HEX``, or the only key of a party's account."""
+    if who.startswith(KEY_PREFIX):
+        return bytes(field_value(fields.PublicKey("key"), who.removeprefix(KEY_PREFIX), Names()))
+    keys = await policy_keys(client, await account_named(client, names, who))
+    if len(keys) != 1:
+        raise InvalidInput(f"{who} has no single key", hint="Ask for its key, and write key:HEX", code="no_single_key")
+    return keys[0]
+
+
+def asset_named(names: Names, asset: str) -> bytes:
+    identifier = bytes(field_value(fields.AssetName("asset"), asset, names))
+    if identifier not in names.decimals:
+        raise InvalidInput(f"there is no asset {asset_text(identifier)}", code="unknown_asset")
+    return identifier
+
+
+@dataclass(frozen=True, slots=True)
+class Party:
+    """An account with the keys that sign for it. The first of them owns its notes, and speaks to mintettes."""
+
+    client: Client
+    names: Names
+    account: bytes
+    keypairs: Sequence[Keypair]
+    asset: bytes
+
+    @classmethod
+    async def of(cls, ledger: Ledger, who: str, asset: str, *keypairs: Keypair) -> Party:
+        """Raises InvalidInput for an unknown name, or ``no_key`` if the keys cannot sign for the account."""
+        client, names = ledger.client, await ledger.names(fresh=True)
+        account = await account_named(client, names, who)
+        return cls(
+            client, names, account, await keys_for(client, [account], keypairs, names), asset_named(names, asset)
+        )
+
+    @property
+    def keypair(self) -> Keypair:
+        return self.keypairs[0]
+
+    @property
+    def scheme_id(self) -> bytes:
+        return scheme_id(self.client.genesis.network_id, self.asset)
+
+    async def scheme(self) -> RscoinScheme:
+        """Return the current period. Raises RequestFailed ``no_rscoin`` before the first."""
+        return (await self.client.view(RscoinScheme, "rscoin", self.asset)).statement
+
+    async def scheme_if_any(self) -> RscoinScheme | None:
+        try:
+            return await self.scheme()
+        except RequestFailed as error:
+            if error.code != "no_rscoin":
+                raise
+            return None
+
+    def period_of(self, scheme: RscoinScheme) -> Period:
+        """Raises InvalidInput ``no_rscoin`` if the scheme has ended."""
+        if not scheme.mintettes:
+            raise InvalidInput("the central bank has ended the notes of this money", code="no_rscoin")
+        return Period(self.scheme_id, scheme.period, scheme.mintettes, scheme.roots)
+
+    async def send(self, operation: Operation) -> Outcome:
+        return await self.client.transact([operation], self.account, self.keypairs)
+
+    def units(self, amount: str | int | Decimal) -> int:
+        """Return the smallest units of a decimal amount."""
+        if isinstance(amount, bool | float):
+            raise InvalidInput("an amount is a string, an int or a Decimal", code="bad_amount")
+        text = f"{amount:f}" if isinstance(amount, Decimal) else str(amount)
+        return int(field_value(fields.Amount("amount"), text, self.names, self.asset))
+
+    def amount(self, units: int) -> Decimal:
+        return amount_of(units, self.names.decimals[self.asset])

@@ -1,0 +1,41 @@
+"""``python -m p2pledger.services.web FOLDER DESCRIPTOR``: serves a node's HTTP API on an inherited listening socket.
+
+``launcher.py`` starts it. It exits when its standard input closes, so it never outlives its parent.
+"""
+
+from __future__ import annotations
+
+import gc
+import os
+import signal
+import socket
+import sys
+import threading
+from pathlib import Path
+
+if __name__ == "__main__":
+    gc.disable()  # Nothing of what is imported is garbage.
+
+import trio
+
+from p2pledger.services.web.serving import give_way, serve
+
+__all__ = ["main"]
+
+
+def _end_with_input() -> None:
+    os.read(sys.stdin.fileno(), 1)
+    os._exit(0)
+
+
+def main() -> None:
+    signal.signal(signal.SIGHUP, signal.SIG_IGN)
+    give_way()
+    threading.Thread(target=_end_with_input, daemon=True).start()
+    trio.run(serve, Path(sys.argv[1]), socket.socket(fileno=int(sys.argv[2])), lambda address: None, trio.sleep_forever)
+
+
+if __name__ == "__main__":
+    gc.freeze()
+    gc.enable()
+    main()

@@ -1,0 +1,258 @@
+"""Blocks and their transactions, in readable notation."""
+
+from __future__ import annotations
+
+import re
+from array import array
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import suppress
+from typing import Annotated, Any, Final
+
+from p2pledger import core
+from p2pledger.engine.network.contents import concerns
+from p2pledger.primitives.chain.parameters import limits_of
+from p2pledger.primitives.chain.transactions import Operation, SignedTransaction
+from p2pledger.primitives.codec import encode
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.notation.operations import Names, operation_plain
+from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason, sentence_of
+from p2pledger.primitives.schema.field_types import Digest
+from p2pledger.primitives.schema.forms import operation_name, within
+from p2pledger.services.web.read_context import Look
+from p2pledger.services.web.resources import Limit, Resource, read
+from p2pledger.services.web.votes import Step, VoteLine, steps_of, votes_of
+
+__all__ = ["RESOURCES", "BlockLine", "BlockName", "OperationLine", "block_line", "height_named", "operation_lines"]
+
+Height = Annotated[str, within(0, 20)]
+BlockName = Annotated[str, within(1, 64)]
+
+
+@dataclass(frozen=True, slots=True)
+class BlockLine:
+    """A final block. ``proposer`` is the validator's name. ``refused`` counts its refused transactions; it is null
+    unless the reader may read everything."""
+
+    height: int
+    id: bytes
+    time_ms: int
+    proposer: str
+    epoch: int
+    view: int
+    transactions: int
+    refused: int | None
+
+
+@dataclass(frozen=True, slots=True)
+class Blocks:
+    """The newest first."""
+
+    lines: tuple[BlockLine, ...]
+    next: str
+
+
+@dataclass(frozen=True, slots=True)
+class BlockAnswer:
+    """``state_root`` and ``receipts_root`` are those after the block before; the next header has its own."""
+
+    block: BlockLine
+    parent: bytes
+    proposer_key: bytes
+    batches: tuple[bytes, ...]
+    parent_state_root: bytes
+    parent_receipts_root: bytes
+    rules_version: int
+    steps: tuple[Step, ...]
+    votes: tuple[VoteLine, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class OperationLine:
+    """An operation by its name, with its fields as people write them (docs/reference/operations.md)."""
+
+    operation: str
+    fields: Mapping[str, Any]
+
+
+@dataclass(frozen=True, slots=True)
+class TransactionLine:
+    """``code`` is the outcome, and ``reason`` its description. ``refused_operation`` counts from 0. ``rule`` names the
+    rule or guard that refused it, if any."""
+
+    index: int
+    id: bytes
+    code: str
+    reason: str
+    refused_operation: int | None
+    rule: str
+    fee_payer: bytes
+    signers: tuple[bytes, ...]
+    operations: tuple[OperationLine, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class Transactions:
+    """The transactions of a block that the reader may see, in order."""
+
+    block: BlockLine
+    lines: tuple[TransactionLine, ...]
+    next: str
+
+
+@dataclass(frozen=True, slots=True)
+class TransactionAnswer:
+    """``transaction`` is null if it concerns other parties: then only its outcome is given. ``signed_for`` lists the
+    readable accounts that it needed, and whose keys have signed it."""
+
+    id: bytes
+    code: str
+    reason: str
+    rule: str
+    block: BlockLine
+    transaction: TransactionLine | None
+    steps: tuple[Step, ...]
+    signed_for: tuple[bytes, ...] = ()
+
+
+def block_line(look: Look, height: int) -> BlockLine:
+    """One block in a list."""
+    look.past.require_state(max(0, height - 1))
+    header = look.block(height).header
+    ids, codes, _ = look.past.index.receipts(height)
+    refused = len(ids) // 32 - array("H", codes)[::2].count(0) if look.scope.reads_all else None
+    proposer = look.validator(header.proposer)
+    return BlockLine(height, header.id, header.time_ms, proposer, header.epoch, header.view, len(ids) // 32, refused)
+
+
+def blocks(look: Look, after: Height = "", limit: Limit = 50) -> Blocks:
+    """Final blocks, the newest first."""
+    newest = min(_number(after) - 1, look.height) if after else look.height
+    # A page ends with the oldest block that is kept. The next one then says from which height on one can ask.
+    below = -1 if (first := look.past.first_height) == 1 else min(first, newest) - 1
+    lines = tuple([block_line(look, height) for height in range(newest, max(below, newest - limit), -1)])
+    return Blocks(lines, str(lines[-1].height) if lines and lines[-1].height else "")
+
+
+def _number(text: str) -> int:
+    if not re.fullmatch("[0-9]{1,18}", text):
+        raise InvalidInput(f"{text[:80]!r} is not a height", hint="Give a whole number", code="bad_height")
+    return int(text)
+
+
+def height_named(look: Look, named: str) -> int:
+    """Return the height of a block that is given by height or identifier."""
+    if re.fullmatch("[0-9a-fA-F]{64}", named):
+        height = look.past.finals.height_of(bytes.fromhex(named))
+        if height is None and bytes.fromhex(named) == look.past.genesis.block.id:
+            height = 0
+    else:
+        height = _number(named)
+    if height is None or height > look.height:
+        hint = f"The newest height that can be read is {look.height}"
+        raise InvalidInput(f"there is no final block {named}", hint=hint, code="unknown_block")
+    return height
+
+
+def block(look: Look, block: BlockName) -> BlockAnswer:
+    """One final block, by its height or identifier."""
+    height = height_named(look, block)
+    line, found = block_line(look, height), look.block(height)
+    header = found.header
+    return BlockAnswer(
+        line,
+        header.parent,
+        header.proposer,
+        found.digests,
+        header.parent_state_root,
+        header.parent_receipts_root,
+        header.protocol_version,
+        steps_of(look, header),
+        votes_of(look, header),
+    )
+
+
+def transactions(look: Look, block: BlockName, after: Height = "", limit: Limit = 100) -> Transactions:
+    """The transactions of a block, with their operations and outcomes."""
+    height, first = height_named(look, block), _number(after) + 1 if after else 0
+    lines: list[TransactionLine] = []
+    _, codes, rules = look.past.index.receipts(height)
+    for index, _, data in _signed(look, height, first):
+        if not concerns(look.scope, data):
+            continue
+        if len(lines) == limit:
+            return Transactions(block_line(look, height), tuple(lines), str(lines[-1].index))
+        lines.append(_line(look, codes, rules, index, data))
+    return Transactions(block_line(look, height), tuple(lines), "")
+
+
+def _signed(look: Look, height: int, first: int = 0) -> Iterator[tuple[int, int, bytes]]:
+    """Yield (number, batch number, signed bytes) of a block's transactions from ``first`` on."""
+    index, genesis = 0, look.past.genesis
+    for batch, digest in enumerate(look.block(height).digests):
+        columns = core.scan_batch(look.past.finals.batch(digest), genesis.network_id, limits_of(genesis.parameters))
+        for at in range(max(0, first - index), columns.count):
+            yield index + at, batch, columns.transaction(at)
+        index += columns.count
+
+
+def _line(look: Look, codes: bytes, rules: Mapping[int, str], index: int, data: bytes) -> TransactionLine:
+    signed = SignedTransaction.decode(data, limit_bytes=len(data))
+    code, operation = (int.from_bytes(codes[4 * index + at : 4 * index + at + 2], "big") for at in (0, 2))
+    body = signed.transaction
+    return TransactionLine(
+        index,
+        signed.id,
+        Reason(code).title,
+        sentence_of(code),
+        None if not code or operation == WHOLE_TRANSACTION else operation,
+        rules.get(index, ""),
+        body.fee_payer,
+        tuple(signed.signers),
+        operation_lines(body.operations, look.names),
+    )
+
+
+def operation_lines(operations: Iterable[Operation], names: Names) -> tuple[OperationLine, ...]:
+    """Operations in words."""
+    return tuple([OperationLine(operation_name(type(one)), operation_plain(one, names)) for one in operations])
+
+
+def transaction(look: Look, id: Digest) -> TransactionAnswer:
+    """The outcome of a transaction, and the time of each step."""
+    [outcome] = look.past.index.outcomes([id])
+    if outcome is None or outcome.height > look.height:
+        hint = "It may still be pending. It cannot be included after the height until which it is valid"
+        if look.past.index.base:
+            hint += f". This node knows transactions from height {look.past.index.base + 1} on"
+        raise InvalidInput(f"no final block has a transaction {id.hex()}", hint=hint, code="unknown_transaction")
+    ids, codes, rules = look.past.index.receipts(outcome.height)
+    index = next(at for at in range(len(ids) // 32) if ids[32 * at : 32 * at + 32] == id)
+    _, batch, data = next(_signed(look, outcome.height, index))
+    told = _line(look, codes, rules, index, data) if concerns(look.scope, data) else None
+    steps = steps_of(look, look.block(outcome.height).header, batch)
+    signed_for = () if told is None else _signed_for(look.at(outcome.height - 1), data)
+    words = Reason(outcome.code).title, sentence_of(outcome.code), outcome.rule
+    return TransactionAnswer(id, *words, block_line(look, outcome.height), told, steps, signed_for)
+
+
+def _signed_for(look: Look, data: bytes) -> tuple[bytes, ...]:
+    """Return the readable accounts that a transaction needs, and of which a key has signed it."""
+    signed = SignedTransaction.decode(data, limit_bytes=len(data))
+    accounts = [signed.transaction.fee_payer]
+    with suppress(InvalidInput):  # It has more operations than the view takes.
+        accounts += look.view(
+            "signers", tuple([encode(each.values()) for each in signed.transaction.operations])
+        ).accounts
+    rows = {account: look.read.books.account(account) for account in accounts if look.scope.may_read(account)}
+    keys = set(signed.signers)
+    return tuple([account for account, row in rows.items() if row and any(key in keys for key, _ in row.policy.keys)])
+
+
+_TAG: Final = "Chain"
+RESOURCES: Final[tuple[Resource, ...]] = (
+    read("/blocks", blocks, _TAG),
+    read("/blocks/{block}", block, _TAG),
+    read("/blocks/{block}/transactions", transactions, _TAG),
+    read("/transactions/{id}", transaction, _TAG),
+)

@@ -1,0 +1,137 @@
+"""A company's cap table at any date, its grants and certificates, and the terms of its shares."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from typing import Annotated, Final, TypeVar
+
+import trio
+
+from p2pledger.client.api.cap_table import Chain, Viewer, chain_of
+from p2pledger.client.api.queries import Viewed
+from p2pledger.engine.rpc.connection import RequestFailed
+from p2pledger.market.conditions.certificates import class_of
+from p2pledger.market.conditions.restrictions import restriction_of
+from p2pledger.primitives.codec import Value
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.responses.cap_table import CapTable, Grants, JournalLine, JournalPage, Vesting
+from p2pledger.primitives.responses.restrictions import Restrictions, SaleLine, Sales
+from p2pledger.primitives.schema.field_types import Account, AssetName, Day
+from p2pledger.primitives.schema.fields import Blob
+from p2pledger.primitives.schema.forms import within
+from p2pledger.primitives.text.dates import DAY_MS
+from p2pledger.services.ocf.replay import replayed
+from p2pledger.services.web.read_context import Look, TooLong
+from p2pledger.services.web.resources import Offset, Resource, read
+
+_T = TypeVar("_T")
+Cursor = Annotated[bytes, Blob("after", 0, 48)]
+Label = Annotated[str, within(1, 48)]
+_HISTORY_PAGE: Final = 25
+
+
+@dataclass(frozen=True, slots=True)
+class ShareTerms:
+    """``company`` is empty unless the asset is a class of a cap table. ``sales`` are those that await a decision of
+    the company or the holders, as far as the reader may see them."""
+
+    company: bytes
+    restrictions: Restrictions | None
+    sales: tuple[SaleLine, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class CompanyHistory:
+    """Entries of a company's journal, the newest first. ``is_readable`` is false if a closed network hides them."""
+
+    is_readable: bool
+    lines: tuple[JournalLine, ...]
+    next: int
+
+
+@dataclass(frozen=True, slots=True)
+class _Viewer:
+    """A read context in the place of a client. It leaves half of the time limit for work on its answers."""
+
+    look: Look
+
+    async def view(self, kind: type[_T], name: str, *arguments: Value) -> Viewed[_T]:
+        if self.look.is_late:
+            raise TooLong("the request exceeds its time limit", hint="Use the commands under 'p2pledger captable'")
+        try:
+            return Viewed(self.look.height, b"", self.look.view(name, *arguments))
+        except InvalidInput as error:
+            raise RequestFailed(error.what, code=error.code) from None
+
+
+def _asked(look: Look, ask: Callable[[Viewer], Awaitable[_T]]) -> _T:
+    """Run a function of the library in this worker thread."""
+    return trio.run(ask, _Viewer(look))
+
+
+def _on_day(look: Look, company: bytes, day: int, kind: type[_T], name: str, *arguments: Value) -> _T:
+    """Return a view of a company as it is, or from its journal as it was at the end of an earlier day."""
+    if 0 < day < look.time_ms // DAY_MS:
+        return _asked(look, lambda source: replayed(source, company, day)).respond(kind, name, company, *arguments)
+    found: _T = look.view(name, company, *arguments)
+    return found
+
+
+def cap_table(look: Look, company: Account, day: Day = 0, after: Cursor = b"") -> CapTable:
+    """A cap table, now or at the end of an earlier UTC day. The latter needs the right to read the whole journal."""
+    return _on_day(look, company, day, CapTable, "cap_table", after)
+
+
+def grants(look: Look, company: Account, day: Day = 0, after: Cursor = b"") -> Grants:
+    """The option grants that are open, now or at the end of another UTC day, with what has vested by then."""
+    return _on_day(look, company, day, Grants, "option_grants", day, after)
+
+
+def vesting(look: Look, company: Account, label: Label) -> Vesting:
+    """An option grant with its instalments."""
+    found: Vesting = look.view("grant_vesting", company, label, 0)
+    return found
+
+
+def certificate_chain(look: Look, company: Account, label: Label) -> Chain:
+    """A share certificate with all that it comes from, and all that have come from it."""
+    return _asked(look, lambda source: chain_of(source, company, label)).statement
+
+
+def company_history(look: Look, company: Account, after: Offset = 0) -> CompanyHistory:
+    """The changes of a cap table, the newest first."""
+    head: JournalPage | None = look.visible("cap_table_journal", company, 2**63)
+    if head is None:
+        return CompanyHistory(False, (), 0)
+    last = min(after - 1, head.entries) if after else head.entries
+    first, lines = max(1, last - _HISTORY_PAGE + 1), list[JournalLine]()
+    while first + len(lines) <= last and (page := look.view("cap_table_journal", company, first + len(lines)).lines):
+        lines += page
+    return CompanyHistory(True, tuple(line for line in reversed(lines) if line.number <= last), first * (first > 1))
+
+
+def share_terms(look: Look, asset: AssetName) -> ShareTerms:
+    """The company whose cap table has this asset, its transfer restrictions, and its open sales."""
+    issuer, books = look.asset(asset).issuer, look.read.books
+    company = issuer if class_of(books, asset) else b""
+    if restriction_of(books, asset) is None:
+        return ShareTerms(company, None, ())
+    terms: Restrictions = look.view("restrictions", asset)
+    sales: dict[bytes, SaleLine] = {}
+    for party in (terms.company, *(() if look.scope.reads_all else look.scope.parties())):
+        if look.read.books.account(party) and (found := look.visible("sales", party, b"")):
+            page: Sales = found
+            sales |= {line.sale: line for line in page.lines if line.asset == asset}
+    return ShareTerms(company, terms, tuple(sales.values()))
+
+
+_TAG: Final = "Companies"
+RESOURCES: Final[tuple[Resource, ...]] = (
+    read("/companies/{company}", cap_table, _TAG),
+    read("/companies/{company}/grants", grants, _TAG),
+    read("/companies/{company}/vesting", vesting, _TAG),
+    read("/companies/{company}/chain", certificate_chain, _TAG),
+    read("/companies/{company}/history", company_history, _TAG),
+    read("/instruments/{asset}/share-terms", share_terms, _TAG),
+)

@@ -1,0 +1,321 @@
+"""An HTTP/1.1 server for one ASGI application, in which a faulty connection harms only itself.
+
+Each connection is one task with its own cancel scope, and reads only when its request asks for more. Every wait for
+the client has a deadline. Deadlines alone would let slow clients fill the server, so when connections or memory run
+out, the connection that has kept the server waiting longest is dropped.
+
+h11 parses and frames. The size and the deadline of a request's body are checked in ``guard.py``. Offers to upgrade the
+protocol are ignored, as RFC 9110 (section 7.8) allows.
+"""
+
+from __future__ import annotations
+
+import logging
+import socket
+import struct
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import contextmanager, suppress
+from email.utils import formatdate
+from http.client import responses
+from typing import Final
+from urllib.parse import unquote
+
+import h11
+import trio
+from starlette.types import ASGIApp, Message, Scope
+
+from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
+from p2pledger.services.web.problems import Problematic, response_to
+
+MAX_CONNECTIONS: Final = 512
+MAX_HEAD_BYTES: Final = 65_536
+"""Of the request line and the headers."""
+MAX_HEADERS: Final = 128
+MAX_CHUNKS: Final = 4_096
+"""Of a request's body: each costs processor time, however small it is."""
+MAX_HELD_BYTES: Final = 64 * 2**20
+"""Of the bodies and responses of all connections that wait for their clients."""
+HEAD_WITHIN_S: Final = 10.0
+"""From the start of a connection, or the previous response, to the end of the headers."""
+STALLED_S: Final = 300.0
+"""For the client to take one write of a response."""
+_WRITE_BYTES: Final = 65_536
+_READ_BYTES: Final = 16_384
+_LINGER_S: Final = 5.0
+_SHUTDOWN_S: Final = 3.0
+
+_log: Final = logging.getLogger("p2pledger.web")
+
+
+async def serve_http(app: ASGIApp, listener: socket.socket, ended: Callable[[], Awaitable[None]]) -> None:
+    """Serve until ``ended`` returns, then give open requests three seconds. Closes the listener."""
+    server = _Server(app)
+    async with trio.open_nursery() as connections:
+        with trio.socket.from_stdlib_socket(listener) as listening:
+            async with trio.open_nursery() as accepting:
+                accepting.start_soon(server.accept, trio.SocketListener(listening), connections)
+                await ended()
+                accepting.cancel_scope.cancel()
+        server.is_stopping = True
+        for connection in list(server.connections):
+            if connection.is_idle:
+                connection.drop()
+        connections.cancel_scope.deadline = trio.current_time() + _SHUTDOWN_S
+
+
+class _Server:
+    def __init__(self, app: ASGIApp) -> None:
+        self.app = app
+        self.connections: set[_Connection] = set()
+        self.is_stopping = False
+
+    async def accept(self, listener: trio.SocketListener, nursery: trio.Nursery) -> None:
+        while True:
+            try:
+                stream = await listener.accept()
+            except OSError:  # No file descriptor is left.
+                self._drop_slowest()
+                await trio.sleep(0.1)
+                continue
+            if len(self.connections) >= MAX_CONNECTIONS and not self._drop_slowest():
+                with stream.socket, suppress(OSError):
+                    await stream.socket.send(_busy())  # The buffer of a new socket takes it at once.
+                continue
+            connection = _Connection(self, stream)
+            self.connections.add(connection)
+            nursery.start_soon(connection.run)
+
+    def _drop_slowest(self) -> bool:
+        waiting = self._waiting()
+        if waiting:
+            waiting[0].drop()
+        return bool(waiting)
+
+    def limit_memory(self) -> None:
+        """Drop the slowest connections that hold memory. The newest stays, however large its response is."""
+        holders = [connection for connection in self._waiting() if connection.held_bytes]
+        held_bytes = sum(connection.held_bytes for connection in holders)
+        for connection in holders[:-1]:
+            if held_bytes > MAX_HELD_BYTES:
+                held_bytes -= connection.held_bytes
+                connection.drop()
+
+    def _waiting(self) -> list[_Connection]:
+        """The connections that wait for their clients, slowest first."""
+        return sorted((one for one in self.connections if one.waits), key=lambda one: one.since_s)
+
+
+def _busy() -> bytes:
+    response = response_to(Problematic("too many requests are open", hint="Ask again in a second", code="busy"))
+    head = b"".join(b"%s: %s\r\n" % header for header in response.raw_headers)
+    return b"HTTP/1.1 503 Service Unavailable\r\nconnection: close\r\n%s\r\n%s" % (head, response.body)
+
+
+def _malformed(why: str) -> InvalidInput:
+    return InvalidInput("this is not an HTTP/1.1 request", why=why[:100], hint="Check the client", code="bad_request")
+
+
+def _head_too_large() -> Problematic:
+    hint = f"A request has at most {MAX_HEADERS} headers, and {MAX_HEAD_BYTES:,} bytes before its body"
+    return Problematic("the headers are too large", hint=hint, code="headers_too_large")
+
+
+class _Connection:
+    """``waits`` counts the reads and writes in progress that the client can delay. ``since_s`` is when the present
+    head, body or part of a response began: a client cannot renew it by sending or taking single bytes."""
+
+    def __init__(self, server: _Server, stream: trio.SocketStream) -> None:
+        self._server, self._stream = server, stream
+        self._http = h11.Connection(h11.SERVER, max_incomplete_event_size=MAX_HEAD_BYTES)
+        self._scope = trio.CancelScope()
+        self._is_refused = False
+        self.waits = 0
+        self._begin_request()
+
+    def _begin_request(self) -> None:
+        self.since_s = trio.current_time()
+        self.held_bytes = 0
+        self._body = bytearray()
+        self._chunks = 0
+        self._is_body_delivered = False
+        self._is_head_request = False
+        self._unsent = b""
+
+    @property
+    def is_idle(self) -> bool:
+        return self._http.our_state is self._http.their_state is h11.IDLE
+
+    def drop(self) -> None:
+        """End the connection now. An unfinished response is reset, so that the kernel does not keep it either."""
+        if not self.is_idle:
+            with suppress(OSError):
+                self._stream.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+        self._server.connections.discard(self)
+        self._scope.cancel()
+
+    async def run(self) -> None:
+        try:
+            with self._stream.socket, self._scope:
+                while await self._serve_request():
+                    self._http.start_next_cycle()
+                    self._begin_request()
+                await self._linger()
+        except Exception:
+            _log.exception("a request failed")
+        finally:
+            self._server.connections.discard(self)
+
+    async def _serve_request(self) -> bool:
+        """Return whether another request may follow."""
+        try:
+            scope = await self._read_head()
+        except P2PLedgerError as error:
+            self._is_refused = True
+            await response_to(error)({"type": "http"}, self._receive, self._send)
+            return False
+        if scope is None:
+            return False
+        await self._server.app(scope, self._receive, self._send)
+        return self._http.our_state is self._http.their_state is h11.DONE and not self._server.is_stopping
+
+    async def _linger(self) -> None:
+        """Discard input for a moment: closing with unread input would reset the connection and lose the response."""
+        if self.is_idle:
+            return
+        self.held_bytes, self._body = 0, bytearray()
+        with trio.move_on_after(_LINGER_S), suppress(trio.BrokenResourceError), self._waiting_for_client():
+            await self._stream.send_eof()
+            while await self._stream.receive_some():
+                pass
+
+    @contextmanager
+    def _waiting_for_client(self) -> Iterator[None]:
+        self.waits += 1
+        try:
+            if self.held_bytes > _WRITE_BYTES:
+                self._server.limit_memory()
+            yield
+        finally:
+            self.waits -= 1
+
+    async def _abandon(self) -> None:
+        """Drop the connection and leave the application by cancellation."""
+        self.drop()
+        await trio.sleep_forever()
+
+    # --- requests -----------------------------------------------------------------------------------------------------
+
+    async def _read(self, max_bytes: int = _READ_BYTES) -> bytes:
+        try:
+            return bytes(await self._stream.receive_some(max_bytes))
+        except trio.BrokenResourceError:
+            return b""
+
+    async def _read_head(self) -> Scope | None:
+        """Return the next request, or None if the client left or took too long."""
+        room_bytes, request = MAX_HEAD_BYTES - len(self._http.trailing_data[0]), None
+        with trio.move_on_after(HEAD_WITHIN_S), self._waiting_for_client():
+            while (request := self._next_event()) is h11.NEED_DATA:
+                if room_bytes <= 0:
+                    raise _head_too_large()
+                if not (data := await self._read(min(room_bytes, _READ_BYTES))):
+                    return None
+                room_bytes -= len(data)
+                self._http.receive_data(data)
+        if not isinstance(request, h11.Request):
+            return None
+        self.since_s, self._is_head_request = trio.current_time(), request.method == b"HEAD"
+        headers = list(request.headers)
+        if len(headers) > MAX_HEADERS:
+            raise _head_too_large()
+        if {b"content-length", b"transfer-encoding"} <= {name for name, _ in headers}:
+            raise _malformed("it has both Content-Length and Transfer-Encoding")  # A proxy may believe the other one.
+        path, _, query = request.target.partition(b"?")
+        try:
+            client, server = self._stream.socket.getpeername()[:2], self._stream.socket.getsockname()[:2]
+        except OSError:
+            return None
+        return {
+            "type": "http",
+            "asgi": {"version": "3.0", "spec_version": "2.3"},
+            "http_version": request.http_version.decode(),
+            "method": request.method.decode().upper(),
+            "scheme": "http",
+            "path": unquote(path),
+            "raw_path": path,
+            "query_string": query,
+            "root_path": "",
+            "headers": headers,
+            "client": client,
+            "server": server,
+        }
+
+    def _next_event(self) -> object:
+        try:
+            return self._http.next_event()
+        except h11.RemoteProtocolError as error:
+            raise _malformed(str(error)) from None
+
+    def _parse_body(self) -> None:
+        """Collect the part of the body that has arrived."""
+        while self._http.their_state is h11.SEND_BODY and (event := self._next_event()) is not h11.NEED_DATA:
+            if isinstance(event, h11.Data):
+                self._body += event.data
+                self.held_bytes += len(event.data)
+                self._chunks += event.chunk_start
+                if self._chunks > MAX_CHUNKS:
+                    hint = f"A body has at most {MAX_CHUNKS:,} chunks"
+                    raise Problematic("the request has too many chunks", hint=hint, code="too_large")
+
+    async def _receive(self) -> Message:
+        if self._is_body_delivered:
+            # Only the end of the connection is left to report. Pipelined requests are kept, up to a limit.
+            while len(self._http.trailing_data[0]) < MAX_HEAD_BYTES and (data := await self._read()):
+                self._http.receive_data(data)
+            return {"type": "http.disconnect"}
+        self._parse_body()
+        if self._http.they_are_waiting_for_100_continue:
+            await self._write(self._http.send(h11.InformationalResponse(status_code=100, headers=[])))
+        with self._waiting_for_client():
+            while not self._body and self._http.their_state is h11.SEND_BODY:
+                if not (data := await self._read()):
+                    await self._abandon()
+                self._http.receive_data(data)
+                self._parse_body()
+        if self._http.their_state is h11.ERROR:
+            raise _malformed("its body is damaged")
+        body, self._body = bytes(self._body), bytearray()
+        self._is_body_delivered = self._http.their_state is not h11.SEND_BODY
+        return {"type": "http.request", "body": body, "more_body": not self._is_body_delivered}
+
+    # --- responses ----------------------------------------------------------------------------------------------------
+
+    async def _send(self, message: Message) -> None:
+        if message["type"] == "http.response.start":
+            with suppress(P2PLedgerError):
+                self._parse_body()
+            status, headers = message["status"], [*message["headers"], (b"date", formatdate(usegmt=True).encode())]
+            is_whole = self._http.their_state not in (h11.SEND_BODY, h11.ERROR)
+            if not is_whole or self._is_refused or self._server.is_stopping:
+                headers.append((b"connection", b"close"))  # The rest of a body is never waited for.
+            response = h11.Response(status_code=status, headers=headers, reason=responses.get(status, ""))
+            self._unsent = self._http.send(response)
+            return
+        data, self._unsent = self._unsent, b""
+        if message.get("body") and not self._is_head_request:
+            data += self._http.send(h11.Data(message["body"]))
+        if not message.get("more_body"):
+            data += self._http.send(h11.EndOfMessage())
+        self.since_s = trio.current_time()
+        await self._write(data)
+
+    async def _write(self, data: bytes) -> None:
+        self.held_bytes += len(data)
+        try:
+            with self._waiting_for_client():
+                for start in range(0, len(data), _WRITE_BYTES):
+                    with trio.fail_after(STALLED_S):
+                        await self._stream.send_all(data[start : start + _WRITE_BYTES])
+        except (trio.BrokenResourceError, trio.TooSlowError):
+            await self._abandon()
+        self.held_bytes -= len(data)

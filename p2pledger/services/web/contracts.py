@@ -1,0 +1,191 @@
+"""Contracts, with their term sheets and projected payments."""
+
+from __future__ import annotations
+
+from typing import Annotated, Final
+
+from p2pledger.market.contracts.decimals import number_of
+from p2pledger.market.contracts.moments import moment_text
+from p2pledger.market.contracts.observed import Observed
+from p2pledger.market.contracts.running import Event
+from p2pledger.market.contracts.sheets import amount_text, sheet_of
+from p2pledger.market.contracts.terms import Terms
+from p2pledger.market.contracts.words import CHOICES, EVENTS, Said
+from p2pledger.market.features.contracts import reports
+from p2pledger.oversight.reports.trail.contracts import Observation
+from p2pledger.oversight.reports.trail.indexed import is_indexed
+from p2pledger.oversight.reports.trail.replay import trail
+from p2pledger.oversight.reports.trail.rows import Change
+from p2pledger.oversight.reports.trail.subject import find_subject
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.responses.views import ContractLine, Contracts
+from p2pledger.primitives.schema.field_types import Account, Reference
+from p2pledger.primitives.schema.forms import within
+from p2pledger.services.web.read_context import Look, TooLong
+from p2pledger.services.web.resources import Limit, Offset, Resource, read
+
+__all__ = ["RESOURCES", "projected"]
+
+
+@dataclass(frozen=True, slots=True)
+class Words:
+    english: str
+    chinese: str
+
+
+@dataclass(frozen=True, slots=True)
+class SheetLine:
+    """One term of a contract. ``part`` names the inner contract, and is empty for the contract itself. ``formal`` is
+    the machine-readable value."""
+
+    part: Words
+    term: str
+    label: Words
+    value: Words
+    formal: str
+
+
+@dataclass(frozen=True, slots=True)
+class FlowLine:
+    """A payment. ``amount`` is positive if ``by`` receives it, and negative if ``by`` pays it. ``left`` is the
+    outstanding principal; it is empty in an audit trail."""
+
+    time: str
+    event: str
+    what: Words
+    amount: str
+    asset: str
+    left: str
+
+
+@dataclass(frozen=True, slots=True)
+class ContractAnswer:
+    """If the payments depend on an unknown value, ``flows`` is empty and ``unknown`` names the value. The parameter
+    ``assume`` can supply it."""
+
+    contract: ContractLine
+    type: Words
+    sheet: tuple[SheetLine, ...]
+    flows: tuple[FlowLine, ...]
+    unknown: str
+
+
+def _words(said: Said) -> Words:
+    return Words(said.english, said.chinese)
+
+
+def contract(look: Look, contract: Reference, assume: Annotated[str, within(0, 1_000)] = "") -> ContractAnswer:
+    """One contract with its term sheet and projected payments. ``assume`` supplies unknown values, separated by commas,
+    such as SHIBOR-3M=0.018."""
+    found: Contracts = look.view("contract_with_progress", contract)
+    [line] = found.lines
+    terms = Terms.decode(line.terms)
+    sheet = [
+        SheetLine(_words(one.part), one.term, _words(one.label), _words(one.value), one.formal)
+        for one in sheet_of(terms)
+    ]
+    assumed = _assumed(assume)
+    flows: list[Event] = []
+    unknown = ""
+    try:
+        flows = projected(look, line, terms, assumed)
+    except InvalidInput as error:
+        unknown = str(error)
+    told = tuple([_flow(event) for event in flows if event.payoff])
+    return ContractAnswer(line, _words(CHOICES["contractType", terms.contractType]), tuple(sheet), told, unknown)
+
+
+def _assumed(text: str) -> Observed:
+    values = {}
+    for part in filter(None, map(str.strip, text.split(","))):
+        code, _, value = part.rpartition("=")
+        try:
+            if not code:
+                raise ValueError("it has no code")
+            values[code] = number_of(value)
+        except ValueError as error:
+            raise InvalidInput(f"{part!r}: {error}", hint="Write SHIBOR-3M=0.018", code="bad_assumption") from None
+    return Observed().assuming(values)
+
+
+def projected(look: Look, line: ContractLine, terms: Terms, assumed: Observed) -> list[Event]:
+    """Return the remaining events of a contract, from the side of ``by``."""
+    return reports.projected(
+        look.read.books, terms, line.state, line.exercised, line.rules_version, assumed, line.progress
+    )
+
+
+def _flow(event: Event) -> FlowLine:
+    amount, left = (amount_text(each).replace(",", "") for each in (event.payoff, event.notional))
+    return FlowLine(moment_text(event.time), event.type, _words(EVENTS[event.type]), amount, event.currency, left)
+
+
+def _rounded(payoff: str) -> str:
+    return amount_text(number_of(payoff)).replace(",", "")
+
+
+def contracts(look: Look, who: Account) -> Contracts:
+    """The open contracts of a party, by their next event."""
+    found: Contracts = look.whole(Contracts, "contracts_page", who)
+    return found
+
+
+@dataclass(frozen=True, slots=True)
+class TrailTransaction:
+    """``refusal`` is empty if it succeeded."""
+
+    id: bytes
+    operations: tuple[str, ...]
+    refusal: str
+
+
+@dataclass(frozen=True, slots=True)
+class TrailLine:
+    """One block that changed a contract: its transactions, the executed events with the published values that they
+    read, and the changed records."""
+
+    height: int
+    time_ms: int
+    transactions: tuple[TrailTransaction, ...]
+    events: tuple[FlowLine, ...]
+    observed: tuple[Observation, ...]
+    changes: tuple[Change, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class ContractTrail:
+    lines: tuple[TrailLine, ...]
+    next: int
+
+
+def contract_trail(look: Look, contract: Reference, after: Offset = 0, limit: Limit = 50) -> ContractTrail:
+    """The audit trail of a contract after a height, the oldest block first."""
+    look.view("contract", contract)  # It refuses a reader who is not entitled.
+    subject = find_subject(look.read, contract.hex(), "contract", look.past)
+    if not is_indexed(look.past, subject, after):
+        hint = "Use p2pledger audit trail, which executes the blocks again"
+        raise TooLong("the index does not cover the whole life of this contract", hint=hint)
+    lines: list[TrailLine] = []
+    for step in trail(look.past, look.read, subject, after):
+        if len(lines) == limit or (lines and look.is_late):
+            return ContractTrail(tuple(lines), lines[-1].height)
+        sent = tuple([TrailTransaction(each.transaction, each.operations, each.refusal) for each in step.actions])
+        events = tuple(
+            [
+                FlowLine(each.time, each.type, _words(EVENTS[each.type]), _rounded(each.payoff), each.currency, "")
+                for execution in step.executions
+                for each in execution.events
+            ]
+        )
+        observed = tuple([each for execution in step.executions for each in execution.observed])
+        lines.append(TrailLine(step.height, step.time_ms, sent, events, observed, step.changes))
+    return ContractTrail(tuple(lines), 0)
+
+
+_TAG: Final = "Contracts"
+RESOURCES: Final[tuple[Resource, ...]] = (
+    read("/contracts/{contract}", contract, _TAG),
+    read("/contracts/{contract}/trail", contract_trail, _TAG),
+    read("/parties/{who}/contracts", contracts, _TAG),
+)

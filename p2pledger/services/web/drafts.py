@@ -1,0 +1,226 @@
+"""Drafts: transactions that collect signatures at this node.
+
+The ledger determines the signers, whatever an uploaded file claims. Only a signer may add or decline a draft. Readers
+of a signer's account see it. This process never receives a secret key.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Collection
+from dataclasses import replace
+from typing import Annotated, Any, Final
+
+from p2pledger.client.api.drafts import Draft, agreed_drafts, require_shown
+from p2pledger.client.api.ledger import no_signers
+from p2pledger.client.api.references import INSTRUCTION
+from p2pledger.market.conditions.parties import holder_of
+from p2pledger.primitives.codec import encode
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.responses.views import Signers
+from p2pledger.primitives.schema.field_types import Account, Digest, PublicKey, Signature
+from p2pledger.primitives.schema.forms import OPTIONAL
+from p2pledger.primitives.text.parsers import parse_json
+from p2pledger.services.web.chain import OperationLine, operation_lines
+from p2pledger.services.web.draft_store import Waiting
+from p2pledger.services.web.read_context import NO_KEY, Look
+from p2pledger.services.web.resources import BYTES, JSON, Resource, do
+from p2pledger.services.web.services import Errand, File
+from p2pledger.services.web.submitting import OutcomeAnswer, Seconds, delivered
+
+__all__ = ["RESOURCES"]
+
+_MOST_OPERATIONS: Final = 256
+_TOKEN: Final = "a signer's token: p2pledger node web token --as NAME"
+
+
+@dataclass(frozen=True, slots=True)
+class SignerLine:
+    """An account that must sign. ``keys`` lists its keys that have not signed yet."""
+
+    account: bytes
+    has_signed: bool
+    keys: tuple[bytes, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class DraftAnswer:
+    """A transaction that awaits signatures. Keys sign ``message`` (Ed25519). ``valid_until`` is a height, and
+    ``max_fee`` is in native money."""
+
+    id: bytes
+    proposer: bytes
+    valid_until: int
+    fee_payer: bytes
+    max_fee: str
+    operations: tuple[OperationLine, ...]
+    signers: tuple[SignerLine, ...]
+    is_complete: bool
+    message: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class Drafts:
+    lines: tuple[DraftAnswer, ...]
+
+
+def _answer(waiting: Waiting) -> DraftAnswer:
+    found = waiting.draft
+    body, there = found.transaction, found.signatures
+    signers = [
+        SignerLine(account, policy.satisfied_by(there), tuple([key for key, _ in policy.keys if key not in there]))
+        for account, policy in found.asked.items()
+    ]
+    shown = (*body.operations, *(one for *_, operations in agreed_drafts(found) for one in operations))
+    terms = body.valid_until, body.fee_payer, str(body.max_fee), operation_lines(shown, found.names)
+    return DraftAnswer(found.id, waiting.proposer, *terms, tuple(signers), not found.missing, body.message)
+
+
+def _visible(errand: Errand, look: Look, identifier: bytes = b"") -> list[Waiting]:
+    return [one for one in errand.tray.waiting(look, identifier) if look.scope.may_read_any(one.draft.asked)]
+
+
+def _one(errand: Errand, look: Look, identifier: bytes) -> Waiting:
+    for found in _visible(errand, look, identifier):
+        return found
+    hint = "It may have been sent or declined, or have expired"
+    raise InvalidInput(f"no draft {identifier.hex()} is visible to you here", hint=hint, code="unknown_draft")
+
+
+def _signer(found: Draft, keys: Collection[bytes]) -> bytes | None:
+    """The first account that has to sign and has one of these keys."""
+    shown = set(keys) - {NO_KEY}
+    return next((one for one, policy in found.asked.items() if any(key in shown for key, _ in policy.keys)), None)
+
+
+async def drafts(errand: Errand, who: Annotated[Account, OPTIONAL] = b"") -> Drafts:
+    """The drafts at this node. With ``who``, those that await the signature of that party or account."""
+
+    def listed(look: Look) -> Drafts:
+        lines = [_answer(one) for one in _visible(errand, look)]
+        if who:
+            own = look.read.accounts(who)
+            lines = [line for line in lines if any(one.account in own and not one.has_signed for one in line.signers)]
+        return Drafts(tuple(lines))
+
+    return await errand.look(listed)
+
+
+async def draft(errand: Errand, id: Digest) -> DraftAnswer:
+    """One draft, with its operations and missing signatures."""
+    return await errand.look(lambda look: _answer(_one(errand, look, id)))
+
+
+async def draft_file(errand: Errand, id: Digest) -> File:
+    """The file of a draft, for p2pledger draft sign."""
+    return await errand.look(lambda look: File(f"{id.hex()[:16]}.draft", _one(errand, look, id).draft.encode()))
+
+
+async def propose(errand: Errand) -> DraftAnswer:
+    """Add a draft, as a draft file or as JSON operations. It needs the token or signature of a signer. A copy of a
+    stored draft adds its signatures."""
+    made = None
+    if errand.body.removeprefix(b"\xef\xbb\xbf").lstrip()[:1] in (b"{", b"["):
+        made = await errand.desk.drafted(await errand.look(lambda look: _operations(look, errand.body)))
+        # The node resolved the names, and may know accounts and assets that the index does not have yet.
+        await errand.wait_indexed((await (await errand.desk.client()).status()).final_height)
+
+    def keep(look: Look) -> DraftAnswer:
+        found = _as_the_ledger_asks(look, Draft.decode(errand.body) if made is None else _with_known_payer(look, made))
+        require_shown(found)
+        signer = _signer(found, [look.scope.key]) or _signer(found, found.signatures)
+        if signer is None:
+            hint = f"Sign the file first, or send {_TOKEN}"
+            raise InvalidInput("only its signers may add a draft", hint=hint, code="not_entitled")
+        return _answer(errand.tray.put(look, holder_of(look.read.books, signer), found))
+
+    return await errand.look(keep)
+
+
+def _known_signers(look: Look, given: Draft) -> tuple[bytes, ...]:
+    found: Signers = look.view("signers", tuple([encode(one.values()) for one in given.transaction.operations]))
+    return found.accounts
+
+
+def _with_known_payer(look: Look, made: Draft) -> Draft:
+    """The node has chosen the payer with its operator's rights. That may be an owner whom the reader must not learn."""
+    if not (known := _known_signers(look, made)):
+        raise no_signers()
+    return Draft(replace(made.transaction, fee_payer=known[0]), {})
+
+
+def _as_the_ledger_asks(look: Look, given: Draft) -> Draft:
+    body, asked = given.check(look.past.genesis.network_id, look.height).transaction, {}
+    for account in (body.fee_payer, *_known_signers(look, given)):
+        row = look.read.books.account(account)
+        if row is None:
+            raise InvalidInput(f"there is no account {account.hex()} that could sign", code="unknown_account")
+        asked[account] = row.policy
+    return Draft(body, asked, given.signatures, look.names, posted=given.posted)
+
+
+def _operations(look: Look, body: bytes) -> list[tuple[str, dict[str, Any]]]:
+    """From ``{"operations": [{"operation": "transfer", "fields": {...}}]}``."""
+    try:
+        found = [(line["operation"], dict(line["fields"].items())) for line in parse_json(body)["operations"]]
+        if len(found) > _MOST_OPERATIONS or not all(type(name) is str for name, _ in found):
+            raise ValueError(f"there are at most {_MOST_OPERATIONS} operations, each named by a text")
+        json.dumps(found, ensure_ascii=False).encode()  # JSON can write half of a character, and UTF-8 cannot.
+    except (ValueError, TypeError, KeyError, AttributeError) as error:
+        hint = 'Write {"operations": [{"operation": "transfer", "fields": {"source": "broker-1", ...}}]}'
+        raise InvalidInput(
+            "the body is not a list of operations", why=ascii(error)[:200], hint=hint, code="malformed"
+        ) from None
+    if look.scope.key == NO_KEY:
+        raise InvalidInput("only its signers may add a draft", hint=f"Send {_TOKEN}", code="not_entitled")
+    for _, fields in found:
+        # The node would look a reference up with its operator's rights, and so tell of the trades of others.
+        if INSTRUCTION in fields and not look.scope.reads_all:
+            named = str(fields[INSTRUCTION])
+            if not re.fullmatch("[0-9a-fA-F]{64}", named):
+                hint = "In a closed network give the 64 digits; /api/v1/instructions?reference= finds them"
+                raise InvalidInput(f"{named[:80]!r} is not an identifier", hint=hint, code="bad_field")
+    return found
+
+
+async def sign(errand: Errand, id: Digest, key: PublicKey, signature: Signature) -> DraftAnswer:
+    """Add a signature that this key has made over the draft's message."""
+
+    def add(look: Look) -> DraftAnswer:
+        found = _one(errand, look, id)
+        signed = Draft(found.draft.transaction, found.draft.asked, {key: signature}, look.names)
+        return _answer(errand.tray.put(look, found.proposer, signed))
+
+    return await errand.look(add)
+
+
+async def decline(errand: Errand, id: Digest) -> DraftAnswer:
+    """Remove a draft, as one of its signers. Signatures in copies stay valid until it expires."""
+
+    def remove(look: Look) -> DraftAnswer:
+        found = _one(errand, look, id)
+        if _signer(found.draft, [look.scope.key]) is None:
+            raise InvalidInput("only its signers may decline a draft", hint=f"Send {_TOKEN}", code="not_entitled")
+        errand.tray.remove(id)
+        return _answer(found)
+
+    return await errand.look(remove)
+
+
+async def send(errand: Errand, id: Digest, seconds: Seconds = 30) -> OutcomeAnswer:
+    """Submit a fully signed draft, and wait up to ``seconds`` for finality."""
+    return await delivered(errand, await errand.look(lambda look: _one(errand, look, id).draft.signed), seconds)
+
+
+_TAG: Final = "Drafts"
+RESOURCES: Final[tuple[Resource, ...]] = (
+    do("GET", "/drafts", drafts, _TAG),
+    do("POST", "/drafts", propose, _TAG, BYTES, JSON),
+    do("GET", "/drafts/{id}", draft, _TAG),
+    do("DELETE", "/drafts/{id}", decline, _TAG),
+    do("GET", "/drafts/{id}/file", draft_file, _TAG),
+    do("POST", "/drafts/{id}/signatures", sign, _TAG),
+    do("POST", "/drafts/{id}/submission", send, _TAG),
+)

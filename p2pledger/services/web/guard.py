@@ -1,0 +1,179 @@
+"""Checks the host, origin, prefix and size of every request.
+
+A third-party page must not read or submit through an operator's browser. ``Origin`` and ``Sec-Fetch-Site`` identify
+such requests. Against DNS rebinding, ``Host`` must be an IP address or a configured name.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection
+from dataclasses import dataclass
+from ipaddress import ip_address
+from typing import Any, Final
+from urllib.parse import unquote
+
+import trio
+from starlette.datastructures import Headers, MutableHeaders
+from starlette.responses import RedirectResponse
+from starlette.types import ASGIApp, Message, Receive, Scope, Send
+
+from p2pledger.engine.network.transport.callers import address_group
+from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
+from p2pledger.services.web.problems import Problematic, response_to
+
+__all__ = ["Guard", "Reach"]
+
+MOST_BODY_BYTES: Final = 1_048_576
+_BODY_WITHIN_S: Final = 20.0
+_MOST_OPEN: Final = 512
+"""The maximum number of open requests, including streams."""
+_PREFIX: Final = re.compile(r"(/[A-Za-z0-9._~-]+)*")
+_HEADERS: Final = {
+    # Load nothing from other origins, and forbid framing.
+    "Content-Security-Policy": (
+        "default-src 'self'; img-src 'self' data: blob:; object-src 'none'; base-uri 'none'; form-action 'self'; "
+        "frame-ancestors 'none'"
+    ),
+    "Cache-Control": "no-cache",  # or a browser mixes the scripts of two releases
+    "Cross-Origin-Resource-Policy": "same-origin",
+    "Referrer-Policy": "no-referrer",
+    "X-Content-Type-Options": "nosniff",
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Reach:
+    """The host names and path prefix of the API. ``proxies``: the addresses whose ``X-Forwarded-Prefix`` and
+    ``X-Forwarded-For`` are trusted. ``members_only``: every reader needs a member's token."""
+
+    names: Collection[str] = ()
+    prefix: str = ""
+    proxies: Collection[str] = ()
+    members_only: bool = False
+
+    @classmethod
+    def of(cls, names: Collection[str], prefix: str, proxies: Collection[str], *, members_only: bool = False) -> Reach:
+        """Parse the command-line options. InvalidInput if the prefix is not a path."""
+        path = f"/{prefix.strip('/')}".rstrip("/")
+        if not _PREFIX.fullmatch(path):
+            raise InvalidInput(f"{prefix!r} is not a path", hint="Write it as /ledger", code="bad_prefix")
+        return cls(names, path, proxies, members_only)
+
+    def is_host(self, host: str) -> bool:
+        """Whether ``Host`` names this interface."""
+        name = host.rpartition(":")[0] if re.search(r":\d*$", host) and not host.endswith("]") else host
+        if name.lower().rstrip(".") in ("localhost", *(known.lower() for known in self.names)):
+            return True
+        try:
+            ip_address(name.strip("[]"))
+        except ValueError:
+            return False
+        return True
+
+    def prefix_of(self, headers: Headers, client: str) -> str:
+        forwarded = headers.get("x-forwarded-prefix", "").rstrip("/")
+        if forwarded and client in self.proxies and _PREFIX.fullmatch(forwarded):
+            return forwarded
+        return self.prefix
+
+    def client_of(self, headers: Headers, peer: str) -> str:
+        """Return the address (IPv6: the /64) that a request counts against.
+
+        Each proxy appends the address that called it to ``X-Forwarded-For``. So the header is read from its end, for as
+        long as the addresses are those of trusted proxies. The client may have written the rest.
+        """
+        forwarded = ",".join(headers.getlist("x-forwarded-for")).split(",")
+        while peer in self.proxies and forwarded:
+            try:
+                peer = str(ip_address(forwarded.pop().strip()))
+            except ValueError:
+                break
+        return address_group(peer, "")
+
+
+class Guard:
+    """ASGI middleware that applies the checks and adds security headers."""
+
+    def __init__(self, app: ASGIApp, reach: Reach) -> None:
+        self._app, self._reach = app, reach
+        self._open = 0
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        if scope["type"] != "http":
+            if scope["type"] == "lifespan":
+                await self._app(scope, receive, send)
+            return
+
+        async def answer(message: Message) -> None:
+            if message["type"] == "http.response.start":
+                headers = MutableHeaders(scope=message)
+                for name, value in _HEADERS.items():
+                    headers.setdefault(name, value)
+            await send(message)
+
+        self._open += 1
+        try:
+            headers = Headers(scope=scope)
+            self._judge(headers)
+            prefix = self._reach.prefix_of(headers, (scope.get("client") or ("",))[0])
+            # A slash in a name or reference, written as %2F, must not part the path.
+            parts = scope["raw_path"].decode("latin-1").split("/")
+            path = "/".join([unquote(part).replace("%", "%25").replace("/", "%2F") for part in parts])
+            if path == prefix:  # The addresses in the pages are relative: they need the slash.
+                query = scope["query_string"].decode("latin-1")
+                await RedirectResponse(f"{prefix}/{'?' if query else ''}{query}")(scope, receive, answer)
+                return
+            inside = path.removeprefix(prefix) if path.startswith(f"{prefix}/") else path
+            there: dict[str, Any] = {**scope, "root_path": prefix, "path": prefix + inside}
+            await self._app(there, _Body(receive).receive, answer)
+        except P2PLedgerError as error:
+            await response_to(error)(scope, receive, answer)
+        finally:
+            self._open -= 1
+
+    def _judge(self, headers: Headers) -> None:
+        host = headers.get("host", "")
+        if not self._reach.is_host(host):
+            hint = "Use its address, or start it with: p2pledger node web --name " + (host.partition(":")[0] or "NAME")
+            raise Problematic(
+                f"this server does not accept the host name {host[:80]!r}", hint=hint, code="foreign_host"
+            )
+        origin = headers.get("origin")
+        is_foreign = origin is not None and origin.partition("://")[2] != host
+        site, mode = headers.get("sec-fetch-site", "none"), headers.get("sec-fetch-mode", "")
+        if is_foreign or (site not in ("none", "same-origin") and mode != "navigate"):
+            hint = "Use this server's explorer, or a program"
+            raise Problematic("cross-origin requests are not allowed", hint=hint, code="foreign_origin")
+        if self._open > _MOST_OPEN:
+            raise Problematic("too many requests are open", hint="Ask again in a second", code="busy")
+        length = headers.get("content-length", "0")
+        if not length.isdecimal() or int(length) > MOST_BODY_BYTES:
+            raise _too_large()
+
+
+def _too_large() -> Problematic:
+    hint = f"A request has at most {MOST_BODY_BYTES:,} bytes"
+    return Problematic("the request is too large", hint=hint, code="too_large")
+
+
+class _Body:
+    """Limits the size and duration of a request body."""
+
+    def __init__(self, receive: Receive) -> None:
+        self._receive = receive
+        self._left_bytes = MOST_BODY_BYTES
+        self._is_whole = False
+        self._until_s = trio.current_time() + _BODY_WITHIN_S
+
+    async def receive(self) -> Message:
+        if self._is_whole:  # What comes now is the end of the connection.
+            return await self._receive()
+        with trio.move_on_at(self._until_s):
+            message = await self._receive()
+            self._is_whole = message["type"] != "http.request" or not message.get("more_body", False)
+            self._left_bytes -= len(message.get("body", b""))
+            if self._left_bytes < 0:
+                raise _too_large()
+            return message
+        raise Problematic("the request body did not arrive in time", hint="Send it again", code="late_request")

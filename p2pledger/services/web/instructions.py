@@ -1,0 +1,153 @@
+"""Settlement instructions: lists, the exceptions queue, and one instruction with its lifecycle."""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections.abc import Collection, Iterable, Iterator
+from dataclasses import dataclass, replace
+from itertools import islice
+from typing import Annotated, Final
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.market.features.settlement.indexes import queued_instructions
+from p2pledger.market.features.settlement.rows import InstructionRow, Matched, legs_of
+from p2pledger.market.holdings.due import DueItem, DueKind, due_key
+from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.responses.views import Forecast, InstructionReasons, MomentLine, ReasonLine, ReasonList
+from p2pledger.primitives.schema.field_types import Account, Reference
+from p2pledger.primitives.schema.forms import OPTIONAL, within
+from p2pledger.services.web.read_context import Look
+from p2pledger.services.web.resources import Limit, Resource, read
+from p2pledger.services.web.searching import instruction_named
+from p2pledger.services.web.votes import Step, steps_of
+
+__all__ = ["IN_TIME", "QUEUED", "RESOURCES", "open_of"]
+
+MaybeAccount = Annotated[Account, OPTIONAL]
+Word = Annotated[str, within(0, 35)]
+AfterDue = Annotated[bytes, within(0, 41)]
+QUEUED: Final = (DueKind.SETTLE, DueKind.RECYCLE, DueKind.INSTRUCTION_EXPIRY)
+IN_TIME: Final = ("", "FUTU", "CYCL")
+"""The reason codes of instructions that only wait for their settlement time."""
+
+
+@dataclass(frozen=True, slots=True)
+class InstructionAnswer:
+    """``forecast`` is the outcome if it settled now; null once it has ended. ``steps`` are the steps reached, out of
+    entry, matched, irrevocable and final. ``block_steps`` are those of its settlement block. If ``retired``, it has
+    left the state, and ``/records`` proves it."""
+
+    instruction: InstructionReasons
+    forecast: Forecast | None
+    steps: tuple[MomentLine, ...]
+    block_steps: tuple[Step, ...]
+    retired: bool = False
+
+
+def instructions(
+    look: Look,
+    party: MaybeAccount = b"",
+    by: MaybeAccount = b"",
+    reference: Word = "",
+    settlement: Word = "",
+    code: Word = "",
+    after: Annotated[Reference, OPTIONAL] = b"",
+    limit: Limit = 100,
+) -> ReasonList:
+    """Instructions with their reasons, filtered by participating ``party``, instructing party (``by``), reference,
+    settlement status (pending, failing or settled) or reason code."""
+    if settlement not in ("", "pending", "failing", "settled"):
+        hint = "Write pending, failing or settled"
+        raise InvalidInput(f"{settlement!r} is not a settlement status", hint=hint, code="bad_field")
+    lines: list[ReasonLine] = []
+    while True:
+        page: ReasonList = look.view("instruction_list", party, by, reference, after, limit)
+        lines += [one for one in page.lines if settlement in ("", one.line.settlement) and code in ("", one.line.code)]
+        if len(lines) > limit:
+            return ReasonList(tuple(lines[:limit]), lines[limit - 1].line.id)
+        if len(lines) == limit or not page.next or look.is_late:
+            return ReasonList(tuple(lines), page.next)
+        after = page.next
+
+
+def open_of(look: Look, accounts: Collection[bytes], after: bytes = b"") -> Iterator[tuple[bytes, InstructionReasons]]:
+    """Yield each readable open trade once, with the key of its scheduled task. With ``accounts``, only theirs, as their
+    side instructed them. Settled instructions have no task, so they cost nothing."""
+    books = look.read.books
+    keys: Iterable[bytes] = look.read.task_keys(after)
+    if accounts and look.read.has_indexes:
+        own_keys = (
+            due_key(each.time_ms, each.kind, each.reference) for each in queued_instructions(look.read, accounts)
+        )
+        keys = (key for key in own_keys if key > after)
+    for key in keys:
+        item = DueItem.of(key)
+        row = books.row(InstructionRow, item.reference) if item.kind in QUEUED else None
+        if row is None or not row.is_open or not row.is_principal:
+            continue
+        if accounts and row.by not in accounts and row.counterparty not in accounts:
+            if not any(leg.giver in accounts or leg.taker in accounts for leg in legs_of(books, item.reference)):
+                continue
+        own = row.pair if row.pair and row.counterparty in accounts else item.reference
+        if (found := look.visible("instruction_reasons", own)) is not None:
+            yield key, found
+
+
+def _queue(look: Look, party: bytes, after: bytes, limit: int, *, is_stuck: bool) -> ReasonList:
+    accounts = set(look.read.accounts(party)) if party else set()
+
+    def lines() -> Iterator[tuple[bytes, ReasonLine]]:
+        for key, found in open_of(look, accounts, after):
+            line = found.told.line
+            code = next((side.code for side in found.sides if side.account in accounts), line.code)
+            if (line.settlement == "failing" or code not in IN_TIME) is is_stuck:
+                yield key, ReasonLine(replace(line, code=code), found.why)
+
+    page = list(islice(lines(), limit + 1))
+    return ReasonList(tuple([line for _, line in page[:limit]]), page[limit - 1][0] if len(page) > limit else b"")
+
+
+def exceptions(look: Look, party: MaybeAccount = b"", after: AfterDue = b"", limit: Limit = 100) -> ReasonList:
+    """Failing, unmatched and blocked trades with their reasons, each once, the most urgent first."""
+    return _queue(look, party, after, limit, is_stuck=True)
+
+
+def due(look: Look, party: MaybeAccount = b"", after: AfterDue = b"", limit: Limit = 100) -> ReasonList:
+    """Trades that only await their settlement time, each once, the earliest first."""
+    return _queue(look, party, after, limit, is_stuck=False)
+
+
+def instruction(look: Look, instruction: Annotated[str, within(1, 64)]) -> InstructionAnswer:
+    """One instruction by identifier or reference, with its lifecycle, each side's reason code, any shortfall, and a
+    settlement forecast."""
+    identifier = instruction_named(look, instruction)
+    height, found = look.view_at("instruction_reasons", identifier)
+    line, steps = found.told.line, [moment for moment in found.told.moments if moment.height]
+    forecast: Forecast | None = None
+    if line.processing in ("pending", "accepted") and line.settlement != "settled":
+        forecast = look.view("forecast", identifier)
+    if line.matching == "matched" and (matched := _matched(look, identifier, height)).height > look.past.index.base:
+        steps.insert(1, matched)
+    final = next((step.height for step in steps if step.name == "final"), 0)
+    way = steps_of(look, look.block(final).header) if final >= look.past.first_height else ()
+    return InstructionAnswer(found, forecast, tuple(steps), way, height < look.height)
+
+
+def _matched(look: Look, identifier: bytes, last: int) -> MomentLine:
+    """Find the height of matching in the row's history, since the row does not record it."""
+
+    def is_matched(height: int) -> bool:
+        row = Books(look.past.index.at(height)).row(InstructionRow, identifier)
+        return row is not None and row.matched is Matched.MATCHED
+
+    height = bisect_left(range(last), True, look.past.index.base, key=is_matched)
+    return MomentLine("matched", height, look.past.index.time_at(height) or 0)
+
+
+_TAG: Final = "Instructions"
+RESOURCES: Final[tuple[Resource, ...]] = (
+    read("/instructions", instructions, _TAG),
+    read("/instructions/{instruction}", instruction, _TAG),
+    read("/exceptions", exceptions, _TAG),
+    read("/due", due, _TAG),
+)

@@ -1,0 +1,124 @@
+"""Starts the explorer of a cluster or demo on demand: the socket listens at once, and a visit starts the process.
+
+An unused explorer therefore costs nothing. If the process ends, the next visit starts it again. This module does not
+need the extra ``api``.
+"""
+
+from __future__ import annotations
+
+import socket
+import subprocess
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, suppress
+from importlib.util import find_spec
+from pathlib import Path
+from typing import Final
+
+import trio
+
+from p2pledger.client.access.directory import is_institution
+from p2pledger.engine.directory.config import CONFIG_FILE, load_config
+from p2pledger.engine.server.children import module_command
+from p2pledger.primitives.errors import InvalidInput
+
+__all__ = ["address_in", "explorer_beside", "folder_of", "is_installed", "listening_on", "require_installed"]
+
+_ADDRESS_FILE: Final = "explorer.address"
+_LOG_FILE: Final = "explorer.log"
+_PAUSE_S: Final = 1.0
+_BACKLOG: Final = 1_024
+"""Beyond it the kernel ignores a connection, and its client retries only after seconds."""
+
+
+def is_installed() -> bool:
+    return find_spec("starlette") is not None
+
+
+def require_installed() -> None:
+    """InvalidInput ``missing_extra``."""
+    if not is_installed():
+        hint = "Install it in a clone with: pip install '.[api]'"
+        raise InvalidInput("the explorer needs starlette", hint=hint, code="missing_extra")
+
+
+def folder_of(directory: Path, node: str = "") -> Path:
+    """Return the folder of a node with an index: the directory itself, or a cluster's node (``node``, if given).
+
+    InvalidInput ``no_index`` if there is none.
+    """
+    folders = [directory] if (directory / CONFIG_FILE).is_file() else sorted((directory / "nodes").glob("*"))
+    for folder in folders:
+        if node in ("", folder.name) and load_config(folder).index:
+            return folder
+    what = f"no node {f'called {node} ' if node else ''}keeps an index here"
+    hint = f"Start the cluster with one: p2pledger cluster up --index --directory {directory}"
+    if is_institution(directory):
+        hint = "Set index to true in the node's config.json, and start it again"
+        if not folders:
+            hint = "A client has no node, and this command reads a node's files. Run it on a node with an index"
+    raise InvalidInput(what, where=str(directory), hint=hint, code="no_index")
+
+
+def listening_on(host: str, port: int) -> socket.socket:
+    """InvalidInput ``no_port`` if the address cannot be bound."""
+    try:
+        family = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)[0][0]
+        return socket.create_server((host, port), family=family, backlog=_BACKLOG)
+    except OSError as error:
+        hint = "Choose another port; 0 takes a free one"
+        why = error.strerror or str(error)
+        raise InvalidInput(f"{host}:{port} cannot be listened on", why=why, hint=hint, code="no_port") from None
+
+
+def address_in(directory: Path) -> str:
+    """The address of the explorer of the cluster that runs in this directory; empty where it has none."""
+    try:
+        return (directory / _ADDRESS_FILE).read_text(encoding="ascii").strip()
+    except (OSError, ValueError):
+        return ""
+
+
+@asynccontextmanager
+async def explorer_beside(directory: Path, *, port: int = 0, is_wanted: bool = True) -> AsyncIterator[str]:
+    """The address of the explorer of a cluster, on loopback; empty where it is not wanted or no node has an index."""
+    (directory / _ADDRESS_FILE).unlink(missing_ok=True)
+    folder = None
+    with suppress(InvalidInput):
+        folder = folder_of(directory) if is_wanted else None
+    if folder is None:
+        yield ""
+        return
+    with listening_on("127.0.0.1", port) as listener:
+        address = f"http://127.0.0.1:{listener.getsockname()[1]}/"
+        (directory / _ADDRESS_FILE).write_text(f"{address}\n", encoding="ascii")
+        try:
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(_keep, folder, listener, directory / _LOG_FILE)
+                yield address
+                nursery.cancel_scope.cancel()
+        finally:
+            (directory / _ADDRESS_FILE).unlink(missing_ok=True)
+
+
+async def _keep(folder: Path, listener: socket.socket, log: Path) -> None:
+    command = module_command("p2pledger.services.web", str(folder), str(listener.fileno()))
+    while True:
+        await trio.lowlevel.wait_readable(listener)
+        with suppress(OSError), log.open("ab") as output:  # Whatever becomes of the explorer, the cluster goes on.
+            process = await trio.lowlevel.open_process(
+                command,
+                stdin=subprocess.PIPE,
+                stdout=output,
+                stderr=output,
+                pass_fds=(listener.fileno(),),
+                start_new_session=True,  # Ctrl-C is for who started it, and it gets a priority of its own.
+            )
+            assert process.stdin is not None
+            try:
+                await process.wait()
+            finally:
+                process.kill()  # It only writes drafts, each whole or not at all.
+                with trio.CancelScope(shield=True):
+                    await process.stdin.aclose()
+                    await process.wait()
+        await trio.sleep(_PAUSE_S)

@@ -1,0 +1,246 @@
+"""Blocks and account events as resumable Server-Sent Events.
+
+An event's identifier is a position in the chain. A client that reconnects with ``Last-Event-ID`` gets every later event
+once, in order. Nothing is buffered for a slow client, since events come from the index. The event ``stale`` reports
+that the node is not current, so silence means nothing; ``current`` reports its recovery.
+
+When all streams are taken, each client address is limited to an equal share: a newcomer displaces the newest stream of
+the address that has most. So one client cannot shut others out, and many behind one address can still use free streams.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import AbstractContextManager, contextmanager, suppress
+from dataclasses import asdict, dataclass
+from functools import partial
+from typing import Any, Final, TypeAlias
+
+import trio
+from starlette.requests import Request
+from starlette.responses import Response
+from starlette.types import Receive, Scope, Send
+
+from p2pledger.client.api.events import position_of
+from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
+from p2pledger.primitives.responses.freshness import Staleness
+from p2pledger.primitives.responses.history import Position
+from p2pledger.primitives.schema.forms import Account
+from p2pledger.services.web.chain import block_line
+from p2pledger.services.web.freshness import Watch
+from p2pledger.services.web.members import happened
+from p2pledger.services.web.node_files import Shelf
+from p2pledger.services.web.problems import Problematic, problem_of
+from p2pledger.services.web.records import json_of
+from p2pledger.services.web.tokens import Token
+
+__all__ = ["Live"]
+
+MOST_STREAMS: Final = 256
+_LOOK_EVERY_S: Final = 0.1
+_HEARTBEAT_S: Final = 15.0
+_BLOCKS: Final = 200
+"""The maximum number of blocks in one read."""
+_EVENTS: Final = 1_000
+_WHOLE_BLOCK: Final = 2**32
+"""More than an account has entries in any block."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Asked:
+    """The account whose events are requested, if any, and the reader's token."""
+
+    account: bytes
+    token: Token | None
+
+
+_Write: TypeAlias = Callable[[str], Awaitable[None]]
+
+
+class _Stream(Response):
+    """Sends what ``tell`` writes, until that returns or the reader leaves."""
+
+    def __init__(self, tell: Callable[[_Write], Awaitable[None]], place: AbstractContextManager[None]) -> None:
+        self._place = place
+        self.status_code, self.media_type, self._tell = 200, "text/event-stream", tell
+        self.init_headers({"Cache-Control": "no-store", "X-Accel-Buffering": "no"})
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        async def until_disconnect() -> None:
+            with suppress(Problematic):
+                while (await receive())["type"] != "http.disconnect":
+                    pass
+            nursery.cancel_scope.cancel()
+
+        async def write(text: str) -> None:
+            await send({"type": "http.response.body", "body": text.encode(), "more_body": bool(text)})
+
+        with self._place:
+            await send({"type": "http.response.start", "status": 200, "headers": self.raw_headers})
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(until_disconnect)
+                await self._tell(write)
+                await write("")
+                nursery.cancel_scope.cancel()
+
+
+class Live:
+    """Serves the streams. ``run`` wakes them for new blocks."""
+
+    def __init__(self, shelf: Shelf, watch: Watch | None = None) -> None:
+        self._shelf = shelf
+        self._watch = watch
+        self._mark: Staleness | None = None
+        self._limiter = trio.CapacityLimiter(1)
+        self._news = trio.Event()
+        self._streams: dict[str, list[trio.CancelScope]] = {}
+        """By client address, oldest first."""
+        self._is_over = False
+
+    async def run(self) -> None:
+        """Poll for new blocks while a stream is open."""
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self._look_for_blocks)
+            nursery.start_soon(self._look_for_marks)
+
+    async def mark(self) -> Staleness | None:
+        """Return why the newest state may be out of date; None if it is current."""
+        return None if self._watch is None else await self._watch.mark()
+
+    async def _look_for_marks(self) -> None:
+        while True:
+            await trio.sleep(_LOOK_EVERY_S)
+            before, self._mark = self._mark, await self.mark() if self._streams else None
+            if (before is None) != (self._mark is None):
+                self._tell()
+
+    async def _look_for_blocks(self) -> None:
+        newest = -1
+        while True:
+            await trio.sleep(_LOOK_EVERY_S)
+            if self._streams:
+                height = await trio.to_thread.run_sync(self._shelf.height, limiter=self._limiter)
+                if height != newest:
+                    newest = height
+                    self._tell()
+
+    def end(self) -> None:
+        """End all streams, so that the process can exit."""
+        self._is_over = True
+        self._tell()
+
+    def _tell(self) -> None:
+        news, self._news = self._news, trio.Event()
+        news.set()
+
+    async def stream(self, request: Request, token: Token | None, client: str = "") -> Response:
+        """Read the first part before responding, so that a refusal becomes an HTTP status."""
+        for name in request.query_params:
+            if name not in ("account", "after"):
+                raise InvalidInput(
+                    f"there is no parameter {name[:80]!r}", hint="It has account, after", code="unknown_field"
+                )
+        after = request.headers.get("last-event-id") or request.query_params.get("after", "now")
+        who = request.query_params.get("account", "")
+        asked, position = await trio.to_thread.run_sync(self._begin, who, after, token, limiter=self._limiter)
+        first, position = await self._page(asked, position)
+        # Whoever loses the stream before its first event resumes from here, and not from a later "now".
+        first = first or f"id: {position.height if after == 'now' else after.strip()}\n\n"
+        return _Stream(partial(self._follow, asked, first, position), self._place(client))
+
+    @contextmanager
+    def _place(self, client: str) -> Iterator[None]:
+        """Hold one of the streams, until the block ends or another client's share needs it. Problematic ``busy``."""
+        if sum(map(len, self._streams.values())) >= MOST_STREAMS:
+            most = max(self._streams.values(), key=len)
+            if len(most) < len(self._streams.get(client, ())) + 2:
+                hint = f"This address has its share of the {MOST_STREAMS} streams: end one, or ask for pages of events"
+                raise Problematic("too many streams are open", hint=hint, code="busy")
+            most.pop().cancel()
+        with trio.CancelScope() as scope:
+            own = self._streams.setdefault(client, [])
+            own.append(scope)
+            try:
+                yield
+            finally:
+                if scope in own:
+                    own.remove(scope)
+                    if not own:
+                        del self._streams[client]
+
+    async def _follow(self, asked: _Asked, part: str, position: Position, write: _Write) -> None:
+        await write(f"retry: 1000\n\n{part}")
+        is_marked = False
+        while not self._is_over:
+            news, mark = self._news, self._mark
+            if is_marked != (mark is not None):
+                is_marked = mark is not None
+                await write(_event("current", "", {}) if mark is None else _event("stale", "", asdict(mark)))
+            try:
+                part, position = await self._page(asked, position)
+            except P2PLedgerError as error:
+                await write(_event("problem", "", asdict(problem_of(error))))
+                return
+            if not part:
+                with trio.move_on_after(_HEARTBEAT_S):
+                    await news.wait()
+                part = "" if news.is_set() else ": nothing new\n\n"
+            if part:
+                await write(part)
+
+    async def _page(self, asked: _Asked, position: Position) -> tuple[str, Position]:
+        return await trio.to_thread.run_sync(self._read, asked, position, limiter=self._limiter)
+
+    def _begin(self, who: str, after: str, token: Token | None) -> tuple[_Asked, Position]:
+        with self._shelf.past() as past:
+            look = self._shelf.look(past, past.index.height, token)
+            account = look.value(Account("account"), who) if who else b""
+            if account:
+                look.require("the events of", account)
+            position = Position(look.height, b"", _WHOLE_BLOCK) if after == "now" else position_of(after)
+            return _Asked(account, token), position
+
+    def _read(self, asked: _Asked, position: Position) -> tuple[str, Position]:
+        """Return the events after a position as text, and the new position."""
+        with self._shelf.past() as past:
+            newest = past.index.height
+            if newest < position.height:
+                return "", position
+            past.require_state(position.height)
+            there = (past.index.block_at(position.height) or b"").hex()
+            if not there.startswith(position.block.hex()):
+                what = f"event {position.height}-{position.block.hex()} is not of this chain"
+                hint = "Reconnect without Last-Event-ID"
+                raise InvalidInput(
+                    what, why=f"block {position.height} is {there[:16]}", hint=hint, code="foreign_cursor"
+                )
+            if newest == position.height and position.skip >= _WHOLE_BLOCK:
+                return "", position
+            look = self._shelf.look(past, newest, asked.token)
+            parts: list[str] = []
+            events = []
+            if asked.account:
+                look.require("the events of", asked.account)
+                events = happened(look, asked.account, position, _EVENTS)
+            is_whole = len(events) < _EVENTS
+            first = position.height + (position.skip >= _WHOLE_BLOCK)
+            for height in range(first, min(newest, first + _BLOCKS - 1) + 1):
+                while events and events[0].height == height:
+                    event = events.pop(0)
+                    position = position_of(event.cursor)
+                    told = {"event": type(event).__name__.lower(), **json_of(event, look)}
+                    parts.append(_event(told["event"], event.cursor, told))
+                if not events and not is_whole:
+                    break  # There may be more of this block.
+                block = past.index.block_at(height) or b""
+                cursor = f"{height}-{block[:8].hex()}-{_WHOLE_BLOCK}"
+                parts.append(_event("block", cursor, json_of(block_line(look, height), look)))
+                position = position_of(cursor)
+            return "".join(parts), position
+
+
+def _event(name: str, cursor: str, told: Any) -> str:
+    return (
+        f"event: {name}\n{f'id: {cursor}{chr(10)}' if cursor else ''}data: {json.dumps(told, ensure_ascii=False)}\n\n"
+    )

@@ -1,0 +1,155 @@
+"""The network: its status, parameters, validators and health."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Mapping
+from typing import Final
+
+from p2pledger import __version__
+from p2pledger.engine.ledger.parameters_in_force import parameters_in_force
+from p2pledger.engine.ledger.tables import EvidenceRow, Register, ValidatorsRow
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.services.web.read_context import Look
+from p2pledger.services.web.resources import Resource, do, read
+from p2pledger.services.web.services import Errand
+
+__all__ = ["RESOURCES"]
+
+
+@dataclass(frozen=True, slots=True)
+class Status:
+    """``final_height`` is the node's height, and ``at.height`` that of its index, which can be read. ``is_closed``:
+    members read only their own business. ``all_because`` is the reason why you may read everything, or empty.
+    ``reader`` is the name in your token."""
+
+    network: str
+    network_id: bytes
+    genesis_hash: bytes
+    engine: str
+    profile: str
+    node: str
+    version: str
+    final_height: int
+    now_ms: int
+    is_closed: bool
+    all_because: str
+    reader: str
+
+
+@dataclass(frozen=True, slots=True)
+class Seat:
+    """A validator. ``is_guilty``: the ledger has evidence that it equivocated."""
+
+    name: str
+    key: bytes
+    weight: int
+    is_guilty: bool
+
+
+@dataclass(frozen=True, slots=True)
+class SeatedFrom:
+    """The validator set from an epoch until the next set."""
+
+    epoch: int
+    quorum: int
+    total_weight: int
+    seats: tuple[Seat, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class ValidatorsAnswer:
+    """``epoch`` is that of the newest block. ``epoch_blocks`` is the length of an epoch (simplex)."""
+
+    epoch: int
+    epoch_blocks: int
+    sets: tuple[SeatedFrom, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class RegisterLine:
+    code: str
+    depository: bytes
+    title: str
+
+
+@dataclass(frozen=True, slots=True)
+class NetworkAnswer:
+    """The identity and parameters of the network. ``rules_version`` is that of the next block."""
+
+    name: str
+    network_id: bytes
+    began_ms: int
+    engine: str
+    profile: str
+    rules_version: int
+    parameters: Mapping[str, int]
+    registers: tuple[RegisterLine, ...]
+
+
+def status(look: Look) -> Status:
+    """The status of the network and of this node."""
+    genesis, told = look.past.genesis, look.view("readers")
+    return Status(
+        genesis.name,
+        genesis.network_id,
+        genesis.hash,
+        genesis.engine,
+        genesis.profile,
+        look.node,
+        __version__,
+        look.past.finals.newest(),
+        time.time_ns() // 1_000_000,
+        told.is_closed,
+        told.all_because,
+        look.scope.name,
+    )
+
+
+def network(look: Look) -> NetworkAnswer:
+    """The engine, parameters and registers of the network."""
+    genesis = look.past.genesis
+    values = parameters_in_force(look.read.version).stated()
+    registers = [
+        RegisterLine(code.rstrip(b"\0").decode(), row.depository, row.name)
+        for code, row in look.read.books.rows(Register)
+    ]
+    words = genesis.engine, genesis.profile, look.read.place.rules_version
+    return NetworkAnswer(genesis.name, genesis.network_id, genesis.time_ms, *words, values, tuple(registers))
+
+
+def validators(look: Look) -> ValidatorsAnswer:
+    """The validator sets, by epoch."""
+    books, spec = look.read.books, look.read.place.spec
+    guilty = {key[:32] for key, _ in books.rows(EvidenceRow)}
+    sets = []
+    for key, row in books.rows(ValidatorsRow):
+        found = row.validators(int.from_bytes(key, "big"))
+        seats = tuple([Seat(one.name, one.key, one.weight, one.key in guilty) for one in found.members])
+        sets.append(SeatedFrom(found.epoch, found.quorum, found.total_weight, seats))
+    return ValidatorsAnswer(spec.epoch_of(look.height), spec.parameters.epoch_blocks, tuple(sets))
+
+
+@dataclass(frozen=True, slots=True)
+class NodeHealth:
+    """``unheard`` names the validators that are disconnected from this node, or silent."""
+
+    node: str
+    ok: bool
+    state: str
+    unheard: tuple[str, ...]
+
+
+async def node_health(errand: Errand) -> NodeHealth:
+    """The present health of this node, and the validators that it cannot hear."""
+    node = await errand.look(lambda look: look.node)
+    return NodeHealth(node, *await errand.desk.health(), errand.desk.unheard)
+
+
+_TAG: Final = "Network"
+RESOURCES: Final[tuple[Resource, ...]] = (
+    read("/status", status, _TAG),
+    read("/network", network, _TAG),
+    read("/validators", validators, _TAG),
+    do("GET", "/validators/health", node_health, _TAG),
+)

@@ -1,0 +1,138 @@
+"""Programs: their state, source and calls. Values are described by the ABI that the deployer has published."""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from contextlib import suppress
+from functools import partial
+from itertools import takewhile
+from typing import Annotated, Final
+
+from p2pledger.client.api.program_files import MAX_GETTERS, asset_in, interface_of
+from p2pledger.client.api.program_history import run_of
+from p2pledger.client.programs.interface import Entry
+from p2pledger.client.programs.values import Coder, signature_text, value_text
+from p2pledger.market.features.programs.host import accounts_at
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.responses.programs import ProgramLine, ProgramRun, ProgramRuns
+from p2pledger.primitives.responses.views import unpack
+from p2pledger.primitives.schema.field_types import Account
+from p2pledger.primitives.schema.forms import within
+from p2pledger.services.web.read_context import Look, refusals
+from p2pledger.services.web.resources import Resource, read
+
+
+@dataclass(frozen=True, slots=True)
+class GetterLine:
+    name: str
+    value: str
+
+
+@dataclass(frozen=True, slots=True)
+class ProgramDetail:
+    """``state`` has the results of the getters that the reader may call. For a finished program, it and the other
+    fields after ``line`` are those of ``state_height``, the last height at which it was active."""
+
+    line: ProgramLine
+    state_height: int
+    state: tuple[GetterLine, ...]
+    functions: tuple[str, ...]
+    source: str
+
+
+@dataclass(frozen=True, slots=True)
+class CallLine:
+    """A run. ``kind`` is deploy, call or wake_up. ``line`` is the source line of a failure, or 0 if it is not known."""
+
+    run: str
+    height: int
+    time_ms: int
+    transaction: bytes
+    kind: str
+    caller: bytes
+    call: str
+    gas_used: int
+    failure: str
+    line: int
+    events: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class ProgramCalls:
+    lines: tuple[CallLine, ...]
+    next: str
+
+
+def program(look: Look, program: Account) -> ProgramDetail:
+    """A program with its state, its functions and its published source."""
+    line: ProgramLine = look.view("program", program)
+    active = _last_active(look, line)
+    coder, state = _coder(active, program), []
+    getters = coder.interface.getters
+    for getter in takewhile(lambda _: not look.is_late, getters[:MAX_GETTERS]):
+        if (run := _got(active, program, getter)) is not None:
+            state.append(GetterLine(getter.name, value_text(coder.result(getter, run.data, run.output))))
+    functions = tuple(signature_text(each) for each in coder.interface.functions if each not in getters)
+    source = _file(active, program, "source").decode(errors="replace")
+    return ProgramDetail(line, active.height, tuple(state), functions, source)
+
+
+def program_calls(
+    look: Look,
+    program: Account,
+    after: Annotated[str, within(0, 24)] = "",
+    limit: Annotated[int, within(1, 100)] = 25,
+) -> ProgramCalls:
+    """The deployment, calls and wake-ups of a program with their events, the newest first."""
+    coder = _coder(_last_active(look, look.view("program", program)), program)
+    try:
+        arguments = program, b"", True, limit, bytes.fromhex(after)
+    except ValueError:
+        raise InvalidInput("this is not a cursor", where="parameter after", code="bad_field") from None
+    with refusals():
+        page = unpack(ProgramRuns, look.past.view_at("program_runs", arguments, look.height, look.scope)[1])
+    lines = []
+    for each in page.lines:
+        run, told = each.run, run_of(each, program, coder)
+        line = coder.interface.line_at(run.pc, in_constructor=run.kind == "deploy") if run.failure else 0
+        place = told.id, each.height, each.time_ms, each.transaction
+        ending = run.gas_used, told.failure, line, tuple(map(str, told.events))
+        lines.append(CallLine(*place, run.kind, run.caller, told.call, *ending))
+    return ProgramCalls(tuple(lines), page.next.hex())
+
+
+def _last_active(look: Look, line: ProgramLine) -> Look:
+    """A finished program's storage and files have left the state."""
+    if not line.heir:
+        return look
+    heights = range(max(line.deployed_height, look.past.index.base), look.height + 1)
+    count = bisect_left(heights, True, key=lambda height: bool(look.at(height).view("program", line.program).heir))
+    return look.at(heights[count - 1]) if count else look
+
+
+def _file(look: Look, program: bytes, name: str) -> bytes:
+    with suppress(InvalidInput):
+        return bytes(look.view("program_file", program, name).content)
+    return b""
+
+
+def _got(look: Look, program: bytes, getter: Entry) -> ProgramRun | None:
+    caller = b"" if look.scope.may_read(program) else min(look.scope.parties(), default=b"")
+    with suppress(InvalidInput):
+        run: ProgramRun = look.view("program_read", program, caller, getter.selector, 0)
+        return run if run.status == "returned" else None
+    return None
+
+
+def _coder(look: Look, program: bytes) -> Coder:
+    interface = interface_of(_file(look, program, "abi"))
+    getters = takewhile(lambda _: not look.is_late, interface.asset_getters[:MAX_GETTERS])
+    assets = {each.name: asset_in(run) for each in getters if (run := _got(look, program, each))}
+    return Coder(interface, look.names, assets, accounts_at=partial(accounts_at, look.read.books))
+
+
+RESOURCES: Final[tuple[Resource, ...]] = (
+    read("/programs/{program}", program, "Programs"),
+    read("/programs/{program}/calls", program_calls, "Programs"),
+)

@@ -1,0 +1,175 @@
+"""The consolidated feed and the reports (docs/market/reports.md), limited to the reader's entitlement.
+
+A report begins at ``first`` (a height, time or date) and ends at the height of the response.
+"""
+
+from __future__ import annotations
+
+import re
+from itertools import groupby, islice
+from typing import Annotated, Final
+
+from p2pledger.oversight.reports.exposure import Exposure, exposures
+from p2pledger.oversight.reports.exposure_graph import drawn_lines, exposure_svg
+from p2pledger.oversight.reports.fails import Fail, FailGroup, fails, grouped
+from p2pledger.oversight.reports.names import find_assets, find_party
+from p2pledger.oversight.reports.period import period_of
+from p2pledger.oversight.reports.prices import MAX_AGE_DAYS, Price
+from p2pledger.oversight.reports.trades import Trade, trades
+from p2pledger.oversight.reports.transaction_report import (
+    FIELDS,
+    ReportedTrade,
+    ReportField,
+    transaction_report,
+    without_financing,
+)
+from p2pledger.oversight.reports.valued_exposure import GroupMember, ValuedExposure, valued_exposure
+from p2pledger.oversight.reports.venues import VenueTimes, venue_times
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.schema.field_types import Account
+from p2pledger.primitives.schema.forms import OPTIONAL, within
+from p2pledger.services.iso20022.financing import financing_test
+from p2pledger.services.web.read_context import Look
+from p2pledger.services.web.resources import Limit, Offset, Resource, page_of, read
+
+__all__ = ["RESOURCES"]
+
+MaybeAccount = Annotated[Account, OPTIONAL]
+Word = Annotated[str, within(0, 40)]
+
+
+@dataclass(frozen=True, slots=True)
+class Feed:
+    lines: tuple[Trade, ...]
+    next: str
+
+
+@dataclass(frozen=True, slots=True)
+class Venues:
+    lines: tuple[VenueTimes, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class Fails:
+    """``groups`` cover all fails, not only this page."""
+
+    groups: tuple[FailGroup, ...]
+    lines: tuple[Fail, ...]
+    next: int
+
+
+@dataclass(frozen=True, slots=True)
+class Exposures:
+    lines: tuple[Exposure, ...]
+    next: int
+
+
+@dataclass(frozen=True, slots=True)
+class ValuedExposures:
+    """``graph`` is an SVG of the ``drawn`` largest debts. Only ``lines`` come in pages."""
+
+    lines: tuple[ValuedExposure, ...]
+    next: int
+    inside: tuple[ValuedExposure, ...]
+    members: tuple[GroupMember, ...]
+    prices: tuple[Price, ...]
+    graph: str
+    drawn: int
+
+
+@dataclass(frozen=True, slots=True)
+class TransactionReport:
+    """``fields`` says of each field of the report whether the ledger knows it."""
+
+    fields: tuple[ReportField, ...]
+    lines: tuple[ReportedTrade, ...]
+    next: str
+
+
+def _before(look: Look, first: str) -> int:
+    return period_of(look.past, first)[0]
+
+
+def _assets(look: Look, text: str) -> bytes:
+    return find_assets(look.read.books, text) if text else b""
+
+
+def feed(
+    look: Look,
+    asset: Word = "",
+    venue: MaybeAccount = b"",
+    party: MaybeAccount = b"",
+    first: Word = "",
+    after: Word = "",
+    limit: Limit = 100,
+) -> Feed:
+    """The settled trades of all venues, the newest first. ``asset``: an ISIN, with or without its register."""
+    cursor = re.fullmatch("([0-9]{1,12})-([0-9]{1,9})", after or f"{look.height}-0")
+    if cursor is None:
+        raise InvalidInput(f"{after!r} is not a cursor", hint="Use next of the previous page", code="bad_cursor")
+    top, seen = min(int(cursor[1]), look.height), int(cursor[2])
+    wanted = {"asset": _assets(look, asset), "venue": venue, "party": party}
+    found = trades(look.past, look.reading(top), _before(look, first), newest_first=True, **wanted)
+    numbered = (pair for _, those in groupby(found, lambda trade: trade.height) for pair in enumerate(those))
+    page = list(islice((pair for pair in numbered if pair[1].height < top or pair[0] >= seen), limit + 1))
+    further = f"{page[-1][1].height}-{page[-1][0]}" if len(page) > limit else ""
+    return Feed(tuple([trade for _, trade in page[:limit]]), further)
+
+
+def venues_report(look: Look, first: Word = "") -> Venues:
+    """The settlement latency of each venue's instructions."""
+    return Venues(venue_times(look.past, look.read, _before(look, first)))
+
+
+def fails_report(look: Look, first: Word = "", after: Offset = 0, limit: Limit = 100) -> Fails:
+    """Settlement fails by count, value, party, reason and age. With ``first``, also those that have ended since."""
+    found = fails(look.past, look.read, _before(look, first) if first else None)
+    return Fails(grouped(found), *page_of(found, after, limit))
+
+
+def exposure_report(
+    look: Look, party: MaybeAccount = b"", asset: Word = "", after: Offset = 0, limit: Limit = 100
+) -> Exposures:
+    """The exposures between parties, by asset."""
+    return Exposures(*page_of(exposures(look.read, party=party, asset=_assets(look, asset)), after, limit))
+
+
+def valued_exposure_report(
+    look: Look,
+    money: Word,
+    publisher: Annotated[str, within(0, 200)] = "",
+    grouping: Word = "party",
+    max_age: Offset = MAX_AGE_DAYS,
+    party: MaybeAccount = b"",
+    after: Offset = 0,
+    limit: Limit = 100,
+) -> ValuedExposures:
+    """The exposures in one money at a publisher's prices, by ``party``, or by ``direct`` or ``ultimate`` parent."""
+    unit, whose = _assets(look, money), [find_party(look.read.books, publisher)] if publisher else []
+    lines = exposures(look.read, party=party)
+    found = valued_exposure(look.read, lines, unit, publishers=whose, max_age_days=max_age, grouping=grouping)
+    page, further = page_of(found.lines, after, limit)
+    graph, drawn = exposure_svg(found), len(drawn_lines(found))
+    return ValuedExposures(page, further, found.inside, found.members, found.prices, graph, drawn)
+
+
+def transactions_report(
+    look: Look, party: MaybeAccount = b"", first: Word = "", after: Word = "", limit: Limit = 100
+) -> TransactionReport:
+    """The ledger's part of a regulator's transaction report (MiFIR RTS 22), the newest trade first."""
+    page = feed(look, party=party, first=first, after=after, limit=limit)
+    with financing_test(look.directory.resolve().parent.parent, look.past.genesis.network_id) as is_financing:
+        settled = without_financing(look.past, look.read, page.lines, is_financing)
+        return TransactionReport(FIELDS, tuple(transaction_report(look.read, settled, party=party)), page.next)
+
+
+_TAG: Final = "Reports"
+RESOURCES: Final[tuple[Resource, ...]] = (
+    read("/trades", feed, _TAG),
+    read("/reports/venues", venues_report, _TAG),
+    read("/reports/fails", fails_report, _TAG),
+    read("/reports/exposure", exposure_report, _TAG),
+    read("/reports/valued-exposure", valued_exposure_report, _TAG),
+    read("/reports/transactions", transactions_report, _TAG),
+)

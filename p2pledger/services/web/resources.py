@@ -1,0 +1,146 @@
+"""How a function becomes a resource.
+
+    def holders(look: Look, asset: AssetName, after: After = b"", limit: Limit = 100) -> Holders:
+        \"\"\"The holders of an instrument, by account.\"\"\"
+
+    read("/instruments/{asset}/holders", holders)
+
+Its arguments are the parameters, and their annotations are schemas like those of operations. A parameter that is not in
+the path is a query parameter. The returned dataclass is the response. ``openapi.py`` reads the same annotations.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import dataclass, field, make_dataclass, replace
+from inspect import Parameter, getdoc, signature
+from typing import Annotated, Any, Final, TypeAlias, TypeVar, get_type_hints
+
+from p2pledger.market.overview.views import ARGUMENTS, VIEWS
+from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.notation.descriptions import defaults_of, meant
+from p2pledger.primitives.schema.field_types import Account
+from p2pledger.primitives.schema.forms import OPTIONAL, Blob, Field, Form, Switch, Text, form_of, within
+from p2pledger.services.web.read_context import Look
+
+__all__ = ["BYTES", "JSON", "After", "Limit", "Offset", "Resource", "do", "page_of", "read", "views"]
+
+BYTES: Final = "application/octet-stream"
+JSON: Final = "application/json"
+Limit: TypeAlias = Annotated[int, within(1, 1_000)]
+"""The maximum number of lines in a page."""
+After: TypeAlias = Annotated[Account, OPTIONAL]
+"""The cursor from ``next`` of the previous page."""
+Offset: TypeAlias = Annotated[int, within(0, 2**32)]
+"""The cursor of a list that is computed as a whole."""
+_LINES: Final = 100
+_T = TypeVar("_T")
+
+
+@dataclass(frozen=True, slots=True)
+class Resource:
+    """``defaults`` are those of the optional parameters. ``answer`` is the dataclass that ``respond`` returns."""
+
+    path: str
+    name: str
+    summary: str
+    form: Form
+    defaults: Mapping[str, Any]
+    answer: type[Any]
+    respond: Callable[..., Any]
+    tag: str
+    method: str = "GET"
+    takes: tuple[str, ...] = ()
+    """The accepted media types of the request body."""
+    is_errand: bool = False
+    """Whether it does more than read (``services.py``)."""
+
+    @property
+    def schema(self) -> str:
+        """The name and version of the response."""
+        return f"p2pledger.web.{self.name}/1"
+
+    @property
+    def is_paged(self) -> bool:
+        """Whether a field ``next`` of the response is a cursor. Otherwise it describes the next step."""
+        return any(one.name == "after" for one in self.form)
+
+    def is_in_path(self, parameter: Field) -> bool:
+        return f"{{{parameter.name}}}" in self.path
+
+    def values(self, look: Look, given: Mapping[str, str]) -> dict[str, Any]:
+        """Parse the request's parameters. InvalidInput names the invalid one."""
+        known = [one.name for one in self.form]
+        for name in given:
+            if name not in known:
+                hint = meant(name, known) or (f"It has {', '.join(known)}" if known else "It has none")
+                raise InvalidInput(f"there is no parameter {name[:80]!r}", hint=hint, code="unknown_field")
+        values = dict(self.defaults)
+        for one in self.form:
+            if one.name in given and (given[one.name] or one.name not in self.defaults):
+                try:
+                    values[one.name] = look.value(one, given[one.name])
+                except InvalidInput as error:
+                    error.where = f"parameter {one.name}"
+                    raise
+            elif one.name not in values:
+                raise InvalidInput(f"parameter {one.name} is missing", code="missing_field")
+        return values
+
+
+def read(path: str, respond: Callable[..., Any], tag: str) -> Resource:
+    """Return the resource of a handler. The handler's docstring is its summary."""
+    hints = get_type_hints(respond, include_extras=True)
+    parameters = list(signature(respond).parameters.values())[1:]
+    asked = make_dataclass(
+        respond.__name__,
+        [
+            (one.name, hints[one.name], field(default=one.default))
+            if one.default is not Parameter.empty
+            else (one.name, hints[one.name])
+            for one in parameters
+        ],
+    )
+    name = respond.__name__.strip("_")
+    return Resource(path, name, _summary(respond), form_of(asked), defaults_of(asked), hints["return"], respond, tag)
+
+
+def do(method: str, path: str, respond: Callable[..., Any], tag: str, *takes: str) -> Resource:
+    """Return the resource of a handler that does more than read. ``takes``: the media types of the body."""
+    return replace(read(path, respond, tag), method=method, takes=takes, is_errand=True)
+
+
+def page_of(lines: tuple[_T, ...], after: int, limit: int) -> tuple[tuple[_T, ...], int]:
+    """A page of a list, and the ``Offset`` of the next one; 0 where there is none."""
+    return lines[after : after + limit], after + limit if after + limit < len(lines) else 0
+
+
+def views() -> Iterator[Resource]:
+    """Yield a resource for each view of the ledger."""
+    for name, (_, respond) in VIEWS.items():
+        if name == "program_receipt":  # The states of an index have no receipts, so it would deny every transaction.
+            continue
+        form = ARGUMENTS[name]
+        defaults = {one.name: _default(one) for one in form if _default(one) is not None}
+
+        def answer(look: Look, _name: str = name, _form: Form = form, **values: Any) -> Any:
+            return look.view(_name, *(values[one.name] for one in _form))
+
+        kind = get_type_hints(respond)["return"]
+        yield Resource(f"/views/{name}", f"views.{name}", _summary(respond), form, defaults, kind, answer, "Views")
+
+
+def _default(one: Field) -> Any:
+    """Return the default of a view's argument; None if it is required."""
+    if getattr(one, "optional", False) or (isinstance(one, Blob) and not one.least):
+        return b""
+    if isinstance(one, Text) and not one.least:
+        return ""
+    if isinstance(one, Switch):
+        return False
+    return {"limit": _LINES, "skip": 0, "amount": 0, "cycle": 0}.get(one.name)
+
+
+def _summary(respond: Callable[..., Any]) -> str:
+    return re.sub(r"\s+", " ", (getdoc(respond) or "").replace("``", ""))

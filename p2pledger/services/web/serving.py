@@ -1,0 +1,89 @@
+"""The web process: serves the application on a socket until it is stopped."""
+
+from __future__ import annotations
+
+import os
+import socket
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+import trio
+
+from p2pledger.engine.storage.errors import StorageFailed
+from p2pledger.services.web.app import application
+from p2pledger.services.web.connections import serve_http
+from p2pledger.services.web.draft_store import Tray
+from p2pledger.services.web.freshness import Watch
+from p2pledger.services.web.guard import Reach
+from p2pledger.services.web.live import Live
+from p2pledger.services.web.node_files import Shelf
+from p2pledger.services.web.node_session import Desk
+
+__all__ = ["give_way", "serve"]
+
+DRAFTS_FOLDER: Final = "drafts"
+_AT_ONCE: Final = 4
+_NICENESS: Final = 10
+_INDEX_WITHIN_S: Final = 60.0
+"""How long the start waits for a new node to create its index."""
+_CAUGHT_UP_WITHIN_S: Final = 10.0
+"""How long the start waits for the index to reach the node's height. After that, responses come from a lower one."""
+
+
+async def serve(
+    directory: Path,
+    listener: socket.socket,
+    listening: Callable[[str], None],
+    ended: Callable[[], Awaitable[None]],
+    reach: Reach | None = None,
+) -> None:
+    """``directory`` is the node's. ``listening`` gets the URL. The server shuts down cleanly when ``ended`` returns."""
+    reach = reach or Reach()
+    try:
+        shelf = await _opened(directory, reach)
+    except BaseException:
+        listener.close()
+        raise
+    await trio.to_thread.run_sync(shelf.catch_up, _CAUGHT_UP_WITHIN_S)
+    desk = Desk(directory)
+    live = Live(shelf, Watch(shelf, desk))
+    tray = Tray(directory / DRAFTS_FOLDER)
+    app = application(shelf, desk, tray, live, reach, at_once=_AT_ONCE)
+
+    async def trigger() -> None:
+        await ended()
+        live.end()
+
+    host, port = listener.getsockname()[:2]
+    try:
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(live.run)
+            nursery.start_soon(desk.run)
+            listening(f"http://{f'[{host}]' if ':' in host else host}:{port}{reach.prefix}")
+            await serve_http(app, listener, trigger)
+            nursery.cancel_scope.cancel()
+    finally:
+        shelf.close()
+
+
+def give_way() -> None:
+    """Lower the priority of this process, so that the node gets the processor first."""
+    os.nice(_NICENESS)
+    # Linux may share processors among sessions first, and each node has its own. Niceness then counts only within a
+    # session (sched(7), autogroup). One that others are in, such as a terminal's, is left as it is.
+    if os.getsid(0) == os.getpid():
+        with suppress(OSError):
+            Path("/proc/self/autogroup").write_text(str(_NICENESS), encoding="ascii")
+
+
+async def _opened(directory: Path, reach: Reach) -> Shelf:
+    until = trio.current_time() + _INDEX_WITHIN_S
+    while True:
+        try:
+            return await trio.to_thread.run_sync(lambda: Shelf(directory, members_only=reach.members_only))
+        except StorageFailed as error:
+            if error.code != "no_index" or trio.current_time() > until:
+                raise
+            await trio.sleep(0.2)

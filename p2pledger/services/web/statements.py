@@ -1,0 +1,69 @@
+"""Statements of account, as ``p2pledger statement`` makes them."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from itertools import islice
+from typing import Annotated, Final
+
+import trio
+
+from p2pledger.client.api.account_statement import Balance, Line, account_statement
+from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.responses.obligations import ObligationLine
+from p2pledger.primitives.schema.field_types import Account, AssetName
+from p2pledger.primitives.schema.forms import OPTIONAL, within
+from p2pledger.services.web.read_context import ANSWER_S, Look, TooLong
+from p2pledger.services.web.resources import Resource, do
+from p2pledger.services.web.services import Errand
+
+__all__ = ["RESOURCES"]
+
+MOST_LINES: Final = 10_000
+
+
+@dataclass(frozen=True, slots=True)
+class StatementAnswer:
+    """``adds_up``: the lines lead from each opening balance to its closing balance. ``obligations``: the debts that
+    were open at the close."""
+
+    adds_up: bool
+    balances: tuple[Balance, ...]
+    lines: tuple[Line, ...]
+    obligations: tuple[ObligationLine, ...] = ()
+
+
+async def statement(
+    errand: Errand,
+    who: Account,
+    first: Annotated[str, within(1, 20)],
+    last: Annotated[str, within(0, 20)] = "",
+    asset: Annotated[AssetName, OPTIONAL] = b"",
+) -> StatementAnswer:
+    """The statement of account of a party, from the day ``first`` to the end of the day ``last``, or until now."""
+
+    def readable(look: Look) -> frozenset[bytes] | None:
+        """Return the party's accounts that the reader may see, or None for all. The node's own key sees them all."""
+        accounts = look.read.accounts_for("the statement of", who)
+        if asset:
+            look.asset(asset)
+        return None if look.scope.reads_all else frozenset(accounts)
+
+    def shows(*accounts: bytes) -> bool:
+        return allowed is None or not allowed.isdisjoint(accounts)
+
+    allowed = await errand.look(readable)
+    client = await errand.desk.client()
+    with trio.move_on_after(ANSWER_S):
+        making = account_statement(client, who, first, last, asset=asset_text(asset) if asset else "")
+        async with errand.desk.long_work, making as made:
+            lines = tuple(islice((line for line in made.lines() if shows(line.account)), MOST_LINES + 1))
+            balances = tuple([each for each in made.balances if shows(each.account)])
+            owed = tuple([each for each in made.obligations if shows(each.debtor, each.creditor)])
+            if len(lines) + len(owed) <= MOST_LINES:
+                return StatementAnswer(all(each.adds_up for each in balances), balances, lines, owed)
+    hint = "Ask for fewer days or one asset. p2pledger statement writes one of any length"
+    raise TooLong(f"the statement has more than {MOST_LINES:,} lines, or takes too long", hint=hint)
+
+
+RESOURCES: Final[tuple[Resource, ...]] = (do("GET", "/parties/{who}/statement", statement, "Members"),)

@@ -1,0 +1,125 @@
+"""The finalisation of blocks: their signers, the time of each step at this node, and the delays of proposals."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from typing import Final
+
+from p2pledger.engine.server.timings import read_timing
+from p2pledger.primitives.chain.blocks import Header
+from p2pledger.primitives.chain.votes import Certificate, VoteKind
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.services.web.read_context import Look
+from p2pledger.services.web.resources import Limit, Resource, read
+
+__all__ = ["RESOURCES", "Step", "VoteLine", "steps_of", "votes_of"]
+
+_CATCHING_UP_MS: Final = 60_000
+"""After a halt or a jump of the clocks, empty blocks with older timestamps than this catch up. They show no delay."""
+
+
+@dataclass(frozen=True, slots=True)
+class Step:
+    """``step`` is batched (this node held the transaction), ordered (the block's timestamp, by its proposer's clock),
+    accepted (this node validated the block), notarised or final. Steps without a known time are left out."""
+
+    step: str
+    time_ms: int
+
+
+@dataclass(frozen=True, slots=True)
+class VoteLine:
+    """``has_signed``: its vote is in this node's finalisation certificate. A certificate is complete at the first
+    quorum, so a missing vote may only have been late."""
+
+    name: str
+    weight: int
+    has_signed: bool
+
+
+@dataclass(frozen=True, slots=True)
+class Delay:
+    """Percentiles over ``count`` blocks, in seconds."""
+
+    count: int
+    median_s: float
+    p90_s: float
+
+
+@dataclass(frozen=True, slots=True)
+class NodeLine:
+    """``signed`` counts the certificates with its vote. ``delay`` runs from the timestamp of its blocks until this node
+    validated them, and includes clock skew."""
+
+    name: str
+    proposed: int
+    signed: int
+    delay: Delay | None
+
+
+@dataclass(frozen=True, slots=True)
+class Activity:
+    """``finality`` runs from a block's timestamp until ``node`` saw it final."""
+
+    node: str
+    blocks: int
+    finalisations: int
+    finality: Delay | None
+    lines: tuple[NodeLine, ...]
+
+
+def steps_of(look: Look, header: Header, batch: int | None = None) -> tuple[Step, ...]:
+    """The steps of a block; with ``batch``, those of a transaction in its batch of that number."""
+    seen = read_timing(look.directory, header.height, header.id)
+    times = {
+        "batched": seen.batches_ms[batch] if batch is not None and batch < len(seen.batches_ms) else 0,
+        "ordered": header.time_ms,
+        "accepted": seen.accepted_ms,
+        "notarised": seen.notarised_ms,
+        "final": seen.final_ms,
+    }
+    return tuple([Step(step, time_ms) for step, time_ms in times.items() if time_ms])
+
+
+def votes_of(look: Look, header: Header) -> tuple[VoteLine, ...]:
+    """Empty if a descendant finalised the block, a restart replaced its epoch's set, or the engine has no votes."""
+    data = look.past.finals.certificate(VoteKind.FINALISE, header.id)
+    if data is None:
+        return ()
+    signers = Certificate.decode(data).signers
+    validators = look.read.books.validators_in_force(header.epoch)
+    seats = validators.members if validators.hash == header.validators_hash else ()
+    return tuple([VoteLine(seat.name, seat.weight, number in signers) for number, seat in enumerate(seats)])
+
+
+def activity(look: Look, limit: Limit = 200) -> Activity:
+    """The proposals and votes of each validator in the latest blocks, and its delay to this node."""
+    heights = range(max(look.past.first_height, look.height - limit + 1), look.height + 1)
+    proposed, signed, finalisations = Counter[str](), Counter[str](), 0
+    delays_ms: defaultdict[str, list[int]] = defaultdict(list)
+    finality_ms = []
+    for height in heights:
+        block = look.block(height)
+        header = block.header
+        name, votes = look.validator(header.proposer), votes_of(look, header)
+        proposed[name] += 1
+        signed.update(vote.name for vote in votes if vote.has_signed)
+        finalisations += bool(votes)
+        seen = read_timing(look.directory, height, header.id)
+        was_fetched_later = look.past.genesis.engine == "simplex" and not seen.notarised_ms
+        is_catching_up = not block.digests and seen.accepted_ms - header.time_ms > _CATCHING_UP_MS
+        if seen.accepted_ms and not was_fetched_later and not is_catching_up:
+            delays_ms[name].append(seen.accepted_ms - header.time_ms)
+            finality_ms.append(seen.final_ms - header.time_ms)
+    seats = look.read.books.validators_in_force(look.block(look.height).header.epoch).members
+    names = sorted({*proposed, *(seat.name for seat in seats)})
+    lines = [NodeLine(name, proposed[name], signed[name], _delay(delays_ms[name])) for name in names]
+    return Activity(look.node, len(heights), finalisations, _delay(finality_ms), tuple(lines))
+
+
+def _delay(samples_ms: list[int]) -> Delay | None:
+    ordered, count = sorted(samples_ms), len(samples_ms)
+    return Delay(count, ordered[count // 2] / 1_000, ordered[count * 9 // 10] / 1_000) if count else None
+
+
+RESOURCES: Final[tuple[Resource, ...]] = (read("/validators/activity", activity, "Network"),)
