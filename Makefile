@@ -1,7 +1,7 @@
 # Everything here prepares its own virtual environment: Python 3.11 or newer, gcc, make and git are enough.
 #
 #   make demo    the main job: a consortium that settles trades     DEMO_ARGS='--seconds 60 --kill'
-#   make test    every test but the long ones, on all cores         PYTEST_ARGS='tests/ledger -x'
+#   make test    every test but the long ones, on all cores         PYTEST_ARGS='tests/engine/ledger -x'
 #   make test-slow  the long ones: walks, demonstrations, the commands of the tutorials; same PYTEST_ARGS
 #   make test-all  both in one run
 #   make test-full  the same with every test at its full size, which CI does not run
@@ -118,8 +118,8 @@ sanitized-core: $(TOOLS_STAMP)
 # Left out: the reference core and the emulated kernels (slow), which are not built with sanitizers. PYTEST_ARGS="-m ''" runs them.
 sanitize: sanitized-core
 	cd build/sanitize/tree && export ASAN_OPTIONS=detect_leaks=0:allocator_may_return_null=1 UBSAN_OPTIONS=print_stacktrace=1 && \
-	  $(call PRELOAD,libasan.so) $(CURDIR)/$(BIN)/python -m pytest tests/core tests/ledger/market/test_bulk_*.py -q \
-	    tests/ledger/market/test_{credit,indexes,retired_instructions}.py tests/ledger/market/netting/test_{cycles,on_credit}.py \
+	  $(call PRELOAD,libasan.so) $(CURDIR)/$(BIN)/python -m pytest tests/core tests/market/test_bulk_*.py -q \
+	    tests/market/test_{credit,indexes,retired_instructions}.py tests/market/netting/test_{cycles,on_credit}.py \
 	    -p no:cacheprovider $(PARALLEL) -m 'not reference_core and not slow' $(PYTEST_ARGS) && \
 	  $(call PRELOAD,libasan.so) $(CURDIR)/$(BIN)/python -m tests.core.fuzz --seconds $(FUZZ_SECONDS)
 
@@ -129,7 +129,7 @@ sanitize-programs: sanitized-core
 	  $(call PRELOAD,libasan.so) $(CURDIR)/$(BIN)/python -m tests.core.evm.fuzz
 
 walk: $(TOOLS_STAMP)
-	@$(BIN)/python -m tests.ledger.market.walk $(WALK_ARGS)
+	@$(BIN)/python -m tests.market.walk $(WALK_ARGS)
 
 model: $(INSTALL_STAMP)
 	@$(BIN)/python -m p2pledger sim model

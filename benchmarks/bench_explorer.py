@@ -193,7 +193,7 @@ def readers(many: int, pause_s: float) -> None:
 
 
 def record() -> None:
-    from tests.web.browser.conftest import Page, chromium
+    from tests.services.web.browser.conftest import Page, chromium
 
     with sync.Cluster(1, seed=7, index=True) as cluster, explorer(cluster.directory) as (port, _), chromium() as driver:
         ledger, page = cluster.ledger("broker-1"), Page(driver, f"http://127.0.0.1:{port}")

@@ -20,8 +20,8 @@ sys.path.insert(0, str(Path(__file__).parent.parent))
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.sweep import next_work_ms
 from p2pledger.primitives.chain.transactions import Issue
-from tests.ledger.market.market_world import BOND, CASH, World, account, founded
-from tests.ledger.market.trading import TODAY, at, dvp, instruct
+from tests.market.market_world import BOND, CASH, World, account, founded
+from tests.market.trading import TODAY, at, dvp, instruct
 
 _RETENTION_DAYS = 2
 _TRADES_IN_TRANSACTION = 100

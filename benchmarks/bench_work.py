@@ -53,14 +53,14 @@ from p2pledger.primitives.market.parties import Effect, RoleNumber, SetPermissio
 from p2pledger.primitives.market.trading import BookPhase, SetBookPhase, TimeInForce
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import Operation, operation_name
-from tests.ledger.guarded_world import ALICE, BOB, CAROL, FROZEN, PERMISSIONED, RULED, batch, guarded_world, next_header
-from tests.ledger.market.exchange.venue import BOOK, SSE, ask, bid, cancel, listed, name_of
-from tests.ledger.market.market_world import BOND, CASH, DAY_MS, LIMITS, OTHER_CASH, World, account
-from tests.ledger.market.trading import calendar
-from tests.ledger.market.walk.room import SeededDice
-from tests.ledger.market.walk.stage import Stage, crowd, founded, opened
-from tests.ledger.market.walk.tally import Tally
-from tests.ledger.market.walk.walker import Walker
+from tests.market.exchange.venue import BOOK, SSE, ask, bid, cancel, listed, name_of
+from tests.market.guarded_world import ALICE, BOB, CAROL, FROZEN, PERMISSIONED, RULED, batch, guarded_world, next_header
+from tests.market.market_world import BOND, CASH, DAY_MS, LIMITS, OTHER_CASH, World, account
+from tests.market.trading import calendar
+from tests.market.walk.room import SeededDice
+from tests.market.walk.stage import Stage, crowd, founded, opened
+from tests.market.walk.tally import Tally
+from tests.market.walk.walker import Walker
 
 
 @dataclass(frozen=True)

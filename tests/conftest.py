@@ -23,12 +23,12 @@ signal.signal(signal.SIGINT, signal.default_int_handler)
 gc.set_threshold(20_000)
 
 # What these say when they fail is as plain as in a test.
-pytest.register_assert_rewrite("tests.node.archive_contract")
+pytest.register_assert_rewrite("tests.engine.node.archive_contract")
 
 REPOSITORY = Path(__file__).resolve().parent.parent
 
 # `ci`: the same examples in every run, so that a red test is red for everybody. `explore`: fresh examples,
-# many of them, for a search by hand: HYPOTHESIS_PROFILE=explore make test PYTEST_ARGS=tests/ledger
+# many of them, for a search by hand: HYPOTHESIS_PROFILE=explore make test PYTEST_ARGS=tests/engine/ledger
 # No deadline: how fast a shared machine is today is not what these tests ask.
 settings.register_profile(
     "ci", derandomize=True, max_examples=50, deadline=None, suppress_health_check=[HealthCheck.too_slow]

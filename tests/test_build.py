@@ -63,7 +63,7 @@ def test_scenarios_and_the_explorer_are_installed_with_the_package(tmp_path: Pat
     """Beside it, they are lost by an installation for one user."""
     source = copy_sources(tmp_path)
     subprocess.run([sys.executable, "setup.py", "-q", "build_py", "--build-lib", "lib"], cwd=source, check=True)
-    for folder in ("scenarios", "web/static"):
+    for folder in ("lab/scenarios", "services/web/static", "client/programs/templates"):
         there, installed = REPOSITORY / "p2pledger" / folder, source / "lib" / "p2pledger" / folder
         expected = sorted(path.relative_to(there) for path in there.rglob("*") if path.is_file())
         assert expected

@@ -15,9 +15,9 @@ ALLOWED = {
     "cli/test_market.py": 1,
     "forking.py": 3,  # os._exit, and the one method of Popen that starts the process.
     "market/test_version_differences.py": 1,
-    "network/test_hostile.py": 2,
-    "network/test_tls.py": 13,
-    "network/test_transport.py": 13,
+    "engine/network/test_hostile.py": 2,
+    "engine/network/test_tls.py": 13,
+    "engine/network/test_transport.py": 13,
     "released/recorder/block_log.py": 1,  # These two run inside a released source tree, which cannot change.
     "released/recorder/scenarios.py": 1,
     "test_exports.py": 1,

@@ -29,7 +29,7 @@ from p2pledger.lab.load.arrivals import Arrivals
 from p2pledger.lab.load.tape import read_bars
 from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.errors import InvalidInput
-from tests.load.test_tape import HEADER, ROW
+from tests.lab.load.test_tape import HEADER, ROW
 from tests.test_layers import PACKAGE, modules, parsed
 
 KEY = development_keypair(1, "member", "alice")
@@ -106,11 +106,11 @@ def test_a_file_says_the_same_whoever_saved_it(tmp_path: Path, kind: str) -> Non
 
 
 READ_THEMSELVES = {
-    "bench/core.py": "/proc",
-    "bench/machine.py": "/proc",
+    "lab/bench/core.py": "/proc",
+    "lab/bench/machine.py": "/proc",
     "client/access/directory.py": "/proc",
-    "server/resources.py": "/proc and /sys",
-    "web/launcher.py": "the address of the explorer, which only a cluster writes",
+    "engine/server/resources.py": "/proc and /sys",
+    "services/web/launcher.py": "the address of the explorer, which only a cluster writes",
 }
 """Who reads texts in another way, and which."""
 
@@ -133,16 +133,16 @@ PARSERS = {
 }
 CALL_A_PARSER = {
     "primitives/text/parsers.py": "the limits of JSON, TOML and CSV",
-    "iso20022/schemas.py": "the limits of XML",
-    "iso20022/bulk.py": "the same limits, and those of a bulk file",
-    "fix/quickfix.py": "the limits of a FIX dictionary",
-    "importing/gleif.py": "files of gigabytes, as a stream with limits on each record",
-    "signers/example.py": "a program to copy, which imports nothing of the package",
-    "data/sql.py": "the output of its own worker, which has a memory limit",
-    "data/exceptions.py": "rows that it wrote itself",
-    "bench/links.py": "the output of its own child process",
-    "bench/runner.py": "the output of its own worker",
-    "bench/worker.py": "the orders of its runner",
+    "services/iso20022/schemas.py": "the limits of XML",
+    "services/iso20022/bulk.py": "the same limits, and those of a bulk file",
+    "services/fix/quickfix.py": "the limits of a FIX dictionary",
+    "services/importing/gleif.py": "files of gigabytes, as a stream with limits on each record",
+    "engine/signers/example.py": "a program to copy, which imports nothing of the package",
+    "oversight/data/sql.py": "the output of its own worker, which has a memory limit",
+    "oversight/data/exceptions.py": "rows that it wrote itself",
+    "lab/bench/links.py": "the output of its own child process",
+    "lab/bench/runner.py": "the output of its own worker",
+    "lab/bench/worker.py": "the orders of its runner",
 }
 """Who parses without ``parse_json``, ``parse_toml`` or ``CsvRows``, and what."""
 

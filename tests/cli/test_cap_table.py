@@ -11,7 +11,7 @@ from p2pledger.primitives.errors import InvalidInput
 from p2pledger.services import ocf
 from p2pledger.services.ocf import importer
 from tests.cluster.waiting import wait_at_rest
-from tests.ocf.packages import lantern, stock, transaction
+from tests.services.ocf.packages import lantern, stock, transaction
 
 COMPANY, CASH = "Lantern Works", "CNY@ICBC"
 MANY = [stock("2024-08-01", f"M-{number}", "alice", 1) for number in range(70)]

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from tests.cli.commands import Command
-from tests.contracts.samples import ANNUITY, BOND
+from tests.market.contracts.samples import ANNUITY, BOND
 
 ENDLESS = BOND | {"maturityDate": ""}
 

@@ -97,7 +97,7 @@ def test_a_partition_under_proof_of_work_lasts_a_quarter_of_the_finality_depth()
 
 
 @pytest.mark.slow
-@pytest.mark.full_size  # Each of four stages waits for 48 blocks. tests/server/test_engines.py has a short partition.
+@pytest.mark.full_size  # Each of four stages waits for 48 blocks. engine/server/test_engines.py has a short partition.
 @pytest.mark.usefixtures("one_core")
 def test_the_chain_with_more_work_wins(p2pledger: Command) -> None:
     done = p2pledger("demo", "--engine", "pow", "--partition", "--seconds", 3, "--rate", 30, "--json")

@@ -139,7 +139,7 @@ async def test_under_pos_stake_decides_and_native_money_is_compared(p2pledger: C
             ledger = await cluster.ledger("CCDC")
             (await ledger.do("pay", source="CCDC", target="broker-1", amount=amount)).check()
     told = p2pledger("fork", "compare", tmp_path / "a" / NODE, tmp_path / "b" / NODE, "--json").values
-    # The clock decides which stakes win on each branch; tests/network/test_compared_stakes.py checks the amounts.
+    # The clock decides which stakes win on each branch; engine/network/test_compared_stakes.py checks the amounts.
     first, second = sorted(told["branches"], key=lambda branch: (-branch["stake"], branch["first_block"]))
     assert (first["goes_on"], second["goes_on"]) == (True, False)
     assert first["stake"] > 0

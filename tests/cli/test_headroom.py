@@ -14,7 +14,7 @@ from p2pledger.engine.server.journal import Journal
 from p2pledger.engine.server.resources import memory
 from p2pledger.engine.server.usage_log import log_usage, read_usage
 from p2pledger.oversight.verification.headroom import headroom_checks
-from tests.ledger.small_market import founded
+from tests.market.small_market import founded
 
 MIB = 2**20
 

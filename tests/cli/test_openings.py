@@ -32,7 +32,7 @@ from p2pledger.primitives.names import account_named, account_opened, asset_id
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.responses.confidential import Notes, PoolLine
 from p2pledger.sync import Cluster
-from tests.confidential.cheap import seed_of
+from tests.client.confidential.cheap import seed_of
 
 pytestmark = pytest.mark.slow
 

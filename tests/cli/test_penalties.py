@@ -14,7 +14,7 @@ from p2pledger.primitives.market.instructions import Instruct
 from p2pledger.primitives.text.dates import DAY_MS, day_text
 from tests.cli.commands import Command, Done
 from tests.cluster.nodes import PROCESSES
-from tests.ledger.market.trading import at
+from tests.market.trading import at
 
 CASH, SHARE = "CNY@ICBC", "DE0005140008@CSDC"
 PATIENCE_S = 120.0

@@ -9,7 +9,7 @@ import pytest
 
 from p2pledger import sync
 from tests.cli.commands import Command
-from tests.iso20022.official import validated
+from tests.services.iso20022.official import validated
 
 OLD, NEW, CASH = "US0378331005@CSDC", "US88160R1014@CSDC", "CNY@ICBC"
 

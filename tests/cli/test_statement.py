@@ -22,7 +22,7 @@ from p2pledger.primitives.names import account_named, account_opened
 from p2pledger.primitives.policies import Policy
 from p2pledger.sync import Cluster
 from tests.cli.commands import Command
-from tests.reports.conftest import at_noon
+from tests.oversight.reports.conftest import at_noon
 
 pytestmark = pytest.mark.slow
 

@@ -13,9 +13,9 @@ from p2pledger.engine.server.pruning import prune_directory
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.sync import Cluster
 from tests.cli.commands import Command
-from tests.server.grown import grown
-from tests.web.conftest import Web, key_file, served
-from tests.web.market import BOND, CASH, MEMBERS, play
+from tests.engine.server.grown import grown
+from tests.services.web.conftest import Web, key_file, served
+from tests.services.web.market import BOND, CASH, MEMBERS, play
 
 pytestmark = pytest.mark.slow
 

@@ -13,8 +13,8 @@ import pytest
 from p2pledger.client.access.consortium import load_genesis
 from p2pledger.lab.bench.results import Results
 from p2pledger.lab.bench.settlement_run import Plan
-from tests.bench.surfaces import Surface, valley
 from tests.cli.commands import environment
+from tests.lab.bench.surfaces import Surface, valley
 
 
 @pytest.fixture

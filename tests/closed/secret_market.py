@@ -29,11 +29,11 @@ from p2pledger.primitives.text.rates import read_rate
 from tests.closed.secret_company import plant_company, plant_pool, plant_program
 from tests.closed.secret_notes import plant_notes
 from tests.closed.secret_trade import plant_trade
-from tests.data.trading_days import CAROL, SSE, made, trading_days
-from tests.ledger.market.market_world import BOND, CASH, SHARE, account
-from tests.ledger.market.netting.house import NET
-from tests.ledger.market.trading import TODAY, at
-from tests.ledger.small_market import key
+from tests.market.market_world import BOND, CASH, SHARE, account
+from tests.market.netting.house import NET
+from tests.market.small_market import key
+from tests.market.trading import TODAY, at
+from tests.oversight.data.trading_days import CAROL, SSE, made, trading_days
 
 CSDC, AUDITOR = account("csdc"), account("auditor")
 OPENINGS = [Open(CSDC, bytes(16), Policy.of(key(name).public_key)) for name in ("vault", "hidden", "deployer")]

@@ -2,9 +2,9 @@
 
 from p2pledger.primitives.market.cross_ledger import CrossLeg, CrossTerms, LedgerPart
 from p2pledger.primitives.market.governance import CastVote, Propose
-from tests.ledger.market.cross_ledger.ledgers import unlinked
-from tests.ledger.market.governance.council import YES, option
-from tests.ledger.market.market_world import BOND, DAY_MS, account
+from tests.market.cross_ledger.ledgers import unlinked
+from tests.market.governance.council import YES, option
+from tests.market.market_world import BOND, DAY_MS, account
 
 
 def plant_trade(days, deliverer, receiver, units):

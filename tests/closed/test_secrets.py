@@ -2,7 +2,7 @@
 
 That also finds a filter or a refusal from which a secret can be inferred. Routes, views and export tables come from
 the code, so new ones are covered. A new kind of parameter needs values in ``candidates``. Routes and commands that
-need a running node are asked in ``tests/web/test_tokens.py``.
+need a running node are asked in ``tests/services/web/test_tokens.py``.
 """
 
 import json
@@ -36,8 +36,8 @@ from p2pledger.services.web.records import json_of
 from p2pledger.services.web.resources import Resource
 from tests.closed.secret_company import COMMON, LABELS, PREFERRED
 from tests.closed.secret_market import HIDDEN, VARIANTS, VAULT, Planted, plant
-from tests.ledger.market.market_world import BASE_CASH, BOND, CASH, ROLES, account
-from tests.ledger.small_market import key
+from tests.market.market_world import BASE_CASH, BOND, CASH, ROLES, account
+from tests.market.small_market import key
 
 pytestmark = pytest.mark.slow
 
@@ -46,7 +46,8 @@ KNOWN = {each.hex() for each in (VAULT, HIDDEN, *map(account, ROLES))}
 OF_THE_MACHINE = {"/status", "/network"}
 """They report sizes and ports, and no account."""
 NOT_PLANTED = ("/transactions/{id}", "/records/{record}", "/views/fail_rules")
-"""``tests/web/test_tokens.py`` and ``tests/server/test_record_proofs.py`` ask the first two. The third is public."""
+"""``tests/services/web/test_tokens.py`` and ``tests/market/index/test_record_proofs.py`` ask the first two.
+The third is public."""
 
 
 @pytest.fixture(scope="module")

@@ -23,7 +23,7 @@ from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.chain.votes import Certificate, Vote, VoteKind
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput, NodeStopped, PeerFault
 from p2pledger.primitives.policies import Policy
-from tests.network.small_network import CLIENT_KEY, NODE_KEYS, SmallNetwork, genesis_of
+from tests.engine.network.small_network import CLIENT_KEY, NODE_KEYS, SmallNetwork, genesis_of
 
 OK = bytes(4)
 

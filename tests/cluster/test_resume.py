@@ -16,8 +16,8 @@ from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.records import BlockRecord
 from tests.cluster.nodes import PROCESSES
 from tests.cluster.test_local import trade
-from tests.ledger.small_market import header
-from tests.server.small_node import genesis_of
+from tests.engine.server.small_node import genesis_of
+from tests.market.small_market import header
 
 pytestmark = pytest.mark.slow
 

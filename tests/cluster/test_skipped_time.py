@@ -10,7 +10,7 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.node.skipped_time import MAX_BLOCKS, SkippedTime
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.primitives.text.dates import DAY_MS, day_text
-from tests.ledger.market.market_world import founded
+from tests.market.market_world import founded
 
 CASH, BOND = "CNY@ICBC", "CND100000017@CSDC"
 

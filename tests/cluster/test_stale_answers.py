@@ -12,9 +12,9 @@ from p2pledger import StaleAnswer, aio, allow_stale, sync
 from p2pledger.client.api import index
 from p2pledger.engine.rpc import failover
 from p2pledger.services.web.launcher import folder_of
-from tests.institutions.market import p2pledger as command
-from tests.web.conftest import CNY, served
-from tests.web.test_live import reading
+from tests.cluster.institutions.market import p2pledger as command
+from tests.services.web.conftest import CNY, served
+from tests.services.web.test_live import reading
 
 pytestmark = pytest.mark.slow
 

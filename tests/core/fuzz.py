@@ -29,12 +29,12 @@ from p2pledger.primitives.market.trading import AdmitTrader, BookPhase, SetBookP
 from tests.core import builders as b
 from tests.core import form_values, proving
 from tests.core.curve import columns, flags, pool, signed
-from tests.ledger.market.crowd import crowded
-from tests.ledger.market.exchange import venue
-from tests.ledger.market.exchange.venue import BOOK, SSE, ask, bid, cancel
-from tests.ledger.market.market_world import BOND, CASH, DAY_MS, LIMITS, account, founded
-from tests.ledger.market.trading import TODAY, affirm, calendar, dvp, instruct, offer
-from tests.ledger.market.trading import settle as settle_now
+from tests.market.crowd import crowded
+from tests.market.exchange import venue
+from tests.market.exchange.venue import BOOK, SSE, ask, bid, cancel
+from tests.market.market_world import BOND, CASH, DAY_MS, LIMITS, account, founded
+from tests.market.trading import TODAY, affirm, calendar, dvp, instruct, offer
+from tests.market.trading import settle as settle_now
 
 INTERESTING = [0, 1, 0x7F, 0x80, 0x90, 0x91, 0x92, 0x93, 0x9F, 0xA0, 0xC0, 0xC4, 0xC5, 0xC6, 0xCC, 0xCD, 0xCE, 0xCF,
                0xD9, 0xDC, 0xDD, 0xFF]  # fmt: skip

@@ -7,7 +7,7 @@ from typing import Any
 import msgpack
 import pytest
 
-from tests.ledger.small_market import implementations
+from tests.market.small_market import implementations
 
 WIDTHS = {0: 1, 3: 3, 63: 81}
 cores = pytest.mark.parametrize("core", implementations(), ids=lambda module: module.__name__)

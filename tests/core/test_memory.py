@@ -20,8 +20,8 @@ from p2pledger.primitives.market.parties import Effect, RoleNumber, SetPermissio
 from tests.core import builders as b
 from tests.core.fuzz import holders, trading
 from tests.core.test_execute import GOLD, A, B, C, simple, world
-from tests.ledger.market.market_world import BOND, CASH, DAY_MS, LIMITS, account, founded, key
-from tests.ledger.market.trading import dvp, instruct, offer
+from tests.market.market_world import BOND, CASH, DAY_MS, LIMITS, account, founded, key
+from tests.market.trading import dvp, instruct, offer
 
 
 def until_it_succeeds(core: ModuleType, work: Callable[[], Any]) -> int:

@@ -16,7 +16,7 @@ from p2pledger.engine.ledger.genesis_state import genesis_state
 from p2pledger.market.execution.transition import Outcome, execute_block, execute_block_in_python
 from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.chain.genesis import Genesis
-from tests.ledger.small_market import copy_into
+from tests.market.small_market import copy_into
 from tests.released.history import RECORDED
 from tests.released.recorder.chain_file import Block, Recording, height, operation_codes, rules_version
 

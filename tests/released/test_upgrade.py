@@ -17,7 +17,7 @@ from pathlib import Path
 
 import pytest
 import trio
-from p2pledger.lab.load.readings import holdings_of, look_up, open_world, supply_of
+from p2pledger.lab.load.cluster_queries import holdings_of, look_up, open_world, supply_of
 
 from p2pledger.client.access.consortium import BANK, load_node_key, node_directory, validator_names
 from p2pledger.client.api.client import Client

@@ -1,7 +1,7 @@
 """Every element of an incoming message, and whether it is honoured, descriptive or refused.
 
 One table serves all versions of a message, so it has the elements of each of them. An element that is not listed is a
-fault. ``tests/iso20022/test_elements.py`` compares the tables with the official schemas.
+fault. ``tests/services/iso20022/test_elements.py`` compares the tables with the official schemas.
 
 A condition is accepted if the ledger meets it anyway, such as "no automatic borrowing". A proprietary code has a
 meaning that the gateway cannot know, so it is refused wherever the standard's own codes can affect settlement.

@@ -13,7 +13,7 @@ from p2pledger.primitives.market.instruments import (
     mic_is_valid,
 )
 from p2pledger.primitives.names import asset_id
-from tests.ledger.small_market import key
+from tests.market.small_market import key
 
 A = bytes(31) + b"a"
 BOND = asset_id("DE0005140008@CSDC")

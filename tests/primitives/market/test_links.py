@@ -3,7 +3,7 @@
 from p2pledger.primitives.chain.transactions import OPERATIONS, SignedTransaction, Transaction
 from p2pledger.primitives.market.links import LINK_OPERATIONS, AgreeLink, Cross, EndLink, Reconcile
 from p2pledger.primitives.names import asset_id, object_id, register_code
-from tests.ledger.small_market import key
+from tests.market.small_market import key
 
 A, SALT = bytes(31) + b"a", bytes(15) + b"s"
 BOND, CSDC, CCDC = asset_id("DE0005140008@CSDC"), register_code("CSDC"), register_code("CCDC")

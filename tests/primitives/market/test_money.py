@@ -8,7 +8,7 @@ from p2pledger.primitives.market.money import (
     PayAcross,
 )
 from p2pledger.primitives.names import asset_id, object_id
-from tests.ledger.small_market import key
+from tests.market.small_market import key
 
 A, B, SALT = bytes(31) + b"a", bytes(31) + b"b", bytes(15) + b"s"
 HERE, THERE, BASE = asset_id("CNY@ICBC"), asset_id("CNY@CMBC"), asset_id("CNY@PBOC")

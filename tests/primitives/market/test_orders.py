@@ -13,7 +13,7 @@ from p2pledger.primitives.market.escrow import ESCROW_OPERATIONS, FulfilEscrow, 
 from p2pledger.primitives.market.orders import ORDER_OPERATIONS, Appeal, Order, Power
 from p2pledger.primitives.names import asset_id, object_id
 from p2pledger.primitives.schema.forms import Operation
-from tests.ledger.small_market import key
+from tests.market.small_market import key
 
 A, B, C = (bytes(31) + letter for letter in (b"a", b"b", b"c"))
 SALT, BOND = bytes(16), asset_id("DE0005140008@CSDC")

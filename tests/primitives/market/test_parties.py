@@ -19,7 +19,7 @@ from p2pledger.primitives.market.parties import (
     country_is_valid,
     lei_is_valid,
 )
-from tests.ledger.small_market import key
+from tests.market.small_market import key
 
 A, B = bytes(31) + b"a", bytes(31) + b"b"
 

@@ -1,0 +1,23 @@
+"""The compiled templates match their sources. ``python -m tests.client.programs.test_shipped`` compiles them again."""
+
+import json
+
+import pytest
+
+from p2pledger.client.programs.compiler import TEMPLATE_FOLDER, TEMPLATES, compile_source, template
+
+
+def recompiled(name):
+    return compile_source((TEMPLATE_FOLDER / f"{name}.vy").read_bytes(), name)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", TEMPLATES)
+def test_a_shipped_template_is_what_its_source_compiles_to(name):
+    assert template(name) == recompiled(name)
+
+
+if __name__ == "__main__":
+    for each in map(recompiled, TEMPLATES):
+        shipped = {"bytecode": each.bytecode.hex(), **json.loads(each.abi)}
+        (TEMPLATE_FOLDER / f"{each.name}.json").write_text(json.dumps(shipped, separators=(",", ":")) + "\n")

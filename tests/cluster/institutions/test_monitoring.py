@@ -1,0 +1,147 @@
+"""What an operator's monitoring sees of real nodes, and the alert rules that ship with them."""
+
+import json
+import os
+import re
+import shutil
+import signal
+import subprocess
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from pathlib import Path
+
+import pytest
+from prometheus_client.parser import text_string_to_metric_families
+
+from p2pledger.client.access.directory import ClusterState
+from p2pledger.engine.server.safety_stop import clear_stop, record_stop
+from p2pledger.engine.storage.holds import HOLDS_FOLDER, place_hold
+from p2pledger.sync import Cluster
+from tests.cluster.institutions.market import PATIENCE_S, Market, ok
+from tests.cluster.institutions.test_running import eventually, get
+from tests.services.web.conftest import served
+
+DEPLOY = Path(__file__).parents[3] / "deploy"
+RULES = (DEPLOY / "alerts.yaml").read_text()
+
+
+def promtool(*arguments: object, text: str | None = None) -> None:
+    if shutil.which("promtool") is None:
+        assert os.environ.get("CI") != "true", "CI needs promtool"
+        pytest.skip("no promtool here: it is in Debian's package prometheus")
+    done = subprocess.run(["promtool", *map(str, arguments)], input=text, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stdout + done.stderr
+
+
+@pytest.mark.slow
+def test_the_alert_rules_are_valid_and_pass_their_tests() -> None:
+    promtool("check", "rules", "--lint-fatal", DEPLOY / "alerts.yaml")
+    promtool("test", "rules", DEPLOY / "alerts.test.yaml")
+
+
+def test_every_alert_is_tested_and_explained() -> None:
+    tests, page = (
+        (DEPLOY / "alerts.test.yaml").read_text(),
+        (DEPLOY.parent / "docs/operating/monitoring.md").read_text(),
+    )
+    alerts = set(re.findall(r"alert: P2PLedger(\w+)", RULES))
+    assert alerts == set(re.findall(r'alertname="P2PLedger(\w+)"', tests))
+    assert [name for name in alerts if f"`{name}`" not in page] == []
+
+
+def samples_of(text: str) -> dict[tuple, float]:
+    families = text_string_to_metric_families(text)
+    return {(one.name, *sorted(one.labels.items())): one.value for family in families for one in family.samples}
+
+
+def check_of(doctor: str, name: str) -> dict:
+    return next(check for check in json.loads(doctor)["checks"] if check["name"] == name)
+
+
+@pytest.mark.slow
+def test_a_hung_quorum_and_a_safety_stop_show_everywhere(market: Market) -> None:
+    market.init("A", "--role", "depository", "--register", "CSD", "--metrics", market.address(), "--index")
+    market.init("B", "--role", "bank")
+    market.found(["A", "B"])
+    (hold := market.folder("A") / HOLDS_FOLDER / "lake").mkdir(parents=True)
+    place_hold(hold, "an export", 0)
+    market.start("A", "B")
+    with Cluster(validators=2, seed=7) as cluster:
+        assert market.healthy("A")["state"] == "voting"
+        with served(market.folder("A")) as web:
+            assert web.ask("/health")[0].status == 200
+            hung, other = ClusterState.load(cluster.directory).nodes
+            pids = market.nodes["B"].pid, hung.process.pid
+            try:
+                for pid in pids:
+                    os.kill(pid, signal.SIGSTOP)
+                eventually(lambda: get(market, "A", "/health")[0] == 503)
+                metrics = get(market, "A", "/metrics")[1]
+                status, doctor = (
+                    market.tried("A", "node", "status", "--no-compare"),
+                    market.tried("A", "doctor", "--json"),
+                )
+                eventually(lambda: json.loads(web.ask("/health")[1])["state"] == "connecting")
+                assert web.ask("/health")[0].status == 503
+                shown = {hung.name: "no_answer", other.name: "connecting"}
+                ps = ("cluster", "ps", "-d", cluster.directory)
+                eventually(lambda: {node["name"]: node["health"] for node in ok(*ps)["nodes"]} == shown)
+            finally:
+                for pid in pids:
+                    os.kill(pid, signal.SIGCONT)
+    assert (status.code, status.data.splitlines()[0]) == (
+        1,
+        "A is connecting: it hears from too few validators; missing: B",
+    )
+    assert (doctor.code, check_of(doctor.data, "health")["ok"]) == (1, False)
+    regions = check_of(doctor.data, "regions")
+    assert "by the validators at height" in regions["found"]
+    assert regions["advice"] == "A, B should set region in the node's config.json, and restart the node"
+    samples = samples_of(metrics)
+    assert (samples["p2pledger_healthy",], samples["p2pledger_validator_unheard", ("validator", "B")]) == (0, 1)
+    for name, selector in re.findall(r"(p2pledger_\w+)(?:\{(.*?)\})?", RULES):
+        labels = [
+            (label, one) for label, values in re.findall(r'(\w+)=~?"(.*?)"', selector) for one in values.split("|")
+        ]
+        for label in labels or [name]:
+            assert any(key[0] == name and label in key for key in samples), f"no node exports {name} with {label}"
+
+    assert market.healthy("A")["unheard"] == []
+    market.at(
+        "A",
+        "market",
+        "define",
+        "--asset",
+        "EUR@CSD",
+        "--kind",
+        "money",
+        "--decimals",
+        2,
+        "--issuer",
+        "A",
+        "--name",
+        "x",
+    )
+    attendance = market.at("A", "validators", "attendance")["validators"]
+    assert [line["name"] for line in attendance] == ["A", "B"]
+    assert sum(line["proposed"] for line in attendance) > 0 == sum(line["missed"] for line in attendance)
+
+    market.stop("A")
+    record_stop(market.folder("A"), "finality_violated", "two final blocks")
+    assert "two final blocks" in check_of(market.tried("A", "doctor", "--json").data, "safety stop")["found"]
+    assert "clear-stop" in market.tried("A", "node", "status", "--json").values["hint"]
+
+    def is_reported() -> bool:
+        with suppress(ConnectionError):
+            return samples_of(get(market, "A", "/metrics")[1])["p2pledger_safety_stop",] == 1
+        return False
+
+    with ThreadPoolExecutor(1) as thread:
+        reporting = thread.submit(market.tried, "A", "node", "report-stop")
+        try:
+            eventually(is_reported)
+            assert get(market, "A", "/health")[0] == 503
+        finally:
+            clear_stop(market.folder("A"))
+        assert reporting.result(PATIENCE_S).code == 0
+    promtool("check", "metrics", text=metrics)

@@ -1,0 +1,155 @@
+"""A node is current only while a quorum has recently confirmed it."""
+
+import pytest
+
+from p2pledger.engine.network.effects import CLIENT, Identity, ProbeWanted, SessionOpened
+from p2pledger.engine.network.freshness import KEEP_MS, MAX_AGE_MS
+from p2pledger.engine.network.queries import KINDS
+from p2pledger.engine.network.reads import WAIT_MS
+from p2pledger.primitives.chain.messages import Confirmation
+from p2pledger.primitives.responses.freshness import OF_THE_PRESENT
+from tests.engine.network.small_network import (
+    ACCOUNTS,
+    CLIENT_KEY,
+    CLIENT_SESSION,
+    NODE_KEYS,
+    SmallNetwork,
+    chain_genesis,
+    genesis_of,
+)
+
+
+def founded(genesis=None, *, version=2, **options):
+    genesis = genesis or genesis_of()
+    network = SmallNetwork(genesis, wire_versions=dict.fromkeys(range(len(genesis.validators)), version), **options)
+    network.found()
+    network.run(2_000)
+    return network
+
+
+def split(network, *minority):
+    network.cut = {frozenset((one, other)) for one in minority for other in set(range(network.size)) - set(minority)}
+
+
+def reason(network, number, rounds=1):
+    network.run(MAX_AGE_MS + 1)
+    for _ in range(rounds):
+        network.step(number, ProbeWanted())
+        network.run(100)
+    return network.peers[number].freshness.reason(network.now_ms)
+
+
+@pytest.mark.parametrize("version", [1, 2])
+@pytest.mark.parametrize("validators", [1, 4])
+def test_an_idle_node_is_confirmed_by_one_round_and_then_falls_silent(validators, version):
+    network = founded(genesis_of(validators), version=version)
+    freshness, sent = network.peers[0].freshness, network.sent
+    assert freshness.age_ms(network.now_ms) is None
+    assert reason(network, 0) == ""
+    assert network.sent - sent == 2 * (validators - 1)
+    assert network.is_quiet
+    assert not freshness.is_current(network.now_ms + MAX_AGE_MS)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("engine", ["simplex", "poa", "pow", "pos", "dpos"])
+def test_a_minority_whose_members_see_each_other_is_cut_off(engine):
+    genesis = (
+        genesis_of(7) if engine == "simplex" else chain_genesis(engine, 7, slot_ms=1_000, initial_difficulty=2**17)
+    )
+    network = SmallNetwork(genesis, wire_versions=dict.fromkeys(range(7), 2))
+    assert reason(network, 0) == ""
+    split(network, 0, 1)
+    assert [reason(network, number, rounds=3) for number in (0, 1, 2)] == ["cut_off", "cut_off", ""]
+    assert network.peers[2].freshness.silent(network.now_ms) == {key.public_key for key in NODE_KEYS[:2]}
+
+
+def test_a_relaying_node_hears_the_quorum_through_its_neighbours():
+    ring = frozenset(frozenset((number, (number + 1) % 10)) for number in range(10))
+    network = founded(genesis_of(10), degree=2, edges=ring)
+    assert reason(network, 0, rounds=4) == ""
+    split(network, 9, 0, 1)
+    assert reason(network, 0, rounds=20) == "cut_off"
+    network.run(1_000)
+    assert network.is_quiet
+
+
+def test_a_node_that_missed_blocks_is_behind_until_it_has_fetched_them():
+    network = founded()
+    split(network, 0)
+    network.submit(1, network.transfer())
+    network.run(60_000)
+    network.cut = set()
+    network.step(0, ProbeWanted())
+    network.run(2)
+    freshness = network.peers[0].freshness
+    assert freshness.reason(network.now_ms) == "behind"
+    network.run(100)
+    assert freshness.is_current(network.now_ms)
+    assert len(set(network.heights())) == 1
+
+
+def test_confirmations_that_waited_during_a_pause_are_as_old_as_their_probe():
+    network = founded()
+    network.step(0, ProbeWanted())
+    network.now_ms += MAX_AGE_MS + 1
+    network.run(10)
+    assert network.peers[0].freshness.age_ms(network.now_ms) == MAX_AGE_MS + 11
+    assert not network.peers[0].freshness.is_current(network.now_ms)
+
+
+def test_one_liar_makes_a_validator_neither_stale_nor_current():
+    network = founded()
+    split(network, 3)
+    network.step(0, ProbeWanted())
+    network.receive(0, 3, Confirmation(network.now_ms, 0, 10**9, ()).encode())
+    network.run(10)
+    assert network.peers[0].freshness.is_current(network.now_ms)
+    split(network, 0)
+    assert reason(network, 0) == "cut_off"
+    hearsay = tuple((key.public_key, 0) for key in NODE_KEYS[:4])
+    network.receive(0, 3, Confirmation(network.now_ms - 100, 0, 0, hearsay).encode())
+    assert not network.peers[0].freshness.is_current(network.now_ms)
+    network.receive(0, 3, Confirmation(network.now_ms + 1, 0, 0, ()).encode())
+    assert [ending.code for _, ending in network.ended] == ["unasked"]
+
+
+def with_new_client(network):
+    network.step(0, SessionOpened(CLIENT_SESSION, Identity(CLIENT_KEY.public_key, CLIENT, "client", 2)))
+    return network
+
+
+def test_only_the_first_read_waits_and_the_network_falls_silent_after_the_last():
+    network = with_new_client(founded())
+    waits_ms = []
+    for _ in range(4):
+        before_ms = network.now_ms
+        answer = network.query(0, "holdings", ACCOUNTS["A"])
+        assert (answer.code, answer.stale, answer.height) == ("", "", network.heights()[0])
+        waits_ms.append(network.now_ms - before_ms)
+        network.run(KEEP_MS - 1_000)
+    assert waits_ms == [2, 0, 0, 0]
+    network.run(MAX_AGE_MS)
+    assert network.is_quiet
+
+
+def test_every_query_about_the_present_is_marked_and_only_the_first_waits():
+    assert set(KINDS) - OF_THE_PRESENT == {
+        *("status", "head", "forks", "storage", "index"),  # about the node
+        *("block", "batch", "transactions", "turns", "snapshot"),  # about the past
+    }
+    network = with_new_client(founded())
+    split(network, 0)
+    before_ms = network.now_ms
+    assert {network.query(0, kind).stale for kind in sorted(OF_THE_PRESENT)} == {"cut_off"}
+    assert network.now_ms - before_ms == WAIT_MS
+    assert network.query(0, "holdings", ACCOUNTS["A"]).result[1]
+
+
+@pytest.mark.parametrize(("minority", "code"), [((0,), "stale"), ((0, 1), "")])
+def test_a_released_client_is_refused_if_the_others_could_have_made_a_block(minority, code):
+    network = founded()
+    split(network, *minority)
+    assert network.query(0, "holdings", ACCOUNTS["A"]).code == code
+    assert network.query(0, "index").code == (code or "no_index")
+    assert network.query(0, "status").code == ""

@@ -1,0 +1,203 @@
+"""A node at its own door: what goes in by its public methods, and the effects that come out, in their order."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import replace
+from typing import TypeVar
+
+import pytest
+
+from p2pledger import core
+from p2pledger.engine.consensus.engine import Broadcast, Offence, Proposal, ProposalArrived, Send
+from p2pledger.engine.node import flow_control as room_module
+from p2pledger.engine.node.effects import Admitted, Compute, Halt, Persist, Settle, StreamBatch, WantBatches
+from p2pledger.engine.node.node import Node, NodeEffect
+from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.records import BatchRecord, BlockRecord, Record, VoteRecord
+from p2pledger.primitives.chain.transactions import Define, Transaction
+from p2pledger.primitives.chain.votes import Certificate, Vote, VoteKind
+from p2pledger.primitives.keys import Keypair
+from p2pledger.primitives.reasons import Reason
+from tests.engine.network.small_network import ACCOUNTS, CLIENT_KEY, NODE_KEYS, SHARE, START_MS, MemoryDisk, genesis_of
+
+CLIENT = 5
+ALONE, FOUR = genesis_of(1), genesis_of(4)
+SEATS = [next(pair for pair in NODE_KEYS if pair.public_key == member.key) for member in FOUR.validator_set.members]
+"""The keys of the four in the order in which they lead: the first view is that of number 1."""
+LEADER = SEATS[1].public_key
+Asked = TypeVar("Asked", bound=NodeEffect)
+
+
+class Room:
+    """Around one node: its disk is durable at once, its work takes no time, and what it asks for is written down."""
+
+    def __init__(
+        self, keypair: Keypair = NODE_KEYS[0], genesis: Genesis = ALONE, *, disk: MemoryDisk | None = None
+    ) -> None:
+        self.genesis = genesis
+        self.disk = disk or MemoryDisk()
+        recovery = None if disk is None else disk.recovery()
+        self.node = Node(genesis, keypair, archive=self.disk, recovery=recovery)
+        self.now_ms = START_MS
+        self.asked: list[NodeEffect] = []
+        self.do(self.node.start(self.now_ms))
+
+    def do(self, effects: Iterable[NodeEffect]) -> None:
+        self._obey(effects)
+        self._obey(self.node.settle(self.now_ms))
+
+    def _obey(self, effects: Iterable[NodeEffect]) -> None:
+        for effect in effects:
+            self.asked.append(effect)
+            if isinstance(effect, Persist):
+                self.disk.write(effect.records)
+            elif isinstance(effect, Compute):
+                self.do(self.node.computed(effect.job, effect.run(), self.now_ms))
+
+    def wait(self, most_ms: int = 5_000) -> None:
+        """Until the node has no timer any more, or so long."""
+        end_ms = self.now_ms + most_ms
+        while (timer_ms := self.node.next_timer_ms) is not None and timer_ms <= end_ms:
+            self.now_ms = max(self.now_ms, timer_ms)
+            self.do(self.node.tick(self.now_ms))
+
+    def submit(self, *, salt: int = 1) -> bytes:
+        """A transaction that succeeds once; its identifier."""
+        define = Define(SHARE, 0, 0, ACCOUNTS["CSDC"], "Deutsche Bank")
+        body = Transaction(self.genesis.network_id, 100, salt.to_bytes(16, "big"), ACCOUNTS["CSDC"], (define,))
+        self.do(self.node.submit(CLIENT, 7, (body.sign([CLIENT_KEY]),), self.now_ms))
+        return body.id
+
+    def of(self, kind: type[Asked]) -> list[Asked]:
+        """What it asked for of one kind, in order."""
+        return [effect for effect in self.asked if isinstance(effect, kind)]
+
+    def records(self) -> list[Record]:
+        return [record for effect in self.of(Persist) for record in effect.records]
+
+
+def proposed() -> tuple[StreamBatch, Proposal]:
+    """What the first leader makes of a first transaction."""
+    leader = Room(SEATS[1], FOUR)
+    leader.submit()
+    leader.wait(500)
+    [batch] = leader.of(StreamBatch)
+    # It says it again for as long as it hears from nobody.
+    [proposal] = {effect.message for effect in leader.of(Broadcast) if isinstance(effect.message, Proposal)}
+    return batch, proposal
+
+
+def test_a_transaction_is_admitted_batched_ordered_and_its_outcome_told_once() -> None:
+    room = Room()
+    identifier = room.submit()
+    room.wait()
+    assert [effect.codes for effect in room.of(Admitted)] == [(0,)]
+    [batch] = room.of(StreamBatch)
+    [told] = room.of(Settle)
+    assert (told.client, told.ids, told.codes) == (CLIENT, identifier, b"\0\0\0\0")
+    assert Block.decode(room.disk.blocks[room.disk.finals[told.height]]).digests == (batch.digest,)
+    order = [room.asked.index(effect) for effect in (room.of(Admitted)[0], batch, told)]
+    assert order == sorted(order)
+    assert room.node.next_timer_ms is None, "then it rests"
+
+
+def test_what_is_refused_is_answered_and_goes_no_further() -> None:
+    room = Room()
+    room.do(room.node.submit(CLIENT, 7, (b"no transaction",), room.now_ms))
+    room.wait()
+    [answer] = room.of(Admitted)
+    assert (answer.client, answer.request, answer.codes) == (CLIENT, 7, (int(Reason.MALFORMED),))
+    assert room.of(StreamBatch) == []
+
+
+def test_a_node_that_is_behind_is_busy_before_it_checks_anything(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(room_module, "_LEAST_BYTES", 100)
+    room = Room(SEATS[0], FOUR)  # the others say nothing, so nothing gets final
+    room.submit()
+    room.wait(100)
+    room.submit(salt=2)
+    room.wait(100)
+    assert [effect.codes for effect in room.of(Admitted)] == [(0,), (0,)], "nothing has waited for long"
+    room.now_ms += 500
+    room.asked.clear()
+    room.submit(salt=3)
+    assert [(effect.codes, effect.retry_after_ms) for effect in room.of(Admitted)] == [((int(Reason.BUSY),), 1_000)]
+    assert room.of(Compute) == []
+
+
+def test_who_has_no_seat_promises_nothing() -> None:
+    room = Room(NODE_KEYS[4], FOUR)
+    room.submit()
+    room.wait()
+    assert [effect.codes for effect in room.of(Admitted)] == [(int(Reason.NOT_READY),)]
+    assert room.of(StreamBatch) == []
+
+
+def test_a_vote_waits_for_the_batches_and_leaves_after_all_that_it_promises() -> None:
+    voter = Room(SEATS[2], FOUR)
+    batch, proposal = proposed()
+    voter.do(voter.node.engine_input(ProposalArrived(LEADER, proposal), voter.now_ms))
+    [wanted] = voter.of(WantBatches)
+    assert (wanted.digests, wanted.hints[0]) == ((batch.digest,), LEADER)
+    assert not any(isinstance(record, VoteRecord) for record in voter.records())
+
+    voter.do(voter.node.receive_batch(batch.data, LEADER, wanted=True, now_ms=voter.now_ms))
+    records = voter.records()
+    [vote] = [record for record in records if isinstance(record, VoteRecord)]
+    assert (vote.kind, vote.block) == (VoteKind.NOTARISE, proposal.block.id)
+    before = records[: records.index(vote)]
+    assert {record.digest for record in before if isinstance(record, BatchRecord)} == {batch.digest}
+    assert {record.id for record in before if isinstance(record, BlockRecord)} == {proposal.block.id}
+    sent = [at for at, effect in enumerate(voter.asked) if isinstance(effect, Broadcast | Send)]
+    stored = [at for at, effect in enumerate(voter.asked) if isinstance(effect, Persist) and vote in effect.records]
+    assert stored[0] < sent[0]
+
+
+def test_a_bad_batch_is_its_senders_offence_and_a_good_one_is_checked_and_stored_once() -> None:
+    room = Room(SEATS[2], FOUR)
+    batch, _ = proposed()
+    broken = batch.data[:-1] + bytes([batch.data[-1] ^ 1])
+    for data in (b"no batch", broken):
+        room.do(room.node.receive_batch(data, LEADER, wanted=False, now_ms=room.now_ms))
+    offences = [(offence.sender, offence.reason) for offence in room.of(Offence)]
+    assert offences == [(LEADER, "malformed_batch"), (LEADER, "bad_signature")]
+    assert room.records() == []
+
+    room.asked.clear()
+    for _ in range(2):
+        room.do(room.node.receive_batch(batch.data, LEADER, wanted=False, now_ms=room.now_ms))
+    assert len(room.of(Compute)) == 1
+    assert [record.digest for record in room.records() if isinstance(record, BatchRecord)] == [batch.digest]
+    assert room.node.batch(batch.digest) == batch.data
+
+
+def test_a_certified_root_that_is_not_its_own_stops_the_node() -> None:
+    """Three of four say that the state is another: this node has computed something wrong, or was damaged."""
+    room = Room(SEATS[0], FOUR)
+    _, proposal = proposed()
+    foreign = Block(replace(proposal.block.header, parent_state_root=b"?" * 32, batches_root=core.merkle_root([])), ())
+    votes = {
+        signer: Vote.make(FOUR.network_id, 0, 1, VoteKind.FINALISE, foreign.id, signer, SEATS[signer])
+        for signer in (1, 2, 3)
+    }
+    room.do(room.node.chain_arrived([foreign], Certificate.of(votes), LEADER, room.now_ms))
+    [halt] = room.of(Halt)
+    assert halt.code == "foreign_state_root"
+    assert room.node.final_height == 0
+
+
+def test_a_node_goes_on_from_its_disk() -> None:
+    first = Room()
+    first.submit()
+    first.wait()
+    height, root = first.node.final_height, first.node.final_outcome.roots
+    again = Room(disk=first.disk)
+    assert (again.node.final_height, again.node.final_outcome.roots) == (height, root)
+    again.now_ms = first.now_ms
+    again.submit(salt=2)
+    again.wait()
+    [told] = again.of(Settle)
+    assert told.height > height
+    assert told.codes != b"\0\0\0\0", "what was defined before the restart is there"

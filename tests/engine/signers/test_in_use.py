@@ -1,0 +1,67 @@
+"""Protected keys where they are used: in founding, in a running node and its index, in commands and in the library."""
+
+import shutil
+import sys
+from pathlib import Path
+
+import pytest
+
+from p2pledger import SignerFailed, sync
+from p2pledger.client.access.consortium import Consortium
+from p2pledger.engine.directory.config import load_keypair
+from p2pledger.engine.directory.restore_detection import is_marked_original
+from p2pledger.engine.signers.passphrases import VARIABLE
+from tests.cluster.institutions.market import market_in, ok, p2pledger
+
+EXAMPLE = ("--", sys.executable, "-m", "p2pledger.engine.signers.example")
+
+
+@pytest.mark.slow
+def test_institutions_without_a_plain_key(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv(VARIABLE, "correct horse")
+    secret, module, file = tmp_path / "secret.json", tmp_path / "B.json", tmp_path / "vote.draft"
+    ok("keys", "new", secret)
+    assert "external" in p2pledger("keys", "external", module, *EXAMPLE, secret, "--refuse", 9).data
+    with market_in(tmp_path) as market:
+        market.init("A", "--role", "depository", "--register", "AAAA", "--index", "--encrypt")
+        market.init("B", "--kind", "client", "--role", "broker", "--member-key", module)
+        assert not [path for path in tmp_path.glob("[AB]/**/*.*") if b'seed"' in path.read_bytes()]
+        market.found(["A", "B"])
+        market.start("A")
+        market.healthy("A")
+        market.at("A", "proposal", "make", "--set", "due_per_block=2048", "--title", "More", "--by", "A")
+        market.at("B", "proposal", "vote", 1, "yes", "--by", "A", "--draft", file)
+        draft = market.at("B", "draft", "post", file, "--by", "B")["id"]
+        assert market.at("A", "draft", "sign", draft, "A")["status"] == "executed"
+        assert "enacted" in market.tried("B", "proposal", "show", 1, "--wait").data
+        refused = market.tried("B", "market", "pay", "--source", "B", "--target", "A", "--amount", 1)
+        assert (refused.code, "operation 9 is not allowed" in refused.talk) == (1, True)
+        with sync.connect(tmp_path / "B") as ledger:
+            with pytest.raises(SignerFailed):
+                ledger.do("pay", source="B", target="A", amount=1)
+            assert ledger.holdings("B", at=1) == {}, "the index has the key, too"
+        market.stop("A")
+        monkeypatch.setenv(VARIABLE, "wrong horse")
+        market.start("A")
+        assert (market.nodes["A"].wait(90), "passphrase is wrong" in market.said("A")) == (3, True)
+
+
+def test_encrypting_a_node_key_neither_makes_nor_hides_a_copy(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv(VARIABLE, "correct horse")
+    ok("node", "init", "A", "--address", "127.0.0.1:7400", "--role", "bank", "-d", tmp_path / "A")
+    folder = tmp_path / "A" / "nodes" / "A"
+    copy, before = shutil.copytree(folder, tmp_path / "copy"), load_keypair(folder)
+    for each in (folder, copy):
+        assert ok("keys", "encrypt", each / "node.key")["protection"] == "encrypted"
+    assert (is_marked_original(folder), is_marked_original(copy)) == (True, False)
+    assert "--new-passphrase-file" in p2pledger("keys", "encrypt", folder / "node.key").talk
+    ok("keys", "decrypt", folder / "node.key")
+    assert load_keypair(folder) == before
+
+
+def test_a_node_votes_through_an_external_signer(tmp_path: Path) -> None:
+    Consortium.make(1, seed=7).save(tmp_path / "cluster")
+    key = tmp_path / "cluster" / "nodes" / "CCDC" / "node.key"
+    assert p2pledger("keys", "external", key, *EXAMPLE, key.rename(tmp_path / "secret")).code == 0
+    with sync.Cluster(directory=tmp_path / "cluster", processes=False, opening=False) as cluster:
+        cluster.ledger().do("set_recovery", account="broker-1", guardians="CCDC", threshold=1).check()

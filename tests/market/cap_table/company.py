@@ -1,0 +1,66 @@
+"""A company in a ``World``: ``issuer`` with the class ``SHARE``, and its views."""
+
+from dataclasses import replace
+
+from p2pledger.engine.ledger.rule import BlockContext
+from p2pledger.market.catalogue import check_invariants
+from p2pledger.market.overview import views
+from p2pledger.primitives.chain.transactions import Define
+from p2pledger.primitives.market.cap_table import GrantOptions, SetShareClass
+from p2pledger.primitives.names import AssetKind, asset_id
+from p2pledger.primitives.responses import cap_table as lines
+from p2pledger.primitives.responses.views import unpack
+from tests.market.market_world import CASH, SHARE, account, founded, key
+
+ISSUER, ALICE, BOB, CAROL, DAVE = map(account, ("issuer", "alice", "bob", "carol", "dave"))
+PREFERRED = asset_id("US0231351067@CSDC")
+COMMON = SetShareClass(SHARE, "Common", "CS", 10_000)
+GRANT = GrantOptions(SHARE, "EC-1", BOB, 480, 25 * 10**6, CASH, months=48, cliff_months=12)
+"""Options at 0.25, of which 120 vest after a year."""
+
+
+def company(**parameters):
+    """Alice and Carol hold 1,000 shares each, which are older than their class."""
+    world = founded(**parameters)
+    world.do(COMMON, "issuer")
+    world.block()
+    return world
+
+
+def define(world, asset, decimals=0, issuer="issuer"):
+    world.do(Define(asset, int(AssetKind.SECURITY), decimals, account(issuer), "Shares"), "csdc", issuer)
+
+
+def view(world, kind, name, *arguments, reader="issuer"):
+    place = BlockContext(world.height, world.now_ms, world.spec, world.rules_version)
+    return unpack(kind, views.view(world.version, place, key(reader).public_key, name, arguments))
+
+
+def table(world, of=ISSUER, reader="issuer"):
+    assert check_invariants(world.version) == []
+    page = view(world, lines.CapTable, "cap_table", of, b"", reader=reader)
+    while page.next:
+        more = view(world, lines.CapTable, "cap_table", of, page.next, reader=reader)
+        page = replace(more, stakes=page.stakes + more.stakes)
+    return page
+
+
+def held(world, holder, asset=SHARE, of=ISSUER):
+    """Return the quantities of a holder's certificates, oldest first."""
+    stakes = [each for each in table(world, of).stakes if (each.account, each.asset) == (holder, asset)]
+    return [int(certificate.quantity) for each in stakes for certificate in each.certificates]
+
+
+def certificate(world, label, reader="issuer"):
+    return view(world, lines.CertificateLine, "share_certificate", ISSUER, label, reader=reader)
+
+
+def vesting(world, label="EC-1", day=0, of=ISSUER, reader="issuer"):
+    return view(world, lines.Vesting, "grant_vesting", of, label, day, reader=reader)
+
+
+def journal(world, of=ISSUER, reader="issuer"):
+    found = []
+    while page := view(world, lines.JournalPage, "cap_table_journal", of, len(found) + 1, reader=reader).lines:
+        found += page
+    return found

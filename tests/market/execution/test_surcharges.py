@@ -1,0 +1,142 @@
+"""Surcharges and their budget. Every block runs in the compiled core, the reference core and the rules in Python."""
+
+import random
+from collections import Counter
+
+import pytest
+
+from p2pledger import _reference, core
+from p2pledger.engine.ledger.tables import Table
+from p2pledger.market.execution.transition import execute_block, execute_block_in_python
+from p2pledger.market.features.validators.elastic import period_of
+from p2pledger.primitives.chain.transactions import Issue, Lock, Release, Transaction, Transfer
+from p2pledger.primitives.chain.work import COSTS, costs_in
+from p2pledger.primitives.market.orders import Order, Power
+from tests.market.guarded_world import (
+    ALICE,
+    BOB,
+    CAROL,
+    FROZEN,
+    PERMISSIONED,
+    RULED,
+    batch,
+    guarded_world,
+    next_header,
+)
+from tests.market.market_world import BOND, CASH, LIMITS, OTHER_CASH, account
+from tests.market.small_market import copy_into, key
+
+PLAIN, ALLOWED = Transfer(ALICE, BOB, BOND, 1), Transfer(ALICE, BOB, RULED, 1)
+GUARDED, INELIGIBLE = Transfer(ALICE, FROZEN, BOND, 1), Transfer(ALICE, CAROL, RULED, 1)
+MIB = 2**20
+
+
+def narrow_world(work):
+    """Elastic capacity scales the limit below what a vote may set, so that few transactions spend the budget."""
+    bounds = {"elastic_min_bytes": MIB, "elastic_max_bytes": 40 * MIB, "elastic_step_bytes": MIB}
+    terms = {"elastic": 1, "latency_objective_ms": 500, "latency_band_ms": 100, "block_work": 250_000}
+    world = guarded_world(block_bytes=work * 40 * MIB // 250_000 + 1, **bounds, **terms)
+    world.block()
+    return world
+
+
+def run(world, *batches):
+    """Execute (maker, transactions) on all three paths, and return the receipts' titles."""
+    datas, at = [batch(world, *each) for each in batches], next_header(world)
+    outcome, *others = (
+        execute(version, [each.scan_batch(data, at.network_id, LIMITS) for data in datas], header=at, spec=world.spec)
+        for each, version, execute in (
+            (core, world.version, execute_block),
+            (_reference, copy_into(_reference, world.version), execute_block),
+            (core, world.version, execute_block_in_python),
+        )
+    )
+    for other in others:
+        assert (outcome.codes, outcome.roots, outcome.rules) == (other.codes, other.roots, other.rules)
+    world.version, world.height, world.now_ms, world.last = outcome.version, at.height, at.time_ms, outcome
+    return [receipt.reason.title for receipt in outcome.receipts()]
+
+
+def sent(world, *operations):
+    return [world.signed(each, "alice") for each in operations]
+
+
+@pytest.mark.parametrize("implementation", [core, _reference])
+def test_only_simple_transactions_of_version_5_are_cheap(implementation):
+    world = guarded_world()
+    mixed = [PLAIN, Lock(ALICE, BOND, 1, BOB), Release(ALICE, BOND, 1, BOB)]
+    signed = sent(world, [PLAIN] * 2, mixed, [PLAIN] * 64, [PLAIN] * 65, [PLAIN, Issue(BOND, BOB, 1)])
+    columns, _ = implementation.scan_transactions(signed, world.spec.network_id, LIMITS)
+    assert columns.work(COSTS) == [12, 17, 322, 45_600, 1_600]
+    assert columns.work(costs_in(4)) == [1_500, 2_400, 44_900, 45_600, 1_600]
+
+
+@pytest.mark.parametrize("costly", [GUARDED, INELIGIBLE, Transfer(ALICE, BOB, RULED, 10**9)])
+def test_a_spent_budget_defers_flagged_transactions_and_no_others(costly):
+    world = narrow_world(8_000)  # Half of it pays for five surcharges of 802.
+    flood, late = sent(world, *[costly] * 7), sent(world, ALLOWED)
+    others = sent(world, PLAIN, Transfer(ALICE, BOB, BOND, 10**9))
+    others.append(world.signed(Issue(RULED, BOB, 1), "issuer"))
+    rows = world.version.count(Table.REPLAY)
+    titles = run(world, ("csdc", flood[:6] + late + others))
+    assert "block_full" not in titles[:5]
+    assert titles[5:] == ["block_full", "block_full", "ok", "insufficient_free", "ok"]
+    assert world.version.count(Table.REPLAY) == rows + 8
+    assert not core.compiled or world.last.told.keys() == {0, 1, 2, 3, 4, 9}
+    assert run(world, ("csdc", flood[5:] + late)) == [*titles[:2], "ok"]
+
+
+def test_transfers_that_the_rules_allow_bear_no_surcharge():
+    world = narrow_world(8_000)
+    assert set(run(world, ("csdc", sent(world, *[ALLOWED, Transfer(ALICE, BOB, PERMISSIONED, 1)] * 20)))) == {"ok"}
+    assert not core.compiled or not world.last.told
+
+
+def test_a_flood_through_one_node_leaves_the_others_their_share():
+    world = narrow_world(16_000)
+    floods = [("csdc", sent(world, *[INELIGIBLE] * 12)) for _ in range(2)]
+    titles = run(world, *floods, ("ccdc", sent(world, *[INELIGIBLE] * 6)))
+    assert titles == ["holder_limit"] * 10 + ["block_full"] * 14 + ["holder_limit"] * 5 + ["block_full"]
+
+
+def test_a_block_full_of_static_work_keeps_a_budget_and_surcharges_count_as_fullness():
+    world = narrow_world(8_000)
+    titles = run(world, ("csdc", sent(world, [PLAIN] * 65, *[INELIGIBLE] * 3)))
+    assert titles == ["ok", "holder_limit", "holder_limit", "block_full"]
+    run(world, ("csdc", sent(world, *[INELIGIBLE] * 9)))
+    assert period_of(world.books).full_blocks == 2
+
+
+def test_rules_version_4_has_no_surcharges():
+    world = narrow_world(8_000)
+    world.rules_version = 4
+    assert run(world, ("csdc", sent(world, *[INELIGIBLE] * 9))) == ["holder_limit"] * 9
+
+
+@pytest.mark.parametrize("seed", range(2))
+def test_all_paths_agree_while_budgets_run_out(seed):
+    chance, world, seen, earlier = random.Random(seed), narrow_world(20_000), Counter(), []
+    names = ["alice", "bob"] * 4 + ["carol", "dave", "nobody"]
+
+    def draw():
+        (one, other), amount = chance.sample(names, 2), chance.choice([1] * 8 + [0, 10**9])
+        asset = chance.choice([BOND, CASH, RULED, PERMISSIONED] * 2 + [OTHER_CASH])
+        moves = [Transfer(account(one), account(other), asset, amount)] * 4
+        moves += [kind(account(one), asset, amount, account(other)) for kind in (Lock, Release)]
+        operations = (chance.choice(moves),) * chance.choice([1] * 60 + [2] * 20 + [64, 65])
+        operations += (Issue(BOND, BOB, 1),) * (chance.random() < 0.03)
+        until, payer = world.height + chance.choice([9] * 12 + [0, 10**7]), chance.choice([one] * 9 + ["dave"])
+        signers = {one, other, payer, "issuer"} if chance.random() < 0.9 else {"sse"}
+        body = Transaction(world.spec.network_id, until, chance.randbytes(16), account(payer), operations, 0)
+        earlier.append(body.sign(map(key, signers)))
+        return chance.choice(earlier[-9:]) if chance.random() < 0.1 else earlier[-1]
+
+    for number in range(6):
+        batches = [(chance.choice(["csdc", "ccdc", "pboc"]), [draw() for _ in range(25)]) for _ in range(4)]
+        if number == 4:  # Flags change in the middle of a block.
+            freeze = Order(account("regulator"), account("court"), bytes([1]) * 16, Power.FREEZE, CAROL)
+            batches.insert(1, ("csdc", [world.signed(freeze, "regulator", "court")]))
+        seen.update(run(world, *batches))
+    wanted = {"ok", "block_full", "expired", "too_far_ahead", "duplicate", "unauthorised", "insufficient_free"}
+    assert wanted <= seen.keys()
+    assert min(seen["ok"], seen["block_full"]) > 50

@@ -1,0 +1,110 @@
+"""A freeze of everything keeps native money out of new stakes, and gives regulators no power over existing ones."""
+
+from dataclasses import replace
+
+import pytest
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.elections import pos
+from p2pledger.market.conditions.orders import NativeFreeze
+from p2pledger.primitives.chain import transactions as tx
+from p2pledger.primitives.chain.genesis import Member
+from p2pledger.primitives.market.buckets import Bucket
+from p2pledger.primitives.market.orders import Appeal, Power
+from p2pledger.primitives.market.parties import AccountKind, RegisterAccount, Tier
+from p2pledger.primitives.names import AssetKind, account_opened
+from p2pledger.primitives.policies import Policy
+from tests.engine.ledger.engines import PRODUCERS, Chain, network
+from tests.market.authority import by_authority, release
+from tests.market.small_market import BOND, account, key
+
+ALICE, BOB = account("alice"), account("bob")
+NODE = key(PRODUCERS[0]).public_key
+OLD, NEW = (tx.Stake(ALICE, 500, salt * 16, NODE) for salt in (b"o", b"n"))
+
+
+def frozen(engine="pos", rules_version=5, **terms):
+    """Return a chain on which Alice has a bond and a stake, and then an order over her, with that order."""
+    genesis = network(engine)
+    regulators = [Member(name, Policy.of(key(name).public_key), ("regulator",)) for name in ("regulator", "court")]
+    members = [replace(each, roles=("broker",)) if each.name == "alice" else each for each in genesis.members]
+    chain = Chain(replace(genesis, members=(*members, *regulators)), rules_version=rules_version)
+    order = by_authority(**{"power": Power.FREEZE, "party": ALICE, **terms})
+    for operation, signers in (
+        (tx.Define(BOND, int(AssetKind.SECURITY), 0, BOB, "Bond"), "bob csdc"),
+        (tx.Issue(BOND, ALICE, 10), "bob"),
+        (order, "bob regulator court") if engine == "pow" else ([OLD, order], "alice regulator court"),
+    ):
+        assert chain.titles(chain.signed(operation, *signers.split())) == ["ok"]
+    return chain, order
+
+
+def attempts(chain):
+    return chain.titles(chain.signed(NEW, "alice"), chain.signed(tx.Pay(ALICE, BOB, 5), "alice"))
+
+
+@pytest.mark.parametrize("engine", ["pos", "dpos"])
+@pytest.mark.parametrize("terms", [{}, {"catches_later": True}, {"party": b"", "account": ALICE}])
+def test_a_frozen_party_stakes_neither_itself_nor_through_another_until_it_is_released(engine, terms):
+    chain, order = frozen(engine, **terms)
+    assert attempts(chain) == ["order_stops", "order_stops"]
+    assert chain.titles(chain.signed(tx.Pay(BOB, ALICE, 5), "bob")) == ["ok"]
+    assert chain.titles(chain.signed(release(order), "bob", "regulator", "court")) == ["ok"]
+    assert attempts(chain) == ["ok", "ok"]
+
+
+@pytest.mark.parametrize(
+    "terms",
+    [
+        {"rules_version": 4},
+        {"asset": BOND},
+        {"power": Power.PARTIAL_FREEZE, "asset": BOND, "quantity": 1},
+        {"consumes": (Bucket.SETTLING,), "catches_later": True},
+    ],
+)
+def test_narrower_orders_and_earlier_rules_leave_native_money_alone(terms):
+    assert attempts(frozen(**terms)[0]) == ["ok", "ok"]
+
+
+def test_without_stakes_native_money_only_pays_fees_and_is_not_frozen():
+    assert attempts(frozen("pow")[0]) == ["wrong_engine", "ok"]
+
+
+def test_an_existing_stake_produces_blocks_and_can_be_withdrawn():
+    chain, _ = frozen()
+    chain.block(at=chain.header(producer=NODE, proof=OLD.id))
+    assert pos.stake_of(chain.version, OLD.id).since_height == chain.height
+    withdrawal = chain.signed(tx.Unstake(ALICE, OLD.id), "alice")
+    assert chain.titles(withdrawal) == ["ok"]
+    assert attempts(chain) == ["order_stops", "order_stops"]
+
+
+def test_a_frozen_party_pays_the_fee_of_its_appeal():
+    chain, order = frozen()
+    before = Books(chain.version).native(ALICE)
+    assert chain.titles(chain.signed(Appeal(order.id, ALICE, bytes(range(32))), "alice")) == ["ok"]
+    assert Books(chain.version).native(ALICE) == before - chain.spec.parameters.least_fee
+
+
+def test_an_expired_freeze_leaves_no_row():
+    genesis = network("pos")
+    chain, _ = frozen(expires_ms=genesis.time_ms + 4 * genesis.parameters.slot_ms)
+    assert attempts(chain) == ["order_stops", "order_stops"]
+    assert attempts(chain) == ["ok", "ok"]
+    assert not any(Books(chain.version).rows(NativeFreeze))
+
+
+def test_a_freeze_of_a_party_reaches_its_money_when_its_securities_lie_in_another_account():
+    chain, order = frozen()
+    opening = tx.Open(ALICE, bytes(16), Policy.of(key("alice").public_key))
+    depot = account_opened(ALICE, opening.salt, opening.policy.values())
+    for operation, signers in (
+        (release(order), "bob regulator court"),
+        (opening, "alice"),
+        (RegisterAccount(depot, ALICE, account("csdc"), Tier.BROKER, AccountKind.OWN), "alice csdc"),
+        ([tx.Transfer(ALICE, depot, BOND, 10), tx.Pay(ALICE, depot, 9)], "alice"),
+        (by_authority(power=Power.FREEZE, party=ALICE), "bob regulator court"),
+    ):
+        assert chain.titles(chain.signed(operation, *signers.split())) == ["ok"]
+    assert attempts(chain) == ["order_stops", "order_stops"]
+    assert chain.titles(chain.signed(tx.Pay(depot, BOB, 5), "alice")) == ["order_stops"]

@@ -1,0 +1,104 @@
+"""Certificates kept from the journal and compared with holdings, and options kept from the operations."""
+
+from collections import Counter
+from dataclasses import dataclass
+from datetime import date, timedelta
+from fractions import Fraction
+from math import ceil
+
+from p2pledger.engine.ledger.tables import AssetFlag, Holding
+from p2pledger.market.conditions.certificates import ClassRow, EntryRow
+from p2pledger.market.features.cap_table.grants import GrantRow
+from p2pledger.market.holdings.movement import Cause
+from p2pledger.primitives.market.cap_table import CancelOptions, ExerciseOptions, GrantOptions, RecordVesting
+from p2pledger.primitives.market.cap_table_events import Certificates, GrantSplit, decode_event
+from tests.market.market_world import DAY_MS
+
+
+@dataclass
+class _Grant:
+    terms: GrantOptions
+    day: int
+    exercised: int = 0
+    accelerated: int = 0
+    left: int = 0
+    """All but the cancelled options."""
+    grace_day: int = 0
+    """The last day of exercise, if a stop has moved it."""
+
+    def has_expired(self, day):
+        return 0 < (self.grace_day or self.terms.expiry_day) < day
+
+    def vested(self, day):
+        terms, scheduled = self.terms, self.terms.quantity
+        day = min(day, terms.expiry_day) if self.grace_day else day
+        if terms.months:
+            start, today, tomorrow = (
+                date(1970, 1, 1) + timedelta(each) for each in (terms.start_day or self.day, day, day + 1)
+            )
+            months = 12 * (today.year - start.year) + today.month - start.month
+            months -= today.day < start.day and tomorrow.day != 1
+            months = min(months, terms.months) // terms.every_months * terms.every_months
+            scheduled = terms.quantity * months // terms.months if months >= terms.cliff_months else 0
+        return min(scheduled + self.accelerated, self.left)
+
+
+class CapTables:
+    def __init__(self, counts):
+        self._counts, self._live, self._grants = counts, {}, {}
+
+    def block(self, block):
+        for _, was, row in sorted(block.changed(EntryRow), key=lambda each: each[0]):
+            event = None if was else decode_event(row.event)
+            if isinstance(event, Certificates):
+                yield from (f"{label} ends twice" for label in event.ended if not self._live.pop(label, None))
+                self._live |= {each.label: each for each in event.issued}
+                self._counts[f"certificates: {event.occasion.name.lower()}"] += 1
+            elif isinstance(event, GrantSplit) or (isinstance(event, CancelOptions) and "merger" in event.reason):
+                self._grants.pop(event.grant, None)
+        yield from self._certificates(block)
+        yield from self._options(block)
+
+    def _certificates(self, block):
+        for _, row in block.after.rows(ClassRow):
+            asset, stated = row.terms.asset, Counter()
+            if block.after.asset(asset).flags & AssetFlag.CLOSED or row.is_certifying or row.unissued:
+                continue
+            for each in self._live.values():
+                stated[each.holder] += each.quantity * (each.asset == asset)
+            if stated != Counter({key[16:]: each.total for key, each in block.after.rows(Holding, asset)}):
+                yield "the journal's certificates differ from the holdings"
+
+    def _options(self, block):
+        """The books forget the grants of a class that is reorganised, and check no terms of other shapes."""
+        day, owed, is_known = block.time_ms // DAY_MS, Counter(), True
+        for _, was, now in block.changed(GrantRow):
+            if was and now and was.grace_day != now.grace_day and now.terms.grant in self._grants:
+                self._grants[now.terms.grant].grace_day = day + 1
+                if not block.may_move(was.expiry_ms):
+                    yield "the expiry of options has moved without a stop"
+        for act in block.operations:
+            grant = self._grants.get(getattr(act, "grant", None))
+            if isinstance(act, GrantOptions) and not act.conditions and not act.allocation:
+                self._grants[act.grant] = _Grant(act, day, left=act.quantity)
+            elif grant is None:
+                is_known &= not isinstance(act, ExerciseOptions)
+            elif isinstance(act, RecordVesting):
+                grant.accelerated += act.accelerated
+            elif isinstance(act, CancelOptions):
+                is_free = act.with_holder or grant.has_expired(day)
+                kept = grant.exercised if is_free else grant.vested(day)
+                grant.left -= act.quantity or grant.left - kept
+                if grant.left < kept:
+                    yield "the company has cancelled vested options"
+            elif isinstance(act, ExerciseOptions):
+                grant.exercised += act.quantity
+                if grant.exercised > grant.vested(day) or grant.has_expired(day):
+                    yield "options were exercised that were not vested, or had expired"
+                owed[grant.terms.holder] += ceil(Fraction(act.quantity * grant.terms.price, 10**6))
+                self._counts["exercises that were checked"] += 1
+        for each in block.movements:
+            if each.operation == ExerciseOptions.code and each.cause is Cause.OWNER:
+                owed[each.source] -= each.amount
+        if is_known and any(owed.values()):
+            yield "an exercise has not paid its price"

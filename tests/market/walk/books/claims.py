@@ -1,0 +1,186 @@
+"""Whoever was owed the old units is owed their outturns, once; and a freeze holds the outturns of the units it held.
+
+A *claim* is an amount that a trade, a debt, a repo, an escrow or a contract owes one account from another. The books
+sum claims by these two accounts and the asset, so it makes no difference in which row an outturn comes to be owed.
+"""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext
+from p2pledger.engine.ledger.tables import AccountFlag, Holding
+from p2pledger.market.conditions.corporate_actions import payable, redeeming_action
+from p2pledger.market.conditions.cross_ledger import CrossTradeRow
+from p2pledger.market.conditions.held import holds_on
+from p2pledger.market.conditions.orders import OrderRow
+from p2pledger.market.features.contracts.rows import ContractRow
+from p2pledger.market.features.escrow.rules import EscrowRow
+from p2pledger.market.features.obligations.rows import Obligation
+from p2pledger.market.features.repo.rows import DebtRow, RepoRow
+from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, Matched
+from p2pledger.primitives.market.reorganisations import ReorganisationKind as Kind
+from p2pledger.primitives.names import asset_text
+from tests.market.walk.books.outturns import Outturns
+from tests.market.walk.books.records import Task, name
+
+_ROWS = InstructionRow, LegRow, Obligation, RepoRow, DebtRow, EscrowRow, ContractRow, CrossTradeRow
+
+
+class Claim(NamedTuple):
+    """A *backed* claim has units set aside, which it may *share* with other claims. A *firm* one is never cancelled."""
+
+    debtor: bytes
+    creditor: bytes
+    asset: bytes
+    amount: int
+    is_backed: bool = False
+    is_firm: bool = True
+    is_shared: bool = False
+
+
+Business = tuple[str, bytes]
+"""Its sort and its identifier."""
+
+
+def claims_in(books: Books) -> dict[Business, list[Claim]]:
+    found = defaultdict(list)
+    for key, trade in books.rows(InstructionRow):
+        if trade.is_open and trade.is_principal:
+            sort = "trade" if trade.matched is Matched.MATCHED else "unmatched trade"
+            for _, leg in books.rows(LegRow, key):
+                found[sort, key].append(Claim(leg.giver, leg.taker, leg.asset, leg.amount, *[trade.is_locked] * 2))
+    for key, debt in books.rows(Obligation):
+        found["debt", key].append(Claim(debt.debtor, debt.creditor, debt.asset, debt.amount))
+    pledges = Counter((row.seller, row.pledged_under) for _, row in books.rows(RepoRow) if row.is_running)
+    for key, repo in books.rows(RepoRow):
+        is_lent, is_pledged = (repo.is_running and repo.passes_title is each for each in (True, False))
+        sides = (repo.buyer, repo.seller) if is_lent else (repo.seller, repo.buyer)
+        is_shared = is_pledged and pledges[repo.seller, repo.pledged_under] > 1
+        for asset, units in repo.collateral.items() if repo.is_open else ():
+            found["repo", key].append(Claim(*sides, asset, units, is_pledged, repo.is_running, is_shared))
+    for key, income in books.rows(DebtRow):
+        found["income under a repo", key].append(Claim(income.payer, income.payee, income.money, income.total))
+    for key, escrow in books.rows(EscrowRow):
+        for (asset, owner), amount in escrow.contents.items():
+            found["escrow", key].append(Claim(owner, escrow.beneficiary, asset, amount, is_backed=True))
+    for key, row in books.rows(CrossTradeRow):
+        for units in row.units if row.is_open else ():
+            leg = row.legs[units.leg]
+            found["earmark", key].append(Claim(leg.deliverer, leg.receiver, units.asset, units.amount, is_backed=True))
+    for key, contract in books.rows(ContractRow):
+        for each in () if contract.ended_ms else contract.owed:  # Its sides net what they owe each other.
+            amount = each.total if each.payer == contract.terms.by else -each.total
+            found["contract", key].append(Claim(contract.terms.by, contract.terms.other, each.asset, amount))
+    return found
+
+
+def _origin(books: Books, business: Business) -> tuple | None:
+    """Return what identifies a debt apart from its asset; None for other business."""
+    debt = books.row(Obligation, business[1]) if business[0] == "debt" else None
+    return debt and (debt.debtor, debt.creditor, debt.cause, debt.reference, debt.customer)
+
+
+def _redeem_lent_outturns(books: Books, due: Counter, old: list[Claim], new: list[Claim]) -> None:
+    """A late reorganisation may deliver a bond that is being redeemed. A repo's buyer then owes its money instead."""
+    if any(each.is_backed or not each.is_firm for each in old):
+        return
+    for (debtor, creditor, asset), units in list(due.items()):
+        action = redeeming_action(books, asset)
+        if units > 0 and action is not None and all(each.asset != asset for each in new):
+            due[debtor, creditor, asset] = 0
+            due[debtor, creditor, action.terms.money] += payable(action.terms, units)
+
+
+@dataclass
+class Claims:
+    """The claims and freezes of one mandatory reorganisation, from its funding to its end."""
+
+    outturns: Outturns
+    counts: Counter[str]
+    waiting: dict[Business, list[Claim]] = field(default_factory=dict)
+    """The business that is still in old units."""
+    frozen: dict[tuple[bytes, bytes], list[int]] = field(default_factory=dict)
+    """By order and account: the old units that are held in each spot."""
+
+    def begin(self, books: Books, place: BlockContext) -> None:
+        asset = self.outturns.terms.asset
+        self.waiting = {key: own for key, own in claims_in(books).items() if any(x.asset == asset for x in own)}
+        for key, _ in books.rows(Holding, asset):
+            if books.account(key[16:]).flags & AccountFlag.ORDERED:
+                for held in holds_on(books, place, asset, key[16:]):
+                    self.frozen.setdefault((held.order, key[16:]), []).append(held.amount)
+
+    def task(self, task: Task) -> Iterator[str]:
+        if not any(task.written.get(kind.table) for kind in _ROWS):
+            return
+        was, now, surplus, slack = claims_in(task.before), claims_in(task.after), Counter(), Counter()
+        changed = [key for key in {**was, **now} if was[key] != now[key]]
+        # A repo notes the income of earlier record dates before it converts.
+        changed = [key for key in changed if key[0] != "income under a repo" or key in self.waiting]
+        if self.outturns.terms.kind is Kind.SPIN_OFF:  # A debt stays as it is, and gets a sibling for its outturn.
+            siblings = {_origin(task.after, key) for key in changed} - {None}
+            changed += [key for key in self.waiting if key not in changed and _origin(task.after, key) in siblings]
+        for key in changed:
+            old, due = was[key], Counter()
+            if self.waiting.pop(key, None) is not None:
+                if not now[key] and self._may_cancel(key[0], old):
+                    self.counts[f"reorganisations: cancelled, {key[0]}"] += 1
+                    continue
+                self.counts[f"reorganisations: followed, {key[0]}"] += 1
+                due = self._gains(old, slack)
+                if key[0] == "repo":
+                    _redeem_lent_outturns(task.after, due, old, now[key])
+            for claims, sign in ((now[key], 1), (old, -1)):
+                for each in claims:
+                    surplus[each[:3]] += sign * each.amount
+            surplus.subtract(due)
+        sorts = " or ".join(sorted({sort for sort, _ in changed}))
+        for (debtor, creditor, asset), amount in surplus.items():
+            if abs(amount) > slack[debtor, creditor, asset]:
+                wrong = f"{abs(amount)} {asset_text(asset)} too {'many' if amount > 0 else 'few'}"
+                yield f"{name(debtor)} owes {name(creditor)} {wrong} in a {sorts}"
+
+    def end(self, books: Books, place: BlockContext) -> Iterator[str]:
+        now, asset = claims_in(books), self.outturns.terms.asset
+        for key, old in self.waiting.items():
+            slack = Counter()
+            if now[key] == old and any(abs(gain) > slack[at] for at, gain in self._gains(old, slack).items()):
+                yield f"a {key[0]} of {name(old[0].debtor)} stays in old units"
+        for (order, account), spots in self.frozen.items():
+            if not books.row(OrderRow, order).stands_at(place.time_ms):
+                continue
+            self.counts["reorganisations: followed, freeze"] += 1
+            due = Counter({asset: sum(spots)})
+            for units in spots:
+                due.update(self.outturns.of_claim(units))
+            takes_over = account == self.outturns.terms.by  # A buyer gets old units, which its freeze may catch.
+            for each, amount in due.items():
+                holds = holds_on(books, place, each, account)
+                held, slack = sum(x.amount for x in holds), len(spots) * self.outturns.rounding()[each]
+                if held < min(amount - slack, books.holding(each, account).total):
+                    yield f"orders hold {held} {asset_text(each)} of {name(account)} instead of {amount}"
+                elif each == asset and not takes_over and {x.order for x in holds} == {order} and held > amount + slack:
+                    yield f"an order holds {held} {asset_text(each)} of {name(account)} instead of {amount}"
+
+    def _gains(self, claims: list[Claim], slack: Counter) -> Counter:
+        """A call draws a position's units by lot, and the claims on one position share its rounding."""
+        gains, terms = Counter(), self.outturns.terms
+        for each in claims:
+            if each.asset != terms.asset:
+                continue
+            for asset, gain in self.outturns.of_claim(abs(each.amount)).items():
+                gains[each.debtor, each.creditor, asset] += gain if each.amount > 0 else -gain
+            if each.is_backed and (terms.kind is Kind.PARTIAL_CALL or each.is_shared):
+                slack.update({(*each[:2], asset): most for asset, most in self.outturns.rounding().items()})
+        return gains
+
+    def _may_cancel(self, sort: str, claims: list[Claim]) -> bool:
+        """Business ends if it was not agreed, or if nothing or too much is left to deliver."""
+        asset = self.outturns.terms.asset
+        left = [self.outturns.replacing(x.amount) for x in claims if x.asset == asset and not x.is_firm]
+        return sort == "unmatched trade" or any(not each or max(each.values()) >= 2**64 for each in left)

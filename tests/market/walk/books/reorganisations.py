@@ -1,0 +1,301 @@
+"""Each position gets exactly its outturns, a reorganisation lapses only for a true reason, and nobody mixes units.
+
+The books keep the elections from the operations. They take their own register when the outturns are to be funded, and
+compare it with all that the conversion then changes. The ledger's row tells them only which step a task belongs to.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass, field, replace
+from hashlib import sha256
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext
+from p2pledger.engine.ledger.tables import NOBODY, AccountFlag, AssetFlag, Holding, Lock
+from p2pledger.market.conditions.corporate_actions import ActionRow, ActionStatus
+from p2pledger.market.conditions.custody import Beneficiary
+from p2pledger.market.features.corporate_actions.reorganisation_rows import Election, Reorganisation, Step
+from p2pledger.market.holdings.buckets import Bucket, Encumbrance
+from p2pledger.market.holdings.due import DueKind
+from p2pledger.market.holdings.movement import Cause, Movement
+from p2pledger.primitives.market.actions import WithdrawAction
+from p2pledger.primitives.market.orders import Order
+from p2pledger.primitives.market.reorganisations import AnnounceReorganisation, Elect
+from p2pledger.primitives.market.reorganisations import ReorganisationKind as Kind
+from p2pledger.primitives.names import asset_text
+from tests.market.walk.books.claims import Claims
+from tests.market.walk.books.outturns import Outturns, drawn, is_mandatory
+from tests.market.walk.books.records import Block, Task, may_lack, name
+
+FREE, SHARE, LOCKED, ENCUMBERED = range(4)
+"""The sorts of positions, in the ledger's order. Free units include the customers' shares."""
+Position = tuple[bytes, bytes, int, bytes]
+"""Asset, account, sort, and the customer, controller or reference."""
+_ROWS = Holding, Beneficiary, Lock, Encumbrance
+_MAX_TASKS = 3_000
+
+
+@dataclass
+class Event:
+    """One unfinished reorganisation. ``lacking`` is what each position has yet to gain or lose."""
+
+    terms: AnnounceReorganisation
+    record_ms: int
+    elections: dict[tuple[bytes, int], int] = field(default_factory=dict)
+    """Units, by account and option."""
+    register: Counter[Position] | None = None
+    """The asset's positions, from the funding to the reopening."""
+    lacking: Counter[Position] = field(default_factory=Counter)
+    seized: set[tuple[bytes, bytes, int]] = field(default_factory=set)
+    claims: Claims | None = None
+    supply: int = 0
+    is_signed: bool = False
+    """Whether an operation announced it, and not another feature."""
+    is_withdrawn: bool = False
+    tasks: int = 0
+
+    def reference(self, account: bytes, option: int) -> bytes:
+        return self.terms.id[:16] + sha256(self.terms.id + account + bytes((option,))).digest()[:16]
+
+
+@dataclass
+class Reorganisations:
+    """``ended`` has the events that ended in this block."""
+
+    counts: Counter[str]
+    events: dict[bytes, Event] = field(default_factory=dict)
+    ended: list[Event] = field(default_factory=list)
+
+    def begun(self) -> list[Event]:
+        """Return the events that were being carried out at some time in this block."""
+        return [each for each in (*self.ended, *self.events.values()) if each.tasks and not each.is_withdrawn]
+
+    def holds_back(self, asset: bytes, record_ms: int) -> bool:
+        """Return whether a record date concerns the units after an unfinished reorganisation."""
+        return any(
+            x.terms.asset == asset and x.record_ms < record_ms for x in self.events.values() if not x.is_withdrawn
+        )
+
+    def task(self, task: Task, place: BlockContext) -> Iterator[str]:
+        event = self.events.get(task.reference) if task.kind is DueKind.REORGANISE else None
+        was, now = (
+            x.row(Reorganisation, Reorganisation.key(task.reference)) if event else None
+            for x in (task.before, task.after)
+        )
+        for _, election, left in task.changed(Election):
+            if election and not left and not (was and was.step in (Step.SETTLE_ELECTIONS, Step.RETURN_ELECTIONS)):
+                yield from self._void(election, _is_ordered(task.before, election, self.events[election.action].terms))
+        for other in self.events.values():
+            if other.register is not None and other is not event:
+                if any(each.asset == other.terms.asset for each in task.movements):
+                    yield f"task {task.kind.name} moved units that are being converted"
+        if event:
+            what = event.terms.kind.name.lower()
+            yield from (
+                f"{what} of {asset_text(event.terms.asset)}: {x}" for x in self._step(task, place, event, was, now)
+            )
+
+    def _void(self, election: Election, is_ordered: bool) -> Iterator[str]:
+        self.events[election.action].elections.pop((election.account, election.option), None)
+        self.counts["reorganisations: elections that a regulatory order ended"] += 1
+        if not is_ordered:
+            yield f"an election of {name(election.account)} has vanished"
+
+    def _step(
+        self, task: Task, place: BlockContext, event: Event, was: Reorganisation, now: Reorganisation
+    ) -> Iterator[str]:
+        terms, event.tasks = event.terms, event.tasks + (was.step is not Step.WAIT)
+        if event.tasks == _MAX_TASKS:
+            yield f"step {was.step.name} does not end"
+        if was.step is Step.FUND:
+            yield from self._fund(task, event, bool(now.lapsed))
+            if is_mandatory(terms) and not now.lapsed:
+                event.claims = Claims(Outturns.of(terms, task.before, event.supply), self.counts)
+                event.claims.begin(task.before, place)
+        elif now.lapsed and not was.lapsed:
+            self.counts[f"reorganisations: stopped in step {was.step.name}"] += 1
+        if event.claims:
+            yield from event.claims.task(task)
+            if was.step is Step.FOLLOW and now.step is not Step.FOLLOW:
+                yield from event.claims.end(task.after, place)
+        if was.step in (Step.SETTLE_ELECTIONS, Step.CONVERT_POSITIONS):
+            yield from self._convert(task, event, is_done=now.step > Step.CONVERT_POSITIONS)
+        elif any(each.source != each.target and not _is_excepted(event, each) for each in task.movements):
+            yield f"units changed hands in step {was.step.name}"
+        if now.step > Step.REOPEN:
+            self.ended.append(self.events.pop(terms.id))
+            outcome = "withdrawn" if event.is_withdrawn else "lapsed" if now.lapsed else terms.kind.name.lower()
+            self.counts[f"reorganisations: {outcome}"] += 1
+            if event.register is None and not (event.is_withdrawn or now.lapsed):
+                yield "it ended without a conversion"
+            if any(key[48:64] == terms.id[:16] for key, _ in task.after.rows(Encumbrance)):
+                yield "funding or elected units stay set aside"
+
+    def _fund(self, task: Task, event: Event, has_lapsed: bool) -> Iterator[str]:
+        terms, books = event.terms, task.before
+        register = positions(books, terms.asset)
+        event.supply = sum(units for position, units in register.items() if position[2] != SHARE)
+        is_void = sum(event.elections.values()) < terms.min_units
+        is_void |= terms.kind is Kind.PARTIAL_CALL and terms.units > event.supply
+        if not is_void:
+            event.lacking = _due(event, register, Outturns.of(terms, books, event.supply))
+        is_short = False
+        for (asset, *spot), change in event.lacking.items():
+            if spot == [terms.by, ENCUMBERED, terms.id]:
+                missing = -change - positions(books, asset)[asset, *spot]
+                is_void |= missing > books.holding(asset, terms.by).free
+                is_guarded = books.asset(asset).flags or books.account(terms.by).flags
+                is_short |= missing > 0 and bool(is_guarded or may_lack(books, terms.by, asset, missing))
+        new = sum(change for at, change in event.lacking.items() if at[0] == terms.asset and at[2] != SHARE)
+        is_huge = books.asset(terms.asset).issued + abs(new) + event.supply >= 2**63
+        buys = terms.kind is Kind.TENDER and any(event.elections.values())
+        may_be_barred = buys and books.asset(terms.asset).flags & AssetFlag.HOLDERS  # Holder rules bind the offeror.
+        if has_lapsed and not (is_void or is_short or is_huge or may_be_barred):
+            yield "it lapsed without a reason"
+        elif is_void and not has_lapsed:
+            yield "it must lapse, and did not"
+        event.register = None if has_lapsed else register
+
+    def _convert(self, task: Task, event: Event, *, is_done: bool) -> Iterator[str]:
+        asset, changes = event.terms.asset, Counter()
+        for kind in _ROWS:
+            for key, was, now in task.changed(kind):
+                changes.update(_positions_in(kind, [(key, now)]))
+                changes.subtract(_positions_in(kind, [(key, was)]))
+        event.register.update({position: change for position, change in changes.items() if position[0] == asset})
+        event.lacking.subtract(changes)
+        for each in task.movements:
+            if each.cause is Cause.ORDER:  # An order may take what arrives, also from customers.
+                event.lacking[_position(each.asset, each.source, each.source_spot)] -= each.amount
+                event.lacking[_position(each.asset, each.target, each.target_spot)] += each.amount
+                event.seized.add((each.asset, each.source, SHARE))
+        if not is_done:
+            return
+        if +event.register != positions(task.after, asset):
+            yield "units moved during the conversion"
+        for (what, account, sort, _), amount in event.lacking.items():
+            if amount and (what, account, sort) not in event.seized:
+                spot = ("free units", "customer's share", "lock", "encumbrance")[sort]
+                yield f"{spot} of {name(account)} {'lacks' if amount > 0 else 'keeps'} {abs(amount)} {asset_text(what)}"
+        self.counts["reorganisations: positions that were checked"] += len(event.lacking)
+        self.counts["reorganisations: elections that were settled"] += len(event.elections)
+
+    def block(self, block: Block) -> Iterator[str]:
+        self.ended.clear()
+        for key, was, now in block.changed(Reorganisation):
+            if was is None:
+                self.events[key[1:33]] = Event(
+                    now.terms, block.after.row(ActionRow, ActionRow.key(key[1:33])).record_ms
+                )
+            elif now and now.terms.record_day != was.terms.record_day:
+                event = self.events[key[1:33]]
+                self.counts["stops: record dates that moved"] += 1
+                if not block.may_move(event.record_ms):
+                    yield "a record date has moved without a stop"
+                event.terms = replace(event.terms, record_day=now.terms.record_day)
+                event.record_ms = block.after.row(ActionRow, ActionRow.key(key[1:33])).record_ms
+        for act in block.operations:
+            if isinstance(act, AnnounceReorganisation):
+                self.events[act.id].terms, self.events[act.id].is_signed = act, True
+            elif isinstance(act, WithdrawAction) and act.action in self.events:
+                self.events[act.action].is_withdrawn = True
+            elif isinstance(act, Elect):
+                self.events[act.action].elections[act.by, act.option] = act.units
+        # A drag-along announces its own merger, and withdraws the other actions that name the share.
+        dragged = {
+            now.terms.asset
+            for key, was, now in block.changed(Reorganisation)
+            if was is None and not self.events[key[1:33]].is_signed
+        }
+        for identifier, event in self.events.items():
+            if dragged & {event.terms.asset, *(each.asset for each in event.terms.outturns)} and not event.tasks:
+                status = block.after.row(ActionRow, ActionRow.key(identifier)).status
+                event.is_withdrawn |= status is ActionStatus.WITHDRAWN
+            if event.is_withdrawn:
+                continue
+            if not event.tasks:
+                yield from self._compare_elections(block, event)
+            if event.record_ms <= block.time_ms:
+                self.counts["reorganisations: transactions while a register was closed"] += len(block.operations)
+                if any(each.asset == event.terms.asset for each in block.movements[block.task_movements :]):
+                    yield f"a transaction moved {asset_text(event.terms.asset)} while its register was closed"
+
+    def _compare_elections(self, block: Block, event: Event) -> Iterator[str]:
+        """The elected units and their subscription money are set aside, unless an order has taken some."""
+        terms = event.terms
+        for (account, option), units in list(event.elections.items()):
+            reference = event.reference(account, option)
+            wanted = {terms.asset: units, terms.money: Outturns.of(terms, block.after).subscription(units)}
+            rows = {asset: block.after.row(Encumbrance, asset + account + reference) for asset in wanted if asset}
+            if all((row.amount if row else 0) == wanted[asset] for asset, row in rows.items()):
+                if not units:
+                    del event.elections[account, option]
+            elif any(rows.values()):
+                yield f"an election of {name(account)} has set aside the wrong amounts"
+            else:
+                is_taken = any(x.source == account and x.operation == Order.code for x in block.movements)
+                yield from self._void(Election(terms.id, account, option, units, 0), is_taken)
+
+
+def _is_excepted(event: Event, movement: Movement) -> bool:
+    """A regulatory order may take units that become free, and the buyer in a drag-along gets the shares."""
+    is_bought = (movement.asset, movement.source, movement.target) == (event.terms.asset, None, event.terms.by)
+    return movement.cause is Cause.ORDER or (is_bought and not event.is_signed)
+
+
+def _due(event: Event, register: Counter[Position], outturns: Outturns) -> Counter[Position]:
+    """Return the gain or loss of each position, the funding included."""
+    terms, due, asset = event.terms, Counter(), event.terms.asset
+
+    def credit(gains: Counter[bytes], *spots: tuple[bytes, int, bytes]) -> None:
+        for what, amount in gains.items():
+            due[what, terms.by, ENCUMBERED, terms.id] -= amount * (what != asset)
+            due.update({(what, *spot): amount for spot in spots})
+
+    tendered, seen, elected = sum(event.elections.values()), 0, set()
+    for (account, option), units in sorted(event.elections.items(), key=lambda item: event.reference(*item[0])):
+        accepted, seen = drawn(seen, units, min(terms.units or tendered, tendered), tendered), seen + units
+        aside, free = (account, ENCUMBERED, event.reference(account, option)), (account, FREE, b"")
+        elected.add(aside)
+        for what, amount, receiver in ((asset, units, account), (terms.money, outturns.subscription(units), terms.by)):
+            due[what, *aside] -= amount
+            due[what, receiver, FREE, b""] += amount
+        credit(outturns.exchanged(accepted, option), free)
+        due[asset, terms.by, FREE, b""] += accepted * (terms.kind is Kind.TENDER)
+    seen, start = 0, int.from_bytes(terms.id, "big") % (event.supply or 1)
+    for (_, *spot), units in sorted(register.items()) if is_mandatory(terms) else ():
+        account, sort, _ = spot = tuple(spot)
+        if sort == FREE:
+            units -= sum(share for at, share in register.items() if at[1:3] == (account, SHARE))
+        taken = drawn(seen, units, terms.units, event.supply, start) if terms.kind is Kind.PARTIAL_CALL else units
+        seen += units
+        if spot not in elected:
+            credit(outturns.exchanged(taken), spot, *[(account, FREE, b"")] * (sort == SHARE))
+    return Counter({position: change for position, change in due.items() if change})
+
+
+def positions(books: Books, asset: bytes) -> Counter[Position]:
+    found = Counter()
+    for kind in _ROWS:
+        found.update(_positions_in(kind, books.rows(kind, b"" if kind is Beneficiary else asset)))
+    return Counter({position: units for position, units in found.items() if position[0] == asset and units})
+
+
+def _positions_in(kind: type, rows: Iterable[tuple[bytes, object]]) -> dict[Position, int]:
+    rows = [(key, row) for key, row in rows if row is not None]
+    if kind is Holding:
+        return {(key[:16], key[16:], FREE, b""): row.free for key, row in rows}
+    if kind is Beneficiary:
+        return {(key[32:48], key[:32], SHARE, key[48:]): row.amount for key, row in rows if key[48:] != NOBODY}
+    return {(key[:16], key[16:48], LOCKED if kind is Lock else ENCUMBERED, key[48:]): row.amount for key, row in rows}
+
+
+def _position(asset: bytes, account: bytes, spot) -> Position:
+    return asset, account, {Bucket.FREE: FREE, Bucket.LOCKED: LOCKED}.get(spot.bucket, ENCUMBERED), spot.reference
+
+
+def _is_ordered(books: Books, election: Election, terms: AnnounceReorganisation) -> bool:
+    is_over_asset = any(books.asset(each).flags & AssetFlag.ORDERED for each in (terms.asset, terms.money) if each)
+    return is_over_asset or bool(books.account(election.account).flags & AccountFlag.ORDERED)

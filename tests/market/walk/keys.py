@@ -1,0 +1,48 @@
+"""Posted drafts and key recovery in the walks. A recovery gives an account the key that it had, so it can go on."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from p2pledger.market.features.drafts.rules import DraftRow
+from p2pledger.market.features.recovery.rules import RecoveryRow
+from p2pledger.primitives.chain.transactions import Transfer, decode_operation
+from p2pledger.primitives.market.drafts import DeclineDraft, ExecuteDraft, PostDraft, SignDraft, encoded
+from p2pledger.primitives.market.recovery import CancelRecovery, OrderRecovery, SetRecovery, StartRecovery
+from p2pledger.primitives.policies import Policy
+from p2pledger.primitives.schema.forms import Operation
+from tests.market.market_world import CASH, DAY_MS, account
+from tests.market.small_market import key
+
+if TYPE_CHECKING:
+    from tests.market.walk.room import Room
+
+
+def draw_draft(room: Room, kind: type[Operation]) -> list[Operation]:
+    there = list(room.books.rows(DraftRow))
+    if kind is PostDraft or not there:
+        one = room.person()
+        other = room.other(one)
+        legs = encoded([Transfer(one, other, CASH, 2), Transfer(other, one, CASH, 1)])
+        post = PostDraft(one, room.salt(), legs, room.now_ms + room.pick((-1, 5_000, 9 * DAY_MS, 9 * DAY_MS)))
+        return [post, SignDraft(post.id, one)]
+    row_key, row = room.pick([each for each in there if each[1].operations or room.one_in(4)] or there)
+    draft, by = row_key[1:33], room.person() if room.one_in(4) else room.pick(row.asked)
+    if kind is ExecuteDraft:
+        return [ExecuteDraft(draft, by), *map(decode_operation, row.operations)]
+    return [SignDraft(draft, by) if kind is SignDraft else DeclineDraft(draft, by)]
+
+
+def draw_recovery(room: Room, kind: type[Operation]) -> list[Operation]:
+    owner, guardians = account(room.pick(("dealer", "dave"))), (account("csdc"),)
+    policy = Policy.of(key(room.signs[owner]).public_key)
+    latest = room.books.row(RecoveryRow, RecoveryRow.key(owner))
+    start = StartRecovery(owner, guardians, policy)
+    cancel = CancelRecovery(owner, 1 + (latest.number if latest else 0), guardians)
+    choices: dict[type[Operation], list[Operation]] = {
+        SetRecovery: [SetRecovery(owner, guardians, room.pick((1, 1, 1, 2)), room.pick((1, 2)))],
+        StartRecovery: [start],
+        OrderRecovery: [OrderRecovery(account("regulator"), account("court"), owner, policy, bytes(32))],
+        CancelRecovery: [cancel] if room.one_in(3) else [start, cancel],
+    }
+    return choices[kind]

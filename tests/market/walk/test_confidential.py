@@ -1,0 +1,20 @@
+"""A short walk that dwells on confidential pools."""
+
+import pytest
+
+from p2pledger.primitives.market.confidential import CONFIDENTIAL_OPERATIONS, EnterPool, TransferNotes
+from tests.market.walk.room import KINDS, SeededDice
+from tests.market.walk.tally import Tally
+from tests.market.walk.walker import Walker
+
+
+@pytest.mark.slow
+def test_the_walk_keeps_the_books_of_pools():
+    walker = Walker.on("pos", SeededDice.of(1), Tally())
+    for step in range(45):
+        walker.fill(((EnterPool, TransferNotes), KINDS, CONFIDENTIAL_OPERATIONS)[step % 3])
+        if step % 15 == 14:
+            walker.pause(3)
+    walker.finish()
+    assert walker.tally.others["confidential: pools that were added up"] > 10
+    assert walker.tally.succeeded["transfer_notes"]

@@ -1,0 +1,47 @@
+"""Each business of the episodes leaves only standing data, and the walk finds planted faults of retention."""
+
+import pytest
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.market.conditions import retired
+from p2pledger.market.conditions.corporate_actions import ActionOf
+from tests.market.walk.episodes import BUSINESSES, backlog, draw_episode, freeze, income, new_calendar
+from tests.market.walk.retention import open_business
+from tests.market.walk.room import SeededDice
+from tests.market.walk.tally import Tally
+from tests.market.walk.walker import Walker, walk_leg
+
+
+def play(business, disturbances=()):
+    walker = Walker.on("pos", SeededDice.of(2), Tally(), is_fast=True, retains="genesis")
+    for _ in walker.play(draw_episode(walker.room, business, disturbances), kinds=()):
+        pass
+    walker.wind_up()
+    walker.finish()
+    return walker
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("business", dict.fromkeys(BUSINESSES))
+def test_a_disturbed_business_leaves_only_standing_data(business):
+    walker = play(business, [freeze, new_calendar, backlog])
+    assert open_business(walker.stage.books) == (set(), set())
+    assert walker.stage.retirements.twin is not None
+
+
+@pytest.mark.slow
+def test_a_row_that_stays_behind_its_record_is_found(monkeypatch):
+    put = Books.put
+    monkeypatch.setattr(
+        Books, "put", lambda books, kind, key, row: (kind is ActionOf and row is None) or put(books, kind, key, row)
+    )
+    with pytest.raises(AssertionError, match=r"finished rows stay in the state: .'ActionOf': 1."):
+        play(income)
+
+
+@pytest.mark.slow
+def test_a_retired_record_that_is_made_again_is_found(monkeypatch):
+    monkeypatch.setattr(retired, "is_retired", lambda *_: False)
+    with pytest.raises(AssertionError, match="a retired record was made again"):  # noqa: PT012
+        for leg in range(1, 20, 2):
+            walk_leg(2026, leg, 500, Tally(), is_fast=True)

@@ -1,0 +1,92 @@
+"""The configuration file, the starter files and passwords."""
+
+import pytest
+from typer.testing import CliRunner
+
+from p2pledger.cli.app import app
+from p2pledger.cli.usage import narrowed
+from p2pledger.client.access.keyfiles import KeyFile, development_keypair
+from p2pledger.primitives.errors import BadConfiguration
+from p2pledger.services.fix.acceptor import Credentials, server_tls
+from p2pledger.services.fix.gateway.config import load_config
+from p2pledger.services.fix.gateway.credentials import admits
+from p2pledger.services.fix.gateway.fields import wire_text
+from tests.services.fix.gateway.market import session, write_config
+
+
+def run(*words, given=None):
+    words = [str(each) for each in words]
+    return CliRunner().invoke(narrowed(app, words), words, input=given, env={"P2PLEDGER_DEBUG": None})
+
+
+ONE = session("ONE", ["broker-1"])
+
+
+@pytest.mark.parametrize(
+    ("top", "sessions", "words"),
+    [
+        ({"host": "0.0.0.0"}, [ONE], "without TLS the gateway listens on loopback only"),
+        ({"prot": 1}, [ONE], "no setting 'prot'"),
+        ({"port": "1"}, [ONE], "port must be a whole number"),
+        ({"port": 70_000}, [ONE], "from 0 to 65535"),
+        ({"store": "a\0"}, [ONE], "control character"),
+        ({"tls": {"key": "k"}}, [ONE], "certificate is missing"),
+        ({"ledger": {"directory": "d", "port": 1}}, [ONE], "either directory"),
+        ({"ledger": {"host": "h", "port": 1}}, [ONE], "genesis is missing"),
+        ({}, [], "there are no sessions"),
+        ({}, [ONE, ONE], "defined twice"),
+        ({}, [ONE | {"version": "4.2"}], "tenant 1, session 1"),
+        ({}, [ONE | {"version": 4.4}], "version must be a text"),
+        ({}, [ONE | {"comp_id": "Ü"}], "printable ASCII"),
+        ({}, [ONE | {"rights": ["all"]}], "orders, trade_capture, drop_copy"),
+        ({}, [ONE | {"accounts": []}], "at least one account"),
+        ({}, [ONE | {"accounts": {"A": "*"}}], "the account 'A'"),
+        ({}, [ONE | {"accounts": ["中信"]}], "Map a value of Account"),
+        ({}, [ONE | {"password_hash": ""}], "password_hash is missing"),
+        ({}, [ONE | {"password_hash": "secret"}], "not an Argon2id hash"),
+        ({}, [ONE | {"certificate_sha256": "ab" * 32}], "needs client_authority"),
+        ({}, [ONE | {"ignored_tags": ["5001"]}], "must be a whole number"),
+        ({}, [ONE | {"dictionary": "missing.xml"}], "missing.xml"),
+    ],
+)
+def test_a_bad_setting_is_named(tmp_path, top, sessions, words):
+    path = write_config(tmp_path, tmp_path, {"party": "SSE", "sessions": sessions}, **top)
+    with pytest.raises(BadConfiguration) as caught:
+        load_config(path)
+    assert words in str(caught.value)
+    assert "secret" not in str(caught.value)
+
+
+def test_the_starter_files_work_together(tmp_path):
+    KeyFile("SSE", development_keypair(7, "member", "SSE")).save(tmp_path / "keys" / "SSE.json")
+    folder = tmp_path / "gateway"
+    words = ("fix", "init", folder, "--as", "SSE", "--directory", tmp_path)
+    assert run(*words, "--fix", "4.2").exit_code == 3
+    assert not any(folder.iterdir())
+    assert run(*words, "--fix", "5.0SP2").exit_code == 0
+    config, password = load_config(folder / "gateway.toml"), (folder / "client.password").read_text().strip()
+    [client] = config.tenants[0].sessions
+    assert (client.settings.name, client.accounts) == ("FIXT.1.1:SSE->CLIENT", {"*": "*"})
+    assert admits(client, Credentials("", password, None))
+    server_tls(config.tls.certificate, config.tls.key)
+    assert [path.name for path in folder.iterdir() if path.stat().st_mode & 0o077] == ["gateway.pem"]
+    assert "exists" in run(*words).stderr
+
+
+@pytest.mark.parametrize(("party", "account"), [("SSE", "*"), ("broker-2", "broker-2")])
+def test_only_a_venue_starts_with_every_account(exchange, tmp_path, party, account):
+    assert run("fix", "init", tmp_path, "--as", party, "--directory", exchange).exit_code == 0
+    [client] = load_config(tmp_path / "gateway.toml").tenants[0].sessions
+    assert client.accounts == {account: account}
+
+
+def test_the_command_hashes_a_password(tmp_path):
+    hashed = run("fix", "password", given="correct horse\n").stdout.strip()
+    tenant = {"party": "SSE", "sessions": [ONE | {"password_hash": hashed}]}
+    [client] = load_config(write_config(tmp_path, tmp_path, tenant)).tenants[0].sessions
+    assert admits(client, Credentials("anybody", "correct horse", None))
+    assert run("fix", "password", given="short\n").exit_code == 2
+
+
+def test_any_text_becomes_one_field():
+    assert wire_text("a\x01b 卖 é") == "a\\x01b \\u5356 é"

@@ -1,0 +1,269 @@
+"""QuickFIX/J trades with ``fix serve`` in both versions at once, while the gateway is killed again and again.
+
+P2PLEDGER_QUICKFIXJ names the folder that ``quickfixj/install`` has filled. See docs/internals/testing.md#fix.
+"""
+
+import os
+import random
+import subprocess
+import sys
+from collections import Counter
+from contextlib import asynccontextmanager
+from decimal import Decimal
+from functools import partial
+from math import inf
+from pathlib import Path
+
+import pytest
+import trio
+
+from p2pledger.services.fix.codec import encode
+from p2pledger.services.fix.gateway.config import VERSIONS
+from p2pledger.services.fix.gateway.credentials import self_signed
+from p2pledger.services.fix.message import Message
+from p2pledger.services.fix.tags import Tag
+from tests.services.fix.gateway.market import CASH, PASSWORD, PATIENCE_S, SHARE, VENUE, Trader, session, write_config
+from tests.sizes import sized
+
+JARS = os.environ.get("P2PLEDGER_QUICKFIXJ")
+ORDERS, KILLS = sized((200, 2), full=(10_000, 20))
+"""The orders are those of each version."""
+TRADERS = {"T44": ("4.4", "broker-1"), "T50": ("5.0SP2", "broker-2")}
+pytestmark = [pytest.mark.slow, pytest.mark.skipif(not JARS, reason="P2PLEDGER_QUICKFIXJ is not set")]
+
+
+class Gateway:
+    """The command, in a process."""
+
+    def __init__(self, nursery, write):
+        self.nursery, self.write, self.port = nursery, write, 0
+
+    async def start(self):
+        command = [sys.executable, "-m", "p2pledger", "fix", "serve", str(self.write(port=self.port))]
+        run = partial(trio.run_process, command, check=False, stdout=subprocess.PIPE)
+        self.process = await self.nursery.start(run)
+        line = ""
+        async with self.process.stdout as output:
+            while not line.endswith("\n") and (data := await output.receive_some()):
+                line += data.decode()
+        assert "with TLS" in line
+        self.port = int(line.split(":")[1].split()[0])
+
+    async def kill(self):
+        self.process.kill()
+        await self.process.wait()
+
+
+class Line:
+    """One session of the engine, with the face of the package's own client."""
+
+    def __init__(self, name, output):
+        self.name, self.output, self.logons, self.messages = name, output, 0, []
+        self.arrived, self.unread = trio.open_memory_channel(inf)
+
+    def send(self, message):
+        frame = encode("FIX.4.4", message)
+        self.output.send_nowait(b"%b %b\n" % (self.name.encode(), frame[frame.index(b"35=") : -7]))
+
+    def note(self, event, frame):
+        assert event != "fault", frame.replace("\x01", "|")
+        if event == "logon":
+            self.logons += 1
+            return
+        fields = {int(tag): value for tag, _, value in (each.partition("=") for each in frame.split("\x01")[:-1])}
+        self.messages.append(Message(fields[Tag.MsgType], fields))
+        self.arrived.send_nowait(self.messages[-1])
+
+    async def receive(self):
+        return await self.unread.receive()
+
+
+@asynccontextmanager
+async def engine(port, certificate, tenants):
+    """Run QuickFIX/J with the sessions of these tenants. Any Reject, in either direction, fails the test."""
+    source = Path(__file__).with_name("quickfixj") / "Counterparty.java"
+    sessions = {
+        x["comp_id"]: f"{VERSIONS[x['version']]}:{x['comp_id']}:{each['comp_id']}"
+        for each in tenants
+        for x in each["sessions"]
+    }
+    command = ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", f"{JARS}/*", str(source)]
+    command += [str(port), str(certificate), PASSWORD, *sessions.values()]
+    output, unwritten = trio.open_memory_channel(inf)
+    lines = {name: Line(name, output) for name in sessions}
+
+    async def write():
+        async with process.stdin:
+            async for data in unwritten:
+                await process.stdin.send_all(data)
+
+    async def read():
+        rest = b""
+        async with process.stdout:
+            async for data in process.stdout:
+                *texts, rest = (rest + data).split(b"\n")
+                for text in texts:
+                    event, name, frame = text.decode("latin-1").split(" ", 2)
+                    lines[name].note(event, frame)
+
+    async with trio.open_nursery() as nursery:
+        process = await nursery.start(partial(trio.run_process, command, stdin=subprocess.PIPE, stdout=subprocess.PIPE))
+        nursery.start_soon(write)
+        nursery.start_soon(read)
+        yield lines
+        output.close()
+
+
+async def until(condition):
+    with trio.fail_after(2 * PATIENCE_S):
+        while not condition():  # noqa: ASYNC110 - the conditions span several sessions
+            await trio.sleep(0.005)
+
+
+async def each_message_once(site, trader, copy):
+    """Every kind of request and of answer passes QuickFIX/J's validation."""
+    trader.order("A", "buy", 10, "9", TimeInForce=6, ExpireDate="20991231")
+    order_id = (await trader.report("A", "0", "0", 0, 10))[Tag.OrderID]
+    await site.enter("broker-3", "sell", 4, "9")
+    await trader.report("A", "F", "1", 4, 6, LastPx="9.00")
+    trader.replace("B", "A", "buy", 20, "9.10")
+    trader.replace("C", "B", "buy", 20, "9.101")
+    trader.cancel("D", "B", "buy")
+    await trader.report("B", "5", "1", 4, 16, OrderID=order_id)
+    await trader.expect("9", "tick", ClOrdID="C")
+    await trader.report("D", "4", "4", 4, 0)
+    trader.send("H", ClOrdID="A", Side=1)
+    await trader.report("D", "I", "4", 4, 0)
+    trader.order("E", "buy", 1, "99")
+    await trader.report("E", "8", "8", 0, 0, "off_limits")
+    trader.order("F", "buy", 1, "9", MinQty=1)
+    await trader.report("F", "8", "8", 0, 0, "MinQty")
+    trader.order("G", "sell", 1, None, OrdType=1)
+    await trader.report("G", "0", "0", 0, 1)
+    await trader.report("G", "4", "4", 0, 0)
+    copy.order("H", "buy", 1, "9")
+    await until(lambda: any(each.type == "j" for each in copy.client.messages))
+
+
+async def post_trade(site, back):
+    sides = {"Side": 1, "Account": "BLOCK"}, {"Side": 2, "Account": "broker-7"}
+    back.trade("T", *sides)
+    block = (await back.expect("AR", TrdRptStatus=0))[Tag.ExecID]
+    digest = (await site.ledger.client.instruction(bytes.fromhex(block))).statement.digest
+    (await site.ledger.do("affirm", instruction=block, account="broker-7", legs=digest)).check()
+    (await site.ledger.do("allow_partial", account="broker-7", on=True)).check()
+    back.allocate("J1", block, {"FUND1": 60, "FUND2": 41})
+    await back.expect("P", AllocStatus=1, AllocRejCode=1)
+    back.allocate("J2", block, {"FUND1": 60, "FUND2": 40})
+    await back.expect("P", AllocStatus=0)
+    back.trade("U", *sides, LastQty=5)
+    back.trade("V", *sides, TradeReportTransType=1, TradeReportRefID="U")
+    await back.expect("AR", TradeReportID="U", ExecType="F")
+    await back.expect("AR", TradeReportID="V", ExecType="H")
+    back.trade("W", *sides, Symbol="NOPE")
+    await back.expect("AR", TradeReportID="W", TrdRptStatus=1)
+
+
+def send_orders(trader, numbers, generator, sent):
+    for number in numbers:
+        side, price = generator.choice(["buy", "sell"]), f"{generator.randint(995, 1_005) / 100:.2f}"
+        trader.order(f"N{number}", side, generator.randint(1, 9), price)
+        sent.add(f"N{number}")
+        if (draw := generator.random()) < 0.05:
+            trader.cancel(f"X{number}", f"N{number}", side)
+            sent.add(f"X{number}")
+        elif draw < 0.1:
+            trader.replace(f"R{number}", f"N{number}", side, 10, "10.00")
+            sent.add(f"R{number}")
+
+
+def fills_in(messages):
+    fills = (each for each in messages if each.get(Tag.ExecType) == "F")
+    return [(x[Tag.ExecID], x.get(Tag.ClOrdID), x.decimal(Tag.LastQty), x.decimal(Tag.LastPx)) for x in fills]
+
+
+async def test_no_fill_is_lost_or_doubled(site):
+    funds = dict(zip(("FUND1", "FUND2"), await site.sub_accounts("broker-6", 2), strict=True))
+    versions = {f"{role}44": "4.4" for role in "TCB"} | {f"{role}50": "5.0SP2" for role in "TCB"}
+    sessions = [session(name, [account], version=version) for name, (version, account) in TRADERS.items()]
+    sessions += [session(name, ["*"], ["drop_copy"], versions[name]) for name in ("C44", "C50")]
+    backs = [
+        session(name, {"BLOCK": "broker-6", **funds}, ["trade_capture"], versions[name]) for name in ("B44", "B50")
+    ]
+    tenants = site.tenant(VENUE, *sessions), site.tenant("broker-6", *backs, venue=VENUE)
+    for name, data in zip(("tls.pem", "tls.key"), self_signed("127.0.0.1"), strict=True):
+        (site.folder / name).write_bytes(data)
+    write = partial(
+        write_config, site.folder, site.directory, *tenants, tls={"certificate": "tls.pem", "key": "tls.key"}
+    )
+    before = {account: await site.ledger.holdings(account) for _, account in TRADERS.values()}
+    height, generator = await site.ledger.client.final_height(), random.Random(7)
+
+    async with trio.open_nursery() as nursery:
+        gateway = Gateway(nursery, write)
+        await gateway.start()
+        async with engine(gateway.port, site.folder / "tls.pem", tenants) as lines:
+            traders = {name: Trader(line, site.symbol, versions[name]) for name, line in lines.items()}
+            await until(lambda: all(line.logons for line in lines.values()))
+            for suffix in ("44", "50"):
+                await each_message_once(site, traders[f"T{suffix}"], traders[f"C{suffix}"])
+                await post_trade(site, traders[f"B{suffix}"])
+
+            sent = {name: set() for name in TRADERS}
+            seen = dict.fromkeys(TRADERS, 0)
+            answered = {name: set() for name in TRADERS}
+
+            def unanswered():
+                for name in TRADERS:
+                    answered[name].update(each[Tag.ClOrdID] for each in lines[name].messages[seen[name] :])
+                    seen[name] = len(lines[name].messages)
+                return sum(len(sent[name] - answered[name]) for name in TRADERS)
+
+            in_flight = []
+            for kill in range(KILLS):
+                for name in TRADERS:
+                    numbers = range(kill * ORDERS // KILLS, (kill + 1) * ORDERS // KILLS)
+                    send_orders(traders[name], numbers, generator, sent[name])
+                # Every other kill waits for some reports, and the rest fall before them: into intake or signing.
+                if kill % 2:
+                    left = generator.uniform(0.3, 0.95) * unanswered()
+                    await until(lambda left=left: unanswered() <= left)
+                else:
+                    await trio.sleep(generator.uniform(0, ORDERS / KILLS / 1_000))
+                await gateway.kill()
+                in_flight.append(unanswered())
+                logons = {name: line.logons for name, line in lines.items()}
+                await site.enter("broker-3", generator.choice(["buy", "sell"]), 20, "10.00", time_in_force="ioc")
+                await gateway.start()
+                await until(lambda logons=logons: all(lines[name].logons > logons[name] for name in TRADERS))
+            await until(lambda: not unanswered())
+            await site.ledger.do("set_book_phase", by=VENUE, book=site.book, phase="closed")
+            while (await site.ledger.client.book_orders(bytes.fromhex(site.book))).statement.lines:  # noqa: ASYNC110
+                await trio.sleep(0.05)
+            stream = site.ledger.executions(VENUE, after=height, until="now")
+            executions = [each async for each in stream if each.symbol == site.symbol]
+            wanted = {name: [x for x in executions if x.account == account] for name, (_, account) in TRADERS.items()}
+            wanted |= dict.fromkeys(("C44", "C50"), executions)
+            for name, own in wanted.items():
+                await until(lambda name=name, own=own: lines[name].messages[-1].get(Tag.ExecID) == own[-1].execution_id)
+        gateway.process.terminate()
+        assert await gateway.process.wait() == 0
+
+    for name, own in wanted.items():
+        messages = lines[name].messages
+        fills = [(x.execution_id, x.reference, x.fill_quantity, x.fill_price) for x in own if x.kind == "fill"]
+        assert fills_in(messages) == fills
+        assert len(fills) > ORDERS / 10
+        assert [x[Tag.ExecID] for x in messages if Tag.SecondaryOrderID in x] == [x.execution_id for x in own]
+        print(f"{name}: {len(messages):,} messages; {len(fills):,} fills, each once and in the ledger's order")
+    for name, (_, account) in TRADERS.items():
+        entered = Counter(x.reference for x in wanted[name] if x.kind == "accepted" and x.reference.startswith("N"))
+        assert entered == {f"N{number}": 1 for number in range(ORDERS)}
+        change = {SHARE: Decimal(), CASH: Decimal()}
+        for fill in (each for each in lines[name].messages if each.get(Tag.ExecType) == "F"):
+            quantity = fill.decimal(Tag.LastQty) * (1 if fill[Tag.Side] == "1" else -1)
+            change[SHARE] += quantity
+            change[CASH] -= quantity * fill.decimal(Tag.LastPx)
+        after = await site.ledger.holdings(account)
+        assert change == {asset: after[asset] - before[account][asset] for asset in change}
+    print(f"{ORDERS:,} orders in each version; unanswered requests at each of {KILLS} kills: {in_flight}")

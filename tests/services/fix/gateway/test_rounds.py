@@ -1,0 +1,85 @@
+"""Transactions that overtake each other or expire, and a queue that is full. The ledger is real; its client meddles."""
+
+from contextlib import contextmanager
+from dataclasses import replace
+
+import pytest
+
+from p2pledger.client.api.client import Client
+from p2pledger.services.fix.gateway import intake
+from tests.services.fix.gateway.market import CASH, VENUE, session
+
+pytestmark = pytest.mark.slow
+
+
+@contextmanager
+def reversed_round(monkeypatch):
+    """The first round of several transactions is executed backwards, each in its own block."""
+    submit = Client.submit_and_wait
+
+    async def backwards(client, transactions, **more):
+        if len(transactions) == 1:
+            return await submit(client, transactions, **more)
+        monkeypatch.undo()
+        return [(await submit(client, [each], **more))[0] for each in reversed(transactions)][::-1]
+
+    monkeypatch.setattr(Client, "submit_and_wait", backwards)
+    yield
+    assert Client.submit_and_wait is submit, "no round had several transactions"
+
+
+async def test_a_change_that_overtakes_its_order_is_signed_again(site, monkeypatch):
+    async with site.gateway(site.tenant(VENUE, session("ONE", ["broker-1"]))), site.trader("ONE") as one:
+        with reversed_round(monkeypatch):
+            one.order("A", "buy", 1, "10")
+            one.replace("B", "A", "buy", 2, "10")
+            one.cancel("C", "B", "buy")
+            await one.report("A", "0", "0", 0, 1)
+        await one.report("B", "5", "0", 0, 2)
+        await one.report("C", "4", "4", 0, 0)
+        await one.expect_nothing_more()
+
+
+async def test_an_order_that_overtakes_the_release_of_its_money_is_signed_again(site, monkeypatch):
+    most = int((await site.ledger.holdings("broker-3"))[CASH] / 10)
+    async with site.gateway(site.tenant(VENUE, session("ONE", ["broker-3"]))), site.trader("ONE") as one:
+        one.order("A", "buy", most, "10")
+        await one.report("A", "0", "0", 0, most)
+        with reversed_round(monkeypatch):
+            one.cancel("B", "A", "buy")
+            one.order("C", "buy", most, "10")
+            await one.report("B", "4", "4", 0, 0)
+        await one.report("C", "0", "0", 0, most)
+        one.cancel("D", "C", "buy")
+        await one.report("D", "4", "4", 0, 0)
+
+
+async def test_a_transaction_that_expired_is_signed_again(site, monkeypatch):
+    draft = Client.draft
+
+    async def expired(*arguments):
+        monkeypatch.undo()
+        return replace(await draft(*arguments), valid_until=1)
+
+    async with site.gateway(site.tenant(VENUE, session("ONE", ["broker-1"]))), site.trader("ONE") as one:
+        monkeypatch.setattr(Client, "draft", expired)
+        one.order("A", "buy", 1, "10")
+        await one.report("A", "0", "0", 0, 1)
+        await one.expect_nothing_more()
+
+
+async def test_a_full_queue_pauses_the_connection(site, monkeypatch):
+    monkeypatch.setattr(intake, "MAX_WAITING", 10)
+    submit, sizes = Client.submit_and_wait, []
+
+    async def counting(client, transactions, **more):
+        sizes.append(len(transactions))
+        return await submit(client, transactions, **more)
+
+    monkeypatch.setattr(Client, "submit_and_wait", counting)
+    async with site.gateway(site.tenant(VENUE, session("ONE", ["broker-1"]))), site.trader("ONE") as one:
+        for number in range(200):
+            one.order(f"N{number}", "sell", 1, "15")
+        for number in range(200):
+            await one.report(f"N{number}", "0", "0", 0, 1)
+    assert 10 < max(sizes) < 10 + 64, "a connection is read in batches of 64"

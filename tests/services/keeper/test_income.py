@@ -1,0 +1,148 @@
+"""Coupons and redemptions reach the holders of record once, whatever happens to the keeper."""
+
+import time
+from dataclasses import replace
+from decimal import Decimal
+
+import pytest
+import trio
+
+from p2pledger.client.api.client import Client, RequestFailed
+from p2pledger.client.confidential.wallet import Wallet
+from p2pledger.primitives.market.confidential import ReplacePoolKey
+from p2pledger.primitives.text.dates import DAY_MS, day_text
+from p2pledger.services.keeper.signing import Keeper
+from tests.client.confidential.desk import BOND, CNY, A, B, C, open_desk
+
+pytestmark = pytest.mark.slow
+
+
+async def issue(desk):
+    """Leave 100 units of the bond, all in notes: 67 of A and 33 of B."""
+    ledger = desk.ledger
+    for party, asset in ((A, BOND), (A, "CND100000017@CCDC"), (B, BOND), (C, BOND)):
+        (await ledger.do("redeem", asset=asset, source=party, amount=10**6 - 100 * (party == A))).check()
+    (await ledger.transfer(C, "CCDC", CNY, 50_000)).check()
+    (await ledger.enter_pool(A, BOND, 100)).check()
+    await ledger.lodge_tickets(B, BOND)
+    (await ledger.transfer(A, B, BOND, 33, confidential=True)).check()
+
+
+async def announce(desk, kind, amount, days):
+    market, today = desk.ledger.market, time.time_ns() // 1_000_000 // DAY_MS
+    dates = {"record_day": day_text(today + days), "payment_day": day_text(today + days + 7)}
+    terms = {"by": "CCDC", "asset": BOND, "money": CNY, "per": "100", "amount": amount}
+    action = (await market.announce_action(kind=kind, **terms, **dates)).check().made
+    (await market.fund_action(action=action, money=CNY, amount=amount)).check()
+
+
+async def logged(caplog, text, times=1):
+    with trio.fail_after(120):
+        while caplog.text.count(text) < times:  # noqa: ASYNC110
+            await trio.sleep(0.05)
+
+
+async def cash(desk, party):
+    """Return a broker's income in notes, and in public."""
+    return await desk.held(party, CNY), (await desk.ledger.holdings(party))[CNY] - 10**7
+
+
+async def test_income_in_notes_is_paid_once_although_both_keepers_lose_their_files_at_each_step(monkeypatch, caplog):
+    caplog.set_level("INFO", "p2pledger.keeper")
+    async with open_desk(BOND, CNY) as desk:
+        await issue(desk)
+        await announce(desk, "interest", "2.50", 1)
+        await desk.cluster.fast_forward("3d")
+        (await desk.ledger.transfer(A, B, BOND, 17, confidential=True)).check()  # After the record date.
+        await desk.stop("CSDC", loses_files=True)
+        await desk.cluster.fast_forward("11d")
+        done, steps = trio.open_memory_channel(1)
+
+        def then_hang(call):
+            async def step(self, first, *more, **options):
+                outcome = await call(self, first, *more, **options)
+                if not isinstance(first[0], ReplacePoolKey):
+                    await done.send(call.__name__)
+                    await trio.sleep_forever()
+                return outcome
+
+            return step
+
+        with monkeypatch.context() as patch, trio.fail_after(240):
+            for owner, name in ((Keeper, "transact"), (Wallet, "enter"), (Wallet, "transfer")):
+                patch.setattr(owner, name, then_hang(getattr(owner, name)))
+            for expected in ("transact", "enter", "transfer"):
+                await desk.ledger.lodge_tickets(A, CNY)
+                await desk.start("CSDC")
+                assert await steps.receive() == expected
+                await desk.stop("CSDC", loses_files=True)
+        await desk.stop("ICBC", loses_files=True)
+        await desk.start("ICBC")
+        await desk.start("CSDC")
+        await logged(caplog, "1 of 2 holders are not paid yet")  # B has no tickets.
+        await desk.ledger.lodge_tickets(B, CNY)
+        await logged(caplog, "is paid to 2 holders")
+        assert [await cash(desk, party) for party in (A, B)] == [(Decimal("1.67"), 0), (Decimal("0.82"), 0)]
+
+        # The money's pool closes between the two payments of a redemption, which leaves no rest.
+        await desk.stop("ICBC", loses_files=True)
+        await desk.start("ICBC")
+        await desk.ledger.lodge_tickets(A, CNY)
+        await announce(desk, "redemption", "10000", 15)
+        caplog.clear()
+        await desk.cluster.fast_forward("14d")
+        await logged(caplog, "1 of 2 holders are not paid yet")
+        await desk.stop("ICBC")
+        (await desk.ledger.market.close_pool(by="ICBC", asset=CNY)).check()
+        await logged(caplog, "is paid to 2 holders")
+        await desk.stop("CSDC", loses_files=True)
+        await desk.start("CSDC")
+        await logged(caplog, "is paid to 2 holders", 2)
+        assert [await cash(desk, party) for party in (A, B)] == [(Decimal("5001.67"), 0), (Decimal("0.82"), 5000)]
+        assert [await desk.held("CSDC", CNY), await desk.held(A, BOND)] == [0, 0]
+        assert (await desk.ledger.holdings("CSDC")).get(CNY, 0) == 0
+        assert (await desk.ledger.holdings("CCDC"))[CNY] == 50_000 - Decimal("10002.49")
+
+
+async def test_public_income_waits_for_pruned_owners_but_not_for_a_refused_holder(monkeypatch, caplog):
+    caplog.set_level("INFO", "p2pledger.keeper")
+    async with open_desk(BOND) as desk:
+        await issue(desk)
+        kept = await desk.ledger.client.final_height() + 1
+        await announce(desk, "interest", "2.50", 1)
+        await desk.cluster.fast_forward("3d")
+        await desk.stop("CSDC", loses_files=True)
+        # After the record date, B spends a note that a pruned block made.
+        assert [outcome.ok for outcome in await desk.ledger.withdraw_notes(B, BOND)] == [True]
+        await desk.cluster.fast_forward("11d")
+        transactions, storage = Client.transactions, Client.storage
+
+        async def pruned_transactions(client, height, **options):
+            if height < kept:
+                raise RequestFailed("the block is pruned", code="pruned")
+            return await transactions(client, height, **options)
+
+        async def pruned_storage(client):
+            return replace(await storage(client), first_height=kept)
+
+        with monkeypatch.context() as patch:
+            patch.setattr(Client, "transactions", pruned_transactions)
+            patch.setattr(Client, "storage", pruned_storage)
+            await desk.start("CSDC")
+            await logged(caplog, "a gap at the record date")
+            await desk.stop("CSDC", loses_files=True)
+
+        market = desk.ledger.market
+        (await market.trust_issuer(by="CSRC", topic="kyc", issuer="ICBC", on=True)).check()
+        for party in ("CSDC", "CCDC", A):
+            (await market.issue_claim(issuer="ICBC", subject=party, topic="kyc", value="ok")).check()
+        (await market.set_holder_rules(by="ICBC", asset=CNY, required="kyc")).check()
+        await desk.start("CSDC")
+        await logged(caplog, "1 of 2 holders are not paid yet")
+        await desk.stop("CSDC", loses_files=True)
+        assert await cash(desk, A) == (0, Decimal("1.67"))
+        (await market.set_holder_rules(by="ICBC", asset=CNY)).check()
+        await desk.start("CSDC")
+        await logged(caplog, "is paid to 2 holders")
+        assert [await cash(desk, party) for party in (A, B)] == [(0, Decimal("1.67")), (0, Decimal("0.82"))]
+        assert (await desk.ledger.holdings("CCDC"))[CNY] == 50_000 - Decimal("2.49")

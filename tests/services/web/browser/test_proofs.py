@@ -1,0 +1,104 @@
+"""Proofs in the page: it comes to the same verdicts as the ledger's own checks."""
+
+import random
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+from selenium.webdriver.common.keys import Keys
+from selenium.webdriver.support.wait import WebDriverWait
+
+from p2pledger.engine.ledger.finality import FinalityProof, check_finality
+from p2pledger.market.proofs.holding_proof import check_holding
+from p2pledger.primitives.errors import P2PLedgerError
+from tests.cluster.test_restart import Survivors, rewritten_past, voted_by_one
+from tests.engine.ledger.test_finality import CHAIN, GENESIS
+from tests.primitives.samples import spoiled_bytes
+from tests.services.web.browser.conftest import PATIENCE_S, Page
+from tests.services.web.conftest import CND, NAME, Web
+
+VERDICTS = """
+const [proofs, genesis, done] = arguments;
+Promise.all([import("./proof/finality.js"), import("./proof/bytes.js"), import("./proof/refused.js")])
+  .then(([{ checkFinality }, { bytesOf }, { Refused }]) => proofs.map((proof) => {
+    try {
+      return Number(checkFinality(bytesOf(proof), genesis).header.height);
+    } catch (error) {
+      return error instanceof Refused ? "refused" : String(error);
+    }
+  }))
+  .then(done, (error) => done(String(error)));
+"""
+
+
+def verdict(proof: bytes, genesis_hash: bytes = GENESIS.hash) -> int | str:
+    try:
+        return check_finality(proof, genesis_hash).header.height
+    except P2PLedgerError:
+        return "refused"
+
+
+@pytest.mark.slow
+def test_the_page_accepts_and_refuses_the_same_files_as_the_ledger(page: Page) -> None:
+    page.open("?proofs")
+    good = [
+        CHAIN.proof(height, certified=certified).encode() for height, certified in ((1, 0), (3, 5), (8, 0), (17, 18))
+    ]
+    files = [*good, *spoiled_bytes(good[2], random.Random(7), 200)]
+    expected = [verdict(file) for file in files]
+    assert set(expected) >= {1, 3, 8, 17, "refused"}
+    page.driver.set_script_timeout(60)
+    assert page.driver.execute_async_script(VERDICTS, [file.hex() for file in files], GENESIS.hash.hex()) == expected
+
+
+@pytest.mark.slow
+def test_the_page_judges_proofs_across_restarts_as_the_ledger_does(page: Page) -> None:
+    page.open("?proofs")
+
+    def verdicts(network: Survivors, files: list[bytes]) -> list[int | str]:
+        known = network.genesis.hash
+        found = page.driver.execute_async_script(VERDICTS, [file.hex() for file in files], known.hex())
+        assert found == [verdict(file, known) for file in files]
+        return found
+
+    page.driver.set_script_timeout(60)
+    network = Survivors.founded(5)
+    network.recover((0, 1), (0, 1, 4, 5))
+    network.trade(4)
+    network.recover((1, 4), (1, 3, 4))
+    for _ in range(4):
+        network.trade(3)
+    heights = list(range(1, network.peers[1].final_height + 1))
+    good = [network.proof(1, height) for height in heights]
+    assert verdicts(network, good) == heights
+    assert "refused" in verdicts(network, list(spoiled_bytes(good[-1], random.Random(7), 30)))
+
+    network, lost = voted_by_one()
+    network.stop(*range(6))
+    old = FinalityProof.decode(network.proof(2, lost.height))
+    network.accept(network.plan([network.report(1)], (4,)))
+    genesis, restart = network.genesis, network.genesis.restarts[0]
+    reseated = replace(genesis, restarts=(replace(restart, validators=genesis.validator_set),))
+    files = [replace(old, genesis=each.encode()).encode() for each in (genesis, genesis.founding, reseated)]
+    assert verdicts(network, [*files, rewritten_past(network)]) == ["refused"] * 4
+
+
+@pytest.mark.slow
+def test_a_holding_is_proved_over_plain_http_and_saved(page: Page, explorer: Web, tmp_path: Path) -> None:
+    page.driver.execute_cdp_cmd("Browser.setDownloadBehavior", {"behavior": "allow", "downloadPath": str(tmp_path)})
+    page.driver.get(f"{page.address.replace('127.0.0.1', NAME)}/?proofs&account=broker-3&asset={CND}")
+    page.wait()
+    assert page.run("return [isSecureContext, typeof crypto.subtle]") == [False, "undefined"]
+    page.press(Keys.TAB, Keys.ENTER)  # past the menu
+    page.use("Fetch and verify the proof")
+    page.sees("The proof is valid")
+    assert "Free 1,000,000" in page.text()
+    page.picture("proof")
+    page.use(page.text("a[download]"))
+    [saved] = WebDriverWait(page.driver, PATIENCE_S, 0.05).until(lambda _: list(tmp_path.glob("*.proof")))
+    data = saved.read_bytes()
+    assert check_holding(data, bytes.fromhex(explorer.get("status")["genesis_hash"])).free == 1_000_000
+    saved.write_bytes(data[:-1] + bytes([data[-1] ^ 1]))
+    page.choose("main input[type=file]", saved)
+    page.sees("The proof is invalid")
+    page.logged("browser")  # It warns of any download over plain HTTP.

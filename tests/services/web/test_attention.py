@@ -1,0 +1,238 @@
+"""Each kind of trouble that the ledger can get into is reported, to the readers who may know of it."""
+
+import time
+from types import SimpleNamespace
+
+import pytest
+
+from p2pledger.market.holdings.due import DueKind
+from p2pledger.market.reading.readers import Reader
+from p2pledger.primitives.chain.transactions import Issue
+from p2pledger.primitives.market.instructions import Leg, Origin, SetHold
+from p2pledger.primitives.market.instruments import SetVenue
+from p2pledger.primitives.market.money import Quarantine
+from p2pledger.primitives.market.netting import DeclareDefault
+from p2pledger.primitives.market.orders import Power
+from p2pledger.primitives.market.parties import AccountKind, RegisterAccount, Tier
+from p2pledger.services.web import attention, ladder, members, read_context, repos
+from p2pledger.services.web.read_context import Look
+from p2pledger.services.web.records import json_of
+from tests.market import (
+    test_bonds,
+    test_contracts,
+    test_fails,
+    test_margin,
+    test_payments,
+    test_recovery,
+    test_repos,
+    test_servicing,
+)
+from tests.market.authority import by_authority
+from tests.market.closing import close
+from tests.market.market_world import BOND, BOND_ACROSS, CASH, account, founded, with_money
+from tests.market.netting import house
+from tests.market.netting.test_debts import short_of_cover
+from tests.market.small_market import key
+from tests.market.test_mirrors import Reconcile, mirrored
+from tests.market.test_parked_tasks import break_task, escrow  # noqa: F401
+from tests.market.test_payments import short  # noqa: F401
+from tests.market.test_repos import world  # noqa: F401
+from tests.market.trading import TODAY, affirm, at, dvp, instruct, matched
+
+
+def look_at(market, reader="regulator"):
+    """The read context of a node whose index has the newest state of this market."""
+
+    def last_height(refusal, *_):
+        raise refusal
+
+    past = SimpleNamespace(
+        index=SimpleNamespace(at=lambda height: market.version, block_at=lambda height: b""),
+        reader=lambda *session: Reader(market.version, *session),
+        place=lambda height: market.place,
+        last_height=last_height,
+        genesis=SimpleNamespace(engine="simplex"),
+    )
+    session = {"key": key(reader).public_key, "session": reader, "config": SimpleNamespace(name="", directory=None)}
+    return Look(past, market.height, until_s=time.monotonic() + 600, **session)
+
+
+def reported(market, reader="regulator"):
+    """Kind -> (party, amount) of its items."""
+    look = look_at(market, reader)
+    groups = json_of(attention.attention(look), look)["lines"]
+    assert all(group["is_complete"] for group in groups)
+    return {group["kind"]: [(item.get("party_name"), item["amount"]) for item in group["items"]] for group in groups}
+
+
+def test_a_quiet_market_has_nothing():
+    assert reported(founded()) == {}
+
+
+def test_a_default_and_its_loss_are_shown_to_the_creditor_and_no_outsider():
+    market = short_of_cover()
+    assert reported(market)["loss"] == reported(market)["obligation"] == [("bob", "40.00")]
+    assert "default" not in reported(market)
+    assert [party for party, _ in reported(market)["margin_call"]] == ["bob"]
+    market.do(DeclareDefault(account("bob"), house.NET), "sse")
+    house.run(market, 0)
+    close(market)
+    expected = {"default": [("bob", "0")], "loss": [("bob", "40.00")], "obligation": [("bob", "40.00")]}
+    assert reported(market, "alice") == expected
+    assert reported(market, "dave") == {}
+    assert expected.items() <= reported(market).items()
+
+
+def test_collateral_and_debts_name_their_market():
+    market = short_of_cover()
+    look = look_at(market)
+    [debt] = json_of(members.obligations(look, account("bob")), look)["lines"]
+    assert debt["reference_name"] == house.NET
+    market = house.house(alice={CASH: 100})
+    house.join(market, "alice", cover={CASH: 100})
+    look = look_at(market)
+    lines = json_of(members.positions(look, account("alice")), look)["lines"]
+    assert [each.get("reference_name") for line in lines for each in line["buckets"]] == [house.NET]
+
+
+def test_an_issuer_that_has_not_paid():
+    market = test_servicing.market()
+    test_servicing.fund(market, test_servicing.announced(market), 10_000)
+    assert reported(market) == {}
+    test_bonds.live(market, TODAY + 2)
+    assert reported(market) == {"unfunded_action": [("issuer", "200.00")]}
+
+
+def test_a_bond_that_waits_for_its_fixing():
+    market = test_servicing.market()
+    market.do(test_bonds.bond(**test_bonds.FLOATING), "issuer", "csdc")
+    market.wait_until(at(test_bonds.SEPTEMBER - 1))
+    test_bonds.live(market, test_bonds.SEPTEMBER + 1)
+    assert reported(market)["waiting_bond"] == [("issuer", "0")]
+
+
+def test_a_fail_its_penalty_and_an_unmatched_instruction():
+    market = test_fails.market()
+    market.do(test_fails.mandate(test_fails.ALICE, 0), "alice")
+    test_fails.sold(market)
+    market.do(instruct("carol", dvp("carol", "dave"), "dave"), "carol")
+    test_fails.run(market, at(TODAY, 18))
+    close(market)
+    fail = {"failing_instruction": [("alice", "0")], "penalty": [("alice", "50.00")]}
+    unmatched = {"blocked_instruction": [("carol", "0")]}
+    assert [reported(market, name) for name in ("regulator", "bob", "dave")] == [fail | unmatched, fail, unmatched]
+
+
+def test_a_repo_margin_call_and_a_failed_repurchase(world):  # noqa: F811
+    identifier = test_repos.called(world)
+    close(world)
+    assert [reported(world, name) for name in ("bob", "carol")] == [{"margin_call": [("alice", "18.00")]}, {}]
+    found = repos.repo(look_at(world, "bob"), identifier)
+    assert (found.valuation.exposure, found.valuation.collateral, found.valuation.shortfall) == (9_000, 7_200, 1_800)
+    assert repos.repo(look_at(world, "bob"), found.agreement.agreement).lines == (found.repo,)
+    assert [len(repos.repos(look_at(world, name)).lines) for name in ("regulator", "bob", "carol")] == [1, 1, 0]
+    test_repos.publish(world, 2, "1")
+    test_repos.spend(world)
+    test_repos.until(world, 7)
+    assert reported(world)["late_repo"] == [("alice", "0")]
+
+
+def test_a_contract_with_a_margin_call_and_one_that_is_late():
+    market, _ = test_margin.margined()
+    test_margin.publish(market, 1, "900")
+    test_bonds.live(market, TODAY + 2)
+    assert [party for party, _ in reported(market)["margin_call"]] == ["bob"]
+    market = founded()
+    test_contracts.begun(
+        market, test_contracts.agreed(**test_contracts.loan(notionalPrincipal="600", gracePeriod="P5D"))
+    )
+    test_bonds.live(market, TODAY + 2)
+    assert reported(market) == {"late_contract": [("alice", "600.00")]}
+
+
+def test_a_queued_payment(short):  # noqa: F811
+    short.do(test_payments.pay("alice", "carol", 5_000), "alice")
+    assert reported(short) == {"queued_payment": [("alice", "50.00")]}
+
+
+def test_a_quarantine_a_break_an_order_and_a_parked_task(break_task):  # noqa: F811
+    market = with_money(founded())
+    mirrored(market, BOND_ACROSS)
+    market.do(Issue(BOND_ACROSS, account("carol"), 700), "issuer")
+    market.do(Reconcile(BOND_ACROSS, TODAY, 690, bytes(32)), "ccdc")
+    market.do(
+        by_authority(power=Power.FREEZE, account=account("dave"), asset=BOND, catches_later=True), "regulator", "court"
+    )
+    escrow(market)
+    market.do(Quarantine(account("pboc"), CASH, True, bytes(32)), "pboc")
+    break_task(market, DueKind.ESCROW_EXPIRY)
+    market.wait_until(at(TODAY, 2))
+    found = reported(market)
+    assert list(found) == ["quarantine", "break", "parked_task", "order"]
+    assert (found["quarantine"], found["break"], found["order"]) == ([("icbc", "0")], [(None, "10")], [("dave", "0")])
+
+
+def test_a_hold_and_a_fail_are_found_among_more_trades_than_other_kinds_may_read(monkeypatch):
+    monkeypatch.setattr(attention, "MAX_ROWS", 30)
+    market = founded()
+    trades = [matched(market, settle_day=TODAY + 2) for _ in range(20)]
+    market.do(SetHold(trades[7], account("bob"), True), "bob")
+    matched(market, dvp(quantity=10**9), settle_day=TODAY + 1)
+    test_bonds.live(market, TODAY + 1)
+    for kind in ("failing_instruction", "blocked_instruction"):
+        [group] = attention.attention(look_at(market), kind).lines
+        assert (group.count, group.is_complete) == (1, True)
+    assert group.items[0].id == trades[7].hex()
+
+
+def test_a_venues_instruction_is_blocked_until_all_have_affirmed_it():
+    market, made = founded(), instruct("sse", dvp(), origin=Origin.VENUE)
+    market.do([SetVenue(account("csdc"), BOND, account("sse"), True), made], "csdc", "sse")
+    for who in ("alice", "bob"):
+        assert reported(market) == {"blocked_instruction": [("sse", "0")]}
+        market.do(affirm(made, who), who)
+    assert reported(market) == {}
+
+
+def test_a_pending_recovery_is_shown_to_its_owner_and_guardians():
+    market = founded()
+    market.do(test_recovery.GUARDIANS, "alice")
+    test_recovery.wait(market, 49)
+    market.do(test_recovery.START, "broker", "icbc")
+    close(market)
+    pending = {"recovery": [("alice", "0")]}
+    assert [reported(market, name) for name in ("regulator", "alice", "cmbc", "dave")] == [pending] * 3 + [{}]
+
+
+def test_a_custodian_sees_the_trouble_of_its_clients_and_is_told_its_scope(monkeypatch):
+    market = founded()
+    pool, held = market.open("broker", "pool"), market.open("alice", "held")
+    upper = RegisterAccount(pool, account("broker"), account("csdc"), Tier.BROKER, AccountKind.OMNIBUS)
+    market.do(upper, "broker", "pool", "csdc")
+    entry = RegisterAccount(held, account("alice"), account("broker"), Tier.INVESTOR, AccountKind.OWN, pool)
+    market.do(entry, "alice", "held", "broker")
+    market.do(instruct("bob", (Leg(held, account("bob"), BOND, 1),)), "bob")
+    close(market)
+    assert [list(reported(market, name)) for name in ("broker", "dave")] == [["blocked_instruction"], []]
+    assert [attention.attention(look_at(market, name)).is_own_only for name in ("dave", "regulator")] == [True, False]
+    monkeypatch.setattr(read_context, "MAX_OWNERS", 0)
+    assert {group.is_complete for group in attention.attention(look_at(market, "broker")).lines} == {False}
+
+
+def test_the_cash_ladder_says_that_its_balance_is_frozen():
+    market = founded()
+    market.do(by_authority(power=Power.FREEZE, account=account("alice"), asset=CASH), "regulator", "court")
+    for name, is_frozen in (("alice", True), ("bob", False)):
+        lines = ladder.ladder(look_at(market), account(name)).lines
+        assert [line.is_under_order for line in lines if line.asset == CASH] == [is_frozen]
+
+
+@pytest.mark.parametrize("max_rows", [1, 30])
+def test_a_kind_whose_budget_runs_out_says_so(monkeypatch, max_rows):
+    market = founded()
+    market.do([instruct("alice", dvp(), "bob") for _ in range(20)], "alice")
+    assert attention.attention(look_at(market), "blocked_instruction").lines[0].count == 20
+    monkeypatch.setattr(attention, "MAX_INSTRUCTION_ROWS", max_rows)
+    [group] = attention.attention(look_at(market), "blocked_instruction").lines
+    assert not group.is_complete
+    assert group.count < 20
