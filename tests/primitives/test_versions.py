@@ -19,7 +19,7 @@ FIXED = re.compile(r"\d+|(?!NEWEST_RULES)[A-Z_]+|[A-Z]\w*\.rules_version")
 C_COMPARISON = re.compile(
     r"rules_version *[<>=!]=? *(?<![^<>=!]= )(?!GATE_)[0-9A-Z]|\b\d+ *[<>]=? *[\w.>-]*rules_version"
 )
-ALLOWED = {("node/batches.py", "batch.columns.rules_version > FIRST_RULES")}
+ALLOWED = {("engine/node/batches.py", "batch.columns.rules_version > FIRST_RULES")}
 """The pool indexes the batches that some version cannot hold. No result depends on that."""
 
 

@@ -17,7 +17,6 @@ from pathlib import Path
 
 import pytest
 import trio
-from p2pledger.lab.load.cluster_queries import holdings_of, look_up, open_world, supply_of
 
 from p2pledger.client.access.consortium import BANK, load_node_key, node_directory, validator_names
 from p2pledger.client.api.client import Client
@@ -28,6 +27,7 @@ from p2pledger.engine.ledger.tables import Table
 from p2pledger.engine.server.rules_file import RulesProposal
 from p2pledger.lab.load.books import Books
 from p2pledger.lab.load.chain import wait_agreement
+from p2pledger.lab.load.cluster_queries import holdings_of, look_up, open_world, supply_of
 from p2pledger.lab.load.generator import Load, Outcome
 from p2pledger.lab.load.orders import Order, OrderDesk
 from p2pledger.lab.load.trades import generated_trades, generated_world

@@ -20,8 +20,8 @@ from p2pledger.client.access.known_nodes import KnownNodes
 from p2pledger.client.api.client import CannotConnect, Client, NodeRefused, Place
 from p2pledger.client.api.queries import Questions
 from p2pledger.engine.directory.config import load_config, load_keypair
+from p2pledger.engine.rpc.health import Health
 from p2pledger.engine.rpc.staleness import is_allowed
-from p2pledger.engine.server.health import Health
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import suggestion

@@ -27,7 +27,7 @@ from collections.abc import Callable
 from hashlib import sha256
 from typing import Final
 
-from p2pledger.engine.network.effects import CLIENT, OBSERVER, VALIDATOR, Identity
+from p2pledger.engine.network.events import CLIENT, OBSERVER, VALIDATOR, Identity
 from p2pledger.engine.network.frames import HANDSHAKE_LIMIT_BYTES
 from p2pledger.primitives.codec import Fields, decode, encode
 from p2pledger.primitives.deferred import dataclass

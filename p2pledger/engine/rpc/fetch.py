@@ -7,9 +7,10 @@ from typing import Final, TypeVar
 
 import trio
 
-from p2pledger.client.api.client import Client, RequestFailed, TimedOut
 from p2pledger.engine.ledger.finality import Finality, Turn
 from p2pledger.engine.ledger.validator_chain import ValidatorChain
+from p2pledger.engine.rpc.connection import RequestFailed, TimedOut
+from p2pledger.engine.rpc.queries import NodeQueries
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.errors import PeerFault
 
@@ -36,7 +37,7 @@ async def in_time(answer: Awaitable[_T]) -> _T:
 
 
 async def fetch_turns(
-    client: Client, chain: ValidatorChain, epoch: int, keep: Callable[[Turn], None] = lambda turn: None
+    client: NodeQueries, chain: ValidatorChain, epoch: int, keep: Callable[[Turn], None] = lambda turn: None
 ) -> None:
     """Extend the chain up to an epoch. ``keep`` gets each validator-set proof after its check."""
     until_s = trio.current_time() + _TURNS_S
@@ -55,7 +56,7 @@ async def fetch_turns(
 
 
 async def fetch_finality(
-    client: Client, chain: ValidatorChain, height: int, keep: Callable[[Turn], None] = lambda turn: None
+    client: NodeQueries, chain: ValidatorChain, height: int, keep: Callable[[Turn], None] = lambda turn: None
 ) -> Finality:
     """The proved header of a height. RequestFailed ``pruned``, ``unknown_height`` or ``no_turns``."""
     headers, certificate, epoch = await fetch_certified(client, height)
@@ -63,7 +64,7 @@ async def fetch_finality(
     return chain.check(headers, certificate)
 
 
-async def fetch_certified(client: Client, height: int) -> tuple[tuple[bytes, ...], bytes, int]:
+async def fetch_certified(client: NodeQueries, height: int) -> tuple[tuple[bytes, ...], bytes, int]:
     """Return the headers from a height up to the first with a finalisation, that, and its epoch. Nothing is checked."""
     headers: list[bytes] = []
 

@@ -1,61 +1,28 @@
-"""A node's health, in one word and one sentence.
-
-voting        the node is a validator, reaches a quorum and has caught up; or it produces blocks by work or stake
-following     the node has caught up, and is not meant to vote
-waiting       the network has not admitted the node, or has not made it a validator
-connecting    the node reaches too few validators: they are not connected, or have not answered for 15 s
-catching_up   other nodes have final blocks that this node lacks
-observing     the node is a validator, but does not vote: its vote log is lost, or it needs a restart
-stalled       work is pending, and no block has become final for 30 s or more (by default 32 s, chain engines 240 s)
-damaged       the node works, but an old block or a snapshot on its disk is damaged
-"""
+"""Determines a running node's health (``rpc/health.py`` explains the states)."""
 
 from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import trio
 
 from p2pledger.engine.directory.config import ServerConfig
 from p2pledger.engine.ledger.tables import Table
+from p2pledger.engine.network.peer import Peer
+from p2pledger.engine.rpc.health import HEALTHY, STATES, Health
 from p2pledger.engine.server.heartbeat import Heartbeat, Silence
 from p2pledger.engine.server.readiness import AGREEING, hears_enough
-from p2pledger.primitives.deferred import dataclass
-
-if TYPE_CHECKING:  # Every command that asks a node imports this file, and needs neither the node nor the ledger.
-    from p2pledger.engine.network.peer import Peer
 
 __all__ = ["HEALTHY", "STATES", "Health", "Monitor"]
 
-HEALTHY: Final = ("voting", "following")
-STATES: Final = (*HEALTHY, "waiting", "connecting", "catching_up", "observing", "stalled", "damaged")
 _NOT_ADMITTED: Final = ("stranger", "not_a_validator", "not_entitled", "expelled")
 _REFUSAL_HOLDS_S: Final = 15.0
 _STALLED_S: Final = 30.0
 _WATCH_S: Final = 2.0
 _SLACK_BLOCKS: Final = 8
 """How far a node that has caught up once may be behind. Under load somebody is always a block ahead."""
-
-
-@dataclass(frozen=True, slots=True)
-class Health:
-    """``state`` is one of ``STATES``. ``unheard``: the names of the validators that are not connected, or silent."""
-
-    state: str
-    sentence: str
-    height: int
-    network_height: int
-    state_root: str
-    epoch: int
-    validators: int
-    unheard: tuple[str, ...]
-    takes_submissions: bool
-
-    @property
-    def is_healthy(self) -> bool:
-        return self.state in HEALTHY
 
 
 class Monitor:

@@ -21,12 +21,13 @@ from typing import Final
 import trio
 
 from p2pledger import core
-from p2pledger.client.api.client import Client, Place, TimedOut
 from p2pledger.engine.directory.config import ServerConfig
 from p2pledger.engine.ledger.finality import Turn
 from p2pledger.engine.ledger.snapshot import verified_chunks
 from p2pledger.engine.ledger.validator_chain import ValidatorChain
+from p2pledger.engine.rpc.connection import Place, TimedOut
 from p2pledger.engine.rpc.fetch import ANSWER_S, fetch_finality, in_time
+from p2pledger.engine.rpc.queries import NodeQueries
 from p2pledger.engine.server.anchor import check_receipts, scanned
 from p2pledger.engine.server.journal import Journal
 from p2pledger.engine.server.resources import memory
@@ -159,10 +160,10 @@ class StateSync:
         return False
 
     @asynccontextmanager
-    async def _connect(self, source: _Source) -> AsyncIterator[Client]:
+    async def _connect(self, source: _Source) -> AsyncIterator[NodeQueries]:
         place, name = source.place, self._config.name
         with trio.move_on_after(ANSWER_S) as opening:
-            async with Client.connect(
+            async with NodeQueries.connect(
                 place.host, place.port, self._genesis, self._keypair, name=name, node_key=place.node_key
             ) as client:
                 opening.deadline = float("inf")
@@ -202,7 +203,7 @@ class StateSync:
         if 2 * size_bytes > shutil.disk_usage(self._config.directory).free:  # The node's next snapshot needs as much.
             raise P2PLedgerError(f"{what}, which is more than half of the free disk space here", code="too_large")
 
-    async def _install(self, client: Client, chain: ValidatorChain, height: int, size_bytes: int) -> None:
+    async def _install(self, client: NodeQueries, chain: ValidatorChain, height: int, size_bytes: int) -> None:
         if not 0 < height < 2**62:
             raise PeerFault(f"it offers a snapshot of height {height}", code="malformed")
         above = (await fetch_finality(client, chain, height + 1, self._turns.append)).header
@@ -222,7 +223,7 @@ class StateSync:
 
         await trio.to_thread.run_sync(write)
 
-    async def _block_below(self, client: Client, above: Header) -> list[Record]:
+    async def _block_below(self, client: NodeQueries, above: Header) -> list[Record]:
         """The snapshot's own block. A start needs its batches and receipts for the receipts root."""
         answer = await in_time(client.block(above.height - 1))
         block = Block.decode(answer.block)
@@ -244,7 +245,7 @@ class StateSync:
             ReceiptsRecord(block.height, block.id, answer.codes),
         ]
 
-    def _download(self, client: Client, height: int, size_bytes: int) -> Iterator[bytes]:
+    def _download(self, client: NodeQueries, height: int, size_bytes: int) -> Iterator[bytes]:
         """The peer's chunks, for a thread. Only the time spent waiting for the peer counts against it."""
         cursor, got_bytes, waited_s = 0, 0, 0.0
 

@@ -18,12 +18,12 @@ from typing import Final
 
 import trio
 
-from p2pledger.client.api.queries import Questions
 from p2pledger.engine.directory.config import PeerAddress, ServerConfig
 from p2pledger.engine.directory.contacts import Contact, Contacts, host_and_port
 from p2pledger.engine.network.peer import Peer
 from p2pledger.engine.network.transport import Address
 from p2pledger.engine.rpc.connection import RequestFailed
+from p2pledger.engine.rpc.queries import NodeQueries
 from p2pledger.engine.server.journal import Journal
 from p2pledger.engine.server.readiness import AGREEING
 from p2pledger.primitives.chain.blocks import Block
@@ -49,7 +49,7 @@ def with_contacts(config: ServerConfig) -> ServerConfig:
     return replace(config, peers=(*config.peers, *more))
 
 
-async def root_after(node: Questions, height: int) -> bytes | None:
+async def root_after(node: NodeQueries, height: int) -> bytes | None:
     """The state root that a node has after a height; None if it is not that far, or has pruned it."""
     status = await node.status()
     if status.final_height <= height:
@@ -159,7 +159,7 @@ class Exchange:
         # Who does not answer is asked again when its turn comes.
         with trio.move_on_after(_PATIENCE_S), suppress(P2PLedgerError):
             name = self._config.name
-            async with Questions.connect(*address, node.genesis, node.keypair, name=name, node_key=key) as other:
+            async with NodeQueries.connect(*address, node.genesis, node.keypair, name=name, node_key=key) as other:
                 theirs = await root_after(other, height)
                 fields = (("name", other.node.name), ("height", height), ("root", root.hex()))
                 if theirs == root:

@@ -7,7 +7,7 @@ poller.py      one epoll descriptor, through which a node reads all its sessions
 tls.py         TLS over a socket that does not block
 """
 
-from p2pledger.engine.network.effects import CLIENT, OBSERVER, VALIDATOR, Identity
+from p2pledger.engine.network.events import CLIENT, OBSERVER, VALIDATOR, Identity
 from p2pledger.engine.network.handshake import LocalEnd, Refused
 from p2pledger.engine.network.transport.opening import Address, CannotConnect, connect, open_session
 from p2pledger.engine.network.transport.session import Counters, Ending, Session

@@ -31,7 +31,7 @@ from typing import Final
 
 import trio
 
-from p2pledger.engine.network.effects import (
+from p2pledger.engine.network.events import (
     Identity,
 )
 from p2pledger.engine.network.frames import HEADER_BYTES, FrameReader, frame

@@ -28,7 +28,7 @@ from typing import Final
 import trio
 
 from p2pledger.engine.network.certificates import NodeCertificate
-from p2pledger.engine.network.effects import (
+from p2pledger.engine.network.events import (
     CLIENT,
     DialFailed,
     Event,

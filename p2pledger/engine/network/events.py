@@ -1,0 +1,113 @@
+"""The events that a peer receives from its shell, and the identity of a session. ``effects.py`` has its answers."""
+
+from __future__ import annotations
+
+from dataclasses import field
+from typing import Any
+
+from p2pledger.primitives.chain.activation import ActivateRules
+from p2pledger.primitives.deferred import dataclass
+
+VALIDATOR, OBSERVER, CLIENT = 0, 1, 2
+"""Roles in ``hello``."""
+
+
+@dataclass(frozen=True, slots=True)
+class Identity:
+    """Who is at the other end of a session, as proved by its handshake."""
+
+    node_key: bytes
+    role: int
+    name: str
+    wire_version: int = field(default=1, compare=False)
+    """The newest version of the protocol that both ends speak."""
+
+
+@dataclass(frozen=True, slots=True)
+class Event:
+    """Base of what a peer is told."""
+
+
+@dataclass(frozen=True, slots=True)
+class Started(Event):
+    """Once, before anything else."""
+
+
+@dataclass(frozen=True, slots=True)
+class SessionOpened(Event):
+    """A handshake was completed. ``session`` is a number of the shell's choosing, never used twice.
+
+    ``is_dialled``: this node called the other one, so its choice and not the other's made the session; ``called`` is
+    then what it called, as it was told to. ``host`` and ``port`` are the other end of the connection, numeric; empty
+    where there are no such things.
+    """
+
+    session: int
+    identity: Identity
+    is_dialled: bool = False
+    host: str = ""
+    port: int = 0
+    called: tuple[str, int] | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class SessionClosed(Event):
+    session: int
+
+
+@dataclass(frozen=True, slots=True)
+class DialFailed(Event):
+    """A ``Dial`` led to no session. ``key`` is the node key that was met all the same; empty if none was."""
+
+    host: str
+    port: int
+    code: str
+    key: bytes = b""
+
+
+@dataclass(frozen=True, slots=True)
+class Received(Event):
+    """The payload of one frame."""
+
+    session: int
+    payload: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class TimedReceived(Received):
+    """The same from a shell that traces: when its first byte came, and when its last one."""
+
+    begun_us: int
+    came_us: int
+
+
+@dataclass(frozen=True, slots=True)
+class TimerFired(Event):
+    """The time of the newest ``SetTimer`` has come. Firing early or twice does no harm."""
+
+
+@dataclass(frozen=True, slots=True)
+class Computed(Event):
+    """The result of a ``Compute`` effect, by its number."""
+
+    job: int
+    result: Any
+
+
+@dataclass(frozen=True, slots=True)
+class RulesRead(Event):
+    """What the file of this node says of the next rules version (``server/rules_file.py``)."""
+
+    signed: ActivateRules
+
+
+@dataclass(frozen=True, slots=True)
+class IndexListens(Event):
+    """The index of this node answers on this port; 0: it is starting."""
+
+    port: int
+
+
+@dataclass(frozen=True, slots=True)
+class ProbeWanted(Event):
+    """Ask the peers once whether this node is current (``freshness.py``)."""

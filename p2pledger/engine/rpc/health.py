@@ -1,0 +1,39 @@
+"""A node's health, in one word and one sentence.
+
+voting        the node is a validator, reaches a quorum and has caught up; or it produces blocks by work or stake
+following     the node has caught up, and is not meant to vote
+waiting       the network has not admitted the node, or has not made it a validator
+connecting    the node reaches too few validators: they are not connected, or have not answered for 15 s
+catching_up   other nodes have final blocks that this node lacks
+observing     the node is a validator, but does not vote: its vote log is lost, or it needs a restart
+stalled       work is pending, and no block has become final for 30 s or more (by default 32 s, chain engines 240 s)
+damaged       the node works, but an old block or a snapshot on its disk is damaged
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from p2pledger.primitives.deferred import dataclass
+
+HEALTHY: Final = ("voting", "following")
+STATES: Final = (*HEALTHY, "waiting", "connecting", "catching_up", "observing", "stalled", "damaged")
+
+
+@dataclass(frozen=True, slots=True)
+class Health:
+    """``state`` is one of ``STATES``. ``unheard``: the names of the validators that are not connected, or silent."""
+
+    state: str
+    sentence: str
+    height: int
+    network_height: int
+    state_root: str
+    epoch: int
+    validators: int
+    unheard: tuple[str, ...]
+    takes_submissions: bool
+
+    @property
+    def is_healthy(self) -> bool:
+        return self.state in HEALTHY

@@ -1,0 +1,194 @@
+"""Queries about a node's blocks and its final state (docs/reference/protocol/queries.md)."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import TypeVar
+
+import trio
+
+from p2pledger.engine.network.transport import Session
+from p2pledger.engine.rpc.arguments import checked
+from p2pledger.engine.rpc.connection import RequestFailed
+from p2pledger.engine.rpc.failover import Failover
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.codec import Fields, Value
+from p2pledger.primitives.responses.history import IndexAnswer
+from p2pledger.primitives.responses.queries import (
+    AssetsAnswer,
+    BatchAnswer,
+    BlockAnswer,
+    CurrentAnswer,
+    ForkLine,
+    HeadAnswer,
+    HoldersAnswer,
+    HoldingsAnswer,
+    LookupAnswer,
+    NodeStatus,
+    PartyAnswer,
+    ProofsAnswer,
+    Reply,
+    RowAnswer,
+    RowsAnswer,
+    SimulationAnswer,
+    SupplyAnswer,
+    TransactionsAnswer,
+)
+from p2pledger.primitives.responses.storage import ChunkAnswer, StorageAnswer, TurnsAnswer
+from p2pledger.primitives.schema.field_types import Account, AssetName, Digest
+
+_ReplyT = TypeVar("_ReplyT", bound=Reply)
+
+
+class NodeQueries(Failover):
+    """A session that asks a node. Clients use it, and so do nodes that join or compare their state."""
+
+    def __init__(self, session: Session, genesis: Genesis) -> None:
+        super().__init__(session, genesis)
+        self._viewing = trio.Lock()
+
+    @checked
+    async def query(self, kind: str, *arguments: Value) -> tuple[Value, ...]:
+        """Return the raw result of a query (docs/reference/protocol/queries.md).
+
+        Raises RequestFailed with the node's code, or StaleAnswer if the query needs a current node and there is none.
+        """
+        self.check_loop()
+        answer = await self._read(kind, arguments)
+        if answer.code:
+            sentence = answer.result[0] if answer.result and type(answer.result[0]) is str else f"query {kind} failed"
+            raise RequestFailed(sentence, code=answer.code)
+        return answer.result
+
+    async def _reply(self, kind: type[_ReplyT], name: str, *arguments: Value) -> _ReplyT:
+        """The answer of this kind to the question of this name."""
+        return _read(kind, name, await self.query(name, *arguments))
+
+    async def status(self) -> NodeStatus:
+        """The node's own status, whether or not it is current."""
+        return await self._reply(NodeStatus, "status")
+
+    async def final_height(self) -> int:
+        """The network's final height, from a node that is current."""
+        return (await self._reply(CurrentAnswer, "current")).height
+
+    @checked
+    async def next_block(self, height: int) -> int:
+        """Return the final height as soon as it is above ``height``, or else after two seconds.
+
+        A node of an earlier release answers at once.
+        """
+        return (await self._reply(CurrentAnswer, "current", height)).height
+
+    @checked
+    async def holdings(self, account: Account) -> HoldingsAnswer:
+        """The holdings of an account (32 bytes)."""
+        return await self._reply(HoldingsAnswer, "holdings", account)
+
+    @checked
+    async def holders(self, asset: AssetName, *, after: bytes = b"", limit: int = 1_000) -> HoldersAnswer:
+        """The holders of an asset (16 bytes), ordered by account. ``after`` is the previous page's last account."""
+        return await self._reply(HoldersAnswer, "holders", asset, after, limit)
+
+    @checked
+    async def assets(self, *, after: bytes = b"", limit: int = 1_000) -> AssetsAnswer:
+        """All assets, ordered by identifier. ``after`` is the previous page's last asset."""
+        return await self._reply(AssetsAnswer, "assets", after, limit)
+
+    @checked
+    async def party(self, account: Account) -> PartyAnswer:
+        """An account's policy and party."""
+        return await self._reply(PartyAnswer, "party", account)
+
+    @checked
+    async def block(self, height: int) -> BlockAnswer:
+        """The final block of a height."""
+        return await self._reply(BlockAnswer, "block", height)
+
+    @checked
+    async def batch(self, digest: Digest) -> bytes:
+        """A signed batch by its digest."""
+        return (await self._reply(BatchAnswer, "batch", digest)).batch
+
+    @checked
+    async def transactions(
+        self, height: int, identifiers: Sequence[Digest] = (), *, first: int = 0
+    ) -> TransactionsAnswer:
+        """A final block's transactions with their receipts: those with these identifiers, or all readable ones.
+
+        ``first`` is the previous page's ``next``.
+        """
+        self.check_loop()
+        async with self._viewing:
+            return await self._reply(TransactionsAnswer, "transactions", height, first, tuple(identifiers))
+
+    @checked
+    async def lookup(self, transactions: Sequence[tuple[int, Digest]]) -> LookupAnswer:
+        """The stored receipts of up to 4,096 transactions, each given as (valid_until, id)."""
+        return await self._reply(LookupAnswer, "lookup", tuple(tuple(pair) for pair in transactions))
+
+    @checked
+    async def simulate(self, transaction: bytes) -> SimulationAnswer:
+        """The result that a signed transaction would have if it ran next. Nothing is changed."""
+        self.check_loop()
+        async with self._viewing:
+            return await self._reply(SimulationAnswer, "simulate", transaction)
+
+    @checked
+    async def row(self, table: int, key: bytes) -> RowAnswer:
+        """A row of the newest certified state, or its absence, with the proof."""
+        return await self._reply(RowAnswer, "row", int(table), key)
+
+    @checked
+    async def rows(self, table: int, *, after: bytes = b"", limit: int = 1_000) -> RowsAnswer:
+        """Rows of a final state's table in key order, without proof. ``after`` is the previous page's last key."""
+        return await self._reply(RowsAnswer, "rows", int(table), after, limit)
+
+    @checked
+    async def proofs(self, rows: Sequence[tuple[int, bytes]]) -> ProofsAnswer:
+        """Proofs of up to 64 rows (table, key), each present or absent, all in the newest certified state.
+
+        A node of an earlier release proves up to 16.
+        """
+        answer = await self._reply(ProofsAnswer, "proofs", tuple((int(table), key) for table, key in rows))
+        if len(answer.proofs) != len(rows):
+            raise self._broken(f"a query for {len(rows)} proofs was answered with {len(answer.proofs)}")
+        return answer
+
+    async def head(self) -> HeadAnswer:
+        """The chain that the node follows now, final or not."""
+        return await self._reply(HeadAnswer, "head")
+
+    async def forks(self) -> tuple[ForkLine, ...]:
+        """The last reorganisations of the node, newest last."""
+        return tuple([_read(ForkLine, "forks", line) for line in await self.query("forks")])
+
+    async def storage(self) -> StorageAnswer:
+        """The lowest height of the node's blocks, and the snapshots that it offers."""
+        return await self._reply(StorageAnswer, "storage")
+
+    @checked
+    async def turns(self, epoch: int) -> TurnsAnswer:
+        """Up to 64 validator-set proofs, from an epoch (2 or later) on. Raises RequestFailed ``no_turns``."""
+        return await self._reply(TurnsAnswer, "turns", epoch, 1)
+
+    @checked
+    async def snapshot_chunk(self, height: int, cursor: int = 0) -> ChunkAnswer:
+        """A chunk of the snapshot at a height. ``cursor`` comes from the previous answer."""
+        self.check_loop()
+        async with self._viewing:
+            return await self._reply(ChunkAnswer, "snapshot", height, cursor)
+
+    async def index_port(self) -> int:
+        """The port of the node's index. Raises RequestFailed ``no_index`` or ``index_starting``."""
+        return (await self._reply(IndexAnswer, "index")).port
+
+    async def supply(self) -> SupplyAnswer:
+        """The issued, redeemed and held amounts of each asset, and any discrepancies."""
+        self.check_loop()
+        async with self._viewing:
+            return await self._reply(SupplyAnswer, "supply")
+
+
+def _read(kind: type[_ReplyT], name: str, values: Value) -> _ReplyT:
+    return kind.read(Fields(values, what=f"answer to {name}", count=len(kind.form)))
