@@ -450,6 +450,9 @@ NAMES: Final[Mapping[str, Mapping[str, str]]] = MappingProxyType(
             "expire_instruction": "p2pledger.market.features.settlement.agreement:expire_instruction",
             "same_party": "p2pledger.market.conditions.parties:same_party",
         },
+        "p2pledger.primitives.market": {
+            "MARKET_OPERATIONS": "p2pledger.primitives.market.operations:MARKET_OPERATIONS",
+        },
         "p2pledger.market.conditions.claims": {"RULES": "p2pledger.market.features.parties.claims:RULES"},
         "p2pledger.market.conditions.holders": {"RULES": "p2pledger.market.features.instruments.holder_rules:RULES"},
         "p2pledger.market.conditions.omnibus": {"RULES": "p2pledger.market.features.parties.omnibus:RULES"},

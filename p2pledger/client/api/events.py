@@ -31,7 +31,7 @@ from p2pledger.engine.network.transport import CannotConnect
 from p2pledger.engine.rpc.connection import ConnectionLost, NodeRefused
 from p2pledger.engine.rpc.failover import PATIENCE_S
 from p2pledger.engine.rpc.staleness import StaleAnswer, is_allowed
-from p2pledger.primitives.chain.transactions import OPERATIONS
+from p2pledger.primitives.chain.transactions import operation_with_code
 from p2pledger.primitives.codec import Fields, Value
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
@@ -386,7 +386,7 @@ def _moved(
 
 @cache
 def _operation_named(code: int) -> str:
-    return operation_name(OPERATIONS[code]) if code in OPERATIONS else ""
+    return operation_name(kind) if (kind := operation_with_code(code)) else ""
 
 
 def read_entry(schema: type[Any], fields: Sequence[Value]) -> Any:

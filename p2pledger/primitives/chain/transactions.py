@@ -2,12 +2,15 @@
 
 The core scans whole batches (``core.scan_batch``) and validates them against the same schemas; tests compare the two.
 The formats are in docs/reference/protocol/transactions.md.
+
+The market's operations are imported when ``OPERATIONS`` is first read, or a code is not one of ``CORE_OPERATIONS``.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Annotated, ClassVar, Final, TypeAlias
+from functools import cache
+from typing import TYPE_CHECKING, Annotated, ClassVar, Final, TypeAlias
 
 from p2pledger.primitives.chain.activation import ActivateRules
 from p2pledger.primitives.chain.capacity import AttestLatency
@@ -18,7 +21,6 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.hashing import SEATS_TAG, TRANSACTION_SIGN_TAG, TRANSACTION_TAG, tagged_hash
 from p2pledger.primitives.keys import Keypair
-from p2pledger.primitives.market import MARKET_OPERATIONS
 from p2pledger.primitives.names import AssetKind, stake_id
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.schema import fields
@@ -269,7 +271,7 @@ class Report(Operation):
     """The statement that conflicts with it."""
 
 
-_KINDS: Final[tuple[type[Operation], ...]] = (
+CORE_OPERATIONS: Final[tuple[type[Operation], ...]] = (
     Transfer,
     Lock,
     Release,
@@ -286,8 +288,8 @@ _KINDS: Final[tuple[type[Operation], ...]] = (
     Report,
     ActivateRules,
     AttestLatency,
-    *MARKET_OPERATIONS,
 )
+"""The operations that a ledger has without the market."""
 
 
 def _by_code(kinds: Iterable[type[Operation]]) -> dict[int, type[Operation]]:
@@ -302,17 +304,40 @@ def _by_code(kinds: Iterable[type[Operation]]) -> dict[int, type[Operation]]:
     return listed
 
 
-OPERATIONS: Final[dict[int, type[Operation]]] = _by_code(_KINDS)
-"""By code. Codes between them that no operation has are as unknown as those above."""
+_loaded: Final = _by_code(CORE_OPERATIONS)
+
+
+@cache
+def all_operations() -> dict[int, type[Operation]]:
+    """Return every operation by its code. The first call imports the market's."""
+    from p2pledger.primitives.market.operations import MARKET_OPERATIONS
+
+    _loaded.update(_by_code((*CORE_OPERATIONS, *MARKET_OPERATIONS)))
+    return _loaded
+
+
+def operation_with_code(code: int) -> type[Operation] | None:
+    """Return the operation that has this code, if there is one."""
+    return _loaded.get(code) or all_operations().get(code)
+
+
+if TYPE_CHECKING:
+    OPERATIONS: Final = all_operations()
+else:
+
+    def __getattr__(name: str) -> object:
+        if name == "OPERATIONS":
+            return all_operations()
+        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
 
 
 def read_operation(values: Value) -> Operation:
     """The operation of an encoded array. PeerFault where it is none."""
     if type(values) is not tuple or not values or type(values[0]) is not int:
         raise PeerFault("an operation is not an array that starts with its code", code="malformed")
-    if values[0] not in OPERATIONS:
+    kind = _loaded.get(values[0]) or all_operations().get(values[0])
+    if kind is None:
         raise PeerFault(f"operation code {values[0]} is unknown", code="unknown_operation")
-    kind = OPERATIONS[values[0]]
     values = kind.complete(values)
     return kind.read(Fields(values, what=operation_name(kind), count=1 + len(kind.form), version=kind.code))
 

@@ -14,9 +14,9 @@ import struct
 from collections.abc import Mapping, Sequence
 from functools import cache
 from types import MappingProxyType
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
-from p2pledger.primitives.chain.transactions import OPERATIONS
+from p2pledger.primitives.chain.transactions import all_operations
 from p2pledger.primitives.chain.versions import NEWEST_RULES, Gate
 from p2pledger.primitives.schema.forms import Operation, operation_name
 
@@ -87,7 +87,7 @@ def costs_in(rules_version: int) -> bytes:
     for gate, revised in REVISED_WORK.items():
         if gate.applies(rules_version):
             work.update(revised)
-    by_code = {code: work.get(operation_name(kind), DEFAULT_WORK) for code, kind in OPERATIONS.items()}
+    by_code = {code: work.get(operation_name(kind), DEFAULT_WORK) for code, kind in all_operations().items()}
     costs = [by_code.get(code, (TRANSACTION_WORK, 0)) for code in range(256)]
     if Gate.SURCHARGES.applies(rules_version):
         costs += [(SIMPLE_TRANSACTION_WORK, 0), *[(SIMPLE_OPERATION_WORK, 0)] * 255]
@@ -100,5 +100,12 @@ def surcharge_of(operations: Sequence[Operation], permissions: int) -> int:
     return TRANSACTION_WORK + sum(each)
 
 
-COSTS: Final = costs_in(NEWEST_RULES)
-"""The charges of the newest rules version."""
+if TYPE_CHECKING:
+    COSTS: Final = costs_in(NEWEST_RULES)
+    """The charges of the newest rules version."""
+else:
+
+    def __getattr__(name: str) -> object:
+        if name == "COSTS":  # On first use, since it imports all operations.
+            return costs_in(NEWEST_RULES)
+        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")

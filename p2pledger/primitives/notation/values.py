@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import dataclasses
 import re
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import dataclass
+from functools import cached_property
 from typing import Any, Final
 
-from p2pledger.primitives.chain.transactions import OPERATIONS
+from p2pledger.primitives.chain.transactions import CORE_OPERATIONS, all_operations, operation_with_code
 from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.names import (
     account_named,
@@ -74,7 +75,28 @@ from p2pledger.primitives.text.typed_times import (
 
 __all__ = ["NAMES", "Names", "field_text", "field_value", "operation_kind", "written"]
 
-NAMES: Final[Mapping[str, type[Operation]]] = {operation_name(kind): kind for kind in OPERATIONS.values()}
+
+class _OperationsByName(Mapping[str, type[Operation]]):
+    """Imports the market's operations only for a name that is not a core operation's."""
+
+    def __init__(self) -> None:
+        self._core = {operation_name(kind): kind for kind in CORE_OPERATIONS}
+
+    @cached_property
+    def _all(self) -> dict[str, type[Operation]]:
+        return {operation_name(kind): kind for kind in all_operations().values()}
+
+    def __getitem__(self, name: str) -> type[Operation]:
+        return self._core.get(name) or self._all[name]
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self._all)
+
+    def __len__(self) -> int:
+        return len(self._all)
+
+
+NAMES: Final[Mapping[str, type[Operation]]] = _OperationsByName()
 """The operations by the names that people use."""
 
 _INSTRUMENT: Final = re.compile(r"[A-Z0-9]{1,12}")
@@ -427,7 +449,7 @@ def field_text(field: Field, value: Any, names: Names, asset: bytes = b"") -> st
         case RegisterCode() | Instrument():
             return bytes.decode(value.rstrip(b"\0")) if _CODE.fullmatch(value) else bytes.hex(value)
         case OperationCode():
-            return operation_name(OPERATIONS[value]) if value in OPERATIONS else str(value)
+            return operation_name(kind) if (kind := operation_with_code(value)) else str(value)
         case Weekday():
             return WEEKDAYS[value]
         case TimeOfDay():

@@ -14,7 +14,6 @@ from typing import Annotated, Final, TypeAlias
 from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.codec import Value, decode, encode
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.reasons import MOST_RULE_BYTES
 from p2pledger.primitives.responses.queries import Reply
 from p2pledger.primitives.schema.field_types import AssetName, Digest
@@ -67,7 +66,9 @@ INDEXED_RECORDS: Final = UNKNOWN_RECORDS | {UNKNOWN_TRADING_ORDER}
 _MAX_HEADER_BYTES: Final = 1_024
 _Word: TypeAlias = Annotated[str, within(0, 64)]
 _Reference: TypeAlias = Annotated[bytes, within(0, 32)]
-_BucketNumber: TypeAlias = Annotated[int, within(0, max(Bucket))]
+MAX_BUCKET: Final = 7
+"""The highest number of a holding's bucket (``market/buckets.py``)."""
+_BucketNumber: TypeAlias = Annotated[int, within(0, MAX_BUCKET)]
 
 
 class DealingKind(IntEnum):
