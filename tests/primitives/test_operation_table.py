@@ -38,8 +38,7 @@ def test_a_market_module_does_not_import_the_others():
         "assert type(t.OPERATIONS) is dict and t.OPERATIONS[253].__name__ == 'StopMarket'",
         "assert t.operation_with_code(253) is NAMES['stop_market'] and t.operation_with_code(0) is None",
         "assert list(NAMES.values()) == list(t.OPERATIONS.values())",
-        "from p2pledger.primitives.market.instructions import Affirm; one = Affirm(bytes(32), bytes(32))\n"
-        "assert t.read_operation(one.values()) == one",
+        "assert type(t.read_operation((52, bytes(32), bytes(32), bytes(32)))).__name__ == 'Affirm'",
     ],
 )
 def test_the_first_use_imports_the_market(code):
