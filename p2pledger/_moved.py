@@ -460,9 +460,7 @@ NAMES: Final[Mapping[str, Mapping[str, str]]] = MappingProxyType(
         "p2pledger.market.features.netting.views": {
             "is_funded_net": "p2pledger.market.features.settlement.shortfalls:is_funded_net"
         },
-        "p2pledger.market.features.orders.invariants": {
-            "check_escrows": "p2pledger.market.features.escrow.invariants:check_escrows"
-        },
+        "p2pledger.market.features.orders.invariants": {"check_escrows": "p2pledger._released:check_escrows"},
         "p2pledger.market.overview.shortages": {
             "given_by": "p2pledger.market.features.settlement.shortfalls:given_by",
             "needed_free": "p2pledger.market.features.settlement.shortfalls:needed_free",
@@ -473,6 +471,15 @@ NAMES: Final[Mapping[str, Mapping[str, str]]] = MappingProxyType(
         "p2pledger.market.holdings.movement": {"move": "p2pledger.market.move:move"},
         "p2pledger.engine.ledger.rule": {"Place": "p2pledger.engine.ledger.rule:BlockContext"},
         "p2pledger.engine.server.__main__": {"main": "p2pledger.engine.server.process:main"},
+        "p2pledger.market.features.orders.seizure": {
+            "take_all": "p2pledger._released:take_all",
+        },
+        "p2pledger.market.features.orders.rules": {
+            "RULES": "p2pledger._released:ORDER_RULES",
+        },
+        "p2pledger.market.features.escrow.invariants": {
+            "check_escrows": "p2pledger._released:check_escrows",
+        },
         # What a compiled core asks for that was built when the reference was one file.
         "p2pledger._reference": {
             f"_{name}": f"p2pledger._reference.arguments:{name}"

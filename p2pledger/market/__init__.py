@@ -5,7 +5,6 @@ conditions/    the rows that guards and several features read; nothing here move
 move.py        the only function that moves units, and the order of its guards
 reading/       the context of a view, and the reader's entitlements
 feature.py     the declaration of a feature
-lookup.py      run-time access to the catalogue
 features/      one folder for each feature
 catalogue.py   the list of all features
 agenda.py      runs the scheduled tasks of a block

@@ -30,7 +30,7 @@ from p2pledger import core
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.engine.ledger.tables import Table
-from p2pledger.market.catalogue import HANDLERS
+from p2pledger.market.catalogue import CATALOGUE, HANDLERS
 from p2pledger.market.conditions.corporate_actions import is_record_date_overdue
 from p2pledger.market.conditions.reorganisations import must_wait
 from p2pledger.market.containment import BULK_TASKS, Fault, contain, is_compiled, is_rule_fault
@@ -244,7 +244,7 @@ class _Run:
 def _parties_or_none(books: Books, item: DueItem) -> tuple[bytes, ...]:
     """The search may meet the same fault as the task. Operators still see the task then."""
     try:
-        return parties_of(books, item)
+        return parties_of(CATALOGUE, books, item)
     except Exception as error:
         if not is_rule_fault(error):
             raise

@@ -4,11 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from types import MappingProxyType
-from typing import Any, Final
+from typing import Final
 
 from p2pledger.engine.ledger.books import Readable
-from p2pledger.engine.ledger.rule import Rule
-from p2pledger.market.feature import Encumbrancer, Feature, Handler, NotApplicable, Retention
+from p2pledger.market.feature import Catalogue, Encumbrancer, Handler
 from p2pledger.market.features.accounts.feature import ACCOUNTS
 from p2pledger.market.features.ballots.feature import BALLOTS
 from p2pledger.market.features.board.feature import BOARD
@@ -16,21 +15,21 @@ from p2pledger.market.features.calendars.feature import CALENDARS
 from p2pledger.market.features.cap_table.feature import CAP_TABLE
 from p2pledger.market.features.confidential.feature import CONFIDENTIAL
 from p2pledger.market.features.contracts.feature import CONTRACTS
-from p2pledger.market.features.corporate_actions.feature import CORPORATE_ACTIONS
+from p2pledger.market.features.corporate_actions.feature import declare_corporate_actions
 from p2pledger.market.features.cross_ledger.feature import CROSS_LEDGER
-from p2pledger.market.features.drafts.feature import DRAFTS
-from p2pledger.market.features.escrow.feature import ESCROW
+from p2pledger.market.features.drafts.feature import declare_drafts
+from p2pledger.market.features.escrow.feature import declare_escrow
 from p2pledger.market.features.exchange.feature import EXCHANGE
-from p2pledger.market.features.faults.feature import FAULTS
+from p2pledger.market.features.faults.feature import declare_faults
 from p2pledger.market.features.governance.feature import GOVERNANCE
-from p2pledger.market.features.indexes.feature import INDEXES
+from p2pledger.market.features.indexes.feature import declare_indexes
 from p2pledger.market.features.instruments.feature import INSTRUMENTS
 from p2pledger.market.features.links.feature import LINKS
 from p2pledger.market.features.netting.feature import NETTING
 from p2pledger.market.features.obligations.feature import OBLIGATIONS
 from p2pledger.market.features.offerings.feature import OFFERINGS
 from p2pledger.market.features.offers.feature import OFFERS
-from p2pledger.market.features.orders.feature import ORDERS
+from p2pledger.market.features.orders.feature import declare_orders
 from p2pledger.market.features.parties.feature import PARTIES
 from p2pledger.market.features.payments.feature import PAYMENTS
 from p2pledger.market.features.programs.feature import PROGRAMS
@@ -42,12 +41,10 @@ from p2pledger.market.features.rscoin.feature import RSCOIN
 from p2pledger.market.features.settlement.feature import SETTLEMENT
 from p2pledger.market.features.validators.feature import VALIDATORS
 from p2pledger.market.holdings.due import DueKind
-from p2pledger.market.lookup import encumbrancer_of
-from p2pledger.primitives.schema.forms import Operation
 
 __all__ = ["ENCUMBRANCERS", "RULES", "Encumbrancer", "encumbrancer_of"]
 
-FEATURES: Final[tuple[Feature, ...]] = (
+CATALOGUE: Final = Catalogue(
     ACCOUNTS,
     VALIDATORS,
     PARTIES,
@@ -55,21 +52,21 @@ FEATURES: Final[tuple[Feature, ...]] = (
     RECOVERY,
     INSTRUMENTS,
     CALENDARS,
-    DRAFTS,
+    declare_drafts,
     OBLIGATIONS,
     SETTLEMENT,
     OFFERS,
     PAYMENTS,
     LINKS,
-    ESCROW,
-    ORDERS,
+    declare_escrow,
+    declare_orders,
     NETTING,
     CONTRACTS,
-    CORPORATE_ACTIONS,
+    declare_corporate_actions,
     REPO,
-    FAULTS,
+    declare_faults,
     RETENTION,
-    INDEXES,
+    declare_indexes,
     EXCHANGE,
     BOARD,
     BALLOTS,
@@ -83,9 +80,9 @@ FEATURES: Final[tuple[Feature, ...]] = (
 )
 """All features. Each imports only from those before it. Append new ones."""
 
-RULES: Final[Mapping[type[Operation], Rule[Any]]] = MappingProxyType(
-    {kind: rule for feature in FEATURES for kind, rule in feature.rules.items()}
-)
+FEATURES: Final = CATALOGUE.features
+
+RULES: Final = CATALOGUE.rules
 """The rule of each operation, in all rules versions."""
 
 HANDLERS: Final[Mapping[DueKind, Handler]] = MappingProxyType(
@@ -93,17 +90,12 @@ HANDLERS: Final[Mapping[DueKind, Handler]] = MappingProxyType(
 )
 """The handler of each kind of scheduled task."""
 
-ENCUMBRANCERS: Final[tuple[Encumbrancer, ...]] = tuple(
-    each
-    for feature in FEATURES
-    if not isinstance(feature.encumbrancers, NotApplicable)
-    for each in feature.encumbrancers
-)
+ENCUMBRANCERS: Final = CATALOGUE.encumbrancers
 """All kinds of objects that encumber units. Several may share a bucket."""
 
-RETENTIONS: Final[tuple[Retention, ...]] = tuple(
-    each for feature in FEATURES if not isinstance(feature.retention, NotApplicable) for each in feature.retention
-)
+encumbrancer_of: Final = CATALOGUE.encumbrancer_of
+
+RETENTIONS: Final = CATALOGUE.retentions
 """All kinds of rows that retire, in the order of the sweep. The order is part of the rules."""
 
 

@@ -6,25 +6,29 @@ feature has to decide what it adds to each report. docs/internals/adding-a-featu
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from enum import Enum, auto
-from typing import Any, Final, Generic, Literal, Protocol, TypeAlias
+from types import MappingProxyType
+from typing import Any, Final, Generic, Literal, Protocol, TypeAlias, TypeVar
 
 from p2pledger.engine.ledger.books import Books, Readable, Row, RowT
 from p2pledger.engine.ledger.rule import BlockContext, Rule
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.conditions.reorganisations import Change
+from p2pledger.market.holdings.buckets import Spot
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.market.holdings.movement import Movement
 from p2pledger.market.reading.access import Reading
 from p2pledger.market.reading.causes import ExecutedBlock, Explanation, Original
-from p2pledger.market.reading.indexes import Index
+from p2pledger.market.reading.indexes import Index, by_table
 from p2pledger.market.reading.readers import Tells
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.responses.views import TaskLine
 from p2pledger.primitives.schema.forms import Form, Operation
+
+_T = TypeVar("_T")
 
 
 class Handler(Protocol):
@@ -244,6 +248,41 @@ class Feature:
     cash_ladder: Callable[[Reading, set[bytes]], Iterable[CashFlow | UnknownFlows]] | NotApplicable
     retention: tuple[Retention, ...] | NotApplicable
     reorganisation: tuple[Follower[Any] | Busy, ...] | NotApplicable
+
+
+class Catalogue:
+    """All features of a market, and the tables that are built from their declarations.
+
+    A few features act on all others: a regulatory order reaches any encumbrance, and a draft holds any operation. Each
+    of these is a function that gets the catalogue and returns its declaration. It must only keep the catalogue, which
+    is complete when this constructor returns.
+    """
+
+    def __init__(self, *features: Feature | Callable[[Catalogue], Feature]) -> None:
+        self.features: tuple[Feature, ...] = tuple(each(self) if callable(each) else each for each in features)
+        self.rules = MappingProxyType({kind: rule for each in self.features for kind, rule in each.rules.items()})
+        self.encumbrancers = _joined(each.encumbrancers for each in self.features)
+        self.retentions = _joined(each.retention for each in self.features)
+        self.reorganisation = _joined(each.reorganisation for each in self.features)
+        self.indexes = by_table(_joined(each.indexes for each in self.features))
+
+    def must_sign(self, books: Books, operation: Operation) -> Iterator[bytes]:
+        """Yield the accounts that must sign any operation."""
+        return self.rules[type(operation)].must_sign(books, operation)
+
+    def encumbrancer_of(self, books: Books, spot: Spot) -> Encumbrancer | None:
+        """Return the kind of object that holds the units of a spot, or None for free units.
+
+        A reference is a hash of the operation that created the object, so only one kind has a row for it.
+        """
+        for each in self.encumbrancers:
+            if each.bucket is spot.bucket and books.read(each.table, each.key(spot.reference)) is not None:
+                return each
+        return None
+
+
+def _joined(declared: Iterable[tuple[_T, ...] | NotApplicable]) -> tuple[_T, ...]:
+    return tuple(item for items in declared if not isinstance(items, NotApplicable) for item in items)
 
 
 def direction(accounts: set[bytes], receiver: bytes, payer: bytes) -> int:

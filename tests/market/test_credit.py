@@ -11,6 +11,7 @@ import pytest
 from p2pledger import _reference, core
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import Holding, Table
+from p2pledger.market.catalogue import CATALOGUE
 from p2pledger.market.conditions.limits import LimitRow, limit_key
 from p2pledger.market.features.indexes.maintenance import update_indexes
 from p2pledger.market.features.settlement.credit.views import check_trades
@@ -365,7 +366,7 @@ def test_limits_come_in_pages(world: World) -> None:
         books = Books(branch)
         request_indexing(books, world.place, Table.CREDIT)
         books.post(branch)
-        version, _ = update_indexes(world.version, branch.commit(), world.place, in_bulk=False)
+        version, _ = update_indexes(CATALOGUE.indexes, world.version, branch.commit(), world.place, in_bulk=False)
     first = unpack(Limits, view(version, world.place, b"", "limits", (BROKER, b"")))
     last = unpack(Limits, view(version, world.place, b"", "limits", (BROKER, first.next)))
     assert (len(first.lines), len(last.lines), last.next) == (1_000, 5, b"")

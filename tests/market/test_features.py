@@ -88,7 +88,10 @@ def test_each_row_has_one_feature_and_its_own_keys():
 
 @each_feature
 def test_a_feature_keeps_its_rules_tasks_and_views_in_its_folder(feature):
-    parts = [*map(type, feature.rules.values()), *feature.scheduled_tasks.values()]
+    parts = [
+        *map(type, feature.rules.values()),
+        *(getattr(each, "func", each) for each in feature.scheduled_tasks.values()),
+    ]
     parts += [view.respond for view in feature.views]
     elsewhere = {part.__name__ for part in parts if folder_of(feature) not in Path(inspect.getfile(part)).parents}
     assert not elsewhere
@@ -100,7 +103,7 @@ def test_a_feature_imports_only_from_those_before_it(feature):
     for path in folder_of(feature).rglob("*.py"):
         for node in ast.walk(ast.parse(path.read_text(encoding="utf-8"))):
             if isinstance(node, ast.ImportFrom) and node.module.startswith(f"{features.__name__}."):
-                assert node.module.split(".")[4] not in later, f"{path}:{node.lineno}"
+                assert node.module.split(".")[3] not in later, f"{path}:{node.lineno}"
 
 
 def test_status_events_have_a_wire_number_and_name_their_transaction():

@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.market.catalogue import FEATURES, check_invariants
+from p2pledger.market.catalogue import FEATURES, check_invariants, encumbrancer_of
 from p2pledger.market.conditions.corporate_actions import ActionOf, ActionRow
 from p2pledger.market.conditions.needed import needed
 from p2pledger.market.conditions.orders import OrderRow
@@ -23,7 +23,6 @@ from p2pledger.market.features.repo.rows import RepoRow
 from p2pledger.market.features.retention import survey
 from p2pledger.market.features.settlement.fails.penalty_rows import Penalty, PenaltyStatus
 from p2pledger.market.holdings.buckets import Spot
-from p2pledger.market.lookup import encumbrancer_of
 from p2pledger.market.overview import views
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.errors import InvalidInput

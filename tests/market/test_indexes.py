@@ -10,7 +10,7 @@ import pytest
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import Table
-from p2pledger.market.catalogue import FEATURES, check_invariants
+from p2pledger.market.catalogue import CATALOGUE, FEATURES, check_invariants
 from p2pledger.market.feature import NotApplicable
 from p2pledger.market.features.indexes import maintenance
 from p2pledger.market.features.settlement.indexes import PARTICIPATIONS, REFERENCES
@@ -202,7 +202,7 @@ def test_after_a_fault_in_an_index_blocks_go_on_and_views_scan(monkeypatch):
     world.rules_version, world.may_fault = 5, True
     world.block()
     faulty = replace(REFERENCES, subjects=lambda books, key, row: [1 // 0])
-    monkeypatch.setattr(maintenance, "_sources", lambda: {Table.INSTRUCTIONS: {b"": (faulty,)}})
+    monkeypatch.setattr(CATALOGUE, "indexes", {Table.INSTRUCTIONS: {b"": (faulty,)}})
     assert [fault.item for fault in world.outcome(()).faults] == ["index"]
     second = trade(world, "dave", "carol")
     lines = unpack(InstructionList, asked(world, "instructions", DAVE, b"", 10)).lines

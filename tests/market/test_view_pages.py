@@ -10,6 +10,7 @@ import pytest
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import EvidenceRow
+from p2pledger.market.catalogue import CATALOGUE
 from p2pledger.market.contracts.terms import Terms
 from p2pledger.market.features.ballots import rows as ballots
 from p2pledger.market.features.ballots import views as ballot_views
@@ -147,7 +148,7 @@ def write(world, add):
         books = Books(branch)
         add(books)
         books.post(branch)
-        world.version, _ = update_indexes(world.version, branch.commit(), world.place, in_bulk=False)
+        world.version, _ = update_indexes(CATALOGUE.indexes, world.version, branch.commit(), world.place, in_bulk=False)
 
 
 @cache

@@ -57,7 +57,7 @@ from p2pledger.engine.ledger.rule import BlockContext, Refused, require_account
 from p2pledger.engine.ledger.rules_in_force import require_known
 from p2pledger.engine.ledger.tables import Account, Issued, ReplayRow, Table, engine_key, replay_key
 from p2pledger.market.agenda import NOTHING_DUE, DueDone, run_due
-from p2pledger.market.catalogue import RULES
+from p2pledger.market.catalogue import CATALOGUE, RULES
 from p2pledger.market.conditions.membership import require_may_sign
 from p2pledger.market.conditions.reorganisations import require_none_closed
 from p2pledger.market.containment import (
@@ -305,7 +305,7 @@ def _execute(
         block_work += gas.spent // GAS_PER_WORK if most_work else 0
         count_block(parent, branch, place, sum(len(columns.data) for columns in batches), block_work)
         version = branch.commit()
-    version, index_faults = update_indexes(parent, version, place, in_bulk=in_bulk)
+    version, index_faults = update_indexes(CATALOGUE.indexes, parent, version, place, in_bulk=in_bulk)
     faults.found.extend(index_faults)
     ids = b"".join([columns.ids for columns in batches])
     joined = b"".join(all_codes)

@@ -14,6 +14,7 @@ from typing import Final
 from p2pledger.engine.ledger import queries
 from p2pledger.engine.ledger.rule import Refused
 from p2pledger.engine.ledger.tables import NOBODY, register_of
+from p2pledger.market.catalogue import encumbrancer_of
 from p2pledger.market.conditions.custody import (
     LOOK_THROUGH,
     allocated,
@@ -27,7 +28,6 @@ from p2pledger.market.conditions.orders import orders_over
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.features.parties.indexes import SHARES
 from p2pledger.market.holdings.buckets import Bucket, Spot, encumbrances_of, locked_by
-from p2pledger.market.lookup import encumbrancer_of
 from p2pledger.market.reading.access import PAGE, NoView, Reading
 from p2pledger.market.reading.budget import cursor_of, page_of
 from p2pledger.primitives.codec import Fields

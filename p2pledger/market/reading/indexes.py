@@ -19,7 +19,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from typing import Any, ClassVar, Final, Generic, TypeVar
+from typing import Any, ClassVar, Final, Generic, TypeAlias, TypeVar
 
 from p2pledger import core
 from p2pledger.engine.ledger.books import Books, Readable, Row, decoded_row
@@ -194,3 +194,15 @@ def change_entries(branch: core.Branch, index: Index[Any], changes: Mapping[byte
         books.put(IndexPage, key, IndexPage(b"".join(entries[start:])))
         entries = []
     books.post(branch)
+
+
+IndexesByTable: TypeAlias = Mapping[Table, Mapping[bytes, tuple[Index[Any], ...]]]
+
+
+def by_table(indexes: Iterable[Index[Any]]) -> IndexesByTable:
+    """Return indexes by table, and by the prefix of their rows. Both are in ascending order."""
+    sources: dict[Table, dict[bytes, tuple[Index[Any], ...]]] = {}
+    for index in sorted(indexes, key=lambda index: (index.row.table, index.row_prefix)):
+        kinds = sources.setdefault(index.row.table, {})
+        kinds[index.row_prefix] = (*kinds.get(index.row_prefix, ()), index)
+    return sources

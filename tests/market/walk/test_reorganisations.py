@@ -5,6 +5,7 @@ from pkgutil import resolve_name
 
 import pytest
 
+from p2pledger.market.catalogue import CATALOGUE
 from p2pledger.market.feature import Follower
 from p2pledger.primitives.market.reorganisations import ReorganisationKind as Kind
 from tests.market.walk import stage
@@ -102,7 +103,6 @@ def test_a_planted_fault_is_found(monkeypatch, name, fault, business, kind, find
     ],
 )
 def test_business_that_does_not_follow_a_split_is_found(monkeypatch, row, business, finding):
-    name = "p2pledger.market.features.corporate_actions.reorganising._declared"
-    others = [each for each in resolve_name(name)() if not isinstance(each, Follower) or each.row.__name__ != row]
-    monkeypatch.setattr(name, lambda: others)
+    others = [each for each in CATALOGUE.reorganisation if not isinstance(each, Follower) or each.row.__name__ != row]
+    monkeypatch.setattr(CATALOGUE, "reorganisation", tuple(others))
     search(monkeypatch, business, Kind.SPLIT, finding)

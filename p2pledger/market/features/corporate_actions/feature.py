@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Final
+from functools import partial
 
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.conditions.corporate_actions import (
@@ -24,6 +24,7 @@ from p2pledger.market.conditions.reorganisations import (
     Reorganised,
 )
 from p2pledger.market.feature import (
+    Catalogue,
     Encumbrancer,
     Feature,
     View,
@@ -57,62 +58,65 @@ from p2pledger.primitives.schema.fields import (
     Reference,
 )
 
-CORPORATE_ACTIONS: Final = Feature(
-    name="corporate actions",
-    rows=(
-        ActionRow,
-        ActionOf,
-        RecordDay,
-        OpenAction,
-        Entitled,
-        ClaimDays,
-        ClosedActions,
-        Resumed,
-        bonds.BondRow,
-        Closure,
-        Converting,
-        Involved,
-        Reorganised,
-        EarlierChange,
-        Followed,
-        Reorganisation,
-        Election,
-        Postponed,
-    ),
-    rules={
-        **servicing.RULES,
-        **bonds.RULES,
-        AnnounceReorganisation: AnnounceReorganisationRule(),
-        Elect: elections.ElectRule(),
-    },
-    scheduled_tasks={
-        DueKind.RECORD_DATE: end_record_date,
-        DueKind.RECORD_HOLDERS: servicing.record_holders,
-        DueKind.PAY_HOLDERS: servicing.pay_holders,
-        DueKind.RESUME_ACTIONS: servicing.resume_actions,
-        DueKind.REORGANISE: reorganise,
-        DueKind.BOND: bonds.service_bond,
-    },
-    views=(
-        View("actions", views.actions, (AssetName("asset"),), Tells.PUBLIC),
-        View("actions_page", views.actions_page, (AssetName("asset"), CURSOR), Tells.PUBLIC),
-        View("reorganisation", reorganisation_views.reorganisation, (Reference("action"),), Tells.PUBLIC),
-        View("outturns", reorganisation_views.outturns, (Account("party"), CURSOR), Tells.OWN),
-        View("income", views.income, (Account("party"),), Tells.OWN),
-        View("income_page", views.income_page, (Account("party"), CURSOR), Tells.OWN),
-    ),
-    indexes=(indexes.WAITING_BONDS,),
-    invariants=(check_actions, check_reorganisations),
-    encumbrancers=(
-        Encumbrancer("corporate action", Bucket.PAID_IN, Table.CORPORATE_ACTIONS, key=ActionRow.key),
-        Encumbrancer(
-            "election", Bucket.ESCROWED, Table.CORPORATE_ACTIONS, elections.withdraw_for_order, key=Election.key
+
+def declare_corporate_actions(catalogue: Catalogue) -> Feature:
+    """A reorganisation visits the rows of every feature in the catalogue."""
+    return Feature(
+        name="corporate actions",
+        rows=(
+            ActionRow,
+            ActionOf,
+            RecordDay,
+            OpenAction,
+            Entitled,
+            ClaimDays,
+            ClosedActions,
+            Resumed,
+            bonds.BondRow,
+            Closure,
+            Converting,
+            Involved,
+            Reorganised,
+            EarlierChange,
+            Followed,
+            Reorganisation,
+            Election,
+            Postponed,
         ),
-    ),
-    tasks=reports.tasks,
-    statement=(CAUSES,),
-    exposure=reports.exposure,
-    cash_ladder=forecast.cash_flows,
-    retention=RETENTIONS,
-    reorganisation=FOLLOWERS,
-)
+        rules={
+            **servicing.RULES,
+            **bonds.RULES,
+            AnnounceReorganisation: AnnounceReorganisationRule(),
+            Elect: elections.ElectRule(),
+        },
+        scheduled_tasks={
+            DueKind.RECORD_DATE: end_record_date,
+            DueKind.RECORD_HOLDERS: servicing.record_holders,
+            DueKind.PAY_HOLDERS: servicing.pay_holders,
+            DueKind.RESUME_ACTIONS: servicing.resume_actions,
+            DueKind.REORGANISE: partial(reorganise, catalogue),
+            DueKind.BOND: bonds.service_bond,
+        },
+        views=(
+            View("actions", views.actions, (AssetName("asset"),), Tells.PUBLIC),
+            View("actions_page", views.actions_page, (AssetName("asset"), CURSOR), Tells.PUBLIC),
+            View("reorganisation", reorganisation_views.reorganisation, (Reference("action"),), Tells.PUBLIC),
+            View("outturns", reorganisation_views.outturns, (Account("party"), CURSOR), Tells.OWN),
+            View("income", views.income, (Account("party"),), Tells.OWN),
+            View("income_page", views.income_page, (Account("party"), CURSOR), Tells.OWN),
+        ),
+        indexes=(indexes.WAITING_BONDS,),
+        invariants=(check_actions, check_reorganisations),
+        encumbrancers=(
+            Encumbrancer("corporate action", Bucket.PAID_IN, Table.CORPORATE_ACTIONS, key=ActionRow.key),
+            Encumbrancer(
+                "election", Bucket.ESCROWED, Table.CORPORATE_ACTIONS, elections.withdraw_for_order, key=Election.key
+            ),
+        ),
+        tasks=reports.tasks,
+        statement=(CAUSES,),
+        exposure=reports.exposure,
+        cash_ladder=forecast.cash_flows,
+        retention=RETENTIONS,
+        reorganisation=FOLLOWERS,
+    )

@@ -24,9 +24,9 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from functools import cache
+from functools import partial
 from itertools import islice
-from typing import Any, Final, TypeAlias
+from typing import Final, TypeAlias
 
 from p2pledger import core
 from p2pledger.engine.ledger.books import Books
@@ -53,7 +53,7 @@ from p2pledger.market.conditions.reorganisations import (
     followed_key,
     note_reorganised,
 )
-from p2pledger.market.feature import Busy, Follower, NotApplicable, Stage
+from p2pledger.market.feature import Busy, Catalogue, Follower, Stage
 from p2pledger.market.features.corporate_actions.elections import is_frozen, return_election, settle_election
 from p2pledger.market.features.corporate_actions.entitlements import MOVING_COST, READING_COST, cost_of
 from p2pledger.market.features.corporate_actions.plain_holdings import PlainHoldings
@@ -76,7 +76,6 @@ from p2pledger.market.holdings.due import DueKind, resume_postponed, schedule
 from p2pledger.market.holdings.flags import set_asset_flag
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.holdings.stop import is_hit
-from p2pledger.market.lookup import all_features
 from p2pledger.market.move import move
 from p2pledger.primitives.codec import U64_MAX, big_bytes
 from p2pledger.primitives.frozen_records import replace
@@ -99,18 +98,19 @@ Progress: TypeAlias = tuple[Reorganisation, int]
 """The row after a page of work, and the cost."""
 
 
-def reorganise(books: Books, place: BlockContext, reference: bytes) -> int:
+def reorganise(catalogue: Catalogue, books: Books, place: BlockContext, reference: bytes) -> int:
     """Scheduled task: does the next page of a reorganisation."""
     row, status = require_reorganisation(books, reference), require_action(books, reference).status
     if status is ActionStatus.ANNOUNCED or row.step is Step.ENDED:  # Its record date has been held back.
         return 1
     if row.step is Step.WAIT:
-        return _begin(books, place, row)
+        return _begin(catalogue, books, place, row)
     running = books.row(Converting, Converting.key())
     books.is_reorganising = running is not None and running.action == reference
     mark = books.mark()
     try:
-        row, cost = _STEPS[row.step](books, place, row)
+        run = _STEPS.get(row.step) or partial(_follow, catalogue)
+        row, cost = run(books, place, row)
     except Refused as refusal:
         if row.step not in (Step.CHECK, Step.FUND):
             raise
@@ -137,18 +137,12 @@ def _lapsed(row: Reorganisation, reason: str) -> Reorganisation:
     return replace(row, step=Step.RETURN_ELECTIONS, follower=0, after=b"", seen=0, lapsed=shortened(reason))
 
 
-@cache
-def _declared() -> list[Follower[Any] | Busy]:
-    lists = (feature.reorganisation for feature in all_features())
-    return [each for found in lists if not isinstance(found, NotApplicable) for each in found]
-
-
-def _begin(books: Books, place: BlockContext, row: Reorganisation) -> int:
+def _begin(catalogue: Catalogue, books: Books, place: BlockContext, row: Reorganisation) -> int:
     identifier, asset = row.terms.id, row.terms.asset
     if books.row(Converting, Converting.key()) is not None:
         schedule(books, place.time_ms + _RETRY_MS, DueKind.REORGANISE, identifier)
         return 1
-    is_busy = _is_busy(books, row)
+    is_busy = _is_busy(catalogue, books, row)
     if is_busy and row.waits < _MAX_WAITS:
         put_reorganisation(books, replace(row, waits=row.waits + 1))
         schedule(books, place.time_ms + min(1 << min(row.waits, 16), _MAX_RETRY_MS), DueKind.REORGANISE, identifier)
@@ -168,23 +162,23 @@ def _begin(books: Books, place: BlockContext, row: Reorganisation) -> int:
     return 1
 
 
-def _is_busy(books: Books, row: Reorganisation) -> bool:
+def _is_busy(catalogue: Catalogue, books: Books, row: Reorganisation) -> bool:
     asset = row.terms.asset
     if require_asset(books, asset).flags & (AssetFlag.RECORDED | AssetFlag.COUNTING):
         return True
     if not row.terms.is_mandatory:
         return False
-    hooks = (each for each in _declared() if isinstance(each, Busy))
+    hooks = (each for each in catalogue.reorganisation if isinstance(each, Busy))
     return len(involved_in(books, asset)) > 1 or any(each.is_busy(books, asset) for each in hooks)
 
 
 # Followers
 
 
-def _follow(books: Books, place: BlockContext, row: Reorganisation) -> Progress:
+def _follow(catalogue: Catalogue, books: Books, place: BlockContext, row: Reorganisation) -> Progress:
     """Visit the next rows of the current follower that name the asset."""
     stage = Stage[row.step.name]
-    followers = [each for each in _declared() if isinstance(each, Follower) and each.stage is stage]
+    followers = [each for each in catalogue.reorganisation if isinstance(each, Follower) and each.stage is stage]
     if row.follower >= len(followers):
         return _next_step(row), 1
     follower, change, budget = followers[row.follower], Change(books, row.terms, row.circulating), _page(place)
@@ -389,7 +383,6 @@ def _resume(books: Books, place: BlockContext, row: Reorganisation) -> Progress:
 
 
 _STEPS: Final[Mapping[Step, Callable[[Books, BlockContext, Reorganisation], Progress]]] = {
-    **{Step[stage.name]: _follow for stage in Stage},
     Step.VET_ELECTIONS: _return_elections,
     Step.COUNT_ELECTIONS: _exchange_elections,
     Step.COUNT_POSITIONS: _exchange_positions,
@@ -400,3 +393,4 @@ _STEPS: Final[Mapping[Step, Callable[[Books, BlockContext, Reorganisation], Prog
     Step.REOPEN: _reopen,
     Step.RESUME: _resume,
 }
+"""Each of the other steps is a ``Stage``, in which the rows of the features follow."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from p2pledger.market.feature import (
+    Catalogue,
     Feature,
     NotApplicable,
     View,
@@ -12,7 +13,6 @@ from p2pledger.market.feature import (
 from p2pledger.market.features.drafts import rules, views
 from p2pledger.market.features.drafts.reorganisation import FOLLOWERS
 from p2pledger.market.holdings.due import DueKind
-from p2pledger.market.lookup import must_sign
 from p2pledger.market.reading.readers import Tells
 from p2pledger.primitives.schema.fields import (
     Account,
@@ -21,22 +21,27 @@ from p2pledger.primitives.schema.fields import (
 
 _NO_UNITS: Final = NotApplicable("a draft binds nobody until it is executed")
 
-DRAFTS: Final = Feature(
-    name="drafts",
-    rows=(rules.DraftRow, rules.AccountDraft, rules.OpenDrafts),
-    rules=rules.rules(must_sign),
-    scheduled_tasks={DueKind.DRAFT_EXPIRY: rules.expire_draft},
-    views=(
-        View("posted_draft", views.posted_draft, (Reference("draft"),), Tells.OWN),
-        View("posted_drafts", views.posted_drafts, (Account("party"), Reference("after", optional=True)), Tells.OWN),
-    ),
-    indexes=(),
-    invariants=(),
-    encumbrancers=_NO_UNITS,
-    tasks=views.draft_tasks,
-    statement=_NO_UNITS,
-    exposure=_NO_UNITS,
-    cash_ladder=_NO_UNITS,
-    retention=NotApplicable("a draft deletes itself a week after its deadline"),
-    reorganisation=FOLLOWERS,
-)
+
+def declare_drafts(catalogue: Catalogue) -> Feature:
+    """A draft holds any operation, so its signers come from the catalogue."""
+    return Feature(
+        name="drafts",
+        rows=(rules.DraftRow, rules.AccountDraft, rules.OpenDrafts),
+        rules=rules.rules(catalogue.must_sign),
+        scheduled_tasks={DueKind.DRAFT_EXPIRY: rules.expire_draft},
+        views=(
+            View("posted_draft", views.posted_draft, (Reference("draft"),), Tells.OWN),
+            View(
+                "posted_drafts", views.posted_drafts, (Account("party"), Reference("after", optional=True)), Tells.OWN
+            ),
+        ),
+        indexes=(),
+        invariants=(),
+        encumbrancers=_NO_UNITS,
+        tasks=views.draft_tasks,
+        statement=_NO_UNITS,
+        exposure=_NO_UNITS,
+        cash_ladder=_NO_UNITS,
+        retention=NotApplicable("a draft deletes itself a week after its deadline"),
+        reorganisation=FOLLOWERS,
+    )

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Final
 
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.feature import (
+    Catalogue,
     Encumbrancer,
     Feature,
     NotApplicable,
@@ -14,7 +16,7 @@ from p2pledger.market.feature import (
 )
 from p2pledger.market.features.escrow import indexes, reports, views
 from p2pledger.market.features.escrow.causes import CAUSES
-from p2pledger.market.features.escrow.invariants import check_escrows
+from p2pledger.market.features.escrow.invariants import check_encumbrances
 from p2pledger.market.features.escrow.reorganisation import FOLLOWERS
 from p2pledger.market.features.escrow.retention import RETENTIONS
 from p2pledger.market.features.escrow.rules import RULES, EscrowRow, expire_escrow, pass_on
@@ -25,22 +27,25 @@ from p2pledger.primitives.schema.fields import Reference
 
 _CONDITIONAL: Final = NotApplicable("nothing is owed until the conditions are met, and the units are set aside")
 
-ESCROW: Final = Feature(
-    name="escrow",
-    rows=(EscrowRow,),
-    rules=RULES,
-    scheduled_tasks={DueKind.ESCROW_EXPIRY: expire_escrow},
-    views=(View("hash_lock", views.hash_lock, (Reference("escrow"),), Tells.OWN),),
-    indexes=(indexes.OPEN_ESCROWS, indexes.FULFILLED_ESCROWS),
-    invariants=(check_escrows,),
-    encumbrancers=(Encumbrancer("escrow", Bucket.ESCROWED, Table.ESCROWS, pass_title=pass_on),),
-    tasks=reports.tasks,
-    statement=(
-        CAUSES,
-        StatusEvents(EscrowRow, reports.status_of, reports.accounts_concerned),
-    ),
-    exposure=reports.exposure,
-    cash_ladder=_CONDITIONAL,
-    retention=RETENTIONS,
-    reorganisation=FOLLOWERS,
-)
+
+def declare_escrow(catalogue: Catalogue) -> Feature:
+    """Its invariant looks up the owner of every encumbrance in the catalogue."""
+    return Feature(
+        name="escrow",
+        rows=(EscrowRow,),
+        rules=RULES,
+        scheduled_tasks={DueKind.ESCROW_EXPIRY: expire_escrow},
+        views=(View("hash_lock", views.hash_lock, (Reference("escrow"),), Tells.OWN),),
+        indexes=(indexes.OPEN_ESCROWS, indexes.FULFILLED_ESCROWS),
+        invariants=(partial(check_encumbrances, catalogue),),
+        encumbrancers=(Encumbrancer("escrow", Bucket.ESCROWED, Table.ESCROWS, pass_title=pass_on),),
+        tasks=reports.tasks,
+        statement=(
+            CAUSES,
+            StatusEvents(EscrowRow, reports.status_of, reports.accounts_concerned),
+        ),
+        exposure=reports.exposure,
+        cash_ladder=_CONDITIONAL,
+        retention=RETENTIONS,
+        reorganisation=FOLLOWERS,
+    )

@@ -2,15 +2,21 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
+from p2pledger._moved import moved_names
 from p2pledger.engine.ledger.books import Books, Readable
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.conditions.reorganisations import converting_asset
+from p2pledger.market.feature import Catalogue
 from p2pledger.market.features.escrow.rules import EscrowRow, EscrowStatus
 from p2pledger.market.holdings.buckets import Encumbrance, Spot
-from p2pledger.market.lookup import encumbrancer_of
+
+if not TYPE_CHECKING:
+    __getattr__ = moved_names(__name__)
 
 
-def check_escrows(version: Readable) -> list[str]:
+def check_encumbrances(catalogue: Catalogue, version: Readable) -> list[str]:
     """What is wrong with what is encumbered, in sentences; an empty list means that nothing is.
 
     Something keeps the units of each encumbrance; and the parts of an escrow are what is set aside for it, account by
@@ -21,7 +27,7 @@ def check_escrows(version: Readable) -> list[str]:
     findings: list[str] = []
     escrowed: dict[bytes, dict[tuple[bytes, bytes], int]] = {}
     for key, row in books.rows(Encumbrance):
-        keeper = encumbrancer_of(books, Spot(row.bucket, key[48:]))
+        keeper = catalogue.encumbrancer_of(books, Spot(row.bucket, key[48:]))
         if keeper is None:
             findings.append(f"units are {row.bucket.name.lower()} for {key[48:].hex()}, and nothing keeps them")
         elif keeper.table is Table.ESCROWS:

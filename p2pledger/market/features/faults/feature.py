@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books, Readable
-from p2pledger.market.feature import Feature, NotApplicable, View
+from p2pledger.market.feature import Catalogue, Feature, NotApplicable, View
 from p2pledger.market.features.faults import views
 from p2pledger.market.features.faults.rules import CancelTaskRule, RetryTaskRule
 from p2pledger.market.holdings.backlog import Backlog
@@ -30,19 +30,22 @@ def check_parked(state: Readable) -> Iterator[str]:
 
 _UNCHANGED: Final = NotApplicable("the object of a parked task is unchanged, and its own feature reports it")
 
-FAULTS: Final = Feature(
-    name="faults",
-    rows=(Parked, ParkedFor, Backlog),
-    rules={RetryTask: RetryTaskRule(), CancelTask: CancelTaskRule()},
-    scheduled_tasks={},
-    views=(View("parked_tasks", views.parked_tasks, (Account("party"), Blob("after", 0, TASK_BYTES)), Tells.OWN),),
-    indexes=(),
-    invariants=(check_parked,),
-    encumbrancers=_UNCHANGED,
-    tasks=views.tasks,
-    statement=_UNCHANGED,
-    exposure=_UNCHANGED,
-    cash_ladder=_UNCHANGED,
-    retention=NotApplicable("a parked task is deleted when it is retried or cancelled"),
-    reorganisation=NotApplicable("a parked task holds no quantity, and reads its rows when it is retried"),
-)
+
+def declare_faults(catalogue: Catalogue) -> Feature:
+    """Any task can be parked, and its own feature in the catalogue names its parties."""
+    return Feature(
+        name="faults",
+        rows=(Parked, ParkedFor, Backlog),
+        rules={RetryTask: RetryTaskRule(), CancelTask: CancelTaskRule(catalogue)},
+        scheduled_tasks={},
+        views=(View("parked_tasks", views.parked_tasks, (Account("party"), Blob("after", 0, TASK_BYTES)), Tells.OWN),),
+        indexes=(),
+        invariants=(check_parked,),
+        encumbrancers=_UNCHANGED,
+        tasks=views.tasks,
+        statement=_UNCHANGED,
+        exposure=_UNCHANGED,
+        cash_ladder=_UNCHANGED,
+        retention=NotApplicable("a parked task is deleted when it is retried or cancelled"),
+        reorganisation=NotApplicable("a parked task holds no quantity, and reads its rows when it is retried"),
+    )

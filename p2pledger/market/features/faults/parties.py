@@ -7,18 +7,17 @@ from dataclasses import fields, is_dataclass
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import PartRow
-from p2pledger.market.feature import Feature, NotApplicable, StatusEvents
+from p2pledger.market.feature import Catalogue, Feature, NotApplicable, StatusEvents
 from p2pledger.market.holdings.due import DueItem
-from p2pledger.market.lookup import all_features
 
 
-def consenting_parties(books: Books, item: DueItem) -> tuple[bytes, ...]:
+def consenting_parties(catalogue: Catalogue, books: Books, item: DueItem) -> tuple[bytes, ...]:
     """Return the accounts that together may cancel a task; none if somebody else could depend on it.
 
     Only the task's own feature knows that its list is complete. A central counterparty, for example, depends on tasks
     of trades that do not name it.
     """
-    return _declared(books, item.reference, [each for each in all_features() if item.kind in each.scheduled_tasks])
+    return _declared(books, item.reference, [each for each in catalogue.features if item.kind in each.scheduled_tasks])
 
 
 def _declared(books: Books, reference: bytes, features: Iterable[Feature]) -> tuple[bytes, ...]:
@@ -34,16 +33,16 @@ def _declared(books: Books, reference: bytes, features: Iterable[Feature]) -> tu
     return _existing(books, accounts)
 
 
-def parties_of(books: Books, item: DueItem) -> tuple[bytes, ...]:
+def parties_of(catalogue: Catalogue, books: Books, item: DueItem) -> tuple[bytes, ...]:
     """Return the accounts that see a parked task and may retry it.
 
     These are the declared parties of its object. Failing that, they are the accounts that the task's feature names in
     its rows under the reference. That set may lack beneficiaries, such as the holders of a bond.
     """
-    if declared := _declared(books, item.reference, all_features()):
+    if declared := _declared(books, item.reference, catalogue.features):
         return declared
     named = [item.reference]
-    for feature in all_features():
+    for feature in catalogue.features:
         for kind in feature.rows if item.kind in feature.scheduled_tasks else ():
             if issubclass(kind, PartRow):
                 named += _identifiers_in(books.row(kind, kind.key(item.reference)))

@@ -8,6 +8,7 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.parties import has_role, holder_of
+from p2pledger.market.feature import Catalogue
 from p2pledger.market.features.faults.parties import consenting_parties
 from p2pledger.market.holdings.backlog import start_backlog
 from p2pledger.market.holdings.due import DueItem, Parked, schedule, unschedule
@@ -63,14 +64,17 @@ class CancelTaskRule:
     refuses     (unknown_task), not_permitted
     """
 
+    def __init__(self, catalogue: Catalogue) -> None:
+        self._catalogue = catalogue
+
     def must_sign(self, books: Books, operation: CancelTask) -> Iterator[bytes]:
         yield operation.by
         _require_parked(books, operation.task)
-        yield from consenting_parties(books, DueItem.of(operation.task))
+        yield from consenting_parties(self._catalogue, books, DueItem.of(operation.task))
 
     def execute(self, books: Books, operation: CancelTask, place: BlockContext) -> None:
         _require_concerned(books, place, operation)
         item = DueItem.of(operation.task)
-        if not consenting_parties(books, item):
+        if not consenting_parties(self._catalogue, books, item):
             raise Refused(Reason.NOT_PERMITTED, "others may depend on the task: retry it, or end its object")
         unschedule(books, item.time_ms, item.kind, item.reference)

@@ -2,28 +2,32 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Final
 
-from p2pledger.market.feature import Feature, NotApplicable
+from p2pledger.market.feature import Catalogue, Feature, NotApplicable
 from p2pledger.market.features.indexes.maintenance import check_indexes, request_block
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.market.reading.indexes import IndexCount, IndexPage, IndexProgress, IndexRequest
 
 _DERIVED: Final = NotApplicable("an index only repeats the rows of other features")
 
-INDEXES: Final = Feature(
-    name="indexes",
-    rows=(IndexPage, IndexCount, IndexProgress, IndexRequest),
-    rules={},
-    scheduled_tasks={DueKind.INDEX_ROWS: request_block},
-    views=(),
-    indexes=(),
-    invariants=(check_indexes,),
-    encumbrancers=_DERIVED,
-    tasks=_DERIVED,
-    statement=_DERIVED,
-    exposure=_DERIVED,
-    cash_ladder=_DERIVED,
-    retention=NotApplicable("an entry leaves with its row"),
-    reorganisation=NotApplicable("an index follows the rows that it lists"),
-)
+
+def declare_indexes(catalogue: Catalogue) -> Feature:
+    """Its invariant checks the indexes of every feature in the catalogue."""
+    return Feature(
+        name="indexes",
+        rows=(IndexPage, IndexCount, IndexProgress, IndexRequest),
+        rules={},
+        scheduled_tasks={DueKind.INDEX_ROWS: request_block},
+        views=(),
+        indexes=(),
+        invariants=(partial(check_indexes, catalogue),),
+        encumbrancers=_DERIVED,
+        tasks=_DERIVED,
+        statement=_DERIVED,
+        exposure=_DERIVED,
+        cash_ladder=_DERIVED,
+        retention=NotApplicable("an entry leaves with its row"),
+        reorganisation=NotApplicable("an index follows the rows that it lists"),
+    )

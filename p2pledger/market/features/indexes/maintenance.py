@@ -9,8 +9,7 @@ The scheduled task only asks for the next block, so it causes no backlog. Views 
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Iterator, Mapping
-from functools import cache
+from collections.abc import Iterable, Iterator
 from typing import Any, Final, TypeAlias
 
 from p2pledger import core
@@ -19,15 +18,16 @@ from p2pledger.engine.ledger.books import Books, Readable, decoded_row
 from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.tables import PART_KEY_WIDTH, Table
 from p2pledger.market.containment import Fault, contain
+from p2pledger.market.feature import Catalogue
 from p2pledger.market.features.settlement.indexes import CORE_TABLES
 from p2pledger.market.features.settlement.rows import InstructionRow
 from p2pledger.market.holdings.due import DueKind, schedule
-from p2pledger.market.lookup import all_features
 from p2pledger.market.reading.indexes import (
     COMPLETE,
     ON_REQUEST,
     Index,
     IndexCount,
+    IndexesByTable,
     IndexProgress,
     IndexRequest,
     change_entries,
@@ -46,19 +46,8 @@ _Change: TypeAlias = tuple[bytes, bytes | None, bytes | None]
 """A key, and its row before and after a block."""
 
 
-@cache
-def _sources() -> Mapping[Table, Mapping[bytes, tuple[Index[Any], ...]]]:
-    """Return the indexes by table, and by the prefix of their rows. Both are in ascending order."""
-    sources: dict[Table, dict[bytes, tuple[Index[Any], ...]]] = {}
-    declared = [index for feature in all_features() for index in feature.indexes]
-    for index in sorted(declared, key=lambda index: (index.row.table, index.row_prefix)):
-        kinds = sources.setdefault(index.row.table, {})
-        kinds[index.row_prefix] = (*kinds.get(index.row_prefix, ()), index)
-    return sources
-
-
-def _indexes_of(table: Table, key: bytes) -> tuple[Index[Any], ...]:
-    kinds = _sources()[table]
+def _indexes_of(sources: IndexesByTable, table: Table, key: bytes) -> tuple[Index[Any], ...]:
+    kinds = sources[table]
     return kinds.get(b"") or kinds.get(key[:1], ())
 
 
@@ -66,17 +55,19 @@ def _position(table: Table, key: bytes) -> bytes:
     return bytes((table,)) + key
 
 
-def _rows_after(state: Readable, cursor: bytes) -> Iterator[tuple[Table, bytes, bytes]]:
+def _rows_after(sources: IndexesByTable, state: Readable, cursor: bytes) -> Iterator[tuple[Table, bytes, bytes]]:
     """Yield the rows of all indexed kinds that lie beyond a cursor."""
-    for table, kinds in _sources().items():
+    for table, kinds in sources.items():
         if cursor[:1] <= bytes((table,)):
             after = cursor[1:] if cursor[:1] == bytes((table,)) else None
             for prefix in kinds:
                 yield from ((table, key, data) for key, data in queries.rows(state, table, prefix, after))
 
 
-def _note(changes: _Changes, books: Books, table: Table, key: bytes, data: bytes | None, sign: int) -> None:
-    if data is not None and (indexes := _indexes_of(table, key)):
+def _note(
+    sources: IndexesByTable, changes: _Changes, books: Books, table: Table, key: bytes, data: bytes | None, sign: int
+) -> None:
+    if data is not None and (indexes := _indexes_of(sources, table, key)):
         row = decoded_row(indexes[0].row, data)
         for index in indexes:
             counts = changes[index]
@@ -91,12 +82,14 @@ def _needs_indexing(parent: core.Version, version: core.Version, table: Table) -
     return version.get(IndexRequest.table, key) != parent.get(IndexRequest.table, key)
 
 
-def _changed_rows(parent: core.Version, version: core.Version, table: Table) -> Iterator[_Change]:
+def _changed_rows(
+    sources: IndexesByTable, parent: core.Version, version: core.Version, table: Table
+) -> Iterator[_Change]:
     """Yield the changed rows of a table, then the unchanged ones whose inputs changed."""
-    indexes = [index for kinds in _sources()[table].values() for index in kinds]
+    indexes = [index for kinds in sources[table].values() for index in kinds]
     inputs = [(kind.prefix(), index.row_prefix) for index in indexes for kind in index.inputs]
     dependants: set[bytes] = set()
-    kinds = {*_sources()[table], *(other for other, _ in inputs)}
+    kinds = {*sources[table], *(other for other, _ in inputs)}
     last, limit = None, _FIRST_PAGE
     while page := version.changes(parent, table, last, limit):
         yield from page
@@ -109,22 +102,24 @@ def _changed_rows(parent: core.Version, version: core.Version, table: Table) -> 
             yield key, data, data
 
 
-def _changes(parent: core.Version, version: core.Version, tables: Iterable[Table], cursor: bytes) -> _Changes:
+def _changes(
+    sources: IndexesByTable, parent: core.Version, version: core.Version, tables: Iterable[Table], cursor: bytes
+) -> _Changes:
     changes: _Changes = defaultdict(Counter)
     before, after = Books(parent), Books(version)
     for table in tables:
-        for key, old, new in _changed_rows(parent, version, table):
+        for key, old, new in _changed_rows(sources, parent, version, table):
             if _position(table, key) <= cursor:
-                _note(changes, before, table, key, old, -1)
-                _note(changes, after, table, key, new, 1)
+                _note(sources, changes, before, table, key, old, -1)
+                _note(sources, changes, after, table, key, new, 1)
     return changes
 
 
-def _add_batch(changes: _Changes, version: core.Version, cursor: bytes) -> bytes:
+def _add_batch(sources: IndexesByTable, changes: _Changes, version: core.Version, cursor: bytes) -> bytes:
     """Note the entries of the next older rows, and return the new cursor."""
     books, cost = Books(version), 0
-    for table, key, data in _rows_after(version, cursor):
-        _note(changes, books, table, key, data, 1)
+    for table, key, data in _rows_after(sources, version, cursor):
+        _note(sources, changes, books, table, key, data, 1)
         cost += 1 + (decoded_row(InstructionRow, data).legs_there // 4 if table is InstructionRow.table else 0)
         if cost >= BATCH:
             return _position(table, key)
@@ -132,16 +127,16 @@ def _add_batch(changes: _Changes, version: core.Version, cursor: bytes) -> bytes
 
 
 def update_indexes(
-    parent: core.Version, version: core.Version, place: BlockContext, *, in_bulk: bool
+    sources: IndexesByTable, parent: core.Version, version: core.Version, place: BlockContext, *, in_bulk: bool
 ) -> tuple[core.Version, tuple[Fault, ...]]:
     """Return the state after a block with its indexes, and the fault of an index function if there was one."""
     if not place.has(Gate.VIEW_INDEXES):
         return version, ()
     stored = progress_of(Books(version))
-    changed = [Table(table) for table in version.changed_tables(parent) if table in _sources()]
+    changed = [Table(table) for table in version.changed_tables(parent) if table in sources]
     tables = [table for table in changed if _needs_indexing(parent, version, table)]
     if stored is None:
-        has_older_rows = any(parent.count(table) for table in _sources())
+        has_older_rows = any(parent.count(table) for table in sources)
         cursor = b"" if has_older_rows else COMPLETE
     elif stored.has_failed:
         return version, ()
@@ -155,8 +150,10 @@ def update_indexes(
         is_done_by_core = needs_core and in_bulk and branch.index_instructions(parent, version)
         try:
             rest = [table for table in tables if not (is_done_by_core and table in CORE_TABLES)]
-            changes = _changes(parent, version, rest, cursor)
-            progress = IndexProgress(_add_batch(changes, version, cursor) if stored and cursor != COMPLETE else cursor)
+            changes = _changes(sources, parent, version, rest, cursor)
+            progress = IndexProgress(
+                _add_batch(sources, changes, version, cursor) if stored and cursor != COMPLETE else cursor
+            )
         except Exception as error:
             # Only a node whose core did its part knows that the fault is not in the part that the core replaces.
             faults = (contain(error, place, "index", b"", is_final=is_done_by_core or not needs_core),)
@@ -179,19 +176,19 @@ def request_block(books: Books, place: BlockContext, reference: bytes) -> int:
     return 1
 
 
-def check_indexes(state: Readable) -> Iterator[str]:
+def check_indexes(catalogue: Catalogue, state: Readable) -> Iterator[str]:
     """Check that each index has exactly the entries of the rows up to the cursor, in order."""
-    books = Books(state)
+    books, sources = Books(state), catalogue.indexes
     progress = progress_of(books) or IndexProgress(b"")
     if progress.has_failed:
         yield "the indexes were abandoned after a fault"
         return
     expected: _Changes = defaultdict(Counter)
-    for table, key, data in _rows_after(state, b""):
+    for table, key, data in _rows_after(sources, state, b""):
         if _position(table, key) > progress.cursor:
             break
-        _note(expected, books, table, key, data, 1)
-    for index in (index for feature in all_features() for index in feature.indexes):
+        _note(sources, expected, books, table, key, data, 1)
+    for index in (index for feature in catalogue.features for index in feature.indexes):
         if index.width:
             agrees = list(stored_entries(state, index)) == sorted(expected[index].elements())
         else:

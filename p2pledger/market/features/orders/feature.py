@@ -7,6 +7,7 @@ from typing import Final
 from p2pledger.market.conditions.omnibus import Seizing
 from p2pledger.market.conditions.orders import NativeFreeze, OrderOver, OrderRow
 from p2pledger.market.feature import (
+    Catalogue,
     Feature,
     NotApplicable,
     StatusEvents,
@@ -17,7 +18,7 @@ from p2pledger.market.features.orders.causes import CAUSES
 from p2pledger.market.features.orders.invariants import check_orders
 from p2pledger.market.features.orders.reorganisation import FOLLOWERS, Restated
 from p2pledger.market.features.orders.retention import RETENTIONS
-from p2pledger.market.features.orders.rules import RULES, expire_order, spread_freeze
+from p2pledger.market.features.orders.rules import AppealRule, OrderRule, expire_order, spread_freeze
 from p2pledger.market.features.orders.shares import seize_shares
 from p2pledger.market.features.orders.stop import StopMarketRule
 from p2pledger.market.features.orders.sums import check_bucket_sums, sum_buckets
@@ -25,7 +26,7 @@ from p2pledger.market.holdings.due import DueKind
 from p2pledger.market.holdings.prior_rights import BucketSum, Summed
 from p2pledger.market.holdings.stop import MarketStop
 from p2pledger.market.reading.readers import Tells
-from p2pledger.primitives.market.orders import StopMarket
+from p2pledger.primitives.market.orders import Appeal, Order, StopMarket
 from p2pledger.primitives.schema.fields import (
     Account,
     Amount,
@@ -42,32 +43,35 @@ _EXPLAIN: Final = (
 )
 _NO_DEBT: Final = NotApplicable("an order stops or takes units by itself, and creates no debt")
 
-ORDERS: Final = Feature(
-    name="orders",
-    rows=(OrderRow, OrderOver, Seizing, BucketSum, Summed, Restated, MarketStop, NativeFreeze),
-    rules={**RULES, StopMarket: StopMarketRule()},
-    scheduled_tasks={
-        DueKind.ORDER_EXPIRY: expire_order,
-        DueKind.SEIZE_SHARES: seize_shares,
-        DueKind.SPREAD_FREEZE: spread_freeze,
-        DueKind.SUM_BUCKETS: sum_buckets,
-    },
-    views=(
-        View("orders", views.orders, (Reference("after", optional=True),), Tells.OWN),
-        View("order_records", views.order_records, (Reference("after", optional=True),), Tells.OWN),
-        View("party_orders", views.party_orders, (Account("party"), Reference("after", optional=True)), Tells.OWN),
-        View("explain", views.explain, _EXPLAIN, Tells.PUBLIC),
-    ),
-    indexes=(indexes.RELEASES, indexes.ORDERS_NAMING, indexes.APPEALED_ORDERS),
-    invariants=(check_orders, check_bucket_sums),
-    encumbrancers=NotApplicable("frozen units stay in their bucket, and a guard stops their movement"),
-    tasks=reports.tasks,
-    statement=(
-        CAUSES,
-        StatusEvents(OrderRow, lambda row: row.status.name.lower(), reports.accounts_concerned),
-    ),
-    exposure=_NO_DEBT,
-    cash_ladder=_NO_DEBT,
-    retention=RETENTIONS,
-    reorganisation=FOLLOWERS,
-)
+
+def declare_orders(catalogue: Catalogue) -> Feature:
+    """A regulatory order reaches the encumbrances of every feature in the catalogue."""
+    return Feature(
+        name="orders",
+        rows=(OrderRow, OrderOver, Seizing, BucketSum, Summed, Restated, MarketStop, NativeFreeze),
+        rules={Order: OrderRule(catalogue), Appeal: AppealRule(), StopMarket: StopMarketRule()},
+        scheduled_tasks={
+            DueKind.ORDER_EXPIRY: expire_order,
+            DueKind.SEIZE_SHARES: seize_shares,
+            DueKind.SPREAD_FREEZE: spread_freeze,
+            DueKind.SUM_BUCKETS: sum_buckets,
+        },
+        views=(
+            View("orders", views.orders, (Reference("after", optional=True),), Tells.OWN),
+            View("order_records", views.order_records, (Reference("after", optional=True),), Tells.OWN),
+            View("party_orders", views.party_orders, (Account("party"), Reference("after", optional=True)), Tells.OWN),
+            View("explain", views.explain, _EXPLAIN, Tells.PUBLIC),
+        ),
+        indexes=(indexes.RELEASES, indexes.ORDERS_NAMING, indexes.APPEALED_ORDERS),
+        invariants=(check_orders, check_bucket_sums),
+        encumbrancers=NotApplicable("frozen units stay in their bucket, and a guard stops their movement"),
+        tasks=reports.tasks,
+        statement=(
+            CAUSES,
+            StatusEvents(OrderRow, lambda row: row.status.name.lower(), reports.accounts_concerned),
+        ),
+        exposure=_NO_DEBT,
+        cash_ladder=_NO_DEBT,
+        retention=RETENTIONS,
+        reorganisation=FOLLOWERS,
+    )

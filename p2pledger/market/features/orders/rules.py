@@ -7,11 +7,11 @@ seizes.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from types import MappingProxyType
-from typing import Any, Final
+from typing import TYPE_CHECKING, Final
 
+from p2pledger._moved import moved_names
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, Rule, require_account, require_asset
+from p2pledger.engine.ledger.rule import BlockContext, Refused, require_account, require_asset
 from p2pledger.engine.ledger.tables import NOBODY, Table
 from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.held import parts_to_hold
@@ -34,8 +34,9 @@ from p2pledger.market.conditions.pools import cover_notes, require_no_pool_accou
 from p2pledger.market.conditions.powers import TABLE, Outcome
 from p2pledger.market.conditions.reorganisations import converting_asset
 from p2pledger.market.conditions.retired import missing, require_not_retired
+from p2pledger.market.feature import Catalogue
 from p2pledger.market.features.orders.limits import OrderLimits
-from p2pledger.market.features.orders.seizure import holdings_in, subject_of, take_all
+from p2pledger.market.features.orders.seizure import holdings_in, seize, subject_of
 from p2pledger.market.features.orders.sums import begin_summing
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.market.holdings.stop import STOP_KEY, MarketStop, current_stop
@@ -46,9 +47,11 @@ from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.orders import Appeal, Order, Power
 from p2pledger.primitives.market.parties import Role
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import Operation
 
-__all__ = ["RULES", "expire_order"]
+__all__ = ["expire_order"]
+
+if not TYPE_CHECKING:
+    __getattr__ = moved_names(__name__)
 
 _MOST_SPREAD: Final = 512
 """The maximum number of holdings in a freeze that does not catch later credits."""
@@ -74,6 +77,9 @@ class OrderRule:
                 unknown_party, unknown_account, unknown_asset, unknown_order, order_ended, out_of_reach (naming bucket
                 and power), order_short, order_too_wide, pool_account
     """
+
+    def __init__(self, catalogue: Catalogue) -> None:
+        self._catalogue = catalogue
 
     def must_sign(self, books: Books, operation: Order) -> Iterator[bytes]:
         yield operation.authority
@@ -123,7 +129,7 @@ class OrderRule:
             _freeze(books, place, identifier, order)
             limits.require_room(_require_order(books, identifier))
             return
-        effects = take_all(books, place, identifier, order, limits)
+        effects = seize(self._catalogue, books, place, identifier, order, limits)
         order = replace(_require_order(books, identifier), effects=effects)
         limits.require_room(order)
         books.put(OrderRow, identifier, order)
@@ -336,6 +342,3 @@ def expire_order(books: Books, place: BlockContext, reference: bytes) -> int:
     is_wide = order.party and not order.account and place.has(Gate.BOUNDED_ORDERS)
     accounts = sum(1 for _ in accounts_of(books, order.party)) if is_wide else 0
     return max(1, len(order.over)) + accounts // _ACCOUNTS_A_UNIT
-
-
-RULES: Final[Mapping[type[Operation], Rule[Any]]] = MappingProxyType({Order: OrderRule(), Appeal: AppealRule()})

@@ -1,6 +1,6 @@
 """Seizure: applies a clawback or forced transfer bucket by bucket, following ``conditions/powers.py``.
 
-``take_all`` visits the buckets in the sequence that the order names, and every spot in each. The outcomes are:
+``seize`` visits the buckets in the sequence that the order names, and every spot in each. The outcomes are:
 
     effective now                      the owner's own pending action (a queued payment) is cancelled; the units go to
                                        the target
@@ -22,8 +22,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from itertools import islice, product
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
+from p2pledger._moved import moved_names
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset
 from p2pledger.engine.ledger.tables import Asset
@@ -47,12 +48,11 @@ from p2pledger.market.conditions.orders import (
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.conditions.powers import TABLE, Outcome
 from p2pledger.market.conditions.programs import programs_last
-from p2pledger.market.feature import Encumbrancer
+from p2pledger.market.feature import Catalogue, Encumbrancer
 from p2pledger.market.features.orders.limits import OrderLimits
 from p2pledger.market.features.orders.shares import begin_seizing
 from p2pledger.market.holdings.buckets import FREE_SPOT, Spot, amount_in
 from p2pledger.market.holdings.movement import Cause, Movement, Purpose
-from p2pledger.market.lookup import encumbrancer_of
 from p2pledger.market.move import move
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
@@ -60,7 +60,10 @@ from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.orders import Order
 from p2pledger.primitives.reasons import Reason
 
-__all__ = ["holdings_in", "subject_of", "take_all", "take_free"]
+__all__ = ["holdings_in", "subject_of", "take_free"]
+
+if not TYPE_CHECKING:
+    __getattr__ = moved_names(__name__)
 
 _MOST_LOOKS: Final = 65_536
 """Most holdings that one order looks at: accounts times assets."""
@@ -88,8 +91,13 @@ def holdings_in(books: Books, order: OrderRow) -> Iterator[tuple[bytes, list[byt
             yield asset, holding
 
 
-def take_all(
-    books: Books, place: BlockContext, identifier: bytes, order: OrderRow, limits: OrderLimits | None = None
+def seize(
+    catalogue: Catalogue,
+    books: Books,
+    place: BlockContext,
+    identifier: bytes,
+    order: OrderRow,
+    limits: OrderLimits | None = None,
 ) -> tuple[Effect, ...]:
     """Takes what the order takes now, attaches it to what it has to wait for, and says what it did.
 
@@ -114,7 +122,7 @@ def take_all(
                     part = min(left, reserved - attached[account].get(spot, 0))
                     if not part or (part < 0 and is_exact):
                         continue
-                    part, prior = _reach(books, place, identifier, order, asset, account, spot, part, limits)
+                    part, prior = _reach(catalogue, books, place, identifier, order, asset, account, spot, part, limits)
                     if prior is not None:
                         for receiver in _receivers(books, order, account, asset, spot, prior):
                             waits.setdefault(receiver, []).append(Attachment(spot, part, reserved))
@@ -161,6 +169,7 @@ def _end_expired(books: Books, place: BlockContext, asset: bytes, account: bytes
 
 
 def _reach(
+    catalogue: Catalogue,
     books: Books,
     place: BlockContext,
     identifier: bytes,
@@ -185,7 +194,7 @@ def _reach(
                 return amount, None
         take_free(books, place, order, asset, account, amount, identifier)
         return amount, None
-    keeper = encumbrancer_of(books, spot)
+    keeper = catalogue.encumbrancer_of(books, spot)
     assert keeper is not None, "units are encumbered, and nothing keeps them"
     if keeper.withdraw is not None:
         keeper.withdraw(books, place, spot.reference)
