@@ -1,9 +1,22 @@
-"""Options that several commands share."""
+"""Options that several commands share, and the groups in which they recur.
+
+A group is a dataclass whose fields are options. A command declares it as one parameter, and receives one value::
+
+    @command
+    def show(asset: AssetArgument, query: Query) -> None: ...
+
+``Common`` is the group of every command that asks a node. ``shared/views.py`` has the groups of queries, and
+``shared/sending.py`` those of commands that send a transaction.
+"""
 
 from __future__ import annotations
 
+import inspect
+from collections.abc import Callable
+from dataclasses import dataclass, fields
+from functools import cache, wraps
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, Any, TypeVar, get_args, get_origin, get_type_hints
 
 import typer
 
@@ -25,5 +38,96 @@ InstitutionOption = Annotated[
 JsonOption = Annotated[bool, typer.Option("--json", help="One JSON object on stdout.")]
 CsvOption = Annotated[bool, typer.Option("--csv", help="The whole list as CSV on stdout.")]
 NodeOption = Annotated[str, typer.Option("--node", help="The node to query; by default any running one.")]
+DevSeedOption = Annotated[int | None, typer.Option("--seed", help="Derive DEV KEYS from this seed.")]
+GenesisHashOption = Annotated[
+    str, typer.Option("--genesis", metavar="HASH", help="The genesis hash; by default the cluster's.")
+]
+HostOption = Annotated[str, typer.Option("--host", help="The address to listen on.")]
+LimitOption = Annotated[int, typer.Option("--limit", min=1, max=1_000, help="Lines per page; --csv has all pages.")]
+NodeArgument = Annotated[str, typer.Argument(help="The node's name, such as VENUE-A.")]
+PortOption = Annotated[int, typer.Option("--port", min=0, max=65_535, help="The port; 0 picks a free one.")]
+ProfileEngineOption = Annotated[
+    str,
+    typer.Option("--engine", help="The consensus engine: simplex, pow, pos, dpos or poa; by default the profile's."),
+]
+ProfileOption = Annotated[
+    str, typer.Option("--profile", help="consortium (simplex), private (poa) or public (pow, with fees).")
+]
+ReadyFdOption = Annotated[int, typer.Option("--ready-fd", min=-1, max=2**31 - 1, hidden=True)]
+SecurityArgument = Annotated[str, typer.Argument(metavar="ASSET", help="The asset, such as CND100000017@CSDC.")]
+SignerArgument = Annotated[str, typer.Argument(metavar="WHO", help="The party or account that signs.")]
+SignerOption = Annotated[str, typer.Option("--by", metavar="MEMBER", help="The member that signs.")]
 
 DEFAULT_DIRECTORY = Path("p2pledger-cluster")
+
+_Result = TypeVar("_Result")
+
+
+@dataclass(frozen=True, slots=True)
+class Target:
+    """The cluster and the node that a command reaches. Every group of options derives from it."""
+
+    directory: DirectoryOption = DEFAULT_DIRECTORY
+    node: NodeOption = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Common(Target):
+    as_json: JsonOption = False
+
+
+class Only:
+    """In ``Annotated[Group, Only(...)]``: the fields that are options, in their order. The others keep defaults."""
+
+    def __init__(self, *names: str) -> None:
+        self.names = names
+
+
+def with_groups_expanded(function: Callable[..., _Result]) -> Callable[..., _Result]:
+    """Return the function with each group's options in place of its parameter, for Typer and for Python callers."""
+    try:
+        declared = inspect.signature(function, eval_str=True)
+    except NameError:  # If it is meant for Typer, Typer reports it.
+        return function
+    groups: dict[str, tuple[type, list[str]]] = {}
+    flat = []
+    for parameter in declared.parameters.values():
+        hint = parameter.annotation
+        group, only = get_args(hint)[:2] if get_origin(hint) is Annotated else (hint, None)
+        if Target in getattr(group, "__mro__", ()):
+            options = _options_of(group)
+            names = list(only.names if only else options)
+            groups[parameter.name] = group, names
+            flat += [options[name] for name in names]
+        else:
+            flat.append(parameter)
+    if not groups:
+        return function
+    signature = declared.replace(parameters=[each.replace(kind=each.POSITIONAL_OR_KEYWORD) for each in flat])
+
+    @wraps(function)
+    def run(*args: Any, **kwargs: Any) -> _Result:
+        given = signature.bind(*args, **kwargs).arguments
+        values = {
+            parameter: group(**{name: given.pop(name) for name in names if name in given})
+            for parameter, (group, names) in groups.items()
+        }
+        return function(**given, **values)
+
+    return with_signature(run, signature)
+
+
+def with_signature(function: Callable[..., _Result], signature: inspect.Signature) -> Callable[..., _Result]:
+    """Make Typer see this signature, whose annotations must be evaluated, and return the function."""
+    function.__signature__ = signature  # type: ignore[attr-defined]
+    function.__annotations__ = {name: each.annotation for name, each in signature.parameters.items()}
+    return function
+
+
+@cache
+def _options_of(group: type) -> dict[str, inspect.Parameter]:
+    hints, kind = get_type_hints(group, include_extras=True), inspect.Parameter.KEYWORD_ONLY
+    return {
+        each.name: inspect.Parameter(each.name, kind, default=each.default, annotation=hints[each.name])
+        for each in fields(group)
+    }

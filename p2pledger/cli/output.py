@@ -18,11 +18,11 @@ from contextvars import ContextVar
 from decimal import Decimal
 from functools import wraps
 from operator import itemgetter
-from typing import TYPE_CHECKING, Any, NoReturn, ParamSpec, TextIO, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any, NoReturn, TextIO, TypeAlias, TypeVar
 from unicodedata import combining, east_asian_width
 
 from p2pledger.cli.marks import marking, stale_field
-from p2pledger.cli.options import CsvOption
+from p2pledger.cli.options import CsvOption, with_groups_expanded, with_signature
 from p2pledger.client.api.references import TYPED
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError, leaves
 
@@ -45,7 +45,6 @@ __all__ = [
     "table",
 ]
 
-Parameters = ParamSpec("Parameters")
 Result = TypeVar("Result")
 Line = TypeVar("Line")
 Column: TypeAlias = tuple[str, Callable[[Line], object]]
@@ -294,6 +293,7 @@ def short_id(identifier: bytes, digits: int = 16) -> str:
 
 def list_command(function: Callable[..., None]) -> Callable[..., None]:
     """Like ``command``, and adds ``--csv``. Only ``print_list`` then writes to stdout; all else goes to stderr."""
+    function = with_groups_expanded(function)
 
     @wraps(function)
     def run(*args: Any, as_csv: bool = False, **kwargs: Any) -> None:
@@ -309,16 +309,15 @@ def list_command(function: Callable[..., None]) -> Callable[..., None]:
 
     signature = inspect.signature(function, eval_str=True)
     option = inspect.Parameter("as_csv", inspect.Parameter.KEYWORD_ONLY, default=False, annotation=CsvOption)
-    run.__signature__ = signature.replace(parameters=[*signature.parameters.values(), option])  # type: ignore[attr-defined]
-    run.__annotations__ = {**function.__annotations__, "as_csv": CsvOption}
-    return command(run)
+    return command(with_signature(run, signature.replace(parameters=[*signature.parameters.values(), option])))
 
 
-def command(function: Callable[Parameters, Result]) -> Callable[Parameters, Result]:
-    """Wrap a command, so that an error becomes a message and an exit code instead of a traceback."""
+def command(function: Callable[..., Result]) -> Callable[..., Result]:
+    """Wrap a command: its groups of options are expanded, and an error becomes a message and an exit code."""
+    function = with_groups_expanded(function)
 
     @wraps(function)
-    def run(*args: Parameters.args, **kwargs: Parameters.kwargs) -> Result:
+    def run(*args: Any, **kwargs: Any) -> Result:
         token = TYPED.set(kwargs)
         with marking(kwargs):
             try:

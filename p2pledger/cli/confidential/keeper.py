@@ -7,7 +7,7 @@ from typing import Annotated
 
 import typer
 
-from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption
+from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, HostOption, PortOption
 from p2pledger.cli.output import command
 
 
@@ -15,8 +15,8 @@ from p2pledger.cli.output import command
 def serve(
     keeper: Annotated[str, typer.Argument(help="The depository that keeps the pools' registers, such as CSDC.")],
     directory: DirectoryOption = DEFAULT_DIRECTORY,
-    host: Annotated[str, typer.Option("--host", help="The address to listen on.")] = "127.0.0.1",
-    port: Annotated[int, typer.Option("--port", min=0, max=65_535, help="The port; 0 picks a free one.")] = 0,
+    host: HostOption = "127.0.0.1",
+    port: PortOption = 0,
     address: Annotated[
         str, typer.Option("--address", metavar="HOST:PORT", help="The address for wallets, if it is another.")
     ] = "",

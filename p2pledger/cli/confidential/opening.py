@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
+from p2pledger.cli.options import DEFAULT_DIRECTORY, Common, DirectoryOption, GenesisHashOption, JsonOption, NodeOption
 from p2pledger.cli.output import command, counted, emit, say, short_id
 from p2pledger.cli.proofs.certificate import checked
 from p2pledger.cli.shared.views import LookOption
@@ -28,9 +28,8 @@ def open_transaction(
         list[Path] | None, typer.Option("--old-key", metavar="FILE", help="Also read with a replaced key. Repeatable.")
     ] = None,
     with_change: Annotated[bool, typer.Option("--with-change", help="Also disclose the payer's change.")] = False,
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
+    *,
+    common: Common,
 ) -> None:
     """Prove who traded how much in a confidential transaction. Anyone who knows the genesis can verify the file.
 
@@ -51,12 +50,12 @@ def open_transaction(
     from p2pledger.client.confidential.opening import check_opening
     from p2pledger.engine.storage.files import write_durably
 
-    remote = Remote(directory)
+    remote = Remote(common.directory)
     keypairs = [KeyFile.load(path).keypair for path in old_keys or ()]
     keypairs += remote.consortium.keypairs(party) if party else []
 
     async def run() -> bytes:
-        async with remote.connect(party, node) as client:
+        async with remote.connect(party, common.node) as client:
             if is_whole(transaction):
                 identifier = bytes.fromhex(transaction)
             else:
@@ -67,7 +66,7 @@ def open_transaction(
     opening = check_opening(data, remote.consortium.genesis.hash)
     if out is not None:
         write_durably(out, data, mode=0o600)
-    if as_json:
+    if common.as_json:
         emit("p2pledger.confidential.open/1", {"file": out and str(out), "bytes": len(data), **_values(opening)})
         return
     _print(opening)
@@ -78,9 +77,7 @@ def open_transaction(
 @command
 def verify(
     path: Annotated[Path, typer.Argument(metavar="FILE", help="The opening.")],
-    genesis: Annotated[
-        str, typer.Option("--genesis", metavar="HASH", help="The genesis hash; by default the cluster's.")
-    ] = "",
+    genesis: GenesisHashOption = "",
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     as_json: JsonOption = False,
 ) -> None:

@@ -9,15 +9,13 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from p2pledger.cli.confidential.shared import AssetArgument
-from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
+from p2pledger.cli.options import DEFAULT_DIRECTORY, Common, DirectoryOption, NodeOption
 from p2pledger.cli.output import command, emit, list_command, print_rows, say
-from p2pledger.cli.shared.draft_output import DraftOption
-from p2pledger.cli.shared.sending import TimeoutOption, send
+from p2pledger.cli.shared.sending import DraftSending
 
 if TYPE_CHECKING:
     from p2pledger.client.access.remote import Remote
     from p2pledger.client.confidential.oversight import RegisterEntry
-    from p2pledger.primitives.chain.transactions import Operation
     from p2pledger.primitives.market.confidential import PoolKey
     from p2pledger.primitives.responses.confidential import PoolLine
 
@@ -30,7 +28,7 @@ _Document = Annotated[
 
 
 @list_command
-def pools(directory: DirectoryOption = DEFAULT_DIRECTORY, node: NodeOption = "", as_json: JsonOption = False) -> None:
+def pools(common: Common) -> None:
     """List the pools, with their keepers and public totals.
 
     \b
@@ -40,14 +38,14 @@ def pools(directory: DirectoryOption = DEFAULT_DIRECTORY, node: NodeOption = "",
     from p2pledger.primitives.names import asset_text
     from p2pledger.primitives.text.amounts import amount_text
 
-    remote = Remote(directory)
-    found = _pools(remote, node).values()
+    remote = Remote(common.directory)
+    found = _pools(remote, common.node).values()
     rows = [
         (asset_text(pool.asset), pool.status, _name(remote, pool.keeper), pool.address, _name(remote, pool.regulator))
         for pool in found
     ]
     heads = ("asset", "status", "keeper", "address", "regulator")
-    if as_json:
+    if common.as_json:
         lines = [
             {**dict(zip(heads, row, strict=True)), "units": pool.units, "decimals": pool.decimals, "notes": pool.notes}
             for row, pool in zip(rows, found, strict=True)
@@ -81,11 +79,8 @@ def enable(
         str, typer.Option("--regulator-key", metavar="KEY", help="From 'confidential key', if its key is not here.")
     ] = "",
     keeper_key: Annotated[str, typer.Option("--keeper-key", metavar="KEY", help="The same for the keeper.")] = "",
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    timeout: TimeoutOption = 60.0,
-    as_json: JsonOption = False,
-    draft: DraftOption = None,
+    *,
+    sending: DraftSending,
 ) -> None:
     """Switch on confidential holdings of an asset, or change its regulator. Signed by issuer, keeper and regulator.
 
@@ -103,10 +98,10 @@ def enable(
     from p2pledger.primitives.market.confidential import OpenPool, PoolKey
     from p2pledger.primitives.names import asset_id
 
-    remote, named = Remote(directory), asset_id(asset)
+    remote, named = Remote(sending.directory), asset_id(asset)
 
     async def ask() -> tuple[bytes, bytes | None]:
-        async with remote.connect(node=node) as client:
+        async with remote.connect(node=sending.node) as client:
             await decimals_of(client, [named])
             return await keeper_of(client, named), await issuer_of(client, named)
 
@@ -115,7 +110,7 @@ def enable(
             hint = f"Let it run 'p2pledger confidential key {asset} {party}', and give that with {option} and --draft"
             raise InvalidInput(f"the key of {party} is not here", hint=hint, code="no_key")
         if not given:
-            return _next_key(remote, asset, party, node)
+            return _next_key(remote, asset, party, sending.node)
         if not re.fullmatch("[0-9a-fA-F]{256}", given):
             raise InvalidInput(f"the key of {party} is not one that 'confidential key' prints", code="bad_field")
         data = bytes.fromhex(given)
@@ -128,19 +123,11 @@ def enable(
         "note: a security's coupons and redemption money pass through the account of its keeper. "
         "Unless that money has a pool too, they are paid in public, which shows each holding"
     )
-    _send(remote, [keeper, issuer, regulator], [operation], node, timeout, as_json, draft)
+    sending.send(remote, [keeper, issuer, regulator], [], lambda _: [operation])
 
 
 @command
-def replace_key(
-    asset: AssetArgument,
-    party: _Reader,
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    timeout: TimeoutOption = 60.0,
-    as_json: JsonOption = False,
-    draft: DraftOption = None,
-) -> None:
+def replace_key(asset: AssetArgument, party: _Reader, sending: DraftSending) -> None:
     """Replace the key with which the keeper or the regulator reads new notes.
 
     It derives from the party's present signing key. If that was stolen, replace it first, and keep its file for older
@@ -152,21 +139,15 @@ def replace_key(
     from p2pledger.client.access.remote import Remote
     from p2pledger.primitives.market.confidential import ReplacePoolKey
 
-    remote = Remote(directory)
-    account, pool = remote.consortium.account(party), _pool(remote, asset, node)
+    remote = Remote(sending.directory)
+    account, pool = remote.consortium.account(party), _pool(remote, asset, sending.node)
     address = pool.address if account == pool.keeper else ""
-    operation = ReplacePoolKey(account, pool.asset, _next_key(remote, asset, party, node), address)
-    _send(remote, [party], [operation], node, timeout, as_json, draft)
+    operation = ReplacePoolKey(account, pool.asset, _next_key(remote, asset, party, sending.node), address)
+    sending.send(remote, [party], [], lambda _: [operation])
 
 
 @list_command
-def register(
-    asset: AssetArgument,
-    party: _Reader,
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
-) -> None:
+def register(asset: AssetArgument, party: _Reader, common: Common) -> None:
     """Show the owner and the amount of each note, opened on this machine with the keeper's or regulator's key.
 
     \b
@@ -175,12 +156,12 @@ def register(
     from p2pledger.client.access.remote import Remote
     from p2pledger.primitives.text.amounts import amount_text
 
-    remote = Remote(directory)
-    reader, pool = remote.consortium.account(party), _pool(remote, asset, node)
-    entries = _entries(remote, pool, reader, node)
+    remote = Remote(common.directory)
+    reader, pool = remote.consortium.account(party), _pool(remote, asset, common.node)
+    entries = _entries(remote, pool, reader, common.node)
     entries = sorted((each for each in entries if each.amount or each.key is None), key=lambda each: each.account)
     owners = [_name(remote, each.account) if each.account else "unknown" for each in entries]
-    if as_json:
+    if common.as_json:
         notes = [
             {
                 "note": each.line.id.hex(),
@@ -209,15 +190,7 @@ def register(
 
 @command
 def freeze(
-    asset: AssetArgument,
-    owner: _Owner,
-    approver: _Approver,
-    document: _Document = None,
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    timeout: TimeoutOption = 60.0,
-    as_json: JsonOption = False,
-    draft: DraftOption = None,
+    asset: AssetArgument, owner: _Owner, approver: _Approver, document: _Document = None, *, sending: DraftSending
 ) -> None:
     """Freeze an owner's present notes, without naming it on the ledger. Signed by the pool's regulator and another.
 
@@ -229,11 +202,11 @@ def freeze(
     from p2pledger.client.access.remote import Remote
     from p2pledger.primitives.market.confidential import FreezeNotes
 
-    remote = Remote(directory)
-    second, pool = remote.consortium.account(approver), _pool(remote, asset, node)
-    parts = _parts([entry.line.id for entry in _owned(remote, pool, owner, node)])
+    remote = Remote(sending.directory)
+    second, pool = remote.consortium.account(approver), _pool(remote, asset, sending.node)
+    parts = _parts([entry.line.id for entry in _owned(remote, pool, owner, sending.node)])
     orders = [FreezeNotes(pool.regulator, second, os.urandom(16), pool.asset, part, _hash(document)) for part in parts]
-    _send(remote, [_name(remote, pool.regulator), approver], orders, node, timeout, as_json, draft)
+    sending.send(remote, [_name(remote, pool.regulator), approver], [], lambda _: orders)
 
 
 @command
@@ -244,11 +217,8 @@ def release(
     order: Annotated[
         str, typer.Option("--order", metavar="ID", help="The freeze to lift, or its prefix, if there are several.")
     ] = "",
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    timeout: TimeoutOption = 60.0,
-    as_json: JsonOption = False,
-    draft: DraftOption = None,
+    *,
+    sending: DraftSending,
 ) -> None:
     """Lift a freeze from an owner's notes. Signed by the pool's regulator and another.
 
@@ -259,16 +229,16 @@ def release(
     from p2pledger.primitives.errors import InvalidInput
     from p2pledger.primitives.market.confidential import ReleaseNotes
 
-    remote = Remote(directory)
-    second, pool = remote.consortium.account(approver), _pool(remote, asset, node)
-    lines = [entry.line for entry in _owned(remote, pool, owner, node)]
+    remote = Remote(sending.directory)
+    second, pool = remote.consortium.account(approver), _pool(remote, asset, sending.node)
+    lines = [entry.line for entry in _owned(remote, pool, owner, sending.node)]
     freezes = sorted({each for line in lines for each in line.frozen_by if each.hex().startswith(order.lower())})
     if len(freezes) != 1:
         hint = f"Name one with --order: {', '.join(each.hex()[:8] for each in freezes)}" if freezes else ""
         raise InvalidInput(f"the notes of {owner} are under {len(freezes)} such freezes", hint=hint, code="usage")
     parts = _parts([line.id for line in lines if freezes[0] in line.frozen_by])
     orders = [ReleaseNotes(pool.regulator, second, pool.asset, freezes[0], part) for part in parts]
-    _send(remote, [_name(remote, pool.regulator), approver], orders, node, timeout, as_json, draft)
+    sending.send(remote, [_name(remote, pool.regulator), approver], [], lambda _: orders)
 
 
 @command
@@ -282,11 +252,8 @@ def claw_back(
         bool, typer.Option("--as-keeper", help="Prove the amounts with the keeper's key, for a new regulator.")
     ] = False,
     document: _Document = None,
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    timeout: TimeoutOption = 60.0,
-    as_json: JsonOption = False,
-    draft: DraftOption = None,
+    *,
+    sending: DraftSending,
 ) -> None:
     """Take units from an owner's notes, and pay them out in public. Signed by the pool's regulator and another.
 
@@ -299,13 +266,13 @@ def claw_back(
     from p2pledger.client.confidential.oversight import seizures
     from p2pledger.primitives.text.amounts import units_of
 
-    remote = Remote(directory)
+    remote = Remote(sending.directory)
     second, receiver = map(remote.consortium.account, (approver, target))
-    pool = _pool(remote, asset, node)
-    entries = _owned(remote, pool, owner, node, pool.keeper if as_keeper else b"")
+    pool = _pool(remote, asset, sending.node)
+    entries = _owned(remote, pool, owner, sending.node, pool.keeper if as_keeper else b"")
     units = units_of(amount, pool.decimals, asset) if amount else sum(entry.amount for entry in entries)
     orders = seizures(pool.asset, entries, units, (pool.regulator, second), receiver, _hash(document))
-    _send(remote, [_name(remote, pool.regulator), approver], orders, node, timeout, as_json, draft)
+    sending.send(remote, [_name(remote, pool.regulator), approver], [], lambda _: orders)
 
 
 def _name(remote: Remote, account: bytes) -> str:
@@ -391,15 +358,3 @@ def _hash(document: Path | None) -> bytes:
             return file_digest(file, "sha256").digest()
     except OSError as error:
         raise InvalidInput("the document cannot be read", where=str(document), why=error.strerror or "") from None
-
-
-def _send(
-    remote: Remote,
-    signers: Sequence[str],
-    operations: Sequence[Operation],
-    node: str,
-    timeout_s: float,
-    as_json: bool,
-    draft: Path | None,
-) -> None:
-    send(remote, signers, [], lambda _: operations, node, False, timeout_s, None, as_json, draft)

@@ -9,7 +9,7 @@ import typer
 from p2pledger.cli.confidential.shared import AssetArgument, OnceOption, report, settle, wallet_ledger
 from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
 from p2pledger.cli.output import command, emit, print_rows, say
-from p2pledger.cli.shared.sending import TimeoutOption
+from p2pledger.cli.shared.sending import PlainSending, TimeoutOption
 
 if TYPE_CHECKING:
     from p2pledger.client.access.remote import Remote
@@ -110,14 +110,7 @@ def lodge(
 
 
 @command
-def withdraw(
-    party: _Owner,
-    asset: AssetArgument,
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    timeout: TimeoutOption = 60.0,
-    as_json: JsonOption = False,
-) -> None:
+def withdraw(party: _Owner, asset: AssetArgument, sending: PlainSending) -> None:
     """Take all unfrozen notes out of a pool without the keeper. Everybody then sees their owner and amounts.
 
     \b
@@ -128,12 +121,12 @@ def withdraw(
     from p2pledger.client.access.remote import Remote
 
     async def run() -> list[Outcome]:
-        async with wallet_ledger(Remote(directory), [party], [], node) as ledger:
-            return await ledger.withdraw_notes(party, asset, timeout_s=timeout)
+        async with wallet_ledger(Remote(sending.directory), [party], [], sending.node) as ledger:
+            return await ledger.withdraw_notes(party, asset, timeout_s=sending.timeout)
 
     if not (outcomes := trio.run(run)):
         say(f"{party} has no unfrozen notes of {asset}")
-    report(outcomes, as_json=as_json)
+    report(outcomes, as_json=sending.as_json)
 
 
 def show_holdings(remote: Remote, member: str, node: str, *, as_json: bool, has_other_options: bool) -> None:

@@ -2,27 +2,21 @@
 
 from __future__ import annotations
 
-from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
 from p2pledger.cli.output import command, listing, say
-from p2pledger.cli.shared.views import AtOption, emit_statement, read_view, time_text
+from p2pledger.cli.shared.views import PublicQuery, emit_statement, time_text
 
 __all__ = ["capacity"]
 
 
 @command
-def capacity(
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
-    at: AtOption = "",
-) -> None:
+def capacity(query: PublicQuery) -> None:
     """Show the block limits. With elastic capacity, also show block usage, latency attestations and adjustments.
 
     \b
     Example: p2pledger network capacity
     """
-    answer, _ = read_view(directory, node, lambda client, names: client.capacity(), at=at)
-    if as_json:
+    answer, _ = query.read(lambda client, names: client.capacity())
+    if query.as_json:
         emit_statement("capacity", answer)
         return
     told = answer.statement

@@ -4,23 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Final, NamedTuple
+from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
-from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
-from p2pledger.cli.output import (
-    command,
-    counted,
-    emit,
-    list_command,
-    print_list,
-    say,
-)
-from p2pledger.cli.shared.draft_output import DraftOption, tell_draft, write_draft
+from p2pledger.cli.options import Common, Only, SignerOption
+from p2pledger.cli.output import command, counted, emit, list_command, print_list, say
+from p2pledger.cli.shared.draft_output import tell_draft, write_draft
 from p2pledger.cli.shared.names import account_named_by, known_names
 from p2pledger.cli.shared.risks import AcceptRiskOption, confirm, warn
-from p2pledger.cli.shared.sending import SimulateOption, TimeoutOption, finish, refuse_simulated_draft
+from p2pledger.cli.shared.sending import DraftSending, Sending, finish, refuse_simulated_draft
 from p2pledger.cli.shared.views import emit_statement, number_named, plain_of, read_view
 
 if TYPE_CHECKING:
@@ -44,7 +37,6 @@ _File = Annotated[
     Path | None, typer.Argument(metavar="[FILE]", help="The changes, in TOML (docs/operating/governance.md).")
 ]
 _Number = Annotated[str, typer.Argument(metavar="NUMBER", help="The proposal's number, or a prefix of its identifier.")]
-_By = Annotated[str, typer.Option("--by", metavar="MEMBER", help="The member that signs.")]
 _Set = Annotated[
     list[str] | None, typer.Option("--set", metavar="NAME=VALUE", help="A parameter to change, instead of a file.")
 ]
@@ -52,33 +44,19 @@ _Title = Annotated[str, typer.Option("--title", help="The proposal's title, if t
 _UnknownRules = Annotated[
     bool, typer.Option("--unknown-rules", help="Accept a rules version that this program cannot execute.")
 ]
-
-
-class _Sending(NamedTuple):
-    by: str
-    directory: Path
-    node: str
-    timeout_s: float
-    as_json: bool
-    draft: Path | None
-    simulate: bool = False
-    accept_risk: bool = False
+_Proposing = Annotated[Sending, Only("directory", "node", "simulate", "timeout", "as_json", "draft")]
 
 
 @app.command()
 @command
 def make(
-    by: _By,
+    by: SignerOption,
     file: _File = None,
     settings: _Set = None,
     title: _Title = "",
     unknown_rules: _UnknownRules = False,
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    simulate: SimulateOption = False,
-    timeout: TimeoutOption = 60.0,
-    as_json: JsonOption = False,
-    draft: DraftOption = None,
+    *,
+    sending: _Proposing,
     accept_risk: AcceptRiskOption = False,
 ) -> None:
     """Submit a proposal for a vote. Proposing does not count as voting for it.
@@ -96,7 +74,7 @@ def make(
             _require_known_rules(made.options)
         return made
 
-    _send(operation, _Sending(by, directory, node, timeout, as_json, draft, simulate, accept_risk))
+    _send(operation, by, sending, accept_risk=accept_risk)
 
 
 @app.command()
@@ -106,13 +84,10 @@ def vote(
     choice: Annotated[
         str, typer.Argument(metavar="VOTE", help="yes, no, abstain, or comma-separated options in order of preference.")
     ],
-    by: _By,
+    by: SignerOption,
     unknown_rules: _UnknownRules = False,
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    timeout: TimeoutOption = 60.0,
-    as_json: JsonOption = False,
-    draft: DraftOption = None,
+    *,
+    sending: DraftSending,
     accept_risk: AcceptRiskOption = False,
 ) -> None:
     """Vote on a proposal. Each member votes once.
@@ -125,7 +100,7 @@ def vote(
     from p2pledger.client.api.proposals import ranking_of
     from p2pledger.primitives.market.governance import CastVote
 
-    number = number_named(directory, node, "proposal", proposal)
+    number = number_named(sending.directory, sending.node, "proposal", proposal)
 
     async def operation(client: Client, account: bytes, names: Names) -> CastVote:
         told = (await client.proposal(number)).statement
@@ -134,20 +109,12 @@ def vote(
             _require_known_rules(told.options[at - 1] for at in takewhile(bool, ranking))
         return CastVote(account, told.proposal.id, ranking)
 
-    _send(operation, _Sending(by, directory, node, timeout, as_json, draft, accept_risk=accept_risk))
+    _send(operation, by, sending, accept_risk=accept_risk)
 
 
 @app.command()
 @command
-def withdraw(
-    proposal: _Number,
-    by: _By,
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    timeout: TimeoutOption = 60.0,
-    as_json: JsonOption = False,
-    draft: DraftOption = None,
-) -> None:
+def withdraw(proposal: _Number, by: SignerOption, sending: DraftSending) -> None:
     """Withdraw your own open proposal.
 
     \b
@@ -155,27 +122,18 @@ def withdraw(
     """
     from p2pledger.primitives.market.governance import WithdrawProposal
 
-    number = number_named(directory, node, "proposal", proposal)
+    number = number_named(sending.directory, sending.node, "proposal", proposal)
 
     async def operation(client: Client, account: bytes, names: Names) -> WithdrawProposal:
         return WithdrawProposal(account, (await client.proposal(number)).statement.proposal.id)
 
-    _send(operation, _Sending(by, directory, node, timeout, as_json, draft))
+    _send(operation, by, sending)
 
 
 @app.command()
 @command
 def decree(
-    by: _By,
-    file: _File = None,
-    settings: _Set = None,
-    title: _Title = "",
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    simulate: SimulateOption = False,
-    timeout: TimeoutOption = 60.0,
-    as_json: JsonOption = False,
-    draft: DraftOption = None,
+    by: SignerOption, file: _File = None, settings: _Set = None, title: _Title = "", *, sending: _Proposing
 ) -> None:
     """Make changes without a vote, as the designated operator.
 
@@ -189,7 +147,7 @@ def decree(
     async def operation(client: Client, account: bytes, names: Names) -> Decree:
         return written.decree(account, os.urandom(16), names)
 
-    _send(operation, _Sending(by, directory, node, timeout, as_json, draft, simulate))
+    _send(operation, by, sending)
 
 
 @app.command()
@@ -200,9 +158,8 @@ def show(
         bool, typer.Option("--wait", help="Wait until the proposal is in force; exit code 1 if it ends otherwise.")
     ] = False,
     timeout: Annotated[float, typer.Option("--timeout", min=0.1, help="The timeout of --wait, in seconds.")] = 600.0,
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
+    *,
+    common: Common,
 ) -> None:
     """Show the changes, the votes and the outcome of a proposal.
 
@@ -212,14 +169,14 @@ def show(
     from p2pledger.cli.governance.proposal_text import proposal_text
     from p2pledger.client.api.proposals import change_plain
 
-    number = number_named(directory, node, "proposal", proposal)
+    number = number_named(common.directory, common.node, "proposal", proposal)
 
     async def ask(client: Questions, names: Names) -> Viewed[ProposalStatement]:
         return await (_ended(client, number, timeout) if wait else client.proposal(number))
 
-    answer, names = read_view(directory, node, ask)
+    answer, names = read_view(common.directory, common.node, ask)
     told = answer.statement
-    if as_json:
+    if common.as_json:
         options = [
             {"name": option.name, "changes": [change_plain(change, names) for change in option.changes]}
             for option in told.options
@@ -237,7 +194,7 @@ def show(
 
 @app.command("list")
 @list_command
-def listed(directory: DirectoryOption = DEFAULT_DIRECTORY, node: NodeOption = "", as_json: JsonOption = False) -> None:
+def listed(common: Common) -> None:
     """List all proposals, decrees and changes made by node keys.
 
     \b
@@ -254,8 +211,8 @@ def listed(directory: DirectoryOption = DEFAULT_DIRECTORY, node: NodeOption = ""
             if not page.statement.next:
                 return page
 
-    answer, _ = read_view(directory, node, ask, lists="proposals")
-    if as_json:
+    answer, _ = read_view(common.directory, common.node, ask, lists="proposals")
+    if common.as_json:
         emit_statement("proposal.list", answer, lines=plain_of(tuple(lines)))
         return
     print_list(
@@ -368,7 +325,10 @@ def _carried(told: ProposalStatement, vote: CastVote) -> Sequence[Option]:
 
 def _send(
     operation_by: Callable[[Client, bytes, Names], Awaitable[Propose | Decree | CastVote | WithdrawProposal]],
-    how: _Sending,
+    by: str,
+    sending: Sending,
+    *,
+    accept_risk: bool = False,
 ) -> None:
     """Signs and sends the operation, and tells where its proposal stands then; or leaves it in a draft."""
 
@@ -381,38 +341,38 @@ def _send(
     from p2pledger.primitives.names import account_named, account_of_key
     from p2pledger.primitives.schema.forms import operation_name
 
-    refuse_simulated_draft(how.simulate, how.draft)
-    remote = Remote(how.directory)
+    refuse_simulated_draft(sending.simulate, sending.draft)
+    remote = Remote(sending.directory)
     members, nodes = remote.consortium.member_keys, remote.consortium.node_keys
 
     async def run() -> Draft | tuple[Ending, str, ProposalLine | None]:
-        async with remote.connect(node=how.node) as client:
+        async with remote.connect(node=sending.node) as client:
             names = await known_names(client, remote)
             # A seat without a member votes with its node key.
-            if how.by in nodes and names.party_name(account_named(how.by)) is None:
-                account, keys = account_of_key(nodes[how.by].public_key), nodes
+            if by in nodes and names.party_name(account_named(by)) is None:
+                account, keys = account_of_key(nodes[by].public_key), nodes
             else:
-                account, keys = account_named_by(names, how.by), members
+                account, keys = account_named_by(names, by), members
             operation = await operation_by(client, account, names)
-            await _confirm_risks(remote, client, operation, names, is_accepted=how.accept_risk or how.simulate)
-            if how.draft is not None:
-                return await write_draft(client, [operation], names, how.draft, account, None)
+            await _confirm_risks(remote, client, operation, names, is_accepted=accept_risk or sending.simulate)
+            if sending.draft is not None:
+                return await write_draft(client, [operation], names, sending.draft, account, None)
             payer, keypairs = await signed_by(client, [operation], keys.values(), names)
             transaction = await client.draft([operation], payer)
-            ending = await finish(client, transaction, keypairs, simulate=how.simulate, timeout_s=how.timeout_s)
+            ending = await finish(client, transaction, keypairs, simulate=sending.simulate, timeout_s=sending.timeout)
             called = operation_name(type(operation))
-            if ending.code or how.simulate:
+            if ending.code or sending.simulate:
                 return ending, called, None
             identifier = operation.id if isinstance(operation, Propose | Decree) else operation.proposal
             return ending, called, (await client.proposal(identifier=identifier)).statement.proposal
 
     result = trio.run(run)
     if not isinstance(result, tuple):
-        assert how.draft is not None, "a draft is made only where one is asked for"
-        tell_draft(result, how.draft, as_json=how.as_json)
+        assert sending.draft is not None, "a draft is made only where one is asked for"
+        tell_draft(result, sending.draft, as_json=sending.as_json)
         return
     ending, called, line = result
-    if how.as_json:
+    if sending.as_json:
         emit("p2pledger.proposal/1", {**ending.values, "number": line and line.number, "status": line and line.status})
     elif line is None:
         ending.tell(operation=called)

@@ -6,14 +6,11 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
 from p2pledger.cli.output import command, counted, listing, say
-from p2pledger.cli.shared.sending import MaxFeeOption, SimulateOption, TimeoutOption, send
-from p2pledger.cli.shared.views import AtOption, ReaderOption, emit_statement, read_view
+from p2pledger.cli.shared.sending import DirectSending, Sending
+from p2pledger.cli.shared.views import PublicQuery, ReaderOption, emit_statement, read_view
 
 if TYPE_CHECKING:
-    from pathlib import Path
-
     from p2pledger.client.access.remote import Remote
     from p2pledger.primitives.responses.views import Readers
     from p2pledger.primitives.schema.forms import Operation
@@ -30,21 +27,15 @@ KeepersArgument = Annotated[
 
 @app.command()
 @command
-def show(
-    reader: ReaderOption = "",
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
-    at: AtOption = "",
-) -> None:
+def show(reader: ReaderOption = "", *, query: PublicQuery) -> None:
     """Show whether the network is open, and your read access. It also lists the vote of each register keeper.
 
     \b
     Example: p2pledger network readers show --as broker-1
     """
-    answer, _ = read_view(directory, node, lambda client, names: client.readers(), reader, at=at)
+    answer, _ = read_view(query.directory, query.node, lambda client, names: client.readers(), reader, at=query.at)
     found = answer.statement
-    if as_json:
+    if query.as_json:
         emit_statement("readers", answer)
         return
     print(_told(found))
@@ -57,15 +48,7 @@ def show(
 
 @app.command()
 @command
-def close(
-    keepers: KeepersArgument = None,
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    simulate: SimulateOption = False,
-    timeout: TimeoutOption = 60.0,
-    max_fee: MaxFeeOption = None,
-    as_json: JsonOption = False,
-) -> None:
+def close(keepers: KeepersArgument = None, *, sending: DirectSending) -> None:
     """Vote to restrict each member to its own data.
 
     The network closes once more than half of the register keepers have voted for it, together or one by one, each with
@@ -78,20 +61,12 @@ def close(
     Examples: p2pledger network readers close
               p2pledger network readers close CSDC
     """
-    _decide(directory, node, keepers, True, simulate, timeout, max_fee, as_json)
+    _decide(keepers, True, sending)
 
 
 @app.command("open")
 @command
-def open_again(
-    keepers: KeepersArgument = None,
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    simulate: SimulateOption = False,
-    timeout: TimeoutOption = 60.0,
-    max_fee: MaxFeeOption = None,
-    as_json: JsonOption = False,
-) -> None:
+def open_again(keepers: KeepersArgument = None, *, sending: DirectSending) -> None:
     """Vote to let every member read everything.
 
     The network opens unless more than half of the register keepers still vote to keep it closed.
@@ -99,32 +74,23 @@ def open_again(
     \b
     Example: p2pledger network readers open CSDC
     """
-    _decide(directory, node, keepers, False, simulate, timeout, max_fee, as_json)
+    _decide(keepers, False, sending)
 
 
-def _decide(
-    directory: Path,
-    node: str,
-    named: list[str] | None,
-    closed: bool,
-    simulate: bool,
-    timeout_s: float,
-    max_fee: int | None,
-    as_json: bool,
-) -> None:
+def _decide(named: list[str] | None, closed: bool, sending: Sending) -> None:
     import trio
 
     from p2pledger.client.access.remote import Remote
 
-    remote = Remote(directory)
-    keepers = named or trio.run(_keepers_here, remote, node)
-    operations, signers = trio.run(_operations, remote, node, keepers, closed)
+    remote = Remote(sending.directory)
+    keepers = named or trio.run(_keepers_here, remote, sending.node)
+    operations, signers = trio.run(_operations, remote, sending.node, keepers, closed)
     if not operations:
         say(f"{' and '.join(keepers)} {'wants' if len(keepers) == 1 else 'want'} that already")
     else:
-        send(remote, signers, [], lambda decimals: operations, node, simulate, timeout_s, max_fee, as_json)
-    answer, _ = read_view(directory, node, lambda client, names: client.readers())
-    if as_json and not operations:
+        sending.send(remote, signers, [], lambda decimals: operations)
+    answer, _ = read_view(sending.directory, sending.node, lambda client, names: client.readers())
+    if sending.as_json and not operations:
         emit_statement("readers", answer)
     say(_told(answer.statement))
 

@@ -4,16 +4,16 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
+from dataclasses import asdict
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
+from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption, Only
 from p2pledger.cli.output import command, counted
-from p2pledger.cli.shared.draft_output import DraftOption
 from p2pledger.cli.shared.names import account_named_by
-from p2pledger.cli.shared.sending import TimeoutOption
+from p2pledger.cli.shared.sending import Sending
 from p2pledger.cli.shared.views import LookOption, WhoArgument, emit_statement, read_view, time_text, who_text
 from p2pledger.cli.trading.market import send_operation
 from p2pledger.primitives.errors import InvalidInput
@@ -27,6 +27,7 @@ __all__ = ["app"]
 
 app = typer.Typer(help="Replace lost or stolen keys.", no_args_is_help=True)
 
+_Sending = Annotated[Sending, Only("directory", "node", "timeout", "draft", "as_json")]
 ByOption = Annotated[list[str], typer.Option("--by", metavar="WHO", help="A signer; may be repeated.")]
 NewKeyOption = Annotated[
     list[str], typer.Option("--new-key", metavar="KEY", help="A public key, or its key file; may be repeated.")
@@ -74,11 +75,8 @@ def set_guardians(
         bool, typer.Option("--may-suspend", help="Let the guardians suspend your keys during the time lock.")
     ] = False,
     none: Annotated[bool, typer.Option("--none", help="Remove all guardians.")] = False,
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    timeout: TimeoutOption = 60.0,
-    draft: DraftOption = None,
-    as_json: JsonOption = False,
+    *,
+    sending: _Sending,
 ) -> None:
     """Set the guardians of an account. A later change takes effect only after the current time lock.
 
@@ -94,7 +92,7 @@ def set_guardians(
         "lock_hours": str(lock_hours),
         "may_suspend": str(may_suspend),
     }
-    _send("set_recovery", who, fields, directory, node, timeout, draft, as_json)
+    _send("set_recovery", who, fields, sending)
 
 
 @app.command()
@@ -105,11 +103,8 @@ def start(
     by: ByOption,
     keys_needed: NeededOption = 1,
     suspend: Annotated[bool, typer.Option("--suspend", help="Suspend the current keys immediately.")] = False,
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    timeout: TimeoutOption = 60.0,
-    draft: DraftOption = None,
-    as_json: JsonOption = False,
+    *,
+    sending: _Sending,
 ) -> None:
     """As guardians, replace an account's keys. The new keys take effect after the account's time lock.
 
@@ -117,7 +112,7 @@ def start(
     Example: p2pledger account recovery start broker-1 --new-key new.json --by CCDC --by CSDC
     """
     fields = {"guardians": _listed(by), "policy": _policy(new_key, keys_needed), "suspend": str(suspend)}
-    _send("start_recovery", who, fields, directory, node, timeout, draft, as_json)
+    _send("start_recovery", who, fields, sending)
 
 
 @app.command()
@@ -131,11 +126,8 @@ def order(
     ],
     keys_needed: NeededOption = 1,
     lock_hours: HoursOption = 72,
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    timeout: TimeoutOption = 60.0,
-    draft: DraftOption = None,
-    as_json: JsonOption = False,
+    *,
+    sending: _Sending,
 ) -> None:
     """As two regulators, replace an account's keys. The new keys take effect after a time lock.
 
@@ -150,20 +142,12 @@ def order(
         digest = file_digest(file, "sha256").hexdigest()
     fields = {"authority": by[0], "approver": by[1], "document": digest, "lock_hours": str(lock_hours)}
     fields["policy"] = _policy(new_key, keys_needed)
-    _send("order_recovery", who, fields, directory, node, timeout, draft, as_json)
+    _send("order_recovery", who, fields, sending)
 
 
 @app.command()
 @command
-def cancel(
-    who: WhoArgument,
-    by: ByOption,
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    timeout: TimeoutOption = 60.0,
-    draft: DraftOption = None,
-    as_json: JsonOption = False,
-) -> None:
+def cancel(who: WhoArgument, by: ByOption, sending: _Sending) -> None:
     """Cancel a pending recovery.
 
     The signers are the account and one guardian, or the threshold of guardians, or two regulators.
@@ -171,27 +155,18 @@ def cancel(
     \b
     Example: p2pledger account recovery cancel broker-1 --by broker-1 --by ICBC
     """
-    latest = _read(who, directory, node)[0].statement.latest
+    latest = _read(who, sending.directory, sending.node)[0].statement.latest
     if not latest or latest[0].status != "pending":
         why = f"the latest one is {latest[0].status}" if latest else ""
         raise InvalidInput(f"{who} has no pending recovery", why=why, code="no_recovery")
     fields = {"number": str(latest[0].number), "by": _listed(by)}
-    _send("cancel_recovery", who, fields, directory, node, timeout, draft, as_json)
+    _send("cancel_recovery", who, fields, sending)
 
 
-def _send(
-    operation: str,
-    who: str,
-    fields: dict[str, str],
-    directory: Path,
-    node: str,
-    timeout_s: float,
-    draft: Path | None,
-    as_json: bool,
-) -> None:
-    send_operation(operation, {"account": who, **fields}, None, directory, node, False, timeout_s, None, as_json, draft)
-    if not (draft or as_json):
-        show(who, directory, node)
+def _send(operation: str, who: str, fields: dict[str, str], sending: Sending) -> None:
+    send_operation(operation, {"account": who, **fields}, None, **asdict(sending))
+    if not (sending.draft or sending.as_json):
+        show(who, sending.directory, sending.node)
 
 
 def _read(who: str, directory: Path, node: str, reader: str = "") -> tuple[Viewed[Recovery], Names]:

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Final, TypeAlias
 
 import typer
 
-from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
+from p2pledger.cli.options import Common
 from p2pledger.cli.output import command, counted, emit, say, table
 from p2pledger.cli.shared.views import AtOption, read_view, state_of
 
@@ -29,28 +29,27 @@ def rulebook(
     since: Annotated[
         str, typer.Option("--since", metavar="HEIGHT|TIME", help="Print only the changes since this height or time.")
     ] = "",
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
+    *,
+    common: Common,
 ) -> None:
     """Print the rules in force, or how they have changed.
 
     \b
     Example: p2pledger network rulebook --since 1
     """
-    answer, _ = read_view(directory, node, lambda client, _: client.rulebook(), at=at)
+    answer, _ = read_view(common.directory, common.node, lambda client, _: client.rulebook(), at=at)
     sections = _sections(answer.statement)
     if not since:
         sections["messages"] = _message_versions()
-        if as_json:
+        if common.as_json:
             emit("p2pledger.rulebook/1", {**state_of(answer), "rules": sections})
         else:
             print("\n\n".join(_section_text(section, entries) for section, entries in sections.items()))
             say(f"the rules after height {answer.height}")
         return
-    earlier, _ = read_view(directory, node, lambda client, _: client.rulebook(), at=since)
+    earlier, _ = read_view(common.directory, common.node, lambda client, _: client.rulebook(), at=since)
     changes = list(_differences(_sections(earlier.statement), sections))
-    if as_json:
+    if common.as_json:
         emit("p2pledger.rulebook.difference/1", {**state_of(answer), "since": state_of(earlier), "changes": changes})
         return
     if changes:

@@ -12,9 +12,9 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from p2pledger.cli.governance.node_keys import tell_time_lock
-from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
+from p2pledger.cli.options import DEFAULT_DIRECTORY, Common, DirectoryOption, JsonOption
 from p2pledger.cli.output import command, counted, emit, say
-from p2pledger.cli.shared.sending import MaxFeeOption, SimulateOption, TimeoutOption, send
+from p2pledger.cli.shared.sending import DirectSending
 
 if TYPE_CHECKING:
     from p2pledger.client.access.consortium import Consortium
@@ -30,7 +30,7 @@ FileArgument = Annotated[Path, typer.Argument(help="The proposal file.")]
 
 @app.command()
 @command
-def show(directory: DirectoryOption = DEFAULT_DIRECTORY, node: NodeOption = "", as_json: JsonOption = False) -> None:
+def show(common: Common) -> None:
     """Show the current, scheduled and newest known rules version.
 
     \b
@@ -42,10 +42,10 @@ def show(directory: DirectoryOption = DEFAULT_DIRECTORY, node: NodeOption = "", 
     from p2pledger.cluster.rules import rules_standing
     from p2pledger.primitives.chain.activation import NEWEST_RULES, RULES_VERSIONS
 
-    remote = Remote(directory)
-    standing = trio.run(rules_standing, remote, node)
+    remote = Remote(common.directory)
+    standing = trio.run(rules_standing, remote, common.node)
     blocks = remote.consortium.genesis.parameters.epoch_blocks
-    if as_json:
+    if common.as_json:
         values = {
             "height": standing.height,
             "epoch": standing.epoch,
@@ -82,9 +82,8 @@ def propose(
             "--epoch", min=1, help="The epoch in which the version takes effect.", show_default="the one after the next"
         ),
     ] = None,
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
+    *,
+    common: Common,
 ) -> None:
     """Write a proposal for the next rules version. The file must not exist.
 
@@ -102,8 +101,8 @@ def propose(
     from p2pledger.primitives.chain.activation import NEWEST_RULES
     from p2pledger.primitives.errors import InvalidInput
 
-    remote = Remote(directory)
-    standing = trio.run(rules_standing, remote, node)
+    remote = Remote(common.directory)
+    standing = trio.run(rules_standing, remote, common.node)
     newest = max([standing.in_force, *(version for version, _ in standing.to_come)])
     if newest >= NEWEST_RULES:
         raise InvalidInput(
@@ -123,7 +122,7 @@ def propose(
     genesis = remote.consortium.genesis
     proposal = RulesProposal(genesis.network_id, NEWEST_RULES, earliest if epoch is None else epoch)
     proposal.save(file, fresh=True)
-    _show(proposal, file, remote.consortium, as_json)
+    _show(proposal, file, remote.consortium, common.as_json)
 
 
 @app.command()
@@ -157,12 +156,8 @@ def submit(
             "--payer", help="The member that submits and pays; by default CCDC. Unused under rules version 1."
         ),
     ] = "",
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    simulate: SimulateOption = False,
-    timeout: TimeoutOption = 60.0,
-    max_fee: MaxFeeOption = None,
-    as_json: JsonOption = False,
+    *,
+    sending: DirectSending,
 ) -> None:
     """Submit a proposal that a quorum has approved.
 
@@ -181,37 +176,31 @@ def submit(
     from p2pledger.primitives.chain.activation import rules_message
     from p2pledger.primitives.chain.versions import Gate
 
-    remote = Remote(directory)
+    remote = Remote(sending.directory)
     proposal = RulesProposal.load(file)
     require_network(proposal, file, remote.consortium)
     operation = proposal.operation()
-    standing: RulesStanding = trio.run(rules_standing, remote, node)
+    standing: RulesStanding = trio.run(rules_standing, remote, sending.node)
     if Gate.ACTIVATION_BY_OPERATION.applies(standing.in_force):
-        send(
-            remote,
-            [remote.payer(payer or "CCDC")],
-            [],
-            lambda decimals: [operation],
-            node,
-            simulate,
-            timeout,
-            max_fee,
-            as_json,
-        )
-        if not simulate:
-            tell_time_lock(remote, node, rules_message(proposal.network_id, proposal.version, proposal.epoch))
+        sending.send(remote, [remote.payer(payer or "CCDC")], [], lambda decimals: [operation])
+        if not sending.simulate:
+            tell_time_lock(remote, sending.node, rules_message(proposal.network_id, proposal.version, proposal.epoch))
         return
     if payer:
         say(f"--payer {payer} has no effect: under rules version 1 the nodes read a file, and no transaction is sent")
     require_quorum(proposal, standing)
-    names = [] if simulate else lay_out(proposal, directory)
+    names = [] if sending.simulate else lay_out(proposal, sending.directory)
     height = proposal.epoch * remote.consortium.genesis.parameters.epoch_blocks + 1
-    if as_json:
+    if sending.as_json:
         values = {"version": proposal.version, "epoch": proposal.epoch, "from_height": height, "nodes": names}
         emit("p2pledger.rules.submitted/1", values)
         return
     print(f"rules version {proposal.version} comes into force with height {height:,}")
-    say(f"the proposal would be copied to the nodes in {directory}" if simulate else f"read by {', '.join(names)}")
+    say(
+        f"the proposal would be copied to the nodes in {sending.directory}"
+        if sending.simulate
+        else f"read by {', '.join(names)}"
+    )
 
 
 def _show(proposal: RulesProposal, file: Path, consortium: Consortium, as_json: bool) -> None:

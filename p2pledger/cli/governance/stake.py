@@ -10,23 +10,14 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
-from p2pledger.cli.output import (
-    command,
-    counted,
-    emit,
-    list_command,
-    print_list,
-    print_rows,
-    say,
-)
-from p2pledger.cli.shared.sending import MaxFeeOption, SimulateOption, TimeoutOption, send
+from p2pledger.cli.options import Common
+from p2pledger.cli.output import command, counted, emit, list_command, print_list, print_rows, say
+from p2pledger.cli.shared.sending import DirectSending, Sending
 from p2pledger.cli.shared.views import line_of
 from p2pledger.cli.usage import native_money
 
 if TYPE_CHECKING:
     from p2pledger.primitives.chain.blocks import Header
-    from p2pledger.primitives.chain.transactions import Operation
 
 __all__ = ["app", "delegate", "delegates_app", "undelegate"]
 
@@ -49,10 +40,7 @@ def delegates() -> None:
 @app.command("show")
 @list_command
 def stake_show(
-    member: Annotated[str, typer.Argument(help="A member or a node; by default all.")] = "",
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
+    member: Annotated[str, typer.Argument(help="A member or a node; by default all.")] = "", *, common: Common
 ) -> None:
     """List stakes with their owner, amount, key and coin-age.
 
@@ -65,7 +53,7 @@ def stake_show(
     from p2pledger.engine.ledger.elections.pos import coin_age
     from p2pledger.engine.ledger.tables import Native, Stake, Table
 
-    remote = Remote(directory)
+    remote = Remote(common.directory)
     consortium, names = remote.consortium, remote.names
     wanted = set()
     if member:
@@ -75,7 +63,7 @@ def stake_show(
         return names.name_of(account) or account.hex()
 
     async def run() -> tuple[int, dict[int, dict[bytes, bytes]]]:
-        async with remote.connect(node=node) as client:
+        async with remote.connect(node=common.node) as client:
             return await table_rows(client, (Table.STAKES, Table.NATIVE))
 
     height, tables = trio.run(run)
@@ -101,7 +89,7 @@ def stake_show(
         for account, data in tables[Table.NATIVE].items()
         if not wanted or account in wanted
     }
-    if as_json:
+    if common.as_json:
         emit("p2pledger.stake/1", {"height": height, "stakes": lines, "free": free})
         return
     ages = consortium.genesis.engine == "pos"
@@ -126,43 +114,24 @@ def stake_show(
 
 @app.command("add")
 @command
-def stake_add(
-    member: MemberArgument,
-    amount: AmountArgument,
-    key: KeyArgument,
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    simulate: SimulateOption = False,
-    timeout: TimeoutOption = 60.0,
-    max_fee: MaxFeeOption = None,
-    as_json: JsonOption = False,
-) -> None:
+def stake_add(member: MemberArgument, amount: AmountArgument, key: KeyArgument, sending: DirectSending) -> None:
     """Stake native money on a block producer's key.
 
     \b
     Example: p2pledger network stake add broker-1 5000 VENUE-A
     """
-    _stake(directory, member, amount, key, node, simulate, timeout, max_fee, as_json)
+    _stake(member, amount, key, sending)
 
 
 @app.command("remove")
 @command
-def stake_remove(
-    member: MemberArgument,
-    stake: StakeArgument,
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    simulate: SimulateOption = False,
-    timeout: TimeoutOption = 60.0,
-    max_fee: MaxFeeOption = None,
-    as_json: JsonOption = False,
-) -> None:
+def stake_remove(member: MemberArgument, stake: StakeArgument, sending: DirectSending) -> None:
     """Withdraw a whole stake.
 
     \b
     Example: p2pledger network stake remove broker-1 ID
     """
-    _unstake(directory, member, stake, node, simulate, timeout, max_fee, as_json)
+    _unstake(member, stake, sending)
 
 
 @command
@@ -170,45 +139,29 @@ def delegate(
     member: MemberArgument,
     amount: AmountArgument,
     key: Annotated[str, typer.Argument(metavar="DELEGATE", help="A node's name, or a key of 64 hexadecimal digits.")],
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    simulate: SimulateOption = False,
-    timeout: TimeoutOption = 60.0,
-    max_fee: MaxFeeOption = None,
-    as_json: JsonOption = False,
+    sending: DirectSending,
 ) -> None:
     """Vote for a delegate with native money (dpos). The vote counts from the next election.
 
     \b
     Example: p2pledger network delegates vote broker-1 5000 VENUE-A
     """
-    _stake(directory, member, amount, key, node, simulate, timeout, max_fee, as_json)
+    _stake(member, amount, key, sending)
 
 
 @command
-def undelegate(
-    member: MemberArgument,
-    stake: StakeArgument,
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    simulate: SimulateOption = False,
-    timeout: TimeoutOption = 60.0,
-    max_fee: MaxFeeOption = None,
-    as_json: JsonOption = False,
-) -> None:
+def undelegate(member: MemberArgument, stake: StakeArgument, sending: DirectSending) -> None:
     """Withdraw a vote for a delegate, and its money (dpos).
 
     \b
     Example: p2pledger network delegates unvote broker-1 ID
     """
-    _unstake(directory, member, stake, node, simulate, timeout, max_fee, as_json)
+    _unstake(member, stake, sending)
 
 
 @delegates_app.command("show")
 @list_command
-def delegates_show(
-    directory: DirectoryOption = DEFAULT_DIRECTORY, node: NodeOption = "", as_json: JsonOption = False
-) -> None:
+def delegates_show(common: Common) -> None:
     """Show the delegates, their performance and their schedule.
 
     The schedule is recomputed from the state, and compared with the producers of this round's final blocks. Exit code 1
@@ -225,13 +178,13 @@ def delegates_show(
     from p2pledger.primitives.chain.blocks import Block
     from p2pledger.primitives.errors import InvalidInput
 
-    remote = Remote(directory)
+    remote = Remote(common.directory)
     consortium, parameters = remote.consortium, remote.consortium.genesis.parameters
     if consortium.genesis.engine != "dpos":
         raise InvalidInput(f"there are no delegates under {consortium.genesis.engine}", code="wrong_engine")
 
     async def run() -> tuple[int, dict[int, dict[bytes, bytes]], list[Header]]:
-        async with remote.connect(node=node) as client:
+        async with remote.connect(node=common.node) as client:
             height, tables = await table_rows(client, (Table.ENGINE, Table.STAKED, Table.EVIDENCE))
             headers: list[Header] = []
             first = max(1, height - parameters.delegates + 1)
@@ -263,7 +216,7 @@ def delegates_show(
         }
         for each in schedule.delegates
     ]
-    if as_json:
+    if common.as_json:
         emit(
             "p2pledger.delegates/1",
             {
@@ -301,52 +254,29 @@ def delegates_show(
         raise SystemExit(1)
 
 
-def _stake(
-    directory: Any,
-    member: str,
-    amount: int,
-    key: str,
-    node: str,
-    simulate: bool,
-    timeout_s: float,
-    max_fee: int | None,
-    as_json: bool,
-) -> None:
+def _stake(member: str, amount: int, key: str, sending: Sending) -> None:
     import os
 
     from p2pledger.client.access.remote import Remote
     from p2pledger.primitives.chain.transactions import Stake
 
-    remote = Remote(directory)
+    remote = Remote(sending.directory)
     operation = Stake(remote.consortium.account(member), amount, os.urandom(16), remote.names.node_key(key))
     identifier = operation.id.hex()
-
-    def operations(decimals: dict[bytes, int]) -> list[Operation]:
-        return [operation]
-
-    send(remote, [member], [], operations, node, simulate, timeout_s, max_fee, as_json, stake=identifier)
-    if not simulate:
+    sending.send(remote, [member], [], lambda decimals: [operation], stake=identifier)
+    if not sending.simulate:
         say(f"stake {identifier}")
 
 
-def _unstake(
-    directory: Any,
-    member: str,
-    stake: str,
-    node: str,
-    simulate: bool,
-    timeout_s: float,
-    max_fee: int | None,
-    as_json: bool,
-) -> None:
+def _unstake(member: str, stake: str, sending: Sending) -> None:
     from p2pledger.client.access.remote import Remote
     from p2pledger.primitives.chain.transactions import Unstake
     from p2pledger.primitives.errors import InvalidInput
 
-    remote = Remote(directory)
+    remote = Remote(sending.directory)
     if re.fullmatch(r"[0-9a-fA-F]{4,63}", stake):
-        stake = line_of(directory, node, "stake", stake).id.hex()
+        stake = line_of(sending.directory, sending.node, "stake", stake).id.hex()
     if not re.fullmatch(r"[0-9a-fA-F]{64}", stake):
         raise InvalidInput(f"{stake!r} is not the id of a stake", why="give 4 to 64 hexadecimal digits", code="bad_id")
     operation = Unstake(remote.consortium.account(member), bytes.fromhex(stake))
-    send(remote, [member], [], lambda decimals: [operation], node, simulate, timeout_s, max_fee, as_json)
+    sending.send(remote, [member], [], lambda decimals: [operation])

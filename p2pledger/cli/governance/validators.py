@@ -14,20 +14,10 @@ import typer
 
 from p2pledger._moved import moved_names
 from p2pledger.cli.governance.node_keys import tell_time_lock
-from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
-from p2pledger.cli.output import (
-    command,
-    counted,
-    emit,
-    list_command,
-    print_rows,
-    say,
-    short_id,
-    table,
-    wants_csv,
-)
+from p2pledger.cli.options import DEFAULT_DIRECTORY, Common, DirectoryOption, JsonOption
+from p2pledger.cli.output import command, counted, emit, list_command, print_rows, say, short_id, table, wants_csv
 from p2pledger.cli.shared.risks import AcceptRiskOption, confirm, warn
-from p2pledger.cli.shared.sending import MaxFeeOption, SimulateOption, TimeoutOption, send
+from p2pledger.cli.shared.sending import DirectSending
 
 if TYPE_CHECKING:
     from p2pledger.client.access.remote import Remote
@@ -45,7 +35,7 @@ FileArgument = Annotated[Path, typer.Argument(help="The proposal file.")]
 
 @app.command()
 @list_command
-def show(directory: DirectoryOption = DEFAULT_DIRECTORY, node: NodeOption = "", as_json: JsonOption = False) -> None:
+def show(common: Common) -> None:
     """Show the current and future validators, and equivocators.
 
     \b
@@ -56,10 +46,10 @@ def show(directory: DirectoryOption = DEFAULT_DIRECTORY, node: NodeOption = "", 
     from p2pledger.client.access.remote import Remote
     from p2pledger.cluster.validator_sets import validator_sets
 
-    remote = Remote(directory)
-    height, epoch, sets, culprits = trio.run(validator_sets, remote, node)
+    remote = Remote(common.directory)
+    height, epoch, sets, culprits = trio.run(validator_sets, remote, common.node)
     genesis = remote.consortium.genesis
-    if as_json:
+    if common.as_json:
         emit(
             "p2pledger.validators/1",
             {
@@ -103,9 +93,7 @@ def show(directory: DirectoryOption = DEFAULT_DIRECTORY, node: NodeOption = "", 
 
 @app.command()
 @list_command
-def attendance(
-    directory: DirectoryOption = DEFAULT_DIRECTORY, node: NodeOption = "", as_json: JsonOption = False
-) -> None:
+def attendance(common: Common) -> None:
     """Show each validator's made, missed and withheld proposals.
 
     The counts are one node's observations since its start. A leader's turn is excused if that node has no reason to
@@ -124,13 +112,13 @@ def attendance(
     from p2pledger.primitives.codec import Fields
 
     async def ask() -> tuple[str, Fields]:
-        async with Remote(directory).connect(node=node) as client:
+        async with Remote(common.directory).connect(node=common.node) as client:
             return client.node.name, Fields(await client.query("attendance"), what="attendance", count=3)
 
     asked, answer = trio.run(ask)
     since_ms, checks_proposals = answer.integer("since_ms"), bool(answer.integer("checks_proposals"))
     lines = [Attendance.decode(values) for values in answer.array("lines", most=4_096)]
-    if as_json:
+    if common.as_json:
         about = {"node": asked, "since_ms": since_ms, "checks_proposals": checks_proposals}
         validators = [{**asdict(line), "key": line.key.hex()} for line in lines]
         emit("p2pledger.validators.attendance/1", {**about, "validators": validators})
@@ -156,9 +144,8 @@ def propose(
         list[str] | None,
         typer.Option("--weight", metavar="NAME=WEIGHT", help="Change a validator's weight; may be repeated."),
     ] = None,
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
+    *,
+    common: Common,
     accept_risk: AcceptRiskOption = False,
 ) -> None:
     """Write a proposal to change the validator set. The file must not exist.
@@ -175,16 +162,16 @@ def propose(
     from p2pledger.market.features.validators.seats import EPOCHS_AHEAD
     from p2pledger.primitives.errors import InvalidInput
 
-    remote = Remote(directory)
+    remote = Remote(common.directory)
     genesis = remote.consortium.genesis
     if genesis.engine != "simplex":
         raise InvalidInput(f"this command cannot change the validators under {genesis.engine}", code="wrong_engine")
-    _, epoch, sets, _ = trio.run(validator_sets, remote, node)
+    _, epoch, sets, _ = trio.run(validator_sets, remote, common.node)
     seats = changed(sets[-1][1].members, add or [], remove or [], weight or [])
     proposal = Proposal(genesis.network_id, epoch + EPOCHS_AHEAD, seats)
-    _confirm_risks(proposal, remote, node, is_accepted=accept_risk, is_early=True)
+    _confirm_risks(proposal, remote, common.node, is_accepted=accept_risk, is_early=True)
     proposal.save(file, fresh=True)
-    _show(proposal, file, remote, as_json)
+    _show(proposal, file, remote, common.as_json)
 
 
 @app.command()
@@ -212,12 +199,8 @@ def approve(
 def submit(
     file: FileArgument,
     payer: Annotated[str, typer.Option("--payer", help="The member that submits the proposal.")] = "CCDC",
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    simulate: SimulateOption = False,
-    timeout: TimeoutOption = 60.0,
-    max_fee: MaxFeeOption = None,
-    as_json: JsonOption = False,
+    *,
+    sending: DirectSending,
     accept_risk: AcceptRiskOption = False,
 ) -> None:
     """Submit a proposal that a quorum has approved.
@@ -229,12 +212,12 @@ def submit(
     from p2pledger.cluster.proposal import Proposal
     from p2pledger.primitives.chain.transactions import approval_message
 
-    remote, proposal = Remote(directory), Proposal.load(file)
+    remote, proposal = Remote(sending.directory), Proposal.load(file)
     operation = proposal.operation()
-    _confirm_risks(proposal, remote, node, is_accepted=accept_risk or simulate)
-    send(remote, [remote.payer(payer)], [], lambda decimals: [operation], node, simulate, timeout, max_fee, as_json)
-    if not simulate:
-        tell_time_lock(remote, node, approval_message(proposal.network_id, proposal.epoch, proposal.seats))
+    _confirm_risks(proposal, remote, sending.node, is_accepted=accept_risk or sending.simulate)
+    sending.send(remote, [remote.payer(payer)], [], lambda decimals: [operation])
+    if not sending.simulate:
+        tell_time_lock(remote, sending.node, approval_message(proposal.network_id, proposal.epoch, proposal.seats))
 
 
 def _confirm_risks(proposal: Proposal, remote: Remote, node: str, *, is_accepted: bool, is_early: bool = False) -> None:

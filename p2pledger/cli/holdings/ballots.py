@@ -6,10 +6,9 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
 from p2pledger.cli.output import command, counted, list_command, print_list, say, short_id, table
 from p2pledger.cli.shared.names import account_named_by
-from p2pledger.cli.shared.views import AtOption, LookOption, day_text, emit_statement, read_view, time_text, who_text
+from p2pledger.cli.shared.views import Query, day_text, emit_statement, time_text, who_text
 from p2pledger.cli.trading.book_sending import sends
 from p2pledger.primitives.errors import InvalidInput
 
@@ -48,19 +47,12 @@ def cast(
 
 
 @list_command
-def votes(
-    asset: Annotated[str, typer.Argument(metavar="ASSET", help="A share class.")],
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
-    reader: LookOption = "",
-    at: AtOption = "",
-) -> None:
+def votes(asset: Annotated[str, typer.Argument(metavar="ASSET", help="A share class.")], query: Query) -> None:
     """List the holders' votes of a share class, the latest record date first."""
     from p2pledger.client.api.ballots import votes_of
 
-    answer, _ = read_view(directory, node, lambda client, _: votes_of(client, asset), reader, at=at, lists="votes")
-    if as_json:
+    answer, _ = query.read(lambda client, _: votes_of(client, asset), lists="votes")
+    if query.as_json:
         emit_statement("votes", answer)
         return
     print_list(
@@ -86,19 +78,12 @@ def _result_text(line: HoldersVote) -> str:
 
 
 @command
-def show(
-    vote: _VoteArgument,
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
-    reader: LookOption = "",
-    at: AtOption = "",
-) -> None:
+def show(vote: _VoteArgument, query: Query) -> None:
     """Show the terms, the count and the result of a holders' vote."""
     from p2pledger.client.api.ballots import vote_named, vote_of
 
-    answer, names = read_view(directory, node, lambda client, _: vote_named(client, vote), reader, at=at)
-    if as_json:
+    answer, names = query.read(lambda client, _: vote_named(client, vote))
+    if query.as_json:
         emit_statement("vote", answer)
         return
     line, count = answer.statement, vote_of(answer.statement)
@@ -138,11 +123,8 @@ def ballots(
     who: Annotated[
         str, typer.Argument(metavar="[WHO]", help="All votes of this party, cast or not.", show_default=False)
     ] = "",
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
-    reader: LookOption = "",
-    at: AtOption = "",
+    *,
+    query: Query,
 ) -> None:
     """List who voted how, or the votes that a party has as a holder, a customer or a proxy.
 
@@ -152,14 +134,10 @@ def ballots(
     from p2pledger.primitives.names import asset_text
     from p2pledger.primitives.text.amounts import amount_text
 
-    answer, names = read_view(
-        directory,
-        node,
-        lambda client, names: ballots_of(client, vote, account_named_by(names, who) if who else b""),
-        reader,
-        at=at,
+    answer, names = query.read(
+        lambda client, names: ballots_of(client, vote, account_named_by(names, who) if who else b"")
     )
-    if as_json:
+    if query.as_json:
         emit_statement("ballots", answer)
         return
 

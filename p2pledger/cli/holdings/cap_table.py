@@ -10,11 +10,11 @@ from typing import TYPE_CHECKING, Annotated, TypeVar
 
 import typer
 
-from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
+from p2pledger.cli.options import JsonOption, Only
 from p2pledger.cli.output import command, counted, emit, list_command, print_list, say, table, wants_csv
 from p2pledger.cli.shared.names import account_named_by, known_names
-from p2pledger.cli.shared.sending import TimeoutOption
-from p2pledger.cli.shared.views import AtOption, LookOption, asked_at, day_text, emit_statement, plain_of, who_text
+from p2pledger.cli.shared.sending import PlainSending
+from p2pledger.cli.shared.views import CurrentQuery, Query, asked_at, day_text, emit_statement, plain_of, who_text
 from p2pledger.primitives.errors import InvalidInput
 
 if TYPE_CHECKING:
@@ -25,35 +25,32 @@ if TYPE_CHECKING:
 
 _T = TypeVar("_T")
 
+_Query = Annotated[Query, Only("at", "directory", "node", "as_json", "reader")]
 CompanyArgument = Annotated[str, typer.Argument(metavar="COMPANY", help="The party that issues the shares.")]
 LabelArgument = Annotated[str, typer.Argument(metavar="LABEL", help="Its label, such as CS-1 or EC-1.")]
 
 
-def _with_client(
-    directory: Path, node: str, reader: str, company: str, work: Callable[[Client, bytes], Awaitable[_T]]
-) -> tuple[_T, Names]:
+def _with_client(query: Query, company: str, work: Callable[[Client, bytes], Awaitable[_T]]) -> tuple[_T, Names]:
     import trio
 
     from p2pledger.client.access.remote import Remote
 
     async def run() -> tuple[_T, Names]:
-        remote = Remote(directory)
-        async with remote.connect(reader, node) as client:
+        remote = Remote(query.directory)
+        async with remote.connect(query.reader, query.node) as client:
             names = await known_names(client, remote)
             return await work(client, account_named_by(names, company)), names
 
     return trio.run(run)
 
 
-def _read(
-    directory: Path, node: str, reader: str, company: str, at: str, ask: Callable[[Viewer, bytes], Awaitable[_T]]
-) -> tuple[_T, Names]:
+def _read(query: Query, company: str, ask: Callable[[Viewer, bytes], Awaitable[_T]]) -> tuple[_T, Names]:
     """A date is answered from the journal, which reaches into imported history; else an index answers."""
     from p2pledger.client.api.client import RequestFailed
     from p2pledger.client.api.index import read_moment
     from p2pledger.services.ocf.replay import replayed
 
-    kind, day = read_moment(at) if at else ("", 0)
+    kind, day = read_moment(query.at) if query.at else ("", 0)
 
     async def work(client: Client, account: bytes) -> _T:
         unreadable: RequestFailed | None = None
@@ -64,14 +61,14 @@ def _read(
                 if error.code not in ("not_entitled", "pruned"):
                     raise
                 unreadable = error
-        async with asked_at(client, at) as asked:
+        async with asked_at(client, query.at) as asked:
             try:
                 return await ask(asked, account)
             except RequestFailed as error:
                 # Only the journal has the days before an import.
                 raise unreadable if unreadable and error.code == "unknown_company" else error from None
 
-    return _with_client(directory, node, reader, company, work)
+    return _with_client(query, company, work)
 
 
 def _number(text: str | Decimal) -> str:
@@ -86,11 +83,8 @@ def _percent(part: str | Decimal, whole: str) -> str:
 def show(
     company: CompanyArgument,
     certificates: Annotated[bool, typer.Option("--certificates", help="List each live certificate instead.")] = False,
-    at: AtOption = "",
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
-    reader: LookOption = "",
+    *,
+    query: _Query,
 ) -> None:
     """Show who owns a company, outstanding and fully diluted.
 
@@ -103,8 +97,8 @@ def show(
     """
     from p2pledger.client.api.cap_table import cap_table_of
 
-    answer, names = _read(directory, node, reader, company, at, cap_table_of)
-    if as_json:
+    answer, names = _read(query, company, cap_table_of)
+    if query.as_json:
         return emit_statement("cap_table", answer)
     found = answer.statement
     classes = {each.asset: each.name for each in found.classes}
@@ -168,15 +162,7 @@ def _classes(found: CapTable) -> str:
 
 
 @list_command
-def chain(
-    company: CompanyArgument,
-    label: LabelArgument,
-    at: AtOption = "",
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
-    reader: LookOption = "",
-) -> None:
+def chain(company: CompanyArgument, label: LabelArgument, query: _Query) -> None:
     """Show a share certificate with all that it comes from, and all that have come from it.
 
     \b
@@ -184,10 +170,8 @@ def chain(
     """
     from p2pledger.client.api.cap_table import chain_of
 
-    answer, names = _read(
-        directory, node, reader, company, at, lambda source, account: chain_of(source, account, label)
-    )
-    if as_json:
+    answer, names = _read(query, company, lambda source, account: chain_of(source, account, label))
+    if query.as_json:
         return emit_statement("certificate_chain", answer)
     print_list(
         answer.statement.lines,
@@ -207,14 +191,7 @@ def chain(
 
 
 @list_command
-def grants(
-    company: CompanyArgument,
-    at: AtOption = "",
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
-    reader: LookOption = "",
-) -> None:
+def grants(company: CompanyArgument, query: _Query) -> None:
     """List a company's open option grants, and how much of each has vested.
 
     \b
@@ -223,8 +200,8 @@ def grants(
     from p2pledger.client.api.cap_table import grants_of
     from p2pledger.primitives.names import asset_text
 
-    answer, names = _read(directory, node, reader, company, at, grants_of)
-    if as_json:
+    answer, names = _read(query, company, grants_of)
+    if query.as_json:
         return emit_statement("option_grants", answer)
     return print_list(
         answer.statement.lines,
@@ -243,15 +220,7 @@ def grants(
 
 
 @list_command
-def vesting(
-    company: CompanyArgument,
-    label: LabelArgument,
-    at: AtOption = "",
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
-    reader: LookOption = "",
-) -> None:
+def vesting(company: CompanyArgument, label: LabelArgument, query: _Query) -> None:
     """Show the past and future instalments of a grant.
 
     \b
@@ -259,8 +228,8 @@ def vesting(
     """
     from p2pledger.client.api.cap_table import vesting_of
 
-    answer, _ = _read(directory, node, reader, company, at, lambda source, account: vesting_of(source, account, label))
-    if as_json:
+    answer, _ = _read(query, company, lambda source, account: vesting_of(source, account, label))
+    if query.as_json:
         return emit_statement("grant_vesting", answer)
     found, grant = answer.statement, answer.statement.grant
     print_list(
@@ -279,13 +248,7 @@ def vesting(
 
 
 @list_command
-def history(
-    company: CompanyArgument,
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
-    reader: LookOption = "",
-) -> None:
+def history(company: CompanyArgument, query: CurrentQuery) -> None:
     """List every change of a company's cap table, imported ones included.
 
     \b
@@ -293,8 +256,8 @@ def history(
     """
     from p2pledger.client.api.cap_table import journal_of
 
-    lines, names = _with_client(directory, node, reader, company, journal_of)
-    if as_json:
+    lines, names = _with_client(query, company, journal_of)
+    if query.as_json:
         return emit("p2pledger.cap_table_journal/1", {"lines": [plain_of(line) for line in lines]})
     return print_list(
         lines,
@@ -354,10 +317,8 @@ def import_package(
         list[str] | None, typer.Option(metavar="ASSET", help="The money of exercise prices, if a currency has several.")
     ] = None,
     dry_run: Annotated[bool, typer.Option("--dry-run", help="Check everything; send nothing.")] = False,
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    timeout: TimeoutOption = 60.0,
-    as_json: JsonOption = False,
+    *,
+    sending: PlainSending,
 ) -> None:
     """Import a company with its history from the Open Cap Table Format.
 
@@ -372,18 +333,18 @@ def import_package(
 
     report = import_package_sync(
         path,
-        directory,
+        sending.directory,
         company=company,
         register=register,
         parties=_pairs("--party", party),
         isins=_pairs("--isin", isin),
         money=money or (),
         dry_run=dry_run,
-        node=node,
-        timeout_s=timeout,
+        node=sending.node,
+        timeout_s=sending.timeout,
         progress=Progress(),
     )
-    if as_json:
+    if sending.as_json:
         return emit("p2pledger.cap_table_import/1", asdict(report))
     for prefix, lines in (("warning", report.warnings), ("not kept", report.omitted)):
         for line in lines:
@@ -406,10 +367,7 @@ def import_package(
 def export_package(
     company: CompanyArgument,
     path: Annotated[Path, typer.Argument(help="A new folder, or NAME.zip.")],
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
-    reader: LookOption = "",
+    query: CurrentQuery,
 ) -> None:
     """Export a company with its whole history in the Open Cap Table Format 1.2.
 
@@ -418,8 +376,8 @@ def export_package(
     """
     from p2pledger.services import ocf
 
-    done, _ = _with_client(directory, node, reader, company, lambda client, of: ocf.export_package(client, of, path))
-    if as_json:
+    done, _ = _with_client(query, company, lambda client, of: ocf.export_package(client, of, path))
+    if query.as_json:
         emit("p2pledger.cap_table_export/1", {"path": str(path), **asdict(done)})
     else:
         print(f"wrote {path}: {counted(len(done.files), 'file')} from {done.entries:,} entries of the journal")

@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Annotated, Final
+from typing import TYPE_CHECKING, Final
 
-import typer
-
-from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
+from p2pledger.cli.options import SecurityArgument
 from p2pledger.cli.output import command, counted, emit, list_command, print_list, say, short_id
-from p2pledger.cli.shared.views import AtOption, LookOption, plain_of, read_view, time_of, who_text
+from p2pledger.cli.shared.views import Query, plain_of, time_of, who_text
 from p2pledger.client.api.paging import all_pages
 
 if TYPE_CHECKING:
@@ -22,21 +20,15 @@ _PAGE: Final = 1_000
 
 
 @list_command
-def parties(
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
-    reader: LookOption = "",
-    at: AtOption = "",
-) -> None:
+def parties(query: Query) -> None:
     """List all parties by name, with their roles, countries and LEIs."""
 
     async def ask(client: Questions, names: Names) -> tuple[list[DirectoryLine], dict[str, object]]:
         found = await all_pages(client.directory, key=lambda line: line.name.casefold())
         return [line for line in found.statement.lines if line.name], {"height": found.height, **time_of(client)}
 
-    (lines, state), _ = read_view(directory, node, ask, reader, at=at)
-    if as_json:
+    (lines, state), _ = query.read(ask)
+    if query.as_json:
         emit("p2pledger.parties/1", {**state, "lines": plain_of(tuple(lines))})
         return
     print_list(
@@ -51,13 +43,7 @@ def parties(
 
 
 @list_command
-def assets(
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
-    reader: LookOption = "",
-    at: AtOption = "",
-) -> None:
+def assets(query: Query) -> None:
     """List all securities and kinds of money, with their issuers and outstanding amounts."""
     from p2pledger.primitives.names import AssetKind, asset_text
     from p2pledger.primitives.text.amounts import amount_text
@@ -70,8 +56,8 @@ def assets(
             if len(page.lines) < _PAGE:
                 return lines, {"height": page.height, **time_of(client)}
 
-    (lines, state), names = read_view(directory, node, ask, reader, at=at)
-    if as_json:
+    (lines, state), names = query.read(ask)
+    if query.as_json:
         emit("p2pledger.assets/1", {**state, "lines": plain_of(tuple(lines))})
         return
     print_list(
@@ -86,14 +72,7 @@ def assets(
 
 
 @command
-def show_asset(
-    asset: Annotated[str, typer.Argument(metavar="ASSET", help="The asset, such as CND100000017@CSDC.")],
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
-    reader: LookOption = "",
-    at: AtOption = "",
-) -> None:
+def show_asset(asset: SecurityArgument, query: Query) -> None:
     """Show an asset with its reference data: status, governing law and the hashes of its legal documents.
 
     \b
@@ -118,7 +97,7 @@ def show_asset(
         row = dict((await client.rows(InstrumentRow.table, after=before, limit=1)).lines).get(wanted)
         return page.lines[0], InstrumentRow.decode(row) if row else None, {"height": page.height, **time_of(client)}
 
-    (line, row, state), names = read_view(directory, node, ask, reader, at=at, asset=wanted)
+    (line, row, state), names = query.read(ask, asset=wanted)
     facts = {
         "asset": asset_text(wanted),
         "name": line.name,
@@ -141,7 +120,7 @@ def show_asset(
             "governing_law": row.governing_law,
         }
     documents = [each.hex() for each in row.documents] if row else []
-    if as_json:
+    if query.as_json:
         description = {**described, "documents": documents} if row else None
         emit("p2pledger.asset.show/1", {**state, **facts, "description": description})
         return

@@ -6,9 +6,8 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
 from p2pledger.cli.output import command
-from p2pledger.cli.shared.views import AtOption, LookOption, emit_statement, read_view, time_text
+from p2pledger.cli.shared.views import Query, emit_statement, time_text
 from p2pledger.primitives.codec import U64_MAX
 
 if TYPE_CHECKING:
@@ -20,11 +19,7 @@ if TYPE_CHECKING:
 @command
 def secret(
     escrow: Annotated[str, typer.Argument(metavar="ESCROW", help="The escrow's identifier, or a unique prefix of it.")],
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
-    reader: LookOption = "",
-    at: AtOption = "",
+    query: Query,
 ) -> None:
     """Show the status of a hash-locked escrow, and its secret once it is claimed or fulfilled (rules version 5)."""
     from p2pledger.client.api.references import identifier_named
@@ -32,8 +27,8 @@ def secret(
     async def ask(client: Questions, _: Names) -> Viewed[HashLock]:
         return await client.hash_lock(await identifier_named(client, "escrow", escrow))
 
-    answer, _ = read_view(directory, node, ask, reader, at=at)
-    if as_json:
+    answer, _ = query.read(ask)
+    if query.as_json:
         emit_statement("hash_lock", answer)
         return
     lock = answer.statement

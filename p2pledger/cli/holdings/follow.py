@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from p2pledger.cli.options import DEFAULT_DIRECTORY, CsvOption, DirectoryOption, JsonOption, NodeOption
+from p2pledger.cli.options import DEFAULT_DIRECTORY, Common, CsvOption, DirectoryOption, NodeOption
 from p2pledger.cli.output import command, emit, print_csv
 from p2pledger.cli.shared.views import ReaderOption, WhoArgument
 
@@ -109,7 +109,7 @@ def plain_event(event: Event) -> dict[str, Any]:
 
 
 @command
-def index(directory: DirectoryOption = DEFAULT_DIRECTORY, node: NodeOption = "", as_json: JsonOption = False) -> None:
+def index(common: Common) -> None:
     """Show which node has an index, its height, and its size on disk."""
     import trio
 
@@ -117,12 +117,12 @@ def index(directory: DirectoryOption = DEFAULT_DIRECTORY, node: NodeOption = "",
     from p2pledger.client.api.index import index_of
 
     async def run() -> tuple[str, IndexStatus]:
-        async with Remote(directory).connect(node=node) as client:
+        async with Remote(common.directory).connect(node=common.node) as client:
             found = await index_of(client)
             return found.node.name, await found.index_status()
 
     name, status = trio.run(run)
-    if as_json:
+    if common.as_json:
         values = {"node": name, "height": status.height, "final_height": status.final_height}
         emit("p2pledger.cluster.index/1", {**values, "size_bytes": status.size_bytes})
         return

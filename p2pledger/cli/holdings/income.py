@@ -2,28 +2,12 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING
 
-import typer
-
-from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
-from p2pledger.cli.output import (
-    counted,
-    list_command,
-    print_list,
-    say,
-)
+from p2pledger.cli.options import SecurityArgument
+from p2pledger.cli.output import counted, list_command, print_list, say
 from p2pledger.cli.shared.names import account_named_by
-from p2pledger.cli.shared.views import (
-    AtOption,
-    LookOption,
-    WhoArgument,
-    day_text,
-    emit_statement,
-    read_view,
-    time_text,
-    who_text,
-)
+from p2pledger.cli.shared.views import PublicQuery, Query, WhoArgument, day_text, emit_statement, time_text, who_text
 
 if TYPE_CHECKING:
     from p2pledger.primitives.responses.views import ActionLine, IncomeLine
@@ -33,11 +17,8 @@ __all__ = ["actions", "income"]
 
 @list_command
 def actions(
-    asset: Annotated[str, typer.Argument(metavar="ASSET", help="The asset, such as CND100000017@CSDC.")],
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
-    at: AtOption = "",
+    asset: SecurityArgument,
+    query: PublicQuery,
 ) -> None:
     """List an asset's corporate actions, with their dates and next steps.
 
@@ -48,8 +29,8 @@ def actions(
     from p2pledger.primitives.text.amounts import amount_text
 
     named = asset_id(asset)
-    answer, _ = read_view(directory, node, lambda client, names: client.actions(named), at=at, asset=named)
-    if as_json:
+    answer, _ = query.read(lambda client, names: client.actions(named), asset=named)
+    if query.as_json:
         emit_statement("actions", answer)
         return
 
@@ -84,14 +65,7 @@ def actions(
 
 
 @list_command
-def income(
-    who: WhoArgument,
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
-    reader: LookOption = "",
-    at: AtOption = "",
-) -> None:
+def income(who: WhoArgument, query: Query) -> None:
     """List the announced, unpaid interest and dividends on a party's holdings.
 
     \b
@@ -100,10 +74,8 @@ def income(
     from p2pledger.primitives.names import asset_text
     from p2pledger.primitives.text.amounts import amount_text
 
-    answer, names = read_view(
-        directory, node, lambda client, names: client.income(account_named_by(names, who)), reader, at=at
-    )
-    if as_json:
+    answer, names = query.read(lambda client, names: client.income(account_named_by(names, who)))
+    if query.as_json:
         emit_statement("income", answer)
         return
 

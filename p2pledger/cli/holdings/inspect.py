@@ -6,17 +6,8 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
-from p2pledger.cli.output import (
-    command,
-    counted,
-    emit,
-    list_command,
-    print_rows,
-    say,
-    table,
-)
-from p2pledger.cli.shared.views import AtOption, LookOption, asked_at, number_named, time_of, who_text
+from p2pledger.cli.output import command, counted, emit, list_command, print_rows, say, table
+from p2pledger.cli.shared.views import CurrentQuery, Query, asked_at, number_named, time_of, who_text
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -39,11 +30,7 @@ def block() -> None:
 @list_command
 def holdings(
     member: Annotated[str, typer.Argument(help="A member's name, such as broker-1.")],
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
-    reader: LookOption = "",
-    at: AtOption = "",
+    query: Query,
     confidential: Annotated[
         bool, typer.Option("--confidential", help="Show its confidential notes instead; needs its key.")
     ] = False,
@@ -60,22 +47,27 @@ def holdings(
     from p2pledger.primitives.names import asset_text
     from p2pledger.primitives.text.amounts import amount_text
 
-    remote = Remote(directory)
+    remote = Remote(query.directory)
     if confidential:
         from p2pledger.cli.confidential.wallet import show_holdings
 
-        show_holdings(remote, member, node, as_json=as_json, has_other_options=bool(at or reader))
+        show_holdings(
+            remote, member, query.node, as_json=query.as_json, has_other_options=bool(query.at or query.reader)
+        )
         return
     account = remote.consortium.account(member)
 
     async def run() -> tuple[HoldingsAnswer, dict[bytes, int], dict[str, str], dict[str, int]]:
-        async with remote.connect(reader or remote.if_here(member), node) as client, asked_at(client, at) as asked:
+        async with (
+            remote.connect(query.reader or remote.if_here(member), query.node) as client,
+            asked_at(client, query.at) as asked,
+        ):
             answer = await asked.holdings(account)
             decimals = await decimals_of(client, [line.asset for line in answer.lines])
-            return answer, decimals, time_of(asked), {} if at else await _native_money(client, account)
+            return answer, decimals, time_of(asked), {} if query.at else await _native_money(client, account)
 
     answer, decimals, time, native = trio.run(run)
-    if as_json:
+    if query.as_json:
         emit(
             "p2pledger.holdings/1",
             {
@@ -130,10 +122,7 @@ def show(
     block: Annotated[
         str, typer.Argument(metavar="HEIGHT", help="The block's height; with an index also a prefix of its identifier.")
     ],
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
-    reader: LookOption = "",
+    query: CurrentQuery,
 ) -> None:
     """Print a block with its operations and settled movements.
 
@@ -150,12 +139,12 @@ def show(
     from p2pledger.primitives.reasons import Reason
     from p2pledger.primitives.text.amounts import amount_text
 
-    height = number_named(directory, node, "block", block, reader)
-    remote = Remote(directory)
+    height = number_named(query.directory, query.node, "block", block, query.reader)
+    remote = Remote(query.directory)
     consortium = remote.consortium
 
     async def run() -> tuple[BlockAnswer, Block, int, list[Ended], Names, list[SettledLine]]:
-        async with remote.connect(reader, node) as client:
+        async with remote.connect(query.reader, query.node) as client:
             answer = await client.block(height)
             found = Block.decode(answer.block)
             before_ms = 0
@@ -191,7 +180,7 @@ def show(
     ]
     header = found.header
     seat = names.node_name(header.proposer) if height else "nobody"
-    if as_json:
+    if query.as_json:
         emit(
             "p2pledger.block/1",
             {
@@ -217,7 +206,7 @@ def show(
     print(f"proposer   {seat}, view {header.view}")
     since = _moment(before_ms) if before_ms else "a pruned block"
     print(f"time span  after {since} to {_moment(header.time_ms)}" if found.height else "time span  none")
-    part = f" for {reader or 'you'}" if found.digests and not answer.codes else ""
+    part = f" for {query.reader or 'you'}" if found.digests and not answer.codes else ""
     content = f"{counted(len(found.digests), 'batch', 'batches')}, {counted(len(transactions), 'transaction')}{part}"
     print(f"content    {content}")
     if rows:

@@ -6,9 +6,8 @@ from typing import Annotated, Any
 
 import typer
 
-from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
 from p2pledger.cli.output import Column, list_command, listing, print_list, say
-from p2pledger.cli.shared.views import AtOption, emit_statement, read_view
+from p2pledger.cli.shared.views import PublicQuery, emit_statement
 
 __all__ = ["money_app"]
 
@@ -23,11 +22,7 @@ def money() -> None:
 @money_app.command("supply")
 @list_command
 def money_supply(
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
-    at: AtOption = "",
-    totals: Annotated[bool, typer.Option("--totals", help="Only the totals by currency.")] = False,
+    query: PublicQuery, totals: Annotated[bool, typer.Option("--totals", help="Only the totals by currency.")] = False
 ) -> None:
     """Show base money and bank money, its backing, and totals.
 
@@ -39,8 +34,8 @@ def money_supply(
     from p2pledger.primitives.names import asset_text
     from p2pledger.primitives.text.amounts import amount_text
 
-    answer, _ = read_view(directory, node, lambda client, names: client.money_supply(), at=at)
-    if as_json:
+    answer, _ = query.read(lambda client, names: client.money_supply())
+    if query.as_json:
         emit_statement("money.supply", answer)
         return
     total_columns: tuple[Column[Any], ...] = (

@@ -11,7 +11,7 @@ from typing import Annotated, Any, Final
 import typer
 
 from p2pledger.cli.holdings.offerings import CampaignArgument, OfferingArgument
-from p2pledger.cli.options import JsonOption
+from p2pledger.cli.options import JsonOption, SignerArgument
 from p2pledger.cli.output import command, emit, say
 from p2pledger.cli.trading.book_sending import sends
 from p2pledger.engine.storage.files import read_bounded, write_durably
@@ -19,7 +19,6 @@ from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.text.saved_text import text_of
 
 _HEX_32: Final = re.compile(r"[0-9a-fA-F]{64}")
-_Who = Annotated[str, typer.Argument(metavar="WHO", help="The party or account that signs.")]
 _Quantity = Annotated[str, typer.Argument(metavar="QUANTITY", help="In whole units, such as 100 or 2.5.")]
 _SecretFile = Annotated[Path, typer.Argument(metavar="FILE", help="The file of the secret.")]
 _REPORT_HELP: Final = "The report's file, which stays on this machine, or its SHA-256 hash."
@@ -27,7 +26,7 @@ _REPORT_HELP: Final = "The report's file, which stays on this machine, or its SH
 
 @sends("subscribe")
 def subscribe(
-    who: _Who,
+    who: SignerArgument,
     offering: OfferingArgument,
     quantity: _Quantity,
     price: Annotated[str, typer.Option("--price", metavar="PRICE", help="In a price auction: your limit.")] = "",
@@ -44,7 +43,7 @@ def subscribe(
 
 @sends("bid_rate")
 def bid(
-    who: _Who,
+    who: SignerArgument,
     offering: OfferingArgument,
     quantity: _Quantity,
     rate: Annotated[str, typer.Argument(metavar="RATE", help="The lowest yield or discount rate that you accept.")],
@@ -61,7 +60,7 @@ def bid(
 
 
 @sends("withdraw_subscription")
-def withdraw(who: _Who, offering: OfferingArgument) -> dict[str, Any]:
+def withdraw(who: SignerArgument, offering: OfferingArgument) -> dict[str, Any]:
     """Withdraw a subscription with all its bids, before the cut-off."""
     return {"investor": who, "offering": offering}
 
@@ -88,7 +87,7 @@ def secret(file: _SecretFile, as_json: JsonOption = False) -> None:
 
 
 @sends("reveal_secret")
-def reveal(who: _Who, offering: OfferingArgument, file: _SecretFile) -> dict[str, Any]:
+def reveal(who: SignerArgument, offering: OfferingArgument, file: _SecretFile) -> dict[str, Any]:
     """Reveal your secret of a lottery. It is sent only when it is due: the issuer's first, then the witness's."""
     text = text_of(read_bounded(file, 1_024), str(file)).strip()
     if not _HEX_32.fullmatch(text):
@@ -106,7 +105,7 @@ def _digest_of(report: str) -> str:
 
 @sends("report_milestone")
 def report(
-    who: _Who,
+    who: SignerArgument,
     campaign: CampaignArgument,
     milestone: Annotated[str, typer.Argument(metavar="MILESTONE", help="Its number, from 1.")],
     document: Annotated[str, typer.Argument(metavar="REPORT", help=_REPORT_HELP)],
@@ -121,7 +120,7 @@ def report(
 
 @sends("vote_in_campaign")
 def vote(
-    who: _Who,
+    who: SignerArgument,
     campaign: CampaignArgument,
     verdict: Annotated[str, typer.Argument(metavar="VERDICT", help="release, reject, stop or abstain.")],
     document: Annotated[str, typer.Argument(metavar="[REPORT]", help=_REPORT_HELP, show_default=False)] = "",
@@ -137,7 +136,7 @@ def vote(
 
 @sends("leave_campaign")
 def leave(
-    who: _Who,
+    who: SignerArgument,
     campaign: CampaignArgument,
     keep: Annotated[
         bool, typer.Option("--keep", help="After a stop: return nothing, and waive the repayment to the issuer.")

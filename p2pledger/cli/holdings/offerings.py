@@ -9,9 +9,8 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
 from p2pledger.cli.output import command, counted, emit, list_command, listing, print_list, say, short_id
-from p2pledger.cli.shared.views import AtOption, LookOption, emit_statement, read_view, time_text, who_text
+from p2pledger.cli.shared.views import CurrentQuery, Query, emit_statement, time_text, who_text
 from p2pledger.primitives.names import asset_text
 
 if TYPE_CHECKING:
@@ -34,19 +33,14 @@ def _print_facts(facts: Mapping[str, object]) -> None:
 @list_command
 def offerings(
     security: Annotated[str, typer.Argument(metavar="[ASSET]", help="Only this security.", show_default=False)] = "",
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
-    reader: LookOption = "",
-    at: AtOption = "",
+    *,
+    query: Query,
 ) -> None:
     """List the offerings and campaigns, the latest close first."""
     from p2pledger.client.api.offerings import offerings_of
 
-    answer, _ = read_view(
-        directory, node, lambda client, _: offerings_of(client, security), reader, at=at, lists="offerings"
-    )
-    if as_json:
+    answer, _ = query.read(lambda client, _: offerings_of(client, security), lists="offerings")
+    if query.as_json:
         emit_statement("offerings", answer)
         return
     print_list(
@@ -103,19 +97,12 @@ def _facts(line: OfferingLine, names: Names) -> dict[str, object]:
 
 
 @command
-def show(
-    offering: OfferingArgument,
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
-    reader: LookOption = "",
-    at: AtOption = "",
-) -> None:
+def show(offering: OfferingArgument, query: Query) -> None:
     """Show the terms and the results of an offering."""
     from p2pledger.client.api.offerings import offering_named
 
-    answer, names = read_view(directory, node, lambda client, _: offering_named(client, offering), reader, at=at)
-    if as_json:
+    answer, names = query.read(lambda client, _: offering_named(client, offering))
+    if query.as_json:
         emit_statement("offering", answer)
         return
     _print_facts(_facts(answer.statement, names))
@@ -124,19 +111,12 @@ def show(
 
 
 @command
-def campaign(
-    campaign: CampaignArgument,
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
-    reader: LookOption = "",
-    at: AtOption = "",
-) -> None:
+def campaign(campaign: CampaignArgument, query: Query) -> None:
     """Show a campaign's terms, money, milestones and votes."""
     from p2pledger.client.api.offerings import campaign_named
 
-    answer, names = read_view(directory, node, lambda client, _: campaign_named(client, campaign), reader, at=at)
-    if as_json:
+    answer, names = query.read(lambda client, _: campaign_named(client, campaign))
+    if query.as_json:
         emit_statement("campaign", answer)
         return
     found = answer.statement
@@ -180,19 +160,14 @@ def subscriptions(
         str, typer.Argument(metavar="[OFFERING]", help=f"The offering's or campaign's {_NAMED}", show_default=False)
     ] = "",
     party: Annotated[str, typer.Option("--party", metavar="WHO", help="Only the subscriptions of this party.")] = "",
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
-    reader: LookOption = "",
-    at: AtOption = "",
+    *,
+    query: Query,
 ) -> None:
     """List the subscriptions to an offering with their results, or a party's in all running offerings and campaigns."""
     from p2pledger.client.api.offerings import subscriptions_of
 
-    answer, names = read_view(
-        directory, node, lambda client, names: subscriptions_of(client, names, offering, party), reader, at=at
-    )
-    if as_json:
+    answer, names = query.read(lambda client, names: subscriptions_of(client, names, offering, party))
+    if query.as_json:
         emit_statement("subscriptions", answer)
         return
 
@@ -223,21 +198,15 @@ def subscriptions(
 
 
 @command
-def draw(
-    offering: OfferingArgument,
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
-    reader: LookOption = "",
-) -> None:
+def draw(offering: OfferingArgument, query: CurrentQuery) -> None:
     """Repeat a lottery on this machine, from its secrets and entries. Exit with 1 if the ledger's result differs.
 
     Winners are shown by the numbers of their subscriptions, so anybody may do this, in a closed network too.
     """
     from p2pledger.client.api.offerings import checked_draw
 
-    found, _ = read_view(directory, node, lambda client, _: checked_draw(client, offering), reader)
-    if as_json:
+    found, _ = query.read(lambda client, _: checked_draw(client, offering))
+    if query.as_json:
         emit("p2pledger.draw/1", asdict(found))
     else:
         _print_facts({"seed": found.seed, "entries": found.entries, "winners": " ".join(map(str, found.winners))})

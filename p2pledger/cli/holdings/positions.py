@@ -8,26 +8,16 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
-from p2pledger.cli.output import (
-    counted,
-    emit,
-    list_command,
-    print_list,
-    print_rows,
-    say,
-    short_id,
-    wants_csv,
-)
+from p2pledger.cli.options import LimitOption, SecurityArgument
+from p2pledger.cli.output import counted, emit, list_command, print_list, print_rows, say, short_id, wants_csv
 from p2pledger.cli.shared.names import account_named_by, known_names
 from p2pledger.cli.shared.views import (
-    AtOption,
-    LookOption,
+    PublicQuery,
+    Query,
     ReaderOption,
     WhoArgument,
     asked_at,
     emit_statement,
-    read_view,
     time_of,
     who_text,
 )
@@ -39,14 +29,7 @@ __all__ = ["holders", "investor", "look_through", "positions"]
 
 
 @list_command
-def positions(
-    who: WhoArgument,
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
-    reader: LookOption = "",
-    at: AtOption = "",
-) -> None:
+def positions(who: WhoArgument, query: Query) -> None:
     """Show a party's or an account's holdings by bucket, with their encumbrances and regulatory orders.
 
     \b
@@ -55,10 +38,8 @@ def positions(
     from p2pledger.primitives.names import asset_text
     from p2pledger.primitives.text.amounts import amount_text
 
-    answer, names = read_view(
-        directory, node, lambda client, names: client.positions(account_named_by(names, who)), reader, at=at
-    )
-    if as_json:
+    answer, names = query.read(lambda client, names: client.positions(account_named_by(names, who)))
+    if query.as_json:
         emit_statement("positions", answer)
         return
     rows = []
@@ -90,14 +71,11 @@ def positions(
 
 @list_command
 def holders(
-    asset: Annotated[str, typer.Argument(metavar="ASSET", help="The asset, such as CND100000017@CSDC.")],
+    asset: SecurityArgument,
     after: Annotated[str, typer.Option("--after", metavar="ACCOUNT", help="Start the page after this account.")] = "",
-    limit: Annotated[int, typer.Option("--limit", min=1, max=1_000, help="Lines per page; --csv has all pages.")] = 100,
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
-    reader: LookOption = "",
-    at: AtOption = "",
+    limit: LimitOption = 100,
+    *,
+    query: Query,
 ) -> None:
     """List the holders of an asset, sorted by account. With --at, list them as of a record date, for example.
 
@@ -113,17 +91,17 @@ def holders(
 
     named = asset_id(asset)
 
-    remote = Remote(directory)
+    remote = Remote(query.directory)
 
     async def ask() -> tuple[HoldersAnswer, int, dict[bytes, str], dict[str, str]]:
         """Asks only for the names on this page: there may be a million parties."""
-        async with remote.connect(reader, node) as client:
+        async with remote.connect(query.reader, query.node) as client:
             decimals = (await decimals_of(client, [named]))[named]
             if re.fullmatch("(?:[0-9a-f]{64})?", after):
                 behind = bytes.fromhex(after)
             else:
                 behind = account_named_by(await known_names(client, remote), after)
-            async with asked_at(client, at, named) as asked:
+            async with asked_at(client, query.at, named) as asked:
                 answer = await asked.holders(named, after=behind, limit=limit)
                 page, found = answer, list(answer.lines)
                 while wants_csv() and len(page.lines) == limit:
@@ -138,7 +116,7 @@ def holders(
     answer, decimals, names, time = trio.run(ask)
     height, lines = answer.height, answer.lines
     more = lines[-1].account.hex() if len(lines) == limit and not wants_csv() else ""
-    if as_json:
+    if query.as_json:
         told = [
             {
                 "account": line.account.hex(),
@@ -164,14 +142,7 @@ def holders(
 
 
 @list_command
-def investor(
-    who: WhoArgument,
-    reader: ReaderOption,
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
-    at: AtOption = "",
-) -> None:
+def investor(who: WhoArgument, reader: ReaderOption, query: PublicQuery) -> None:
     """Show an investor's holdings across all registers, including omnibus accounts. The reader must be entitled.
 
     \b
@@ -179,14 +150,10 @@ def investor(
     """
     from p2pledger.primitives.text.amounts import amount_text
 
-    answer, _ = read_view(
-        directory,
-        node,
-        lambda client, names: client.investor(account_named_by(names, reader), account_named_by(names, who)),
-        reader,
-        at=at,
+    answer, _ = replace(query, reader=reader).read(
+        lambda client, names: client.investor(account_named_by(names, reader), account_named_by(names, who))
     )
-    if as_json:
+    if query.as_json:
         emit_statement("investor", answer)
         return
     print_list(
@@ -206,10 +173,7 @@ def look_through(
     who: WhoArgument,
     asset: Annotated[str, typer.Argument(metavar="ASSET", help="The asset, such as CNE100000007@CSDC.")],
     reader: ReaderOption,
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
-    at: AtOption = "",
+    query: PublicQuery,
 ) -> None:
     """List the beneficial owners of an omnibus holding. The reader must be entitled.
 
@@ -220,17 +184,13 @@ def look_through(
     from p2pledger.primitives.text.amounts import amount_text
 
     named = asset_id(asset)
-    answer, _ = read_view(
-        directory,
-        node,
+    answer, _ = replace(query, reader=reader).read(
         lambda client, names: client.beneficiaries(
             account_named_by(names, reader), account_named_by(names, who), named
         ),
-        reader,
-        at=at,
         asset=named,
     )
-    if as_json:
+    if query.as_json:
         emit_statement("look_through", answer)
         return
     decimals = answer.statement.decimals

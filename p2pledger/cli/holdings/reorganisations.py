@@ -7,10 +7,9 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
 from p2pledger.cli.output import counted, list_command, print_list, say
 from p2pledger.cli.shared.names import account_named_by
-from p2pledger.cli.shared.views import AtOption, LookOption, WhoArgument, emit_statement, read_view, time_text, who_text
+from p2pledger.cli.shared.views import PublicQuery, Query, WhoArgument, emit_statement, time_text, who_text
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -27,10 +26,7 @@ def _amounts(amounts: Iterable[AssetAmount]) -> str:
 @list_command
 def show(
     action: Annotated[str, typer.Argument(metavar="ID", help="The reorganisation's identifier, or a unique prefix.")],
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
-    at: AtOption = "",
+    query: PublicQuery,
 ) -> None:
     """Show a reorganisation: its options, elections, funding and progress.
 
@@ -40,8 +36,8 @@ def show(
     from p2pledger.client.api.reorganisations import reorganisation_named
     from p2pledger.primitives.names import asset_text
 
-    answer, names = read_view(directory, node, lambda client, _: reorganisation_named(client, action), at=at)
-    if as_json:
+    answer, names = query.read(lambda client, _: reorganisation_named(client, action))
+    if query.as_json:
         emit_statement("reorganisation", answer)
         return
     found = answer.statement
@@ -61,14 +57,7 @@ def show(
 
 
 @list_command
-def outturns(
-    who: WhoArgument,
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
-    reader: LookOption = "",
-    at: AtOption = "",
-) -> None:
+def outturns(who: WhoArgument, query: Query) -> None:
     """List a party's elections, and what announced reorganisations would bring it.
 
     \b
@@ -77,10 +66,8 @@ def outturns(
     from p2pledger.client.api.reorganisations import outturns_of
     from p2pledger.primitives.names import asset_text
 
-    answer, names = read_view(
-        directory, node, lambda client, names: outturns_of(client, account_named_by(names, who)), reader, at=at
-    )
-    if as_json:
+    answer, names = query.read(lambda client, names: outturns_of(client, account_named_by(names, who)))
+    if query.as_json:
         emit_statement("outturns", answer)
         return
     lines = answer.statement.lines

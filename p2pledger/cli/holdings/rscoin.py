@@ -11,9 +11,9 @@ from typing import TYPE_CHECKING, Annotated, Any, TypeVar
 
 import typer
 
-from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
+from p2pledger.cli.options import DEFAULT_DIRECTORY, Common, DirectoryOption, NodeOption, Target
 from p2pledger.cli.output import Column, command, counted, emit, list_command, print_list, say
-from p2pledger.cli.shared.views import AtOption, emit_statement, read_view
+from p2pledger.cli.shared.views import PublicQuery, emit_statement
 from p2pledger.primitives.errors import InvalidInput
 
 if TYPE_CHECKING:
@@ -35,7 +35,7 @@ _Wait = Annotated[float, typer.Option("--wait", min=0.1, max=3_600, help="Second
 _MAX_RECEIPT_BYTES = 65_536
 
 
-def _as_party(who: str, asset: str, directory: Path, node: str, work: Callable[[Party], Awaitable[_T]]) -> _T:
+def _as_party(who: str, asset: str, target: Target, work: Callable[[Party], Awaitable[_T]]) -> _T:
     import trio
 
     from p2pledger.client.access.remote import Remote
@@ -43,8 +43,8 @@ def _as_party(who: str, asset: str, directory: Path, node: str, work: Callable[[
     from p2pledger.services.rscoin.party import Party
 
     async def run() -> _T:
-        remote = Remote(directory)
-        async with remote.connect(remote.if_here(who), node) as client:
+        remote = Remote(target.directory)
+        async with remote.connect(remote.if_here(who), target.node) as client:
             keypairs = remote.consortium.member_keys.values()
             return await work(await Party.of(Ledger(client, ()), who, asset, *keypairs))
 
@@ -52,11 +52,11 @@ def _as_party(who: str, asset: str, directory: Path, node: str, work: Callable[[
 
 
 def _with_wallet(
-    who: str, asset: str, directory: Path, node: str, folder: Path | None, work: Callable[[Wallet], Awaitable[_T]]
+    who: str, asset: str, target: Target, folder: Path | None, work: Callable[[Wallet], Awaitable[_T]]
 ) -> _T:
     from p2pledger.services.rscoin.wallet import Wallet
 
-    return _as_party(who, asset, directory, node, lambda party: work(Wallet(party, folder or directory / "rscoin")))
+    return _as_party(who, asset, target, lambda party: work(Wallet(party, folder or target.directory / "rscoin")))
 
 
 def _bank(party: Party, directory: Path, folder: Path | None, wait_s: float) -> Bank:
@@ -94,13 +94,7 @@ def _read_receipt(path: Path) -> bytes:
 
 
 @list_command
-def show(
-    asset: _Asset,
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
-    at: AtOption = "",
-) -> None:
+def show(asset: _Asset, query: PublicQuery) -> None:
     """Show the current period, its mintettes and the reserve.
 
     \b
@@ -112,8 +106,8 @@ def show(
     from p2pledger.primitives.text.amounts import amount_text
 
     money = asset_id(asset)
-    answer, _ = read_view(directory, node, lambda client, _: client.view(RscoinScheme, "rscoin", money), at=at)
-    if as_json:
+    answer, _ = query.read(lambda client, _: client.view(RscoinScheme, "rscoin", money))
+    if query.as_json:
         emit_statement("money.rscoin.show", answer)
         return
     scheme = answer.statement
@@ -136,44 +130,32 @@ def show(
 
 
 @command
-def issue(
-    who: _Who,
-    asset: _Asset,
-    amount: _Amount,
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
-) -> None:
+def issue(who: _Who, asset: _Asset, amount: _Amount, common: Common) -> None:
     """Lock money in the reserve, for a note that can be spent in the next period.
 
     \b
     Example: p2pledger money rscoin issue ICBC CNY@PBOC 1000
     """
-    outcome = _with_wallet(who, asset, directory, node, None, lambda wallet: wallet.issue(amount))
+    outcome = _with_wallet(who, asset, common, None, lambda wallet: wallet.issue(amount))
     values = {"transaction": outcome.id.hex(), "height": outcome.height}
-    _report("issue", values, f"issued at height {outcome.height}; the note can be spent in the next period", as_json)
+    _report(
+        "issue", values, f"issued at height {outcome.height}; the note can be spent in the next period", common.as_json
+    )
 
 
 @command
-def balance(
-    who: _Who,
-    asset: _Asset,
-    folder: _Folder = None,
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
-) -> None:
+def balance(who: _Who, asset: _Asset, folder: _Folder = None, *, common: Common) -> None:
     """Finish pending payments, and show a wallet's notes.
 
     \b
     Example: p2pledger money rscoin balance ICBC CNY@PBOC
     """
-    values = asdict(_with_wallet(who, asset, directory, node, folder, lambda wallet: wallet.balance()))
+    values = asdict(_with_wallet(who, asset, common, folder, lambda wallet: wallet.balance()))
     shown = {name: value for name, value in values.items() if name != "ends_ms"}
     lines = [f"{name:<11} {value:{',f' if isinstance(value, Decimal) else ''}}" for name, value in shown.items()]
     if values["ends_ms"]:
         say(_notice(values["ends_ms"]))
-    _report("balance", values, "\n".join(lines), as_json)
+    _report("balance", values, "\n".join(lines), common.as_json)
 
 
 @command
@@ -184,9 +166,8 @@ def pay(
     amount: _Amount,
     once: _Once = "",
     folder: _Folder = None,
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
+    *,
+    common: Common,
 ) -> None:
     """Pay with notes, and print the path of the receipt for the payee.
 
@@ -195,12 +176,12 @@ def pay(
     """
     from p2pledger.engine.storage.files import write_durably
 
-    paid = _with_wallet(who, asset, directory, node, folder, lambda wallet: wallet.pay(payee, amount, once=once))
-    path = (folder or directory / "rscoin") / f"{paid.id[:16]}.receipt"
+    paid = _with_wallet(who, asset, common, folder, lambda wallet: wallet.pay(payee, amount, once=once))
+    path = (folder or common.directory / "rscoin") / f"{paid.id[:16]}.receipt"
     if paid.receipt:
         write_durably(path, paid.receipt)
     text = str(path) if paid.receipt else "paid in an earlier period; the payee needs no receipt"
-    _report("pay", {"payment": paid.id, "receipt": str(path) if paid.receipt else ""}, text, as_json)
+    _report("pay", {"payment": paid.id, "receipt": str(path) if paid.receipt else ""}, text, common.as_json)
 
 
 @command
@@ -209,9 +190,8 @@ def receive(
     asset: _Asset,
     file: Annotated[Path, typer.Argument(metavar="RECEIPT", help="The payer's receipt.")],
     folder: _Folder = None,
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
+    *,
+    common: Common,
 ) -> None:
     """Verify a receipt, and take its notes.
 
@@ -219,46 +199,32 @@ def receive(
     Example: p2pledger money rscoin receive broker-1 CNY@PBOC invoice-7.receipt
     """
     receipt = _read_receipt(file)
-    amount = _with_wallet(who, asset, directory, node, folder, lambda wallet: wallet.receive(receipt))
-    _report("receive", {"amount": amount}, f"received {amount:,f}", as_json)
+    amount = _with_wallet(who, asset, common, folder, lambda wallet: wallet.receive(receipt))
+    _report("receive", {"amount": amount}, f"received {amount:,f}", common.as_json)
 
 
 @command
 def redeem(
-    who: _Who,
-    asset: _Asset,
-    amount: _Amount,
-    once: _Once = "",
-    folder: _Folder = None,
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
+    who: _Who, asset: _Asset, amount: _Amount, once: _Once = "", folder: _Folder = None, *, common: Common
 ) -> None:
     """Set notes aside, to collect their money in the next period.
 
     \b
     Example: p2pledger money rscoin redeem broker-1 CNY@PBOC 12.50
     """
-    paid = _with_wallet(who, asset, directory, node, folder, lambda wallet: wallet.redeem(amount, once=once))
-    _report("redeem", {"payment": paid.id}, "set aside; run 'collect' once the period is closed", as_json)
+    paid = _with_wallet(who, asset, common, folder, lambda wallet: wallet.redeem(amount, once=once))
+    _report("redeem", {"payment": paid.id}, "set aside; run 'collect' once the period is closed", common.as_json)
 
 
 @command
-def collect(
-    who: _Who,
-    asset: _Asset,
-    folder: _Folder = None,
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
-) -> None:
+def collect(who: _Who, asset: _Asset, folder: _Folder = None, *, common: Common) -> None:
     """Collect the money of redeemed notes on the ledger.
 
     \b
     Example: p2pledger money rscoin collect broker-1 CNY@PBOC
     """
-    amount = _with_wallet(who, asset, directory, node, folder, lambda wallet: wallet.collect())
-    _report("collect", {"amount": amount}, f"collected {amount:,f}", as_json)
+    amount = _with_wallet(who, asset, common, folder, lambda wallet: wallet.collect())
+    _report("collect", {"amount": amount}, f"collected {amount:,f}", common.as_json)
 
 
 @command
@@ -268,9 +234,8 @@ def open_first(
     mintettes: Annotated[list[str], typer.Argument(metavar="KEY@HOST:PORT...", help="Four mintettes for each shard.")],
     wait_s: _Wait = 20.0,
     folder: _Folder = None,
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
+    *,
+    common: Common,
 ) -> None:
     """As the central bank, open the first period.
 
@@ -278,10 +243,10 @@ def open_first(
     Example: p2pledger money rscoin open PBOC CNY@PBOC $(cat mintettes.txt)
     """
     unreached = _as_party(
-        who, asset, directory, node, lambda party: _bank(party, directory, folder, wait_s).open(mintettes)
+        who, asset, common, lambda party: _bank(party, common.directory, folder, wait_s).open(mintettes)
     )
     _warn_unreached(unreached)
-    _report("open", {"unreached": unreached}, "the period is open", as_json)
+    _report("open", {"unreached": unreached}, "the period is open", common.as_json)
 
 
 @command
@@ -304,9 +269,8 @@ def close(
     force: Annotated[bool, typer.Option("--force", help="Close without enough logs. It can lose payments.")] = False,
     wait_s: _Wait = 20.0,
     folder: _Folder = None,
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
+    *,
+    common: Common,
 ) -> None:
     """As the central bank, audit the period, expel its cheats, and open the next.
 
@@ -317,9 +281,8 @@ def close(
     closing = _as_party(
         who,
         asset,
-        directory,
-        node,
-        lambda party: _bank(party, directory, folder, wait_s).close(
+        common,
+        lambda party: _bank(party, common.directory, folder, wait_s).close(
             mintettes=mintettes or (), spares=spares or (), receipts=shown, cover=cover, force=force
         ),
     )
@@ -332,38 +295,23 @@ def close(
         *[f"covered   {closing.covered:,f}"] * bool(closing.covered),
         f"period {closing.period + 1} begins with {closing.total:,f} in {counted(closing.notes, 'note')}",
     ]
-    _report("close", asdict(closing), "\n".join(lines), as_json)
+    _report("close", asdict(closing), "\n".join(lines), common.as_json)
 
 
 @command
-def resume(
-    who: _Bank,
-    asset: _Asset,
-    wait_s: _Wait = 20.0,
-    folder: _Folder = None,
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
-) -> None:
+def resume(who: _Bank, asset: _Asset, wait_s: _Wait = 20.0, folder: _Folder = None, *, common: Common) -> None:
     """As the central bank, give the current period to the mintettes that lack it.
 
     \b
     Example: p2pledger money rscoin resume PBOC CNY@PBOC
     """
-    unreached = _as_party(who, asset, directory, node, lambda party: _bank(party, directory, folder, wait_s).resume())
+    unreached = _as_party(who, asset, common, lambda party: _bank(party, common.directory, folder, wait_s).resume())
     _warn_unreached(unreached)
-    _report("resume", {"unreached": unreached}, f"{counted(len(unreached), 'mintette')} not reached", as_json)
+    _report("resume", {"unreached": unreached}, f"{counted(len(unreached), 'mintette')} not reached", common.as_json)
 
 
 @command
-def end(
-    who: _Bank,
-    asset: _Asset,
-    folder: _Folder = None,
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
-) -> None:
+def end(who: _Bank, asset: _Asset, folder: _Folder = None, *, common: Common) -> None:
     """As the central bank, end the notes. While any are left, this stops issues and gives a year's notice.
 
     \b
@@ -371,9 +319,9 @@ def end(
     """
     from p2pledger.services.rscoin.bank import Bank
 
-    scheme = _as_party(who, asset, directory, node, lambda party: Bank(party, folder or directory / "rscoin").end())
+    scheme = _as_party(who, asset, common, lambda party: Bank(party, folder or common.directory / "rscoin").end())
     text = _notice(scheme.ends_ms) if scheme.mintettes else "the notes have ended; the mintettes can stop"
-    _report("end", {"ended": not scheme.mintettes, "ends_ms": scheme.ends_ms}, text, as_json)
+    _report("end", {"ended": not scheme.mintettes, "ends_ms": scheme.ends_ms}, text, common.as_json)
 
 
 @command

@@ -12,11 +12,10 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 import typer
 
 from p2pledger.cli.marks import stale_field
-from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
 from p2pledger.cli.output import command, say, table
 from p2pledger.cli.shared.names import account_named_by, known_names
 from p2pledger.cli.shared.report_options import CsvOption, one_format, print_csv
-from p2pledger.cli.shared.views import LookOption, WhoArgument, time_text
+from p2pledger.cli.shared.views import CurrentQuery, WhoArgument, time_text
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.text.display import visible
 
@@ -43,10 +42,8 @@ def statement(
     last: Annotated[str, typer.Option("--to", metavar="DAY", help="The last day; by default up to now.")] = "",
     asset: Annotated[str, typer.Option("--asset", help="Only this asset, such as CNY@ICBC.")] = "",
     as_csv: CsvOption = False,
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
-    reader: LookOption = "",
+    *,
+    query: CurrentQuery,
 ) -> None:
     """Print a statement of account: opening balances, movements with their causes, and closing balances.
 
@@ -63,11 +60,11 @@ def statement(
     from p2pledger.client.api.account_statement import account_statement
     from p2pledger.primitives.names import asset_id
 
-    show = {"json": _print_json, "csv": _print_csv, "table": _print}[one_format(as_json, as_csv)]
-    remote = Remote(directory)
+    show = {"json": _print_json, "csv": _print_csv, "table": _print}[one_format(query.as_json, as_csv)]
+    remote = Remote(query.directory)
 
     async def run() -> bool:
-        async with remote.connect(reader, node) as client:
+        async with remote.connect(query.reader, query.node) as client:
             names = await known_names(client, remote)
             if asset:
                 require_asset(names.decimals, asset_id(asset))

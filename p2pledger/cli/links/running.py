@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from p2pledger.cli.links.shared import DEFAULT_LINKED, DirectoriesOption, pairs_of, with_ledgers
-from p2pledger.cli.options import JsonOption
+from p2pledger.cli.options import DevSeedOption, JsonOption, ReadyFdOption
 from p2pledger.cli.output import command, emit, say, table
 
 if TYPE_CHECKING:
@@ -22,14 +22,14 @@ def up(
     validators: Annotated[
         int | None, typer.Option("--validators", "-n", min=1, max=20, help="Validators of each new network; 4.")
     ] = None,
-    seed: Annotated[int | None, typer.Option("--seed", help="Derive DEV KEYS from this seed.")] = None,
+    seed: DevSeedOption = None,
     relay: Annotated[bool, typer.Option("--relay/--no-relay", help="Run a relayer.")] = True,
     explorer: Annotated[
         bool, typer.Option("--explorer/--no-explorer", help="Serve an explorer for each, if it is installed.")
     ] = True,
     directory: _FolderOption = DEFAULT_LINKED,
     detach: Annotated[bool, typer.Option("--detach", help="Run them in the background.")] = False,
-    ready_fd: Annotated[int, typer.Option("--ready-fd", min=-1, max=2**31 - 1, hidden=True)] = -1,
+    ready_fd: ReadyFdOption = -1,
     as_json: JsonOption = False,
 ) -> None:
     """Start the linked development networks 'securities' and 'cash' with a relayer, or resume them.

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from p2pledger.cli.links.shared import DirectoriesOption, OnOption, chosen, pairs_of, with_ledgers
-from p2pledger.cli.options import JsonOption
+from p2pledger.cli.options import JsonOption, SignerOption
 from p2pledger.cli.output import command, emit, list_command, print_list, say, short_id
 from p2pledger.cli.shared.views import plain_of, time_text
 from p2pledger.primitives.errors import InvalidInput
@@ -22,7 +22,6 @@ if TYPE_CHECKING:
     from p2pledger.services.relay.linked import LinkedLedgers
 
 _Described = Annotated[Path, typer.Argument(metavar="FILE", help="The other network's description.")]
-_By = Annotated[str, typer.Option("--by", metavar="MEMBER", help="The member that signs.")]
 _Hash = Annotated[
     str | None,
     typer.Option("--genesis-hash", metavar="HASH", help="The other network's hash, known from another source."),
@@ -58,7 +57,7 @@ def describe(
 def propose(
     file: _Described,
     name: Annotated[str, typer.Option("--name", help="The other network's name on this ledger.")],
-    by: _By,
+    by: SignerOption,
     trust_period: Annotated[
         str, typer.Option("--trust-period", metavar="DURATION", help="The link lapses after so long without a header.")
     ] = "14d",
@@ -97,7 +96,7 @@ def propose(
 def vote(
     proposal: Annotated[int, typer.Argument(metavar="NUMBER", min=1, help="The proposal's number.")],
     file: _Described,
-    by: _By,
+    by: SignerOption,
     genesis_hash: _Hash = None,
     on: OnOption = "",
     directories: DirectoriesOption = None,

@@ -8,9 +8,17 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from p2pledger.cli.measurement.bench_options import (
+    EngineOption,
     NetworkOption,
     OutOption,
+    ResultsArgument,
+    RunsOption,
+    SecondsOption,
+    SeedOption,
+    ValidatorsOption,
+    WarmupOption,
     Watched,
+    WorkloadOption,
     folder_of,
     read_network,
     show,
@@ -346,29 +354,18 @@ def bench_finality(
             "tape:FOLDER, file:FILE, or FILE.py:FUNCTION.",
         ),
     ] = "dvp",
-    validators: Annotated[
-        int, typer.Option("--validators", "-n", min=1, max=40, help="The number of validator processes.")
-    ] = 4,
-    engine: Annotated[
-        str, typer.Option("--engine", help="The consensus engine: simplex, pow, pos, dpos or poa.")
-    ] = "simplex",
-    seconds: Annotated[
-        float,
-        typer.Option("--seconds", min=0.5, max=1e6, help="The length of a run in seconds, including the warm-up."),
-    ] = 20.0,
-    warmup: Annotated[
-        float, typer.Option("--warmup", min=0.0, max=1e6, help="The warm-up in seconds, which is not measured.")
-    ] = 3.0,
+    validators: ValidatorsOption = 4,
+    engine: EngineOption = "simplex",
+    seconds: SecondsOption = 20.0,
+    warmup: WarmupOption = 3.0,
     limit: Annotated[
         float, typer.Option("--limit", min=0.1, max=1e9, help="Seconds after which a client stops waiting.")
     ] = 10.0,
     retries: Annotated[
         bool, typer.Option("--retries/--no-retries", help="Whether to resend transactions that a busy node rejects.")
     ] = True,
-    runs: Annotated[
-        int, typer.Option("--runs", min=1, max=10_000, help="Repetitions of each row, each in a fresh process.")
-    ] = 3,
-    seed: Annotated[int, typer.Option("--seed", help="The random seed for trades and arrivals.")] = 1,
+    runs: RunsOption = 3,
+    seed: SeedOption = 1,
     network: NetworkOption = None,
     out: OutOption = None,
     as_json: JsonOption = False,
@@ -431,19 +428,12 @@ def bench_gossip(
     degree: Annotated[
         int, typer.Option("--degree", min=0, max=998, help="Neighbours per node (even); 0 for a full mesh.")
     ] = 0,
-    seconds: Annotated[
-        float,
-        typer.Option("--seconds", min=0.5, max=1e6, help="The length of a run in seconds, including the warm-up."),
-    ] = 10.0,
-    warmup: Annotated[
-        float, typer.Option("--warmup", min=0.0, max=1e6, help="The warm-up in seconds, which is not measured.")
-    ] = 1.0,
+    seconds: SecondsOption = 10.0,
+    warmup: WarmupOption = 1.0,
     limit: Annotated[
         float, typer.Option("--limit", min=0.1, max=1e9, help="Seconds after which a payload counts as lost.")
     ] = 10.0,
-    runs: Annotated[
-        int, typer.Option("--runs", min=1, max=10_000, help="Repetitions of each row, each in a fresh process.")
-    ] = 3,
+    runs: RunsOption = 3,
     seed: Annotated[int, typer.Option("--seed", help="The random seed for payloads, arrivals and neighbours.")] = 1,
     out: OutOption = None,
     as_json: JsonOption = False,
@@ -479,15 +469,9 @@ def bench_capacity(
     objective: Annotated[
         float, typer.Option("--objective", metavar="MS", min=0.001, max=1e9, help="The objective for p99 latency.")
     ] = 1500.0,
-    workload: Annotated[
-        str, typer.Option("--workload", metavar="NAME", help="The workload, as for 'bench finality'.")
-    ] = "dvp",
-    validators: Annotated[
-        int, typer.Option("--validators", "-n", min=1, max=40, help="The number of validator processes.")
-    ] = 4,
-    engine: Annotated[
-        str, typer.Option("--engine", help="The consensus engine: simplex, pow, pos, dpos or poa.")
-    ] = "simplex",
+    workload: WorkloadOption = "dvp",
+    validators: ValidatorsOption = 4,
+    engine: EngineOption = "simplex",
     interval: Annotated[
         int,
         typer.Option(
@@ -498,7 +482,7 @@ def bench_capacity(
             help="The block interval; 0 for a local network's default.",
         ),
     ] = 0,
-    seed: Annotated[int, typer.Option("--seed", help="The random seed for trades and arrivals.")] = 1,
+    seed: SeedOption = 1,
     network: NetworkOption = None,
     out: OutOption = None,
     as_json: JsonOption = False,
@@ -551,15 +535,9 @@ def bench_capacity(
 @command
 def bench_storage(
     trades: Annotated[int, typer.Option("--trades", min=1, max=10**9, help="The number of trades to settle.")] = 20_000,
-    workload: Annotated[
-        str, typer.Option("--workload", metavar="NAME", help="The workload, as for 'bench finality'.")
-    ] = "dvp",
-    validators: Annotated[
-        int, typer.Option("--validators", "-n", min=1, max=40, help="The number of validator processes.")
-    ] = 4,
-    engine: Annotated[
-        str, typer.Option("--engine", help="The consensus engine: simplex, pow, pos, dpos or poa.")
-    ] = "simplex",
+    workload: WorkloadOption = "dvp",
+    validators: ValidatorsOption = 4,
+    engine: EngineOption = "simplex",
     runs: Annotated[int, typer.Option("--runs", min=1, max=10_000, help="Repetitions, each in a fresh process.")] = 3,
     seed: Annotated[int, typer.Option("--seed", help="The random seed for the trades.")] = 1,
     out: OutOption = None,
@@ -667,7 +645,7 @@ def bench_all(
 @app.command("rerun")
 @command
 def bench_rerun(
-    folder: Annotated[Path, typer.Argument(help="A result folder.")],
+    folder: ResultsArgument,
     out: OutOption = None,
     as_json: JsonOption = False,
 ) -> None:
@@ -767,7 +745,7 @@ def bench_confidential(
 @app.command("compare")
 @command
 def bench_compare(
-    before: Annotated[Path, typer.Argument(help="A result folder.")],
+    before: ResultsArgument,
     after: Annotated[Path, typer.Argument(help="Another result folder of the same benchmark.")],
     as_json: JsonOption = False,
 ) -> None:
@@ -795,7 +773,7 @@ def bench_compare(
 
 @app.command("report")
 @command
-def bench_report(folder: Annotated[Path, typer.Argument(help="A result folder.")]) -> None:
+def bench_report(folder: ResultsArgument) -> None:
     """Regenerate report.html in a result folder, even a partial one.
 
     \b

@@ -30,6 +30,25 @@ NetworkOption = Annotated[
 OutOption = Annotated[
     Path | None, typer.Option("--out", metavar="DIR", help="The result folder; a new one by default.")
 ]
+EngineOption = Annotated[str, typer.Option("--engine", help="The consensus engine: simplex, pow, pos, dpos or poa.")]
+ResultsArgument = Annotated[Path, typer.Argument(help="A result folder.")]
+RunsOption = Annotated[
+    int, typer.Option("--runs", min=1, max=10_000, help="Repetitions of each row, each in a fresh process.")
+]
+SecondsOption = Annotated[
+    float,
+    typer.Option("--seconds", min=0.5, max=1e6, help="The length of a run in seconds, including the warm-up."),
+]
+SeedOption = Annotated[int, typer.Option("--seed", help="The random seed for trades and arrivals.")]
+ValidatorsOption = Annotated[
+    int, typer.Option("--validators", "-n", min=1, max=40, help="The number of validator processes.")
+]
+WarmupOption = Annotated[
+    float, typer.Option("--warmup", min=0.0, max=1e6, help="The warm-up in seconds, which is not measured.")
+]
+WorkloadOption = Annotated[
+    str, typer.Option("--workload", metavar="NAME", help="The workload, as for 'bench finality'.")
+]
 
 
 def folder_of(kind: str, out: Path | None) -> Path:

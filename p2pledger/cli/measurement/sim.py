@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from p2pledger.cli.measurement.attacks import attacks
+from p2pledger.cli.measurement.bench_options import EngineOption
 from p2pledger.cli.measurement.predict import predict
 from p2pledger.cli.options import JsonOption
 from p2pledger.cli.output import ExitCode, command, counted, emit, say, table
@@ -21,7 +22,6 @@ if TYPE_CHECKING:
     from p2pledger.lab.sim.evidence import Violation
     from p2pledger.lab.sim.run import Outcome
 
-EngineOption = Annotated[str, typer.Option("--engine", help="The consensus engine: simplex, pow, pos, dpos or poa.")]
 PlantOption = Annotated[
     str, typer.Option("--plant", metavar="FAULT", help="Inject a known bug, to test that the checks find it.")
 ]

@@ -6,7 +6,17 @@ from typing import Annotated
 
 import typer
 
-from p2pledger.cli.measurement.bench_options import NetworkOption, OutOption, Watched, folder_of, read_network, tell
+from p2pledger.cli.measurement.bench_options import (
+    NetworkOption,
+    OutOption,
+    SeedOption,
+    ValidatorsOption,
+    Watched,
+    WorkloadOption,
+    folder_of,
+    read_network,
+    tell,
+)
 from p2pledger.cli.options import JsonOption
 from p2pledger.cli.output import ExitCode, command, say
 from p2pledger.cli.shared.overrides import SetOption, read_overrides
@@ -20,19 +30,15 @@ def tune(
         float, typer.Option("--percentile", help="The percentage of trades that must meet the objective.")
     ] = 99.0,
     budget: Annotated[float, typer.Option("--budget", metavar="SECONDS", help="The time limit of the search.")] = 600.0,
-    workload: Annotated[
-        str, typer.Option("--workload", metavar="NAME", help="The workload, as for 'bench finality'.")
-    ] = "dvp",
+    workload: WorkloadOption = "dvp",
     arrivals: Annotated[str, typer.Option("--arrivals", help="The arrival pattern: poisson or fixed.")] = "poisson",
-    validators: Annotated[
-        int, typer.Option("--validators", "-n", min=1, max=40, help="The number of validator processes.")
-    ] = 4,
+    validators: ValidatorsOption = 4,
     network: NetworkOption = None,
     set_options: SetOption = None,
     by: Annotated[
         str, typer.Option("--by", metavar="MEMBER", help="The proposer to name in the printed proposal.")
     ] = "CCDC",
-    seed: Annotated[int, typer.Option("--seed", help="The random seed for trades and arrivals.")] = 1,
+    seed: SeedOption = 1,
     out: OutOption = None,
     as_json: JsonOption = False,
 ) -> None:

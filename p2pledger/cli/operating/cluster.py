@@ -8,7 +8,16 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption
+from p2pledger.cli.options import (
+    DEFAULT_DIRECTORY,
+    DevSeedOption,
+    DirectoryOption,
+    JsonOption,
+    NodeArgument,
+    ProfileEngineOption,
+    ProfileOption,
+    ReadyFdOption,
+)
 from p2pledger.cli.output import command, emit, list_command, print_rows, say, wants_csv
 from p2pledger.cli.shared.overrides import SetOption, read_overrides
 
@@ -18,8 +27,6 @@ if TYPE_CHECKING:
 
 app = typer.Typer(help="Run a development network on this machine.", no_args_is_help=True)
 
-NodeArgument = Annotated[str, typer.Argument(help="The node's name, such as VENUE-A.")]
-
 
 @app.command()
 @command
@@ -28,16 +35,9 @@ def up(
         int | None,
         typer.Option("--validators", "-n", min=1, max=40, help="The number of validators; 4 for a new cluster."),
     ] = None,
-    seed: Annotated[int | None, typer.Option("--seed", help="Derive DEV KEYS from this seed.")] = None,
-    engine: Annotated[
-        str,
-        typer.Option(
-            "--engine", help="The consensus engine: simplex, pow, pos, dpos or poa; by default the profile's."
-        ),
-    ] = "",
-    profile: Annotated[
-        str, typer.Option("--profile", help="consortium (simplex), private (poa) or public (pow, with fees).")
-    ] = "",
+    seed: DevSeedOption = None,
+    engine: ProfileEngineOption = "",
+    profile: ProfileOption = "",
     network: Annotated[
         str,
         typer.Option(
@@ -53,7 +53,7 @@ def up(
     ] = False,
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     detach: Annotated[bool, typer.Option("--detach", help="Run the cluster in the background.")] = False,
-    ready_fd: Annotated[int, typer.Option("--ready-fd", min=-1, max=2**31 - 1, hidden=True)] = -1,
+    ready_fd: ReadyFdOption = -1,
     as_json: JsonOption = False,
     rules: Annotated[
         int | None, typer.Option("--rules", help="The rules version of a new ledger; by default the newest.")

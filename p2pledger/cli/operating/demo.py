@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Annotated, TypeVar
 
 import typer
 
-from p2pledger.cli.options import JsonOption
+from p2pledger.cli.options import JsonOption, ProfileEngineOption, ProfileOption
 from p2pledger.cli.output import command, say
 from p2pledger.cli.shared.overrides import SetOption, read_overrides
 
@@ -43,15 +43,8 @@ def demo(
     partition: Annotated[
         bool, typer.Option("--partition", help="Partition the network into halves during the run, and heal it later.")
     ] = False,
-    engine: Annotated[
-        str,
-        typer.Option(
-            "--engine", help="The consensus engine: simplex, pow, pos, dpos or poa; by default the profile's."
-        ),
-    ] = "",
-    profile: Annotated[
-        str, typer.Option("--profile", help="consortium (simplex), private (poa) or public (pow, with fees).")
-    ] = "",
+    engine: ProfileEngineOption = "",
+    profile: ProfileOption = "",
     directory: Annotated[
         Path | None,
         typer.Option("--directory", "-d", help="Keep the ledger in this directory; by default a temporary one."),

@@ -7,12 +7,10 @@ from typing import Annotated
 import typer
 
 from p2pledger.cli.operating.cluster import ask
-from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption
+from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeArgument
 from p2pledger.cli.output import command
 
 app = typer.Typer(help="Inject and heal network and process faults.", no_args_is_help=True)
-
-NodeArgument = Annotated[str, typer.Argument(help="The node's name, such as VENUE-A.")]
 
 
 @app.command()

@@ -5,15 +5,9 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING
 
-from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
-from p2pledger.cli.output import (
-    counted,
-    list_command,
-    print_list,
-    say,
-)
+from p2pledger.cli.output import counted, list_command, print_list, say
 from p2pledger.cli.shared.names import account_named_by
-from p2pledger.cli.shared.views import AtOption, LookOption, WhoArgument, emit_statement, read_view, time_text, who_text
+from p2pledger.cli.shared.views import Query, WhoArgument, emit_statement, time_text, who_text
 from p2pledger.client.api.paging import all_pages
 
 if TYPE_CHECKING:
@@ -23,14 +17,7 @@ if TYPE_CHECKING:
 
 
 @list_command
-def parked(
-    who: WhoArgument,
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
-    reader: LookOption = "",
-    at: AtOption = "",
-) -> None:
+def parked(who: WhoArgument, query: Query) -> None:
     """List a party's scheduled tasks that are parked after a fault. An operator sees all of them.
 
     \b
@@ -41,8 +28,8 @@ def parked(
         party = account_named_by(names, who)
         return await all_pages(partial(client.parked_tasks, party))
 
-    answer, names = read_view(directory, node, ask, reader, at=at)
-    if as_json:
+    answer, names = query.read(ask)
+    if query.as_json:
         emit_statement("parked", answer)
         return
     lines = answer.statement.lines

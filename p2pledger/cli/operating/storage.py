@@ -8,14 +8,7 @@ from typing import Annotated
 import typer
 
 from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption
-from p2pledger.cli.output import (
-    command,
-    counted,
-    emit,
-    list_command,
-    print_rows,
-    say,
-)
+from p2pledger.cli.output import command, counted, emit, list_command, print_rows, say
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 
 __all__ = ["app"]

@@ -6,7 +6,7 @@ from typing import Annotated
 
 import typer
 
-from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
+from p2pledger.cli.options import DEFAULT_DIRECTORY, Common, DirectoryOption, HostOption, NodeOption, PortOption
 from p2pledger.cli.output import command, emit, say
 
 __all__ = ["app"]
@@ -20,8 +20,8 @@ app = typer.Typer(invoke_without_command=True)
 @command
 def web(
     context: typer.Context,
-    host: Annotated[str, typer.Option("--host", help="The address to listen on.")] = "127.0.0.1",
-    port: Annotated[int, typer.Option("--port", min=0, max=65_535, help="The port; 0 picks a free one.")] = 8_080,
+    host: HostOption = "127.0.0.1",
+    port: PortOption = 8_080,
     names: Annotated[
         list[str] | None, typer.Option("--name", help="A host name that browsers use for this server; may be repeated.")
     ] = None,
@@ -96,9 +96,8 @@ def token(
         str, typer.Option("--as", metavar="NAME", help="The member to read as; its key must be in the directory.")
     ],
     minutes: Annotated[int, typer.Option("--minutes", min=1, max=1_440, help="The token's lifetime.")] = 60,
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
+    *,
+    common: Common,
 ) -> None:
     """Create a token for a node's HTTP API. The token grants the member's read access, and cannot sign.
 
@@ -111,13 +110,13 @@ def token(
     from p2pledger.services.web.launcher import folder_of
     from p2pledger.services.web.tokens import Token
 
-    consortium = load_consortium(directory)
+    consortium = load_consortium(common.directory)
     keypair, name = consortium.keypair(who), consortium.session_name(who)
     until_ms = time.time_ns() // 1_000_000 + 60_000 * minutes
-    asked = node or folder_of(directory).name
+    asked = common.node or folder_of(common.directory).name
     made = Token(consortium.genesis.network_id, keypair.public_key, name, asked, until_ms)
     text = made.signed(keypair)
-    if as_json:
+    if common.as_json:
         emit("p2pledger.web.token/1", {"token": text, "as": who, "node": asked, "until_ms": until_ms})
     else:
         print(text)

@@ -12,17 +12,7 @@ import typer
 
 from p2pledger.cli.holdings.data import cell_text
 from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption
-from p2pledger.cli.output import (
-    ExitCode,
-    command,
-    counted,
-    emit,
-    list_command,
-    print_rows,
-    say,
-    table,
-    wants_csv,
-)
+from p2pledger.cli.output import ExitCode, command, counted, emit, list_command, print_rows, say, table, wants_csv
 from p2pledger.cli.shared.index_options import IndexOption, MemoryOption, SecondsOption, emit_many, selected
 from p2pledger.cli.shared.views import LookOption
 from p2pledger.primitives.errors import InvalidInput

@@ -9,7 +9,7 @@ from typing import Annotated
 
 import typer
 
-from p2pledger.cli.options import DEFAULT_DIRECTORY, CsvOption, DirectoryOption, JsonOption, NodeOption
+from p2pledger.cli.options import Common, CsvOption, JsonOption
 from p2pledger.cli.output import command, one_format, say
 from p2pledger.cli.shared.report_options import print_lines
 from p2pledger.primitives.errors import InvalidInput
@@ -54,9 +54,8 @@ def onboard(
     roles: Annotated[str, typer.Option("--roles", help="The roles of the new parties.")] = "investor",
     accept_lapsed: Annotated[bool, typer.Option("--accept-lapsed", help="Register lapsed LEIs too.")] = False,
     dry_run: Annotated[bool, typer.Option("--dry-run", help="Show the result; send nothing.")] = False,
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
+    *,
+    common: Common,
     as_csv: CsvOption = False,
 ) -> None:
     """Match parties with GLEIF's files by LEI, and record their flags and parents.
@@ -70,12 +69,12 @@ def onboard(
 
     from p2pledger.services.importing import onboarding
 
-    form = one_format(as_json, as_csv)
+    form = one_format(common.as_json, as_csv)
     keys = {lei.strip().upper(): key for lei, _, key in (each.partition("=") for each in register or ())}
     if not keys and (accept_lapsed or roles != "investor"):
         raise InvalidInput("--roles and --accept-lapsed need --register", code="usage")
     run = partial(onboarding.onboard, register=keys, roles=roles, accept_lapsed=accept_lapsed, dry_run=dry_run)
-    lines = trio.run(partial(run, files, directory, by, node=node))
+    lines = trio.run(partial(run, files, common.directory, by, node=common.node))
     print_lines(form, "party.lei.onboard", {"is_dry_run": dry_run}, onboarding.Onboarded, lines)
     flagged, absent = sum(bool(each.flag) for each in lines), sum(not each.legal_name for each in lines)
     say(f"parties with an LEI: {len(lines):,}; flagged: {flagged:,}; not in the files: {absent:,}")

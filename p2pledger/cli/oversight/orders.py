@@ -8,17 +8,10 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
-from p2pledger.cli.output import (
-    Column,
-    command,
-    emit,
-    list_command,
-    listing,
-    print_list,
-)
+from p2pledger.cli.options import JsonOption
+from p2pledger.cli.output import Column, command, emit, list_command, listing, print_list
 from p2pledger.cli.shared.names import account_named_by
-from p2pledger.cli.shared.views import AtOption, LookOption, plain_of, read_view, state_of, time_text, who_text
+from p2pledger.cli.shared.views import Query, plain_of, state_of, time_text, who_text
 
 if TYPE_CHECKING:
     from p2pledger.client.api.queries import Questions, Viewed
@@ -53,11 +46,7 @@ def orders_table(as_json: JsonOption = False) -> None:
 @orders_app.command("list")
 @list_command
 def orders_list(
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
-    reader: LookOption = "",
-    at: AtOption = "",
+    query: Query,
     party: Annotated[str, typer.Option("--party", help="Only orders that name this party or apply to everybody.")] = "",
 ) -> None:
     """List regulatory orders, with their status and appeals.
@@ -76,9 +65,9 @@ def orders_list(
             lines, after = [*lines, *page.lines], page.next
         return replace(answer, statement=OrderRecords(tuple(lines), b""))
 
-    answer, names = read_view(directory, node, ask, reader, at=at, lists="orders")
+    answer, names = query.read(ask, lists="orders")
     records = answer.statement.lines
-    if as_json:
+    if query.as_json:
         beside = ("entered_ms", "ended_ms", "lifts", "lifted_by")
         told = [{**plain_of(each.line), **{name: plain_of(getattr(each, name)) for name in beside}} for each in records]
         emit("p2pledger.orders.list/1", {**state_of(answer), "lines": told})

@@ -6,10 +6,9 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
 from p2pledger.cli.output import command
 from p2pledger.cli.shared.names import account_named_by
-from p2pledger.cli.shared.views import AtOption, emit_statement, read_view
+from p2pledger.cli.shared.views import PublicQuery, emit_statement
 
 if TYPE_CHECKING:
     from p2pledger.client.api.queries import Questions, Viewed
@@ -32,10 +31,8 @@ def permissions_explain(
     what: Annotated[str, typer.Option("--what", help="An operation, such as describe.")],
     asset: Annotated[str, typer.Option("--asset", help="The operation's asset, such as CND100000017@CCDC.")] = "",
     amount: Annotated[str, typer.Option("--amount", help="The operation's amount of that asset.")] = "",
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
-    at: AtOption = "",
+    *,
+    query: PublicQuery,
 ) -> None:
     """Explain whether a party may send an operation. It shows the deciding rule. Exit code 1 if the party may not.
 
@@ -53,9 +50,9 @@ def permissions_explain(
         units = units_of(amount, names.decimals.get(named, 0), asset) if amount else 0
         return await client.explain(account_named_by(names, who), kind.code, named, units)
 
-    answer, _ = read_view(directory, node, ask, at=at)
+    answer, _ = query.read(ask)
     found = answer.statement
-    if as_json:
+    if query.as_json:
         emit_statement("permissions.explain", answer)
     else:
         print(f"{'allowed' if found.is_allowed else 'refused'} by: {found.rule}")

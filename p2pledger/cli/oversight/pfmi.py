@@ -7,7 +7,7 @@ from typing import Annotated
 
 import typer
 
-from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
+from p2pledger.cli.options import Common
 from p2pledger.cli.output import command, emit, say
 from p2pledger.cli.shared.report_options import opened
 from p2pledger.cli.shared.views import AtOption
@@ -26,9 +26,8 @@ def pfmi(
     since: Annotated[
         str, typer.Option("--since", metavar="HEIGHT|TIME", help="List the changes since this earlier disclosure.")
     ] = "",
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
+    *,
+    common: Common,
 ) -> None:
     """Write a disclosure against the Principles for Financial Market Infrastructures.
 
@@ -45,20 +44,20 @@ def pfmi(
     from p2pledger.primitives.text.display import plain_of
 
     if only_template:
-        if as_json:
+        if common.as_json:
             emit("p2pledger.report.pfmi.template/1", {"questions": dict(QUESTIONS)})
         else:
             print(template(), end="")
         return
     answers = read_answers(operator) if operator else {}
-    with opened(directory, node, "", "", at) as source:
+    with opened(common.directory, common.node, "", "", at) as source:
         height = height_of(source.past, at) if at else source.read.place.height
         disclosure = disclosure_of(source.past, height, since, answers)
-    if out or not as_json:
+    if out or not common.as_json:
         out = out or Path("pfmi.html")
         out.write_text(page_of(disclosure), "utf-8")
         applying = [each for each in disclosure.principles if each.applies]
         unstated = sum(not each.operator_statement for each in applying)
         say(f"wrote {out}: {len(applying)} principles apply, and {unstated} await the operator's statement")
-    if as_json:
+    if common.as_json:
         emit("p2pledger.report.pfmi/1", plain_of(disclosure))

@@ -7,19 +7,9 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
 from p2pledger.cli.output import command, counted, say
-from p2pledger.cli.shared.report_options import (
-    CsvOption,
-    FromOption,
-    Source,
-    ToOption,
-    one_format,
-    opened,
-    plain,
-    print_lines,
-)
-from p2pledger.cli.shared.views import AtOption, LookOption
+from p2pledger.cli.shared.report_options import FromOption, Report, Source, ToOption, plain, print_lines
+from p2pledger.cli.shared.views import AtOption
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.text.display import visible
 
@@ -54,11 +44,8 @@ def feed(
     party: PartyOption = "",
     first: FromOption = "",
     last: ToOption = "",
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    reader: LookOption = "",
-    as_json: JsonOption = False,
-    as_csv: CsvOption = False,
+    *,
+    report: Report,
 ) -> None:
     """List the settled trades of all venues.
 
@@ -67,8 +54,8 @@ def feed(
     """
     from p2pledger.oversight.reports.trades import Trade, trades
 
-    form = one_format(as_json, as_csv)
-    with opened(directory, node, reader, first, last) as source:
+    form = report.form
+    with report.opened(first, last) as source:
         assets, of_venue, side = _assets(source, asset), _party(source, venue), _party(source, party)
         lines = trades(source.past, source.read, source.after, asset=assets, venue=of_venue, party=side)
         about = {"after_height": source.after, **source.about}
@@ -77,15 +64,7 @@ def feed(
 
 @app.command()
 @command
-def venues(
-    first: FromOption = "",
-    last: ToOption = "",
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    reader: LookOption = "",
-    as_json: JsonOption = False,
-    as_csv: CsvOption = False,
-) -> None:
+def venues(first: FromOption = "", last: ToOption = "", *, report: Report) -> None:
     """Show how long each venue waits for outcomes.
 
     The figures are the median and the 99th percentile, in seconds, until the node knows that an instruction has settled
@@ -96,8 +75,8 @@ def venues(
     """
     from p2pledger.oversight.reports.venues import VenueTimes, venue_times
 
-    form = one_format(as_json, as_csv)
-    with opened(directory, node, reader, first, last) as source:
+    form = report.form
+    with report.opened(first, last) as source:
         lines = venue_times(source.past, source.read, source.after)
         print_lines(form, "report.venues", {"after_height": source.after, **source.about}, VenueTimes, lines)
 
@@ -108,11 +87,8 @@ def settlement_fails(
     each: Annotated[bool, typer.Option("--each", help="List each instruction instead of totals.")] = False,
     first: FromOption = "",
     last: ToOption = "",
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    reader: LookOption = "",
-    as_json: JsonOption = False,
-    as_csv: CsvOption = False,
+    *,
+    report: Report,
 ) -> None:
     """Total settlement fails by party, reason and age.
 
@@ -125,8 +101,8 @@ def settlement_fails(
     """
     from p2pledger.oversight.reports.fails import Fail, FailGroup, fails, grouped
 
-    form = one_format(as_json, as_csv)
-    with opened(directory, node, reader, first, last) as source:
+    form = report.form
+    with report.opened(first, last) as source:
         after = source.after if first else None
         found, about = fails(source.past, source.read, after), {"after_height": after, **source.about}
         if each:
@@ -141,11 +117,8 @@ def exposure(
     asset: AssetOption = "",
     party: PartyOption = "",
     at: AtOption = "",
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    reader: LookOption = "",
-    as_json: JsonOption = False,
-    as_csv: CsvOption = False,
+    *,
+    report: Report,
     money: Annotated[str, typer.Option("--in", metavar="MONEY", help="Value all assets in this money.")] = "",
     publisher: Annotated[
         list[str] | None, typer.Option("--publisher", metavar="NAME", help="Whose prices count; may be repeated.")
@@ -168,22 +141,24 @@ def exposure(
     from p2pledger.oversight.reports.exposure_graph import captions_of, exposure_svg
     from p2pledger.oversight.reports.valued_exposure import valued_exposure
 
-    form = one_format(as_json, as_csv)
+    form = report.form
     if not money and (publisher or graph or group != "party" or max_age != 5):
         hint = "Add one such as --in CNY@ICBC"
         raise InvalidInput("--publisher, --max-age, --group and --graph need a money", hint=hint, code="usage")
-    with opened(directory, node, reader, "", at) as source:
+    with report.opened("", at) as source:
         lines = exposures(source.read, party=_party(source, party), asset=_assets(source, asset))
         if not money:
             print_lines(form, "report.exposure", source.about, Exposure, lines)
             return
         whose, unit = [_party(source, each) for each in publisher or ()], _assets(source, money)
-        report = valued_exposure(source.read, lines, unit, publishers=whose, max_age_days=max_age, grouping=group)
+        valued = valued_exposure(source.read, lines, unit, publishers=whose, max_age_days=max_age, grouping=group)
         if graph is not None:
-            about = f"at {source.about['time']}{'' if source.about['whole_market'] else f', as {reader} sees it'}"
-            graph.write_text(exposure_svg(report, captions_of(report, about)), encoding="utf-8")
+            about = (
+                f"at {source.about['time']}{'' if source.about['whole_market'] else f', as {report.reader} sees it'}"
+            )
+            graph.write_text(exposure_svg(valued, captions_of(valued, about)), encoding="utf-8")
             say(visible(f"wrote {graph}"))
-        _print_valued(form, source, report)
+        _print_valued(form, source, valued)
 
 
 def _print_valued(form: str, source: Source, report: ValuedReport) -> None:
@@ -215,11 +190,8 @@ def transactions(
     ] = False,
     first: FromOption = "",
     last: ToOption = "",
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    reader: LookOption = "",
-    as_json: JsonOption = False,
-    as_csv: CsvOption = False,
+    *,
+    report: Report,
     supplement: Annotated[
         Path | None, typer.Option("--supplement", help="A CSV file with the fields that only the firm knows.")
     ] = None,
@@ -247,7 +219,7 @@ def transactions(
     from p2pledger.primitives.text.saved_text import text_of
     from p2pledger.services.iso20022.financing import financing_test
 
-    form = one_format(as_json, as_csv)
+    form = report.form
     if only_fields:
         print_lines(form, "report.transactions.fields", {}, ReportField, FIELDS)
         return
@@ -257,8 +229,8 @@ def transactions(
             raise InvalidInput(f"there is no file {supplement}", code="no_file")
         own = Supplement.read(text_of(read_bounded(supplement), str(supplement)), str(supplement))
     with (
-        opened(directory, node, reader, first, last) as source,
-        financing_test(directory, source.past.genesis.network_id) as is_financing,
+        report.opened(first, last) as source,
+        financing_test(report.directory, source.past.genesis.network_id) as is_financing,
     ):
         mics = {}
         for given in mic or ():

@@ -11,19 +11,18 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 
-from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
+from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, GenesisHashOption, JsonOption
 from p2pledger.cli.output import command, counted, emit, say
 from p2pledger.cli.shared.report_options import (
     CsvOption,
     FromOption,
+    Report,
     Source,
     ToOption,
     one_format,
-    opened,
     print_csv,
     print_lines,
 )
-from p2pledger.cli.shared.views import LookOption
 from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.text.dates import time_text
 from p2pledger.primitives.text.display import visible
@@ -52,11 +51,8 @@ def trail(
     proof: Annotated[Path | None, typer.Option("--proof", help="Also write a file that proves the trail.")] = None,
     first: FromOption = "",
     last: ToOption = "",
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    reader: LookOption = "",
-    as_json: JsonOption = False,
-    as_csv: CsvOption = False,
+    *,
+    report: Report,
 ) -> None:
     """Show who did what, by which authority, with the values before and after.
 
@@ -70,8 +66,8 @@ def trail(
     from p2pledger.oversight.reports.trail.proof import proved_steps
     from p2pledger.oversight.reports.trail.subject import find_subject
 
-    form = one_format(as_json, as_csv)
-    with opened(directory, node, reader, first, last) as source:
+    form = report.form
+    with report.opened(first, last) as source:
         if proof is None:
             subject = find_subject(source.read, what, kind, source.past)
             about = {"kind": subject.kind, "subject": subject.name, "after_height": source.after, **source.about}
@@ -124,9 +120,7 @@ def _write(source: Source, what: str, kind: str, path: Path) -> ProvedTrail:
 @command
 def verify(
     path: Annotated[Path, typer.Argument(metavar="FILE", help="A file from 'audit trail --proof'.")],
-    genesis: Annotated[
-        str, typer.Option("--genesis", metavar="HASH", help="The genesis hash; by default the cluster's.")
-    ] = "",
+    genesis: GenesisHashOption = "",
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     as_json: JsonOption = False,
     as_csv: CsvOption = False,

@@ -6,10 +6,10 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
+from p2pledger.cli.options import LimitOption
 from p2pledger.cli.output import list_command, print_list, say, wants_csv
 from p2pledger.cli.shared.names import account_named_by
-from p2pledger.cli.shared.views import AtOption, LookOption, emit_statement, read_view, reference_of
+from p2pledger.cli.shared.views import Query, emit_statement, reference_of
 from p2pledger.cli.trading.instructions import instruction_columns, instruction_pages
 
 if TYPE_CHECKING:
@@ -32,12 +32,9 @@ def venue_callback() -> None:
 def venue_report(
     venue: Annotated[str, typer.Argument(help="The venue's name.")],
     after: Annotated[str, typer.Option("--after", metavar="ID", help="Start the page after this instruction.")] = "",
-    limit: Annotated[int, typer.Option("--limit", min=1, max=1_000, help="Lines per page; --csv has all pages.")] = 100,
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
-    reader: LookOption = "",
-    at: AtOption = "",
+    limit: LimitOption = 100,
+    *,
+    query: Query,
 ) -> None:
     """List the outcomes of a venue's instructions, with reason codes.
 
@@ -51,15 +48,15 @@ def venue_report(
 
     async def ask(client: Questions, names: Names) -> Viewed[VenueReport]:
         account = account_named_by(names, venue)
-        if not as_json:
+        if not query.as_json:
             lines.extend((await instruction_pages(client, b"", account, "", behind, limit)).statement.lines)
         return await client.venue_report(account, after=behind, limit=limit)
 
-    answer, names = read_view(directory, node, ask, reader, at=at, lists="instructions")
+    answer, names = query.read(ask, lists="instructions")
     found = answer.statement
     has_more = len(found.lines) == limit < found.settled + found.failing + found.pending + found.cancelled
     cursor = found.lines[-1].id.hex() if has_more else ""
-    if as_json:
+    if query.as_json:
         emit_statement("venue.report", answer, next=cursor)
         return
     print_list(lines, *instruction_columns(names))

@@ -8,10 +8,9 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
 from p2pledger.cli.output import command, emit, say, table
 from p2pledger.cli.programs.shared import ProgramArgument
-from p2pledger.cli.shared.views import AtOption, LookOption, read_view, state_of
+from p2pledger.cli.shared.views import Query, state_of
 from p2pledger.primitives.errors import InvalidInput
 
 if TYPE_CHECKING:
@@ -63,11 +62,8 @@ def verify(
         Path | None,
         typer.Argument(metavar="[FILE]", help="A source; by default the published one.", show_default=False),
     ] = None,
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
-    reader: LookOption = "",
-    at: AtOption = "",
+    *,
+    query: Query,
 ) -> None:
     """Compile a program's source, and compare it with the deployed code and the published ABI.
 
@@ -82,8 +78,8 @@ def verify(
         line = await client.view(ProgramLine, "program", (await program_named(client, names, program)).program)
         return await verified(client, names, line.statement, file or ""), line
 
-    (found, viewed), _ = read_view(directory, node, ask, reader, at=at)
-    if as_json:
+    (found, viewed), _ = query.read(ask)
+    if query.as_json:
         values = {"ok": found.ok, "differences": found.differences, "arguments": plain_value(found.arguments)}
         emit("p2pledger.program_verification/1", {**state_of(viewed), **values})
     else:

@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, TypeVar
 
 import typer
 
-from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
+from p2pledger.cli.options import Common, Target
 from p2pledger.cli.output import command, emit, list_command, print_list, say, short_id, table
 from p2pledger.cli.programs.shared import (
     AllowOption,
@@ -25,7 +24,8 @@ from p2pledger.cli.programs.shared import (
 from p2pledger.cli.shared.names import account_named_by
 from p2pledger.cli.shared.views import (
     AtOption,
-    LookOption,
+    CurrentQuery,
+    Query,
     emit_statement,
     plain_of,
     read_view,
@@ -48,11 +48,11 @@ _SinceOption = Annotated[int, typer.Option("--since", min=0, metavar="HEIGHT", h
 _OnlyOption = Annotated[str, typer.Option("--caller", metavar="WHO", help="Only the calls of this party or account.")]
 
 
-def _read(directory: Path, node: str, who: str, ask: Callable[[Questions, Names], Awaitable[_T]], at: str = "") -> _T:
+def _read(target: Target, who: str, ask: Callable[[Questions, Names], Awaitable[_T]], at: str = "") -> _T:
     """Ask as ``who`` if its key is here. A caller whose key is elsewhere can be simulated all the same."""
     from p2pledger.client.access.remote import Remote
 
-    return read_view(directory, node, ask, Remote(directory).if_here(who) if who else "", at=at)[0]
+    return read_view(target.directory, target.node, ask, Remote(target.directory).if_here(who) if who else "", at=at)[0]
 
 
 async def _opened(client: Questions, names: Names, program: str, who: str, time_ms: int = 0) -> OpenedProgram:
@@ -65,17 +65,14 @@ async def _opened(client: Questions, names: Names, program: str, who: str, time_
 @list_command
 def programs(
     who: Annotated[str, typer.Argument(metavar="[WHO]", help="Only this party's.", show_default=False)] = "",
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
-    reader: LookOption = "",
-    at: AtOption = "",
+    *,
+    query: Query,
 ) -> None:
     """List programs, the newest first."""
     from p2pledger.client.api.program_files import programs_of
 
-    answer, names = read_view(directory, node, lambda client, names: programs_of(client, names, who), reader, at=at)
-    if as_json:
+    answer, names = query.read(lambda client, names: programs_of(client, names, who))
+    if query.as_json:
         emit_statement("programs", answer)
         return
     print_list(
@@ -93,9 +90,8 @@ def programs(
 def show(
     program: ProgramArgument,
     source: Annotated[bool, typer.Option("--source", help="Print the published source instead.")] = False,
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
+    *,
+    common: Common,
     who: CallerOption = "",
     at: AtOption = "",
 ) -> None:
@@ -108,13 +104,13 @@ def show(
     from p2pledger.primitives.responses.programs import ProgramLine
 
     async def ask(client: Questions, names: Names) -> tuple[Program, Viewed[ProgramLine]]:
-        opened = await _opened(client, names, program, who, 0 if at else now_ms(directory))
+        opened = await _opened(client, names, program, who, 0 if at else now_ms(common.directory))
         line = await client.view(ProgramLine, "program", opened.line.program)
         caller = account_named_by(names, who) if who else b""
         return await described(client, replace(opened, line=line.statement), caller), line
 
-    found, viewed = _read(directory, node, who, ask, at)
-    if as_json:
+    found, viewed = _read(common, who, ask, at)
+    if common.as_json:
         emit("p2pledger.program/1", {**state_of(viewed), **asdict(replace(found, state=plain_value(found.state)))})
     elif source:
         if not found.source:
@@ -137,9 +133,8 @@ def read(
     program: ProgramArgument,
     function: FunctionArgument,
     values: ValuesArgument = None,
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
+    *,
+    common: Common,
     who: CallerOption = "",
     at: AtOption = "",
 ) -> None:
@@ -152,41 +147,33 @@ def read(
     from p2pledger.client.programs.values import plain_value, value_text
 
     async def ask(client: Questions, names: Names) -> Viewed[Any]:
-        terms = 0 if at else now_ms(directory), who, program, function, values or ()
+        terms = 0 if at else now_ms(common.directory), who, program, function, values or ()
         return await program_calls.viewed_result(
             client, await program_calls.prepare_call(client, names, *terms, arrange=arguments_of)
         )
 
-    result = _read(directory, node, who, ask, at)
-    if as_json:
+    result = _read(common, who, ask, at)
+    if common.as_json:
         emit("p2pledger.program_read/1", {**state_of(result), "result": plain_value(result.statement)})
     else:
         print(value_text(result.statement))
 
 
-def _runs(program: str, caller: str, since: int, directory: Path, node: str, reader: str) -> list[Run]:
+def _runs(program: str, caller: str, since: int, query: Query) -> list[Run]:
     from p2pledger.client.api.program_history import runs_of
 
     async def ask(client: Questions, names: Names) -> list[Run]:
-        opened = await _opened(client, names, program, reader)
+        opened = await _opened(client, names, program, query.reader)
         return await runs_of(client, opened, account_named_by(names, caller) if caller else b"", since)
 
-    return read_view(directory, node, ask, reader)[0]
+    return query.read(ask)[0]
 
 
 @list_command
-def events(
-    program: ProgramArgument,
-    since: _SinceOption = 0,
-    caller: _OnlyOption = "",
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
-    reader: LookOption = "",
-) -> None:
+def events(program: ProgramArgument, since: _SinceOption = 0, caller: _OnlyOption = "", *, query: CurrentQuery) -> None:
     """List a program's events, the oldest first. It needs a node with an index."""
-    found = [(run, event) for run in _runs(program, caller, since, directory, node, reader) for event in run.events]
-    if as_json:
+    found = [(run, event) for run in _runs(program, caller, since, query) for event in run.events]
+    if query.as_json:
         lines = [
             {"run": run.id, "height": run.height, "time_ms": run.time_ms, **events_plain([one])[0]}
             for run, one in found
@@ -202,20 +189,12 @@ def events(
 
 
 @list_command
-def calls(
-    program: ProgramArgument,
-    since: _SinceOption = 0,
-    caller: _OnlyOption = "",
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
-    reader: LookOption = "",
-) -> None:
+def calls(program: ProgramArgument, since: _SinceOption = 0, caller: _OnlyOption = "", *, query: CurrentQuery) -> None:
     """List a program's deployment, calls and wake-ups, failed ones too. It needs a node with an index."""
     from dataclasses import replace
 
-    found = _runs(program, caller, since, directory, node, reader)
-    if as_json:
+    found = _runs(program, caller, since, query)
+    if query.as_json:
         lines = [{**plain_of(replace(run, events=())), "events": events_plain(run.events)} for run in found]
         emit("p2pledger.program_calls/1", {"lines": lines})
         return
@@ -240,9 +219,8 @@ def trace(
     steps: Annotated[bool, typer.Option("--steps", help="List the machine's instructions instead of lines.")] = False,
     allow: AllowOption = None,
     gas: GasOption = DEFAULT_GAS,
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
+    *,
+    common: Common,
 ) -> None:
     """Follow a call through the source, with the gas of each line. Nothing is signed or sent. Exit code 1 if it fails.
 
@@ -260,21 +238,21 @@ def trace(
     async def ask(client: Questions, names: Names) -> Simulation:
         if run:
             return await traced_run(client, await _opened(client, names, program, who), run)
-        terms = now_ms(directory), who, program, function, values or (), allow or (), gas
+        terms = now_ms(common.directory), who, program, function, values or (), allow or (), gas
         return await simulation_of(client, await prepare_call(client, names, *terms, arrange=arguments_of), traces=True)
 
-    found = _read(directory, node, who, ask)
+    found = _read(common, who, ask)
     listed = [
         (each.depth, each.pc, each.name, each.gas, [f"{int.from_bytes(word, 'big'):#x}" for word in each.stack])
         for each in (found.steps if steps or not found.lines else ())
     ]
     titles = "depth", "position", "instruction", "gas_left", "stack"
-    if not as_json and listed:
+    if not common.as_json and listed:
         print(table(titles, [(*each[:4], " ".join(each[4])) for each in listed], right=("position", "gas_left")))
-    elif not as_json and found.lines:
+    elif not common.as_json and found.lines:
         rows = [(each.line, f"{each.gas:,}", each.text) for each in found.lines]
         print(table(("line", "gas", "source"), rows, right=("line", "gas")))
     if found.is_cut:
         say(f"The trace ends after {len(found.steps):,} instructions. The run has more.")
     more = {"lines": plain_of(found.lines), "steps": [dict(zip(titles, each, strict=True)) for each in listed]}
-    tell_simulation(found, as_json=as_json, **more, is_cut=found.is_cut)
+    tell_simulation(found, as_json=common.as_json, **more, is_cut=found.is_cut)

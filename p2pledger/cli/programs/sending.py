@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
+from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, NodeOption, SignerArgument
 from p2pledger.cli.output import command, emit, say
 from p2pledger.cli.programs.shared import (
     AllowOption,
@@ -23,9 +22,9 @@ from p2pledger.cli.programs.shared import (
     run_plain,
     tell_simulation,
 )
-from p2pledger.cli.shared.draft_output import DraftOption, tell_draft, write_draft
+from p2pledger.cli.shared.draft_output import tell_draft, write_draft
 from p2pledger.cli.shared.names import known_names
-from p2pledger.cli.shared.sending import MaxFeeOption, SimulateOption, TimeoutOption, finish, refuse_simulated_draft
+from p2pledger.cli.shared.sending import Sending, TimeoutOption, finish, refuse_simulated_draft
 from p2pledger.cli.shared.views import read_view
 from p2pledger.cli.trading.book_sending import sends
 from p2pledger.cli.trading.market import send_operation
@@ -39,89 +38,79 @@ if TYPE_CHECKING:
     from p2pledger.client.api.program_calls import Prepared
     from p2pledger.primitives.notation.values import Names
 
-_Who = Annotated[str, typer.Argument(metavar="WHO", help="The party or account that signs.")]
 _Source = Annotated[Path, typer.Argument(metavar="FILE", help="The Vyper source.")]
 
 
-@dataclass(frozen=True, slots=True)
-class _Sending:
-    who: str
-    directory: Path
-    node: str
-    simulate: bool
-    timeout_s: float
-    max_fee: int | None
-    as_json: bool
-    draft: Path | None
+def _send(who: str, sending: Sending, prepare: Callable[[Client, Names], Awaitable[Prepared]]) -> None:
+    import trio
 
-    def send(self, prepare: Callable[[Client, Names], Awaitable[Prepared]]) -> None:
-        import trio
+    from p2pledger.client.access.remote import Remote
+    from p2pledger.client.api.program_calls import simulation_of
 
-        from p2pledger.client.access.remote import Remote
-        from p2pledger.client.api.program_calls import simulation_of
+    refuse_simulated_draft(sending.simulate, sending.draft)
+    remote = Remote(sending.directory)
 
-        refuse_simulated_draft(self.simulate, self.draft)
-        remote = Remote(self.directory)
+    async def run() -> Callable[[], None]:
+        async with remote.connect(remote.if_here(who), sending.node) as client:
+            prepared = await prepare(client, await known_names(client, remote))
+            if prepared.warning:
+                say(f"Warning: {prepared.warning}")
+            if sending.simulate:
+                found = await simulation_of(client, prepared, traces=False)
+                return lambda: tell_simulation(found, as_json=sending.as_json)
+            if sending.draft is not None:
+                return await _drafted(sending, client, prepared, sending.draft)
+            return await _sent(sending, client, prepared, remote)
 
-        async def run() -> Callable[[], None]:
-            async with remote.connect(remote.if_here(self.who), self.node) as client:
-                prepared = await prepare(client, await known_names(client, remote))
-                if prepared.warning:
-                    say(f"Warning: {prepared.warning}")
-                if self.simulate:
-                    found = await simulation_of(client, prepared, traces=False)
-                    return lambda: tell_simulation(found, as_json=self.as_json)
-                if self.draft is not None:
-                    return await self._drafted(client, prepared, self.draft)
-                return await self._sent(client, prepared, remote)
+    trio.run(run)()
 
-        trio.run(run)()
 
-    async def _drafted(self, client: Client, prepared: Prepared, path: Path) -> Callable[[], None]:
-        first, *later = prepared.transactions(client.genesis.parameters.max_transaction_bytes)
-        draft = await write_draft(client, first, prepared.coder.names, path, prepared.operation.by, self.max_fee)
-        if later:
-            say("The files do not fit the draft. Publish them afterwards, with 'p2pledger program publish'")
-        return lambda: tell_draft(draft, path, as_json=self.as_json)
+async def _drafted(sending: Sending, client: Client, prepared: Prepared, path: Path) -> Callable[[], None]:
+    first, *later = prepared.transactions(client.genesis.parameters.max_transaction_bytes)
+    draft = await write_draft(client, first, prepared.coder.names, path, prepared.operation.by, sending.max_fee)
+    if later:
+        say("The files do not fit the draft. Publish them afterwards, with 'p2pledger program publish'")
+    return lambda: tell_draft(draft, path, as_json=sending.as_json)
 
-    async def _sent(self, client: Client, prepared: Prepared, remote: Remote) -> Callable[[], None]:
-        from p2pledger.client.api.drafts import allowances_text
-        from p2pledger.client.api.ledger import signed_by
-        from p2pledger.client.api.outcomes import Outcome
-        from p2pledger.client.api.program_calls import forecast, outcome_of
 
-        operation, names = prepared.operation, prepared.coder.names
-        first, *later = prepared.transactions(client.genesis.parameters.max_transaction_bytes)
-        if not isinstance(operation, WakeProgram):
-            say(f"{visible(prepared.name)} may take {allowances_text(operation, names)}")
-        payer, keys = await signed_by(client, [operation], remote.consortium.member_keys.values(), names)
-        expected, transaction = await forecast(client, prepared), await client.draft(first, payer, max_fee=self.max_fee)
-        ending = await finish(client, transaction, keys, simulate=False, timeout_s=self.timeout_s)
-        for files in () if ending.code else later:
-            transaction = await client.draft(files, payer, max_fee=self.max_fee)
-            if (await finish(client, transaction, keys, simulate=False, timeout_s=self.timeout_s)).code:
-                say("The files were refused. Publish them with 'p2pledger program publish'")
-        plain = Outcome(ending.id, ending.height, 0, ending.code, ending.operation, ending.rule)
-        outcome = await outcome_of(client, prepared, plain, expected)
+async def _sent(sending: Sending, client: Client, prepared: Prepared, remote: Remote) -> Callable[[], None]:
+    from p2pledger.client.api.drafts import allowances_text
+    from p2pledger.client.api.ledger import signed_by
+    from p2pledger.client.api.outcomes import Outcome
+    from p2pledger.client.api.program_calls import forecast, outcome_of
 
-        def tell() -> None:
-            if self.as_json:
-                emit(
-                    "p2pledger.program_call/1",
-                    {"program": prepared.program.hex(), **ending.values, **run_plain(outcome)},
-                )
-            else:
-                ending.tell(operation="program", made=prepared.program.hex() * isinstance(operation, DeployProgram))
-                print_run(outcome)
-            if ending.code:
-                raise SystemExit(1)
+    operation, names = prepared.operation, prepared.coder.names
+    first, *later = prepared.transactions(client.genesis.parameters.max_transaction_bytes)
+    if not isinstance(operation, WakeProgram):
+        say(f"{visible(prepared.name)} may take {allowances_text(operation, names)}")
+    payer, keys = await signed_by(client, [operation], remote.consortium.member_keys.values(), names)
+    expected, transaction = await forecast(client, prepared), await client.draft(first, payer, max_fee=sending.max_fee)
+    ending = await finish(client, transaction, keys, simulate=False, timeout_s=sending.timeout)
+    for files in () if ending.code else later:
+        transaction = await client.draft(files, payer, max_fee=sending.max_fee)
+        if (await finish(client, transaction, keys, simulate=False, timeout_s=sending.timeout)).code:
+            say("The files were refused. Publish them with 'p2pledger program publish'")
+    plain = Outcome(ending.id, ending.height, 0, ending.code, ending.operation, ending.rule)
+    outcome = await outcome_of(client, prepared, plain, expected)
 
-        return tell
+    def tell() -> None:
+        if sending.as_json:
+            emit(
+                "p2pledger.program_call/1",
+                {"program": prepared.program.hex(), **ending.values, **run_plain(outcome)},
+            )
+        else:
+            ending.tell(operation="program", made=prepared.program.hex() * isinstance(operation, DeployProgram))
+            print_run(outcome)
+        if ending.code:
+            raise SystemExit(1)
+
+    return tell
 
 
 @command
 def deploy(
-    who: _Who,
+    who: SignerArgument,
     file: _Source,
     values: ValuesArgument = None,
     allow: AllowOption = None,
@@ -129,13 +118,8 @@ def deploy(
     slots: Annotated[
         int, typer.Option("--slots", min=0, max=MAX_SLOTS, help="The storage slots of 32 bytes to reserve.")
     ] = 1_024,
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    simulate: SimulateOption = False,
-    timeout: TimeoutOption = 60.0,
-    max_fee: MaxFeeOption = None,
-    as_json: JsonOption = False,
-    draft: DraftOption = None,
+    *,
+    sending: Sending,
 ) -> None:
     """Compile a Vyper file, deploy it with the constructor's arguments, and publish its source and ABI.
 
@@ -151,27 +135,22 @@ def deploy(
 
     async def prepare(_: Client, names: Names) -> Prepared:
         return prepare_deployment(
-            names, now_ms(directory), who, compiled, arguments, allow or (), name=name, slots=slots
+            names, now_ms(sending.directory), who, compiled, arguments, allow or (), name=name, slots=slots
         )
 
-    _Sending(who, directory, node, simulate, timeout, max_fee, as_json, draft).send(prepare)
+    _send(who, sending, prepare)
 
 
 @command
 def call(
-    who: _Who,
+    who: SignerArgument,
     program: ProgramArgument,
     function: FunctionArgument,
     values: ValuesArgument = None,
     allow: AllowOption = None,
     gas: GasOption = DEFAULT_GAS,
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    simulate: SimulateOption = False,
-    timeout: TimeoutOption = 60.0,
-    max_fee: MaxFeeOption = None,
-    as_json: JsonOption = False,
-    draft: DraftOption = None,
+    *,
+    sending: Sending,
 ) -> None:
     """Call a function. The program can take from the caller only what --allow states, and only during this call.
 
@@ -182,35 +161,25 @@ def call(
 
     async def prepare(client: Client, names: Names) -> Prepared:
         terms = program, function, values or (), allow or (), gas
-        return await prepare_call(client, names, now_ms(directory), who, *terms, arrange=arguments_of)
+        return await prepare_call(client, names, now_ms(sending.directory), who, *terms, arrange=arguments_of)
 
-    _Sending(who, directory, node, simulate, timeout, max_fee, as_json, draft).send(prepare)
+    _send(who, sending, prepare)
 
 
 @command
-def wake(
-    who: _Who,
-    program: ProgramArgument,
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    simulate: SimulateOption = False,
-    timeout: TimeoutOption = 60.0,
-    max_fee: MaxFeeOption = None,
-    as_json: JsonOption = False,
-    draft: DraftOption = None,
-) -> None:
+def wake(who: SignerArgument, program: ProgramArgument, sending: Sending) -> None:
     """Run a failed wake-up again now, with the most gas. Anybody may do that."""
     from p2pledger.client.api.program_calls import prepare_call
 
     async def prepare(client: Client, names: Names) -> Prepared:
-        return await prepare_call(client, names, now_ms(directory), who, program, None, ())
+        return await prepare_call(client, names, now_ms(sending.directory), who, program, None, ())
 
-    _Sending(who, directory, node, simulate, timeout, max_fee, as_json, draft).send(prepare)
+    _send(who, sending, prepare)
 
 
 @command
 def publish(
-    who: _Who,
+    who: SignerArgument,
     program: ProgramArgument,
     file: _Source,
     directory: DirectoryOption = DEFAULT_DIRECTORY,
@@ -237,7 +206,7 @@ def publish(
 
 @sends("grow_program")
 def grow(
-    who: _Who,
+    who: SignerArgument,
     program: ProgramArgument,
     slots: Annotated[str, typer.Argument(metavar="SLOTS", help="The new number of reserved slots of 32 bytes.")],
 ) -> dict[str, Any]:
@@ -247,7 +216,7 @@ def grow(
 
 @sends("sweep_program")
 def sweep(
-    who: _Who,
+    who: SignerArgument,
     program: ProgramArgument,
     asset: Annotated[str, typer.Argument(metavar="ASSET", help="The asset to collect.")],
 ) -> dict[str, Any]:

@@ -8,17 +8,8 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
-from p2pledger.cli.output import (
-    command,
-    counted,
-    emit,
-    list_command,
-    print_rows,
-    say,
-    short_id,
-    table,
-)
-from p2pledger.cli.shared.views import AtOption, emit_statement, plain_of, read_view
+from p2pledger.cli.output import command, counted, emit, list_command, print_rows, say, short_id, table
+from p2pledger.cli.shared.views import PublicQuery, emit_statement, plain_of
 from p2pledger.client.api.paging import all_pages
 
 if TYPE_CHECKING:
@@ -116,20 +107,15 @@ def show(
 
 @app.command()
 @list_command
-def evidence(
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
-    at: AtOption = "",
-) -> None:
+def evidence(query: PublicQuery) -> None:
     """List the validators that were reported for signing twice.
 
     \b
     Example: p2pledger network fork evidence
     """
-    answer, _ = read_view(directory, node, lambda asked, names: all_pages(asked.evidence), at=at)
+    answer, _ = query.read(lambda asked, names: all_pages(asked.evidence))
     found = answer.statement
-    if as_json:
+    if query.as_json:
         emit_statement("fork.evidence", answer, found)
         return
     rows = [(one.name, one.kind, one.epoch, one.view, one.reported_height, one.key.hex()) for one in found.lines]

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
+from p2pledger.cli.options import DEFAULT_DIRECTORY, Common, DirectoryOption, GenesisHashOption, JsonOption, NodeOption
 from p2pledger.cli.output import command, emit, say
 from p2pledger.cli.proofs.certificate import checked, read_proof
 from p2pledger.cli.shared.views import LookOption, read_view
@@ -34,9 +34,8 @@ def holdings(
         Path | None,
         typer.Option("--certificate", help="A finality certificate of this epoch, for a node that lacks its proofs."),
     ] = None,
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
+    *,
+    common: Common,
 ) -> None:
     """Write a file that proves an account's holding of an asset. Anyone who knows the genesis can verify it.
 
@@ -55,19 +54,19 @@ def holdings(
     from p2pledger.primitives.notation.operations import value_of
     from p2pledger.primitives.schema.forms import Account
 
-    remote, named = Remote(directory), asset_id(asset)
+    remote, named = Remote(common.directory), asset_id(asset)
     genesis = remote.consortium.genesis
     turns = () if certificate is None else FinalityProof.decode(read_proof(certificate)).turns
 
     async def run() -> bytes:
-        async with remote.connect(node=node) as client:
+        async with remote.connect(node=common.node) as client:
             account = value_of(Account("account"), who, await known_names(client, remote))
             return await fetch_holding_proof(client, genesis, account, named, turns)
 
     data = trio.run(run)
     out.write_bytes(data)
     found = check_holding(data, genesis.hash)
-    if as_json:
+    if common.as_json:
         emit("p2pledger.proof.holdings/1", {"file": str(out), "bytes": len(data), **holding_values(found)})
     else:
         print(f"{out}: {len(data):,} bytes prove what {who} holds of {asset} at height {found.height}")
@@ -142,9 +141,7 @@ def _tell_record(
 def verify_proof(
     path: Annotated[Path, typer.Argument(metavar="FILE", help="The proof file.")],
     amount: Annotated[str, typer.Option("--amount", help="Also check that this amount is unencumbered.")] = "",
-    genesis: Annotated[
-        str, typer.Option("--genesis", metavar="HASH", help="The genesis hash; by default the cluster's.")
-    ] = "",
+    genesis: GenesisHashOption = "",
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     as_json: JsonOption = False,
 ) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import sys
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from contextlib import closing, contextmanager
+from contextlib import AbstractContextManager, closing, contextmanager
 from dataclasses import dataclass, fields, is_dataclass
 from decimal import Decimal
 from itertools import islice
@@ -15,9 +15,10 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 import typer
 
 from p2pledger.cli.marks import stale_field
-from p2pledger.cli.options import CsvOption
+from p2pledger.cli.options import CsvOption, JsonOption, Target
 from p2pledger.cli.output import one_format, print_csv, say, table
 from p2pledger.cli.shared.local_node import check_current, ends_earlier
+from p2pledger.cli.shared.views import LookOption
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.text.dates import day_text, time_text
 from p2pledger.primitives.text.display import plain_of
@@ -40,6 +41,22 @@ _PAGE: Final = 1_000
 """Lines of a table below one heading: so many are in memory at once."""
 _PATIENCE_S: Final = 10.0
 """For an index that is starting, or behind its node."""
+
+
+@dataclass(frozen=True, slots=True)
+class Report(Target):
+    """The options of a report from the files of a node."""
+
+    reader: LookOption = ""
+    as_json: JsonOption = False
+    as_csv: CsvOption = False
+
+    @property
+    def form(self) -> str:
+        return one_format(self.as_json, self.as_csv)
+
+    def opened(self, first: str, last: str) -> AbstractContextManager[Source]:
+        return opened(self.directory, self.node, self.reader, first, last)
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,8 +8,9 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
+from p2pledger.cli.options import JsonOption, Only, Target
 from p2pledger.cli.output import emit, lacks_text, say, say_refusal
-from p2pledger.cli.shared.draft_output import tell_draft, write_draft
+from p2pledger.cli.shared.draft_output import DraftOption, tell_draft, write_draft
 from p2pledger.cli.shared.names import known_names
 from p2pledger.cli.shared.views import plain_of
 
@@ -39,6 +40,48 @@ MaxFeeOption = Annotated[
     ),
 ]
 TimeoutOption = Annotated[float, typer.Option("--timeout", min=0.1, help="Seconds to wait for finality.")]
+
+
+@dataclass(frozen=True, slots=True)
+class Sending(Target):
+    """The options of a command that sends a transaction."""
+
+    simulate: SimulateOption = False
+    timeout: TimeoutOption = 60.0
+    max_fee: MaxFeeOption = None
+    as_json: JsonOption = False
+    draft: DraftOption = None
+
+    def send(
+        self,
+        remote: Remote,
+        signers: Sequence[str],
+        assets: Sequence[bytes],
+        operations: Callable[[dict[bytes, int]], Sequence[Operation]],
+        **more: str,
+    ) -> None:
+        """Call ``send`` with these options."""
+        send(
+            remote,
+            signers,
+            assets,
+            operations,
+            self.node,
+            self.simulate,
+            self.timeout,
+            self.max_fee,
+            self.as_json,
+            self.draft,
+            **more,
+        )
+
+
+DirectSending = Annotated[Sending, Only("directory", "node", "simulate", "timeout", "max_fee", "as_json")]
+"""For a command that cannot write a draft."""
+PlainSending = Annotated[Sending, Only("directory", "node", "timeout", "as_json")]
+"""For a command that only sends and waits."""
+DraftSending = Annotated[Sending, Only("directory", "node", "timeout", "as_json", "draft")]
+"""For a command that sends and waits, or writes a draft."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -9,11 +9,13 @@ from __future__ import annotations
 import re
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Annotated, Any, TypeVar
 
 import typer
 
 from p2pledger._moved import moved_names
+from p2pledger.cli.options import Common, Only
 from p2pledger.cli.output import counted, emit, say, short_id, wants_csv
 from p2pledger.cli.shared.names import known_names
 
@@ -66,6 +68,26 @@ AtOption = Annotated[
         help="Read the state at a height, at a time, or at the end of a date such as 2026-03-02.",
     ),
 ]
+
+
+@dataclass(frozen=True, slots=True)
+class Query(Common):
+    """The options of a command that reads the market, as any member and in any state."""
+
+    reader: LookOption = ""
+    at: AtOption = ""
+
+    def read(
+        self, ask: Callable[[Questions, Names], Awaitable[_T]], *, asset: bytes = b"", lists: str = ""
+    ) -> tuple[_T, Names]:
+        """Call ``read_view`` with these options."""
+        return read_view(self.directory, self.node, ask, self.reader, self.at, asset, lists)
+
+
+CurrentQuery = Annotated[Query, Only("directory", "node", "as_json", "reader")]
+"""For a query about the newest state alone."""
+PublicQuery = Annotated[Query, Only("directory", "node", "as_json", "at")]
+"""For a query that needs no reader, or that has an option of its own for one."""
 
 
 @asynccontextmanager

@@ -3,34 +3,17 @@
 from __future__ import annotations
 
 from collections import defaultdict
+from dataclasses import asdict
 from itertools import product
 from math import inf
 from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
-from p2pledger.cli.output import (
-    Column,
-    command,
-    counted,
-    list_command,
-    listing,
-    print_list,
-    print_rows,
-    say,
-)
-from p2pledger.cli.shared.draft_output import DraftOption
+from p2pledger.cli.output import Column, command, counted, list_command, listing, print_list, print_rows, say
 from p2pledger.cli.shared.names import account_named_by
-from p2pledger.cli.shared.sending import MaxFeeOption, SimulateOption, TimeoutOption, send
-from p2pledger.cli.shared.views import (
-    AtOption,
-    LookOption,
-    WhoArgument,
-    emit_statement,
-    read_view,
-    who_text,
-)
+from p2pledger.cli.shared.sending import Sending
+from p2pledger.cli.shared.views import Query, WhoArgument, emit_statement, who_text
 from p2pledger.cli.trading.contract_files import (
     AssumeOption,
     FileArgument,
@@ -77,13 +60,8 @@ def agree(
     other: Annotated[str, typer.Option("--with", metavar="NAME", help="The counterparty.")],
     publishers: PublishersOption = None,
     greatest_age: GreatestAgeOption = 5,
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    simulate: SimulateOption = False,
-    timeout: TimeoutOption = 60.0,
-    max_fee: MaxFeeOption = None,
-    as_json: JsonOption = False,
-    draft: DraftOption = None,
+    *,
+    sending: Sending,
 ) -> None:
     """Enter into a contract between two members, with the terms in a file. The ledger then makes its payments.
 
@@ -98,16 +76,13 @@ def agree(
     from p2pledger.client.access.remote import Remote
     from p2pledger.primitives.market.contracts import AgreeContract
 
-    remote, terms = Remote(directory), _terms_in(file)
+    remote, terms = Remote(sending.directory), _terms_in(file)
     if terms.given.get("initialExchangeDate", terms.statusDate + 1) <= terms.statusDate:
         say("initialExchangeDate is not after statusDate: the ledger treats the principal as already paid")
     one, two, *believed = (remote.consortium.account(name) for name in (by, other, *(publishers or ())))
     operation = AgreeContract(one, two, os.urandom(16), terms.encode(), tuple(believed), greatest_age)
     identifier = operation.id.hex()
-    send(
-        remote, [by, other], [], lambda decimals: [operation], node, simulate, timeout, max_fee, as_json, draft,
-        contract=identifier,
-    )  # fmt: skip
+    sending.send(remote, [by, other], [], lambda decimals: [operation], contract=identifier)  # fmt: skip
     say(f"contract {identifier}, terms {terms.hash.hex()}")
 
 
@@ -125,13 +100,8 @@ def service(
     ] = "down",
     publishers: PublishersOption = None,
     greatest_age: GreatestAgeOption = 5,
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    simulate: SimulateOption = False,
-    timeout: TimeoutOption = 60.0,
-    max_fee: MaxFeeOption = None,
-    as_json: JsonOption = False,
-    draft: DraftOption = None,
+    *,
+    sending: Sending,
 ) -> None:
     """Let the ledger service a bond, with the terms in a file: coupons, instalments and redemption.
 
@@ -152,7 +122,7 @@ def service(
         "publishers": json.dumps(publishers or []),
         "greatest_age": str(greatest_age),
     }
-    send_operation("service-bond", fields, None, directory, node, simulate, timeout, max_fee, as_json, draft)
+    send_operation("service-bond", fields, None, **asdict(sending))
 
 
 def _terms_in(file: Path) -> Terms:
@@ -169,22 +139,15 @@ def _terms_in(file: Path) -> Terms:
 
 
 @list_command
-def listed(
-    who: WhoArgument,
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
-    reader: LookOption = "",
-    at: AtOption = "",
-) -> None:
+def listed(who: WhoArgument, query: Query) -> None:
     """List a member's contracts and their next events.
 
     \b
     Example: p2pledger contract list broker-1
     """
-    answer, names = _contracts_of(who, directory, node, reader, at=at)
+    answer, names = _contracts_of(who, query)
     lines = answer.statement.lines
-    if as_json:
+    if query.as_json:
         emit_statement("contracts", answer)
         return
 
@@ -196,11 +159,8 @@ def listed(
 def status(
     identifier: Annotated[str, typer.Argument(metavar="ID", help="Its contractID, identifier or a unique prefix.")],
     assume: AssumeOption = None,
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
-    reader: LookOption = "",
-    at: AtOption = "",
+    *,
+    query: Query,
 ) -> None:
     """Show a contract on the ledger: its terms, collateral and remaining cash flows.
 
@@ -217,8 +177,8 @@ def status(
         calendars.update(await ledger_calendars(client))
         return await client.contract(await identifier_named(client, "contract", identifier))
 
-    answer, names = read_view(directory, node, ask, reader, at=at)
-    if as_json:
+    answer, names = query.read(ask)
+    if query.as_json:
         emit_statement("contracts", answer)
         return
     [line] = answer.statement.lines
@@ -240,11 +200,8 @@ def portfolio(
     who: WhoArgument,
     assume: AssumeOption = None,
     asset: Annotated[str, typer.Option("--asset", help="Only contracts that pay this asset, such as CNY@ICBC.")] = "",
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
-    reader: LookOption = "",
-    at: AtOption = "",
+    *,
+    query: Query,
     first: Annotated[str, typer.Option("--from", metavar="DATE", help="Only payments on or after this date.")] = "",
     last: Annotated[str, typer.Option("--to", metavar="DATE", help="Only payments on or before this date.")] = "",
     min_payoff: Annotated[
@@ -274,7 +231,7 @@ def portfolio(
     lowest, highest = _bounds(number_of, ("--min-payoff", min_payoff), ("--max-payoff", max_payoff))
     assumed = Observed().assuming(values_of(assume))
     calendars: dict[str, BusinessDays] = {}
-    answer, _ = _contracts_of(who, directory, node, reader, calendars, at=at)
+    answer, _ = _contracts_of(who, query, calendars)
     accounts = answer.statement.accounts
     sums: dict[tuple[str, str], list[int]] = defaultdict(lambda: [0, 0])
     found, unknown, payments = [], {}, []
@@ -301,7 +258,7 @@ def portfolio(
         (month, currency, amount_text(gets), amount_text(-pays), amount_text(gets + pays))
         for (month, currency), (gets, pays) in sorted(sums.items())
     ]
-    if as_json:
+    if query.as_json:
         months = [dict(zip(("month", "asset", "gets", "pays", "net"), row, strict=True)) for row in rows]
         fields = "date", "event", "payoff", "asset", "reference", "contract"
         more = {"flows": [dict(zip(fields, each, strict=True)) for each in payments]} if flows else {}
@@ -355,12 +312,7 @@ def _columns(names: Names) -> tuple[Column[ContractLine], ...]:
 
 
 def _contracts_of(
-    who: str,
-    directory: Path,
-    node: str,
-    reader: str,
-    calendars: dict[str, BusinessDays] | None = None,
-    at: str = "",
+    who: str, query: Query, calendars: dict[str, BusinessDays] | None = None
 ) -> tuple[Viewed[Contracts], Names]:
     """The contracts of a member. ``calendars`` is filled with those of the ledger."""
 
@@ -369,7 +321,7 @@ def _contracts_of(
             calendars.update(await ledger_calendars(client))
         return await client.contracts(account_named_by(names, who))
 
-    return read_view(directory, node, ask, reader, at)
+    return query.read(ask)
 
 
 def _projected(line: ContractLine, assumed: Observed, calendars: dict[str, BusinessDays]) -> list[Event]:

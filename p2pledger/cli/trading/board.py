@@ -6,10 +6,9 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
 from p2pledger.cli.output import counted, list_command, print_list, say, short_id
 from p2pledger.cli.shared.names import account_named_by
-from p2pledger.cli.shared.views import AtOption, LookOption, WhoArgument, emit_statement, read_view, time_text, who_text
+from p2pledger.cli.shared.views import Query, WhoArgument, emit_statement, time_text, who_text
 
 if TYPE_CHECKING:
     from p2pledger.client.api.queries import Viewed
@@ -20,11 +19,8 @@ if TYPE_CHECKING:
 @list_command
 def board(
     security: Annotated[str, typer.Argument(metavar="[ASSET]", help="Only this security.", show_default=False)] = "",
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
-    reader: LookOption = "",
-    at: AtOption = "",
+    *,
+    query: Query,
 ) -> None:
     """List the indications of interest and the requests for quotes that everybody may answer.
 
@@ -33,18 +29,11 @@ def board(
     """
     from p2pledger.client.api.board import board_of
 
-    _show("board", *read_view(directory, node, lambda client, _: board_of(client, security), reader, at=at), as_json)
+    _show("board", *query.read(lambda client, _: board_of(client, security)), query.as_json)
 
 
 @list_command
-def negotiations(
-    who: WhoArgument,
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
-    reader: LookOption = "",
-    at: AtOption = "",
-) -> None:
+def negotiations(who: WhoArgument, query: Query) -> None:
     """List the open indications, requests and firm quotes by a party or to it. The side is that of the author.
 
     \b
@@ -52,10 +41,8 @@ def negotiations(
     """
     from p2pledger.client.api.board import negotiations_of
 
-    answer, names = read_view(
-        directory, node, lambda client, names: negotiations_of(client, account_named_by(names, who)), reader, at=at
-    )
-    _show("negotiations", answer, names, as_json)
+    answer, names = query.read(lambda client, names: negotiations_of(client, account_named_by(names, who)))
+    _show("negotiations", answer, names, query.as_json)
 
 
 def _show(view: str, answer: Viewed[Postings], names: Names, as_json: bool) -> None:

@@ -8,10 +8,9 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
 from p2pledger.cli.output import counted, list_command, print_list, say, short_id, table, wants_csv
 from p2pledger.cli.shared.names import account_named_by
-from p2pledger.cli.shared.views import AtOption, LookOption, emit_statement, read_view, time_text, who_text
+from p2pledger.cli.shared.views import Query, emit_statement, time_text, who_text
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -40,11 +39,8 @@ def books(
     symbol: Annotated[str, typer.Argument(metavar="[SYMBOL]", help="Only this symbol.", show_default=False)] = "",
     venue: Annotated[str, typer.Option("--venue", metavar="PARTY", help="Only this venue's books.")] = "",
     security: Annotated[str, typer.Option("--security", metavar="ASSET", help="Only books of this security.")] = "",
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
-    reader: LookOption = "",
-    at: AtOption = "",
+    *,
+    query: Query,
 ) -> None:
     """List the order books, with their phases and best prices.
 
@@ -54,10 +50,8 @@ def books(
     from p2pledger.client.api.book_names import book_name, books_of
     from p2pledger.primitives.names import asset_text
 
-    answer, names = read_view(
-        directory, node, lambda client, names: books_of(client, names, venue, security, symbol), reader, at=at
-    )
-    if as_json:
+    answer, names = query.read(lambda client, names: books_of(client, names, venue, security, symbol))
+    if query.as_json:
         emit_statement("books", answer)
         return
     print_list(
@@ -80,15 +74,7 @@ def books(
 
 
 @list_command
-def show(
-    book: BookArgument,
-    levels: _LevelsOption = 10,
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
-    reader: LookOption = "",
-    at: AtOption = "",
-) -> None:
+def show(book: BookArgument, levels: _LevelsOption = 10, *, query: Query) -> None:
     """Show a book's terms, phase, ticker and depth, and in a call its indicative price. --csv gives the depth.
 
     \b
@@ -102,8 +88,8 @@ def show(
     async def ask(client: Questions, names: Names) -> Viewed[BookDepth]:
         return await client.book((await book_named(client, names, book)).book, levels=levels)
 
-    answer, names = read_view(directory, node, ask, reader, at=at)
-    if as_json:
+    answer, names = query.read(ask)
+    if query.as_json:
         emit_statement("book", answer)
         return
     found = answer.statement
@@ -167,11 +153,8 @@ def orders(
     book: Annotated[
         str, typer.Option("--book", metavar="BOOK", help="Only this book; without WHO all its orders, for its venue.")
     ] = "",
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
-    reader: LookOption = "",
-    at: AtOption = "",
+    *,
+    query: Query,
 ) -> None:
     """List open trading orders: a party's, or all in a book by priority. Regulatory orders: 'account orders'.
 
@@ -183,8 +166,8 @@ def orders(
     async def ask(client: Questions, names: Names) -> Viewed[TradingOrders]:
         return await trading_orders_of(client, names, who, book)
 
-    answer, names = read_view(directory, node, ask, reader, at=at)
-    if as_json:
+    answer, names = query.read(ask)
+    if query.as_json:
         emit_statement("trading_orders", answer)
         return
     _print_orders(answer.statement.lines, names)
@@ -228,11 +211,8 @@ def progress_text(line: TradingOrderLine) -> str:
 def order(
     order: OrderArgument,
     by: Annotated[str, typer.Option("--by", metavar="WHO", help="The party whose open order has that reference.")] = "",
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
-    reader: LookOption = "",
-    at: AtOption = "",
+    *,
+    query: Query,
 ) -> None:
     """Show a trading order. One that ended before yesterday (UTC) needs an index."""
     from p2pledger.client.api.book_names import book_name, trading_order_named
@@ -241,9 +221,9 @@ def order(
         account = account_named_by(names, by) if by else b""
         return await client.trading_order(await trading_order_named(client, names, order, account))
 
-    answer, names = read_view(directory, node, ask, reader, at=at)
+    answer, names = query.read(ask)
     line = answer.statement
-    if as_json:
+    if query.as_json:
         emit_statement("trading_order", answer)
     elif wants_csv():
         _print_orders([line], names)
@@ -265,25 +245,12 @@ def order(
 
 
 @list_command
-def members(
-    venue: Annotated[str, typer.Argument(metavar="VENUE", help="The venue.")],
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
-    reader: LookOption = "",
-    at: AtOption = "",
-) -> None:
+def members(venue: Annotated[str, typer.Argument(metavar="VENUE", help="The venue.")], query: Query) -> None:
     """List the parties that a venue has admitted to its books for members."""
     from p2pledger.client.api.paging import all_pages
 
-    answer, names = read_view(
-        directory,
-        node,
-        lambda client, names: all_pages(partial(client.traders, account_named_by(names, venue))),
-        reader,
-        at=at,
-    )
-    if as_json:
+    answer, names = query.read(lambda client, names: all_pages(partial(client.traders, account_named_by(names, venue))))
+    if query.as_json:
         emit_statement("traders", answer)
         return
     print_list(sorted(who_text(names, each) for each in answer.statement.lines), ("member", str), is_quiet=True)

@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from p2pledger.cli.options import DEFAULT_DIRECTORY, CsvOption, DirectoryOption, JsonOption, NodeOption
+from p2pledger.cli.options import Common, CsvOption
 from p2pledger.cli.output import command, counted, list_command, one_format, print_csv, print_list, say, short_id
-from p2pledger.cli.shared.views import AtOption, LookOption, ReaderOption, emit_statement, read_view, time_text
+from p2pledger.cli.shared.views import Query, ReaderOption, emit_statement, time_text
 from p2pledger.cli.trading.book import BookArgument
 
 if TYPE_CHECKING:
@@ -31,9 +31,8 @@ def executions(
     ] = "",
     follow: Annotated[bool, typer.Option("--follow", help="Wait for new ones, and print them as JSON or CSV.")] = False,
     reader: ReaderOption = "",
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
+    *,
+    common: Common,
     as_csv: CsvOption = False,
 ) -> None:
     """List the acceptances, fills and ends of an account's trading orders. Needs an index.
@@ -56,7 +55,7 @@ def executions(
     from p2pledger.client.api.executions import Execution
     from p2pledger.client.api.ledger import Ledger
 
-    form, remote = one_format(as_json, as_csv), Remote(directory)
+    form, remote = one_format(common.as_json, as_csv), Remote(common.directory)
     titles = ["time", *(each.name for each in fields(Execution))]
 
     def row(each: Execution) -> list[str | Decimal]:
@@ -65,7 +64,7 @@ def executions(
         return [Decimal(value) if type(value) in (int, Decimal) else str(text or "") for value, text in values]
 
     async def run() -> None:
-        async with remote.connect(reader or remote.if_here(who), node) as client:
+        async with remote.connect(reader or remote.if_here(who), common.node) as client:
             stream = Ledger(client, ()).executions(who, after=after, until=None if follow else "now")
             if as_csv:
                 print_csv(titles, ())
@@ -74,7 +73,7 @@ def executions(
                 count += len(page)
                 if as_csv:
                     print_csv((), map(row, page))
-                elif as_json or follow:
+                elif common.as_json or follow:
                     print(*(json.dumps(plain_event(each), ensure_ascii=False) for each in page), sep="\n", flush=True)
                 else:
                     _print_executions(page)
@@ -116,11 +115,8 @@ def trades(
         str, typer.Option("--bars", metavar="INTERVAL", help="Print bars of this length, such as 1m or 1d; or 'auto'.")
     ] = "",
     limit: Annotated[int, typer.Option("--limit", min=1, help="The number of trades, or of bars (up to 1,000).")] = 50,
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
-    reader: LookOption = "",
-    at: AtOption = "",
+    *,
+    query: Query,
 ) -> None:
     """List a book's latest trades without their parties, or their open, high, low and close. Needs an index.
 
@@ -148,8 +144,8 @@ def trades(
             )
         return answer if is_past else replace(answer, time_ms=0)  # A time would mark it as a retired record.
 
-    answer, _ = read_view(directory, node, ask, reader, at=at)
-    if as_json:
+    answer, _ = query.read(ask)
+    if query.as_json:
         emit_statement("book_bars" if bars else "book_trades", answer)
         return
     lines = answer.statement.lines

@@ -12,6 +12,7 @@ from typing import Annotated, Any, TypeAlias
 
 import typer
 
+from p2pledger.cli.options import SignerArgument
 from p2pledger.cli.output import command
 from p2pledger.cli.trading.book import BookArgument, OrderArgument
 from p2pledger.cli.trading.market import SENDING_OPTIONS, send_operation
@@ -63,7 +64,7 @@ def _time_in_force(**flags: bool) -> str:
 
 def _order_command(side: str, reserve: str) -> Callable[..., None]:
     def enter(
-        who: Annotated[str, typer.Argument(metavar="WHO", help="The party or account that signs.")],
+        who: SignerArgument,
         book: BookArgument,
         quantity: Annotated[str, typer.Argument(metavar="QUANTITY", help="In whole units, such as 100 or 2.5.")],
         price: Annotated[str, typer.Option("--price", metavar="PRICE", help="The limit, or the cap of --market.")] = "",

@@ -8,17 +8,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
-from p2pledger.cli.output import (
-    ExitCode,
-    command,
-    counted,
-    emit,
-    list_command,
-    print_rows,
-    say,
-    table,
-    wants_csv,
-)
+from p2pledger.cli.output import ExitCode, command, counted, emit, list_command, print_rows, say, table, wants_csv
 from p2pledger.cli.shared.views import LookOption, read_view
 
 if TYPE_CHECKING:

@@ -8,17 +8,9 @@ from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
-from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
-from p2pledger.cli.output import (
-    command,
-    counted,
-    emit,
-    list_command,
-    print_list,
-    say,
-)
+from p2pledger.cli.output import command, counted, emit, list_command, print_list, say
 from p2pledger.cli.shared.names import account_named_by
-from p2pledger.cli.shared.views import AtOption, LookOption, WhoArgument, emit_statement, read_view, time_text, who_text
+from p2pledger.cli.shared.views import CurrentQuery, Query, WhoArgument, emit_statement, time_text, who_text
 from p2pledger.client.api.paging import all_pages
 
 if TYPE_CHECKING:
@@ -48,11 +40,8 @@ _ADVICE: Final = {
 @list_command
 def show(
     who: Annotated[str, typer.Argument(metavar="[WHO]", help="A party or an account; by default all.")] = "",
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
-    reader: LookOption = "",
-    at: AtOption = "",
+    *,
+    query: Query,
 ) -> None:
     """List a party's limits and committed positions, and their use. It includes limits that the party has granted.
 
@@ -67,8 +56,8 @@ def show(
         party = account_named_by(names, who) if who else b""
         return await all_pages(partial(client.limits, party))
 
-    answer, names = read_view(directory, node, ask, reader, at=at)
-    if as_json:
+    answer, names = query.read(ask)
+    if query.as_json:
         emit_statement("credit.show", answer)
         return
 
@@ -96,10 +85,7 @@ def check(
     asset: Annotated[str, typer.Argument(metavar="ASSET", help="The asset to deliver: the security, or the cash.")],
     amount: Annotated[str, typer.Argument(metavar="AMOUNT", help="The amount, in units of the asset.")],
     venue: Annotated[str, typer.Option("--venue", metavar="NAME", help="The venue of the trade.")],
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
-    reader: LookOption = "",
+    query: CurrentQuery,
 ) -> None:
     """Check before a trade that an account can deliver at a venue. Exit code 1 if it cannot.
 
@@ -118,13 +104,13 @@ def check(
         account = account_named_by(names, who)
         return await client.check_trades(account_named_by(names, venue), [account], [named], [units])
 
-    answer, names = read_view(directory, node, ask, reader)
+    answer, names = query.read(ask)
     verdict, available, decimals = (
         CheckVerdict(answer.verdicts[0]).name.lower(),
         answer.available[0],
         names.decimals[named],
     )
-    if as_json:
+    if query.as_json:
         emit(
             "p2pledger.credit.check/1",
             {"height": answer.height, "verdict": verdict, "available": available, "decimals": decimals},

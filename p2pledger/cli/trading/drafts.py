@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
+from p2pledger.cli.options import Common
 from p2pledger.cli.output import command, emit, say
 from p2pledger.cli.shared.draft_output import DraftOption, tell_draft
-from p2pledger.cli.shared.sending import TimeoutOption, ended
+from p2pledger.cli.shared.sending import PlainSending, TimeoutOption, ended
 from p2pledger.cli.trading import posted_drafts
 
 if TYPE_CHECKING:
@@ -32,21 +32,16 @@ app.command()(posted_drafts.decline)
 
 @app.command()
 @command
-def show(
-    file: DraftArgument,
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
-) -> None:
+def show(file: DraftArgument, common: Common) -> None:
     """Show a draft's operations, and who has and has not signed.
 
     \b
     Example: p2pledger draft show trade.draft
     """
     if identifier := posted_drafts.identifier_in(file):
-        posted_drafts.show_posted(identifier, directory, node, as_json)
+        posted_drafts.show_posted(identifier, common.directory, common.node, common.as_json)
     else:
-        tell_draft(_known(file, directory, node), file, as_json=as_json)
+        tell_draft(_known(file, common.directory, common.node), file, as_json=common.as_json)
 
 
 @app.command()
@@ -58,9 +53,8 @@ def sign(
         typer.Argument(metavar="WHO", help="The members that sign; their keys must be in the directory."),
     ] = None,
     key: posted_drafts.KeyOption = None,
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
+    *,
+    common: Common,
     timeout: TimeoutOption = 60.0,
     to_file: DraftOption = None,
 ) -> None:
@@ -77,19 +71,21 @@ def sign(
     from p2pledger.primitives.errors import InvalidInput
 
     if identifier := posted_drafts.identifier_in(file):
-        posted_drafts.sign_posted(identifier, who or (), key, directory, node, timeout, as_json, to_file)
+        posted_drafts.sign_posted(
+            identifier, who or (), key, common.directory, common.node, timeout, common.as_json, to_file
+        )
         return
     if to_file:
         raise InvalidInput("--draft is for drafts on the ledger", hint="A file is signed in place", code="usage")
-    draft = _known(file, directory, node)
+    draft = _known(file, common.directory, common.node)
     require_shown(draft)
     if not who and not key:
         missing = ", ".join(draft.missing) or "nobody"
         hint = "Name a member, or a key file with --key"
         raise InvalidInput("no signer is given", why=f"missing: {missing}", hint=hint, code="usage")
-    named = [keypair for name in who or () for keypair in keys_named(draft, name, directory)]
+    named = [keypair for name in who or () for keypair in keys_named(draft, name, common.directory)]
     draft.sign(*named, *[KeyFile.load(each).keypair for each in key or ()]).save(file)
-    tell_draft(draft, file, as_json=as_json)
+    tell_draft(draft, file, as_json=common.as_json)
 
 
 @app.command()
@@ -97,9 +93,7 @@ def sign(
 def merge(
     file: FileArgument,
     others: Annotated[list[Path], typer.Argument(metavar="OTHER", help="Copies that others have signed.")],
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
+    common: Common,
 ) -> None:
     """Merge the signatures of several copies into one file.
 
@@ -108,22 +102,16 @@ def merge(
     """
     from p2pledger.client.api.drafts import Draft
 
-    draft = _known(file, directory, node)
+    draft = _known(file, common.directory, common.node)
     for other in others:
         draft.merge(Draft.load(other))
     draft.save(file)
-    tell_draft(draft, file, as_json=as_json)
+    tell_draft(draft, file, as_json=common.as_json)
 
 
 @app.command()
 @command
-def send(
-    file: FileArgument,
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    timeout: TimeoutOption = 60.0,
-    as_json: JsonOption = False,
-) -> None:
+def send(file: FileArgument, sending: PlainSending) -> None:
     """Send a fully signed draft, and wait until it is final. Sending it again is safe.
 
     \b
@@ -134,15 +122,15 @@ def send(
     from p2pledger.client.access.remote import Remote
     from p2pledger.client.api.drafts import Draft
 
-    remote = Remote(directory)
-    draft = Draft.load(file, _names_of_members(directory)).check(remote.consortium.genesis.network_id)
+    remote = Remote(sending.directory)
+    draft = Draft.load(file, _names_of_members(sending.directory)).check(remote.consortium.genesis.network_id)
 
     async def run() -> Ending:
-        async with remote.connect(node=node) as client:
-            return await ended(client, draft.transaction, draft.signed, simulate=False, timeout_s=timeout)
+        async with remote.connect(node=sending.node) as client:
+            return await ended(client, draft.transaction, draft.signed, simulate=False, timeout_s=sending.timeout)
 
     ending = trio.run(run)
-    if as_json:
+    if sending.as_json:
         emit("p2pledger.tx/1", {**ending.values, "operation": ending.refused_at})
     else:
         ending.tell()

@@ -7,7 +7,7 @@ from typing import Annotated
 
 import typer
 
-from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption
+from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, PortOption
 from p2pledger.cli.output import command, say
 
 
@@ -30,7 +30,7 @@ def init(
     venue: Annotated[
         str, typer.Option("--venue", metavar="NAME", help="For a broker: the venue whose symbols its orders name.")
     ] = "",
-    port: Annotated[int, typer.Option("--port", min=0, max=65_535, help="The port; 0 picks a free one.")] = 9_880,
+    port: PortOption = 9_880,
     directory: DirectoryOption = DEFAULT_DIRECTORY,
 ) -> None:
     """Write a first configuration of the gateway.
@@ -106,7 +106,7 @@ def serve(
 
 @command
 def echo(
-    port: Annotated[int, typer.Option("--port", min=0, max=65_535, help="The port; 0 picks a free one.")] = 9_878,
+    port: PortOption = 9_878,
     dictionaries: Annotated[
         Path | None,
         typer.Option(

@@ -11,9 +11,8 @@ from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
-from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
 from p2pledger.cli.output import ExitCode, command, counted, emit, say, table
-from p2pledger.cli.shared.sending import TimeoutOption
+from p2pledger.cli.shared.sending import PlainSending
 from p2pledger.primitives.errors import InvalidInput
 
 if TYPE_CHECKING:
@@ -55,10 +54,8 @@ def import_files(
     ignore: Annotated[
         list[str] | None, typer.Option("--ignore", metavar="NAME", help="A column or sheet to ignore; may be repeated.")
     ] = None,
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    timeout: TimeoutOption = 60.0,
-    as_json: JsonOption = False,
+    *,
+    sending: PlainSending,
 ) -> None:
     """Import parties, instruments, opening holdings and trades from a workbook or CSV files.
 
@@ -76,25 +73,25 @@ def import_files(
     if template or sample:
         if files or dry_run or show or (template and sample):
             raise InvalidInput("--template and --sample take no files, and exclude other actions", code="usage")
-        _write(template, sample, as_json)
+        _write(template, sample, sending.as_json)
         return
     format = importing.Format(decimal, dates, encoding, ignore or ())
     if show:
-        if as_json:
+        if sending.as_json:
             raise InvalidInput("--show prints a JSON object for each row", hint="Leave --json out", code="usage")
         _show(files or [], format)
         return
     report = importing.import_market_sync(
         files or [],
-        directory,
+        sending.directory,
         dry_run=dry_run,
         format=format,
-        node=node,
-        timeout_s=timeout,
+        node=sending.node,
+        timeout_s=sending.timeout,
         progress=Progress(),
-        on_problem=(lambda problem: None) if as_json else print,
+        on_problem=(lambda problem: None) if sending.as_json else print,
     )
-    if as_json:
+    if sending.as_json:
         values = asdict(report)
         values["breaks"] = [
             {**asdict(each), "expected": f"{each.expected:f}", "actual": f"{each.actual:f}"} for each in report.breaks

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
+from p2pledger.cli.options import Common, JsonOption, LimitOption
 from p2pledger.cli.output import (
     Column,
     command,
@@ -108,13 +108,7 @@ def reason_text(code: str, why: str) -> str:
 @instruction_app.command("show")
 @command
 def instruction_show(
-    identifier: InstructionArgument,
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
-    by: ByOption = "",
-    reader: LookOption = "",
-    at: AtOption = "",
+    identifier: InstructionArgument, common: Common, by: ByOption = "", reader: LookOption = "", at: AtOption = ""
 ) -> None:
     """Show an instruction's status, history, affirmations and legs.
 
@@ -129,10 +123,10 @@ def instruction_show(
         wanted = await instruction_named(client, names, identifier, by=maker, either_side=True)
         return await client.instruction_reasons(wanted)
 
-    answer, names = read_view(directory, node, ask, reader, at=at)
+    answer, names = read_view(common.directory, common.node, ask, reader, at=at)
     reasons = answer.statement
     found, line = reasons.told, reasons.told.line
-    if as_json:
+    if common.as_json:
         more = {"why": reasons.why, "sides": plain_of(reasons.sides), "short": plain_of(reasons.short)}
         emit_statement("instruction.show", answer, found, **more)
         return
@@ -187,13 +181,7 @@ def instruction_show(
 @instruction_app.command("simulate")
 @command
 def instruction_simulate(
-    identifier: InstructionArgument,
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
-    by: ByOption = "",
-    reader: LookOption = "",
-    at: AtOption = "",
+    identifier: InstructionArgument, common: Common, by: ByOption = "", reader: LookOption = "", at: AtOption = ""
 ) -> None:
     """Simulate settling an instruction at its due time. Exit code 1 if it would be refused.
 
@@ -214,9 +202,9 @@ def instruction_simulate(
             short.extend((await client.instruction_reasons(wanted)).statement.short)
         return said
 
-    answer, _ = read_view(directory, node, ask, reader, at=at)
+    answer, _ = read_view(common.directory, common.node, ask, reader, at=at)
     found = answer.statement
-    if as_json:
+    if common.as_json:
         emit_statement("instruction.simulate", answer, short=plain_of(tuple(short)))
     else:
         sure = "will" if found.is_locked else "would, as things are now,"
@@ -235,10 +223,9 @@ def instruction_list(
         str, typer.Option("--party", metavar="WHO", help="Only instructions in which this party takes part.")
     ] = "",
     after: Annotated[str, typer.Option("--after", metavar="ID", help="Start the page after this instruction.")] = "",
-    limit: Annotated[int, typer.Option("--limit", min=1, max=1_000, help="Lines per page; --csv has all pages.")] = 100,
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
+    limit: LimitOption = 100,
+    *,
+    common: Common,
     by: ByOption = "",
     reference: Annotated[
         str, typer.Option("--reference", metavar="TEXT", help="Only instructions with this reference.")
@@ -257,9 +244,9 @@ def instruction_list(
         party, maker = (account_named_by(names, each) if each else b"" for each in (who, by))
         return await instruction_pages(client, party, maker, reference, behind, limit)
 
-    answer, names = read_view(directory, node, ask, reader, at=at, lists="instructions")
+    answer, names = read_view(common.directory, common.node, ask, reader, at=at, lists="instructions")
     found = answer.statement
-    if as_json:
+    if common.as_json:
         lines = [{**plain_of(each.line), "why": each.why} for each in found.lines]
         emit_statement("instruction.list", answer, lines=lines)
         return

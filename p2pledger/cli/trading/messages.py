@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
+from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption, Target
 from p2pledger.cli.output import command, counted, emit, say
 from p2pledger.cli.shared.names import account_named_by, known_names
 from p2pledger.cli.shared.report_options import CsvOption, one_format, plain, print_lines
@@ -44,6 +44,11 @@ ForOption = Annotated[
 OutOption = Annotated[Path | None, typer.Option("--out", help="The file to write; by default stdout.")]
 InstructionArgument = Annotated[str, typer.Argument(help="A TxId, a reference, or a prefix of an identifier.")]
 NumberArgument = Annotated[int, typer.Argument(help="The message's number in the queue.")]
+
+
+@dataclass(frozen=True, slots=True)
+class _Acting(Target):
+    member: MemberOption = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -287,14 +292,7 @@ def _write(data: bytes, out: Path | None) -> None:
         sys.stdout.buffer.flush()
 
 
-def _answer(
-    make: Callable[[Client, Answers, bytes], Awaitable[bytes]],
-    who: str,
-    directory: Path,
-    node: str,
-    member: str,
-    at: str,
-) -> bytes:
+def _answer(make: Callable[[Client, Answers, bytes], Awaitable[bytes]], who: str, acting: _Acting, at: str) -> bytes:
     """What ``make`` writes for the account of ``who``, about the newest state or an earlier one."""
     import trio
 
@@ -303,34 +301,28 @@ def _answer(
     from p2pledger.services.iso20022.settings import Settings, translated
 
     async def run(box: _Mailbox) -> bytes:
-        settings, remote = Settings.load(directory), Remote(directory)
-        async with remote.connect(member, node) as client, asked_at(client, at) as asked:
+        settings, remote = Settings.load(acting.directory), Remote(acting.directory)
+        async with remote.connect(acting.member, acting.node) as client, asked_at(client, at) as asked:
             names = await known_names(client, remote)
             spelling = None if who in names.accounts else translated(settings.accounts, who)
             account = account_named_by(names, settings.accounts.get(who, spelling or who)) if who else b""
             return await make(client, Answers(asked, box.inbox, settings, names, box.may_see), account)
 
-    with _mailbox(directory, member) as box:
+    with _mailbox(acting.directory, acting.member) as box:
         return trio.run(run, box)
 
 
 @out_app.command()
 @command
 def status(
-    instruction: InstructionArgument,
-    who: ForOption = "",
-    out: OutOption = None,
-    at: AtOption = "",
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    member: MemberOption = "",
+    instruction: InstructionArgument, who: ForOption = "", out: OutOption = None, at: AtOption = "", *, acting: _Acting
 ) -> None:
     """Write a status advice (sese.024).
 
     \b
     Example: p2pledger message out status SELL-1
     """
-    _write(_answer(lambda _, answers, side: answers.status(instruction, side), who, directory, node, member, at), out)
+    _write(_answer(lambda _, answers, side: answers.status(instruction, side), who, acting, at), out)
 
 
 @out_app.command("rejection")
@@ -362,21 +354,15 @@ def write_rejection(
 
 @out_app.command()
 @command
-def cancellation(
-    number: NumberArgument,
-    out: OutOption = None,
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    member: MemberOption = "",
-) -> None:
+def cancellation(number: NumberArgument, out: OutOption = None, *, acting: _Acting) -> None:
     """Write the status of a cancellation request (sese.027).
 
     \b
     Example: p2pledger message out cancellation 3
     """
-    with _mailbox(directory, member) as box:
+    with _mailbox(acting.directory, acting.member) as box:
         message = box.get(number)
-    _write(_answer(lambda _, answers, side: answers.cancellation(message), "", directory, node, member, ""), out)
+    _write(_answer(lambda _, answers, side: answers.cancellation(message), "", acting, ""), out)
 
 
 @out_app.command()
@@ -388,31 +374,21 @@ def confirmation(
     ] = 0,
     who: ForOption = "",
     out: OutOption = None,
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    member: MemberOption = "",
+    *,
+    acting: _Acting,
 ) -> None:
     """Write a settlement confirmation (sese.025).
 
     \b
     Example: p2pledger message out confirmation TRADE-1 --for broker-2
     """
-    data = _answer(
-        lambda _, answers, side: answers.confirmation(instruction, side, part), who, directory, node, member, ""
-    )
+    data = _answer(lambda _, answers, side: answers.confirmation(instruction, side, part), who, acting, "")
     _write(data, out)
 
 
 @out_app.command()
 @command
-def holdings(
-    who: WhoArgument,
-    out: OutOption = None,
-    at: AtOption = "",
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    member: MemberOption = "",
-) -> None:
+def holdings(who: WhoArgument, out: OutOption = None, at: AtOption = "", *, acting: _Acting) -> None:
     """Write a statement of holdings (semt.002).
 
     \b
@@ -427,7 +403,7 @@ def holdings(
         recipient = Recipient(account, answers.names, answers.settings)
         return statement_of_holdings(held.statement, held.height, time_ms, recipient)
 
-    _write(_answer(make, who, directory, node, member, at), out)
+    _write(_answer(make, who, acting, at), out)
 
 
 @out_app.command()
@@ -437,9 +413,8 @@ def transactions(
     first: Annotated[str, typer.Option("--from", metavar="DAY", help="The first day, such as 2026-03-01.")],
     last: Annotated[str, typer.Option("--to", metavar="DAY", help="The last day; by default up to now.")] = "",
     out: OutOption = None,
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    member: MemberOption = "",
+    *,
+    acting: _Acting,
 ) -> None:
     """Write a statement of transactions (semt.017).
 
@@ -451,4 +426,4 @@ def transactions(
     async def make(client: Client, answers: Answers, account: bytes) -> bytes:
         return await statement_of_transactions(client, answers, account, first, last)
 
-    _write(_answer(make, who, directory, node, member, ""), out)
+    _write(_answer(make, who, acting, ""), out)

@@ -8,18 +8,9 @@ from typing import TYPE_CHECKING, Annotated, Any, TypeVar
 
 import typer
 
-from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
-from p2pledger.cli.output import (
-    Column,
-    counted,
-    list_command,
-    listing,
-    print_list,
-    say,
-    short_id,
-)
+from p2pledger.cli.output import Column, counted, list_command, listing, print_list, say, short_id
 from p2pledger.cli.shared.names import account_named_by
-from p2pledger.cli.shared.views import AtOption, LookOption, WhoArgument, emit_statement, read_view, time_text, who_text
+from p2pledger.cli.shared.views import Query, WhoArgument, emit_statement, time_text, who_text
 
 if TYPE_CHECKING:
     from p2pledger.client.api.queries import Questions, Viewed
@@ -42,11 +33,7 @@ _MODES = {"gross": "gross", "cash": "securities at once and cash net", "both": "
 @list_command
 def show(
     market: MarketArgument,
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
-    reader: LookOption = "",
-    at: AtOption = "",
+    query: Query,
     cycles: Annotated[bool, typer.Option("--cycles", help="Only the latest cycles.")] = False,
 ) -> None:
     """Show the terms, members and cycles of a market. --csv lists the members, or with --cycles the cycles.
@@ -57,8 +44,8 @@ def show(
     from p2pledger.primitives.names import asset_text
     from p2pledger.primitives.text.amounts import amount_text
 
-    answer, names = read_view(directory, node, lambda client, names: client.netting(market), reader, at=at)
-    if as_json:
+    answer, names = query.read(lambda client, names: client.netting(market))
+    if query.as_json:
         emit_statement("netting", answer)
         return
     told = answer.statement
@@ -115,11 +102,8 @@ def nets(
     market: MarketArgument,
     cycle: CycleOption = 0,
     party: Annotated[str, typer.Option("--party", help="Only the net positions of this party.")] = "",
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
-    reader: LookOption = "",
-    at: AtOption = "",
+    *,
+    query: Query,
 ) -> None:
     """List a cycle's gross and net amounts by asset and account.
 
@@ -135,8 +119,8 @@ def nets(
         who = account_named_by(names, party) if party else b""
         return await _whole(cycle, lambda number, after: client.cycle_nets(market, number, party=who, after=after))
 
-    answer, names = read_view(directory, node, ask, reader, at=at)
-    if as_json:
+    answer, names = query.read(ask)
+    if query.as_json:
         emit_statement("cycle_nets", answer)
         return
     print_list(
@@ -161,11 +145,8 @@ def legs(
     removed: Annotated[
         bool, typer.Option("--removed", help="Only the legs of instructions that were removed from the cycle.")
     ] = False,
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
-    reader: LookOption = "",
-    at: AtOption = "",
+    *,
+    query: Query,
     party: Annotated[str, typer.Option("--party", help="Only the legs of this party.")] = "",
 ) -> None:
     """List the legs of a cycle, and the parties that were short.
@@ -182,8 +163,8 @@ def legs(
             cycle, lambda number, after: client.cycle_legs(market, number, removed=removed, after=after, party=who)
         )
 
-    answer, names = read_view(directory, node, ask, reader, at=at)
-    if as_json:
+    answer, names = query.read(ask)
+    if query.as_json:
         emit_statement("cycle_legs", answer)
         return
     print_list(
@@ -203,15 +184,7 @@ def legs(
 
 @app.command()
 @list_command
-def losses(
-    market: MarketArgument,
-    who: WhoArgument,
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
-    reader: LookOption = "",
-    at: AtOption = "",
-) -> None:
+def losses(market: MarketArgument, who: WhoArgument, query: Query) -> None:
     """List the claims on a member, and the amounts recovered.
 
     \b
@@ -219,10 +192,8 @@ def losses(
     """
     from p2pledger.primitives.text.amounts import amount_text
 
-    answer, names = read_view(
-        directory, node, lambda client, names: client.losses(market, account_named_by(names, who)), reader, at=at
-    )
-    if as_json:
+    answer, names = query.read(lambda client, names: client.losses(market, account_named_by(names, who)))
+    if query.as_json:
         emit_statement("losses", answer)
         return
     told = answer.statement

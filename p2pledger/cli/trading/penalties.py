@@ -7,16 +7,9 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
-from p2pledger.cli.output import (
-    counted,
-    list_command,
-    print_list,
-    say,
-    short_id,
-)
+from p2pledger.cli.output import counted, list_command, print_list, say, short_id
 from p2pledger.cli.shared.names import account_named_by
-from p2pledger.cli.shared.views import AtOption, LookOption, WhoArgument, day_text, emit_statement, read_view, who_text
+from p2pledger.cli.shared.views import Query, WhoArgument, day_text, emit_statement, who_text
 from p2pledger.client.api.paging import all_pages
 
 if TYPE_CHECKING:
@@ -31,14 +24,7 @@ app = typer.Typer(help="Set and list penalties for settlement fails.", no_args_i
 
 @app.command("list")
 @list_command
-def listed(
-    who: WhoArgument,
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
-    reader: LookOption = "",
-    at: AtOption = "",
-) -> None:
+def listed(who: WhoArgument, query: Query) -> None:
     """List the daily penalties that a party pays and receives. A venue sees the penalties on its trades.
 
     \b
@@ -51,8 +37,8 @@ def listed(
         party = account_named_by(names, who)
         return await all_pages(partial(client.penalties, party), key=lambda line: (line.day, line.reference))
 
-    answer, names = read_view(directory, node, ask, reader, at=at, lists="penalties")
-    if as_json:
+    answer, names = query.read(ask, lists="penalties")
+    if query.as_json:
         emit_statement("penalties.list", answer)
         return
     lines, accounts = answer.statement.lines, set(answer.statement.accounts)
@@ -86,12 +72,7 @@ def listed(
 @app.command()
 @list_command
 def rules(
-    calendar: Annotated[str, typer.Argument(metavar="CALENDAR", help="The calendar of the market.")],
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
-    reader: LookOption = "",
-    at: AtOption = "",
+    calendar: Annotated[str, typer.Argument(metavar="CALENDAR", help="The calendar of the market.")], query: Query
 ) -> None:
     """Show a market's penalty rates, retries and buy-in day. 'p2pledger market penalties set-rules' sets them.
 
@@ -105,8 +86,8 @@ def rules(
     async def ask(client: Questions, names: Names) -> Viewed[FailRules]:
         return await client.fail_rules(value_of(Text("calendar", 1, 16), calendar, names))
 
-    answer, names = read_view(directory, node, ask, reader, at=at)
-    if as_json:
+    answer, names = query.read(ask)
+    if query.as_json:
         emit_statement("penalties.rules", answer)
         return
     found = answer.statement

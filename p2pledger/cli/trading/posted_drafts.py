@@ -9,18 +9,11 @@ from typing import TYPE_CHECKING, Annotated, Any, TypeVar
 
 import typer
 
-from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
-from p2pledger.cli.output import (
-    command,
-    counted,
-    emit,
-    list_command,
-    print_list,
-    say,
-)
+from p2pledger.cli.options import Common
+from p2pledger.cli.output import command, counted, emit, list_command, print_list, say
 from p2pledger.cli.shared.draft_output import operations_plain, print_term_sheets, tell_draft
 from p2pledger.cli.shared.names import account_named_by, known_names
-from p2pledger.cli.shared.sending import TimeoutOption
+from p2pledger.cli.shared.sending import PlainSending
 from p2pledger.cli.shared.views import WhoArgument, plain_of, time_text, who_text
 from p2pledger.client.api.prefixes import is_prefix
 from p2pledger.client.api.references import identifier_named
@@ -46,10 +39,8 @@ def post(
     ] = "24h",
     unsigned: Annotated[bool, typer.Option("--unsigned", help="Post the draft without signing it.")] = False,
     key: KeyOption = None,
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    timeout: TimeoutOption = 60.0,
-    as_json: JsonOption = False,
+    *,
+    sending: PlainSending,
 ) -> None:
     """Post a draft on the ledger for others to sign. If it needs your signature and others', this also signs it.
 
@@ -61,30 +52,31 @@ def post(
     from p2pledger.client.access.directory import ClusterState
     from p2pledger.client.api.drafts import Draft
 
-    draft, cluster = Draft.load(file), ClusterState.load(directory)
+    draft, cluster = Draft.load(file), ClusterState.load(sending.directory)
 
     async def run(drafts: PostedDrafts) -> PostedDraft:
         now_ms = time.time_ns() // 1_000_000 + (cluster.ahead_ms if cluster else 0)
         return await drafts.post(draft, account_named_by(drafts.names, by), deadline, now_ms, sign=not unsigned)
 
-    _tell(_session(run, directory, node, by, key, timeout), as_json)
+    _tell(_session(run, sending.directory, sending.node, by, key, sending.timeout), sending.as_json)
 
 
 @list_command
 def listed(
     who: WhoArgument,
     ended: Annotated[bool, typer.Option("--all", help="Include executed, declined and expired drafts.")] = False,
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
+    *,
+    common: Common,
 ) -> None:
     """List the drafts that a party has posted or is asked to sign.
 
     \b
     Example: p2pledger draft list broker-2
     """
-    found = _session(lambda drafts: drafts.of(account_named_by(drafts.names, who), ended=ended), directory, node, who)
-    if as_json:
+    found = _session(
+        lambda drafts: drafts.of(account_named_by(drafts.names, who), ended=ended), common.directory, common.node, who
+    )
+    if common.as_json:
         emit("p2pledger.posted_drafts/1", {"drafts": list(map(_plain, found))})
         return
     print_list(
@@ -105,10 +97,8 @@ def decline(
     who: WhoArgument,
     reason: Annotated[str, typer.Option("--reason", help="The reason, which the other signers can read.")] = "",
     key: KeyOption = None,
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    timeout: TimeoutOption = 60.0,
-    as_json: JsonOption = False,
+    *,
+    sending: PlainSending,
 ) -> None:
     """Decline a draft on the ledger, or withdraw your own. This ends the draft for all signers.
 
@@ -120,7 +110,7 @@ def decline(
         named = await _draft_named(drafts, identifier)
         return await drafts.decline(named, account_named_by(drafts.names, who), reason)
 
-    _tell(_session(run, directory, node, who, key, timeout), as_json)
+    _tell(_session(run, sending.directory, sending.node, who, key, sending.timeout), sending.as_json)
 
 
 def identifier_in(file: Path) -> str:

@@ -8,17 +8,9 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
 from p2pledger.cli.output import command, counted, list_command, print_list, say
 from p2pledger.cli.shared.names import account_named_by
-from p2pledger.cli.shared.views import (
-    AtOption,
-    LookOption,
-    WhoArgument,
-    emit_statement,
-    read_view,
-    who_text,
-)
+from p2pledger.cli.shared.views import Query, WhoArgument, emit_statement, who_text
 from p2pledger.client.api.references import identifier_named
 
 if TYPE_CHECKING:
@@ -33,14 +25,7 @@ app = typer.Typer(help="Show repos and pledges.", no_args_is_help=True)
 
 @app.command("list")
 @list_command
-def listed(
-    who: WhoArgument,
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
-    reader: LookOption = "",
-    at: AtOption = "",
-) -> None:
+def listed(who: WhoArgument, query: Query) -> None:
     """List a party's open repos and pledges, and its margin.
 
     \b
@@ -58,8 +43,8 @@ def listed(
             answer = replace(answer, statement=book)
         return answer
 
-    answer, names = read_view(directory, node, ask, reader, at, lists="repos")
-    if as_json:
+    answer, names = query.read(ask, lists="repos")
+    if query.as_json:
         emit_statement("repos", answer)
         return
     lines = sorted(answer.statement.lines, key=lambda line: (not line.end_day, line.end_day, line.package))
@@ -88,11 +73,7 @@ def listed(
 @command
 def show(
     identifier: Annotated[str, typer.Argument(metavar="ID", help="The repo's identifier, or a unique prefix.")],
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
-    reader: LookOption = "",
-    at: AtOption = "",
+    query: Query,
 ) -> None:
     """Show a repo's terms, repurchase price and next event. It also shows pledges, and repos that have ended.
 
@@ -103,8 +84,8 @@ def show(
     async def ask(client: Questions, names: Names) -> Viewed[Repos]:
         return await client.repo(await identifier_named(client, "repo", identifier))
 
-    answer, names = read_view(directory, node, ask, reader, at)
-    if as_json:
+    answer, names = query.read(ask)
+    if query.as_json:
         emit_statement("repos", answer)
         return
     for name, text in _facts(answer.statement.lines[0], names).items():

@@ -8,10 +8,9 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
 from p2pledger.cli.output import command, counted, list_command, print_list, say, short_id
 from p2pledger.cli.shared.names import account_named_by
-from p2pledger.cli.shared.views import AtOption, LookOption, WhoArgument, emit_statement, read_view, time_text
+from p2pledger.cli.shared.views import Query, WhoArgument, emit_statement, time_text
 
 if TYPE_CHECKING:
     from p2pledger.client.api.queries import Questions, Viewed
@@ -31,20 +30,13 @@ def _print_facts(facts: Mapping[str, object]) -> None:
 
 
 @command
-def terms(
-    asset: Annotated[str, typer.Argument(metavar="ASSET", help="The restricted share.")],
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
-    reader: LookOption = "",
-    at: AtOption = "",
-) -> None:
+def terms(asset: Annotated[str, typer.Argument(metavar="ASSET", help="The restricted share.")], query: Query) -> None:
     """Show the transfer restrictions of a share, and the version that an amendment replaces."""
     from p2pledger.client.api.restrictions import restrictions_of
     from p2pledger.primitives.names import asset_id
 
-    answer, names = read_view(directory, node, lambda client, _: client.restrictions(asset_id(asset)), reader, at=at)
-    if as_json:
+    answer, names = query.read(lambda client, _: client.restrictions(asset_id(asset)))
+    if query.as_json:
         emit_statement("restrictions", answer)
         return
     row = restrictions_of(answer.statement, names)
@@ -73,21 +65,12 @@ def terms(
 
 
 @list_command
-def sales(
-    who: WhoArgument,
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
-    reader: LookOption = "",
-    at: AtOption = "",
-) -> None:
+def sales(who: WhoArgument, query: Query) -> None:
     """List the open sales and drag-alongs by a party, to it, or on which it may have a right."""
     from p2pledger.client.api.restrictions import sale_of, sales_of
 
-    answer, names = read_view(
-        directory, node, lambda client, names: sales_of(client, account_named_by(names, who)), reader, at=at
-    )
-    if as_json:
+    answer, names = query.read(lambda client, names: sales_of(client, account_named_by(names, who)))
+    if query.as_json:
         emit_statement("sales", answer)
         return
     lines = [sale_of(line, names) for line in answer.statement.lines]
@@ -110,11 +93,7 @@ def sales(
 @command
 def show(
     sale: Annotated[str, typer.Argument(metavar="SALE", help="The sale's identifier, or a unique prefix of it.")],
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
-    reader: LookOption = "",
-    at: AtOption = "",
+    query: Query,
 ) -> None:
     """Show a sale or a drag-along: its terms, its status and its deadline."""
     from p2pledger.client.api.restrictions import sale_named, sale_of
@@ -128,8 +107,8 @@ def show(
                 return found, f"{merger.status}: {merger.next}"
         return found, ""
 
-    (answer, takeover), names = read_view(directory, node, ask, reader, at=at)
-    if as_json:
+    (answer, takeover), names = query.read(ask)
+    if query.as_json:
         emit_statement("sale", answer)
         return
     line = sale_of(answer.statement, names)

@@ -7,24 +7,15 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
-from p2pledger.cli.output import (
-    Column,
-    counted,
-    list_command,
-    listing,
-    print_list,
-    say,
-)
+from p2pledger.cli.output import Column, counted, list_command, listing, print_list, say
 from p2pledger.cli.shared.names import account_named_by
 from p2pledger.cli.shared.views import (
-    AtOption,
-    LookOption,
+    PublicQuery,
+    Query,
     WhoArgument,
     day_text,
     emit_statement,
     plain_of,
-    read_view,
     time_text,
     who_text,
 )
@@ -38,23 +29,14 @@ _OF_SALES = ("accept_sale", "approve_sale", "exercise_first_refusal", "tag_along
 
 
 @list_command
-def tasks(
-    who: WhoArgument,
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
-    reader: LookOption = "",
-    at: AtOption = "",
-) -> None:
+def tasks(who: WhoArgument, query: Query) -> None:
     """List the actions that a party must take, most urgent first: cover, affirm, release, cancel, pay or explain.
 
     \b
     Example: p2pledger party tasks broker-2
     """
-    answer, names = read_view(
-        directory, node, lambda client, names: client.tasks(account_named_by(names, who)), reader, at=at
-    )
-    if as_json:
+    answer, names = query.read(lambda client, names: client.tasks(account_named_by(names, who)))
+    if query.as_json:
         emit_statement("tasks", answer)
         return
     lines = answer.statement.lines
@@ -97,10 +79,8 @@ def tasks(
 def breaks(
     asset: Annotated[str, typer.Option("--asset", help="Only this mirror asset, such as CND100000017@CCDC.")] = "",
     with_closed: Annotated[bool, typer.Option("--all", help="Include resolved breaks.")] = False,
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
-    at: AtOption = "",
+    *,
+    query: PublicQuery,
 ) -> None:
     """List the mirrors whose total differed from their external register's at the last reconciliation.
 
@@ -110,8 +90,8 @@ def breaks(
     from p2pledger.primitives.names import asset_id
 
     named = asset_id(asset) if asset else b""
-    answer, _ = read_view(directory, node, lambda client, names: client.breaks(named, with_closed=with_closed), at=at)
-    if as_json:
+    answer, _ = query.read(lambda client, names: client.breaks(named, with_closed=with_closed))
+    if query.as_json:
         emit_statement("breaks", answer)
         return
     lines = answer.statement.lines

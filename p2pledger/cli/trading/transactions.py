@@ -9,10 +9,9 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from p2pledger.cli.confidential.shared import ConfidentialOption, OnceOption, is_confidential, settle
-from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
+from p2pledger.cli.options import Common
 from p2pledger.cli.output import command, emit, say
-from p2pledger.cli.shared.draft_output import DraftOption
-from p2pledger.cli.shared.sending import Ending, MaxFeeOption, SimulateOption, TimeoutOption, send
+from p2pledger.cli.shared.sending import Ending, Sending
 from p2pledger.cli.usage import AmountCommand, native_money
 from p2pledger.primitives.text.amounts import units_of
 
@@ -29,13 +28,7 @@ def transfer(
     target: Annotated[str, typer.Argument(metavar="TO", help="The receiver.")],
     asset: Annotated[str, typer.Argument(help="The asset, such as CNE100000007@CSDC or CNY@ICBC.")],
     amount: Annotated[str, typer.Argument(help="The amount in units, with decimals if the asset has them.")],
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    simulate: SimulateOption = False,
-    timeout: TimeoutOption = 60.0,
-    max_fee: MaxFeeOption = None,
-    as_json: JsonOption = False,
-    draft: DraftOption = None,
+    sending: Sending,
     confidential: ConfidentialOption = False,
     once: OnceOption = "",
 ) -> None:
@@ -48,17 +41,17 @@ def transfer(
     from p2pledger.primitives.chain.transactions import Transfer
     from p2pledger.primitives.names import asset_id
 
-    remote = Remote(directory)
-    if is_confidential(confidential, once, simulate, max_fee, draft):
+    remote = Remote(sending.directory)
+    if is_confidential(confidential, once, sending.simulate, sending.max_fee, sending.draft):
         arguments = source, target, asset, amount
         settle(
             remote,
             [source],
             [asset],
-            node,
+            sending.node,
             once,
-            as_json,
-            lambda ledger, once: ledger.transfer(*arguments, once=once, timeout_s=timeout, confidential=True),
+            sending.as_json,
+            lambda ledger, once: ledger.transfer(*arguments, once=once, timeout_s=sending.timeout, confidential=True),
         )
         return
     giver, receiver, named = remote.consortium.account(source), remote.consortium.account(target), asset_id(asset)
@@ -66,7 +59,7 @@ def transfer(
     def operations(decimals: dict[bytes, int]) -> Sequence[Operation]:
         return [Transfer(giver, receiver, named, units_of(amount, decimals[named], asset))]
 
-    send(remote, [source], [named], operations, node, simulate, timeout, max_fee, as_json, draft)
+    sending.send(remote, [source], [named], operations)
 
 
 @app.command(cls=AmountCommand)
@@ -78,13 +71,7 @@ def trade(
     quantity: Annotated[str, typer.Argument(help="The quantity of the security.")],
     money: Annotated[str, typer.Argument(help="The cash asset, such as CNY@ICBC.")],
     price: Annotated[str, typer.Argument(help="The total settlement amount, such as 1050.25.")],
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    simulate: SimulateOption = False,
-    timeout: TimeoutOption = 60.0,
-    max_fee: MaxFeeOption = None,
-    as_json: JsonOption = False,
-    draft: DraftOption = None,
+    sending: Sending,
     confidential: ConfidentialOption = False,
     once: OnceOption = "",
 ) -> None:
@@ -100,17 +87,19 @@ def trade(
     from p2pledger.primitives.chain.transactions import delivery_versus_payment
     from p2pledger.primitives.names import asset_id
 
-    remote = Remote(directory)
-    if is_confidential(confidential, once, simulate, max_fee, draft):
+    remote = Remote(sending.directory)
+    if is_confidential(confidential, once, sending.simulate, sending.max_fee, sending.draft):
         arguments, total = (seller, buyer, security, quantity), f"{price} {money}"
         settle(
             remote,
             [seller, buyer],
             [security, money],
-            node,
+            sending.node,
             once,
-            as_json,
-            lambda ledger, once: ledger.trade(*arguments, price=total, once=once, timeout_s=timeout, confidential=True),
+            sending.as_json,
+            lambda ledger, once: ledger.trade(
+                *arguments, price=total, once=once, timeout_s=sending.timeout, confidential=True
+            ),
         )
         return
     giver, payer = remote.consortium.account(seller), remote.consortium.account(buyer)
@@ -126,7 +115,7 @@ def trade(
             price=units_of(price, decimals[paid], money),
         )
 
-    send(remote, [seller, buyer], [delivered, paid], operations, node, simulate, timeout, max_fee, as_json, draft)
+    sending.send(remote, [seller, buyer], [delivered, paid], operations)
 
 
 @app.command()
@@ -135,13 +124,7 @@ def pay(
     source: Annotated[str, typer.Argument(metavar="FROM", help="The payer.")],
     target: Annotated[str, typer.Argument(metavar="TO", help="The payee: a member, or a node as 'node NAME'.")],
     amount: Annotated[int, typer.Argument(parser=native_money, metavar="AMOUNT", help="The amount of native money.")],
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    simulate: SimulateOption = False,
-    timeout: TimeoutOption = 60.0,
-    max_fee: MaxFeeOption = None,
-    as_json: JsonOption = False,
-    draft: DraftOption = None,
+    sending: Sending,
 ) -> None:
     """Pay native money, which is used for fees and staking.
 
@@ -152,13 +135,13 @@ def pay(
     from p2pledger.primitives.chain.transactions import Pay
     from p2pledger.primitives.names import account_named
 
-    remote = Remote(directory)
+    remote = Remote(sending.directory)
     names = remote.names
     # A party that a sponsor has registered under a node's name does not get the node's money.
     is_node = names.find_node(target) is not None and names.party_name(account_named(target)) is None
     receiver = names.find_account(f"node {target}" if is_node else target) or remote.consortium.account(target)
     operation = Pay(remote.consortium.account(source), receiver, amount)
-    send(remote, [source], [], lambda decimals: [operation], node, simulate, timeout, max_fee, as_json, draft)
+    sending.send(remote, [source], [], lambda decimals: [operation])
 
 
 @app.command()
@@ -168,13 +151,7 @@ def finality(
     confirmations: Annotated[
         int, typer.Argument(min=0, help="The number of later blocks required; 0 relies on the engine's finality alone.")
     ],
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    simulate: SimulateOption = False,
-    timeout: TimeoutOption = 60.0,
-    max_fee: MaxFeeOption = None,
-    as_json: JsonOption = False,
-    draft: DraftOption = None,
+    sending: Sending,
 ) -> None:
     """Set the confirmations that transfers of an asset need. Signed by its issuer.
 
@@ -187,18 +164,18 @@ def finality(
     from p2pledger.primitives.chain.transactions import SetFinality
     from p2pledger.primitives.names import asset_id
 
-    remote = Remote(directory)
+    remote = Remote(sending.directory)
     named = asset_id(asset)
     operation = SetFinality(named, confirmations)
 
     async def ask() -> tuple[bytes, bytes | None]:
-        async with remote.connect(node=node) as client:
+        async with remote.connect(node=sending.node) as client:
             return await keeper_of(client, named), await issuer_of(client, named)
 
     keeper, issuer = trio.run(ask)
     first = issuer or keeper
     signers = [remote.signer_for(first) or remote.signer_for(keeper) or remote.names.name_of(first) or first.hex()]
-    send(remote, signers, [named], lambda decimals: [operation], node, simulate, timeout, max_fee, as_json, draft)
+    sending.send(remote, signers, [named], lambda decimals: [operation])
 
 
 @app.command()
@@ -211,9 +188,8 @@ def show(
             "--valid-until", min=0, max=2**63 - 1, help="Its last valid height, as printed when it was sent; optional."
         ),
     ] = None,
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    as_json: JsonOption = False,
+    *,
+    common: Common,
 ) -> None:
     """Look up the outcome of a transaction. Exit code 1 if it was refused, or is not on the ledger.
 
@@ -235,7 +211,7 @@ def show(
         raise InvalidInput(f"{identifier!r} is not the id of a transaction", why=why, code="bad_id")
 
     async def run() -> tuple[bytes, int, int, Any]:
-        async with Remote(directory).connect(node=node) as client:
+        async with Remote(common.directory).connect(node=common.node) as client:
             if len(identifier) == 64 and valid_until is not None:
                 wanted, last = bytes.fromhex(identifier), valid_until
             else:
@@ -253,7 +229,7 @@ def show(
             return wanted, last, answer.height, answer.lines[0]
 
     wanted, valid_until, final_height, line = trio.run(run)
-    if as_json:
+    if common.as_json:
         found = {
             "height": None if line is None else line.height,
             "code": None if line is None else line.code,

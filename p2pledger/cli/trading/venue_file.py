@@ -12,7 +12,7 @@ import typer
 
 from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
 from p2pledger.cli.output import ExitCode, command, counted, emit, say, table
-from p2pledger.cli.shared.sending import TimeoutOption
+from p2pledger.cli.shared.sending import PlainSending
 
 if TYPE_CHECKING:
     from p2pledger.services.venues.steps import Report
@@ -33,10 +33,8 @@ def apply(
     prune: Annotated[
         bool, typer.Option("--prune", help="Also remove these venues' books, members and securities that it lacks.")
     ] = False,
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    node: NodeOption = "",
-    timeout: TimeoutOption = 60.0,
-    as_json: JsonOption = False,
+    *,
+    sending: PlainSending,
 ) -> None:
     """Bring the venues of a file onto the ledger.
 
@@ -52,9 +50,11 @@ def apply(
 
     from p2pledger.services.venues.apply import apply_venues
 
-    applying = partial(apply_venues, venues=venue or (), dry_run=dry_run, prune=prune, node=node, timeout_s=timeout)
-    report = trio.run(applying, file, directory)
-    if as_json:
+    applying = partial(
+        apply_venues, venues=venue or (), dry_run=dry_run, prune=prune, node=sending.node, timeout_s=sending.timeout
+    )
+    report = trio.run(applying, file, sending.directory)
+    if sending.as_json:
         summary = {"ok": report.ok, "is_complete": report.is_complete, "waits_for": report.waits_for}
         emit("p2pledger.venue.apply/1", summary | asdict(report))
     elif report.problems:
