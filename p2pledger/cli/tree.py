@@ -5,6 +5,7 @@ The help of a group imports all its commands, so heavy imports go inside their f
 
 from __future__ import annotations
 
+from functools import cached_property
 from importlib import import_module
 from typing import Annotated, Any
 
@@ -13,7 +14,7 @@ from typer.core import TyperGroup
 
 from p2pledger import __version__
 from p2pledger.cli import marks
-from p2pledger.cli.layout import ROOT, SECTIONS, Entry, entries_below
+from p2pledger.cli.layout import ROOT, SECTIONS, Entry, entries_below, members_of
 from p2pledger.cli.options import JsonOption
 from p2pledger.cli.output import command, emit
 from p2pledger.cli.usage import Commands, narrowed
@@ -24,14 +25,20 @@ class Group(TyperGroup):
 
     entry = ROOT
 
+    @cached_property
+    def path(self) -> str:
+        return next((path for path, entry in entries_below(operations=False) if entry is self.entry), "")
+
     def members(self) -> dict[str, Entry]:
-        return {entry.name: entry for entry in self.entry.members or ()}
+        """Below the top level, which has no operations, this imports all operations."""
+        entries = members_of(self.entry, self.path) if self.path else self.entry.members or ()
+        return {entry.name: entry for entry in entries}
 
     def former(self) -> dict[str, tuple[str, Entry]]:
         """Return the present spelling and the entry for each hidden name of this group."""
-        here = "" if self.entry is ROOT else self.entry.name
-        spellings = ((entry.was.rpartition(" "), path, entry) for path, entry in entries_below() if entry.was)
-        return {name: (path, entry) for (group, _, name), path, entry in spellings if group == here}
+        entries = entries_below(operations=self.path == "market")
+        spellings = ((entry.was.rpartition(" "), path, entry) for path, entry in entries if entry.was)
+        return {name: (path, entry) for (group, _, name), path, entry in spellings if group == self.path}
 
     def visible(self) -> list[str]:
         own = _built(_load(self.entry.target)).commands if self.entry.target else {}
@@ -46,13 +53,18 @@ class Group(TyperGroup):
         return self.commands.get(cmd_name)
 
     def _build(self, name: str) -> Any:
+        """Look among the operations last, so that other commands start without them."""
+        if entry := next((each for each in self.entry.members or () if each.name == name), None):
+            return _command_of(entry)
+        if self.entry.target and (own := _built(narrowed(_load(self.entry.target), [name])).commands.get(name)):
+            return own
         if entry := self.members().get(name):
             return _command_of(entry)
         if former := self.former().get(name.replace("_", "-")):
             found = _command_of(former[1], is_former=True)
             found.name, found.hidden = name, True
             return found
-        return _built(narrowed(_load(self.entry.target), [name])).commands.get(name) if self.entry.target else None
+        return None
 
     def resolve_command(self, ctx: Any, args: list[str]) -> Any:
         name = args[0]
@@ -65,11 +77,10 @@ class Group(TyperGroup):
         """Return the visible spellings whose name, or former name, is closest to a mistyped one."""
         from difflib import get_close_matches
 
-        here = next((f"{path} " for path, entry in entries_below() if entry is self.entry), "")
         spellings: dict[str, list[str]] = {}
-        for path, entry in entries_below(self.entry):
-            if not path.startswith("tx raw "):  # Each has a simpler command.
-                spellings.setdefault(entry.name, []).append(f"p2pledger {here}{path}")
+        for path, entry in entries_below(self.entry, self.path):
+            if self.path or not path.startswith("tx raw "):  # Each has a simpler command.
+                spellings.setdefault(entry.name, []).append(f"p2pledger {path}")
         for path, entry in entries_below(self.entry) if self.entry is ROOT else ():
             for name in _built(_load(entry.target)).commands if path == "tx" else ():
                 spellings.setdefault(name, []).insert(0, f"p2pledger tx {name}")

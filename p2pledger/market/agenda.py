@@ -30,7 +30,7 @@ from p2pledger import core
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.engine.ledger.tables import Table
-from p2pledger.market.catalogue import CATALOGUE, HANDLERS
+from p2pledger.market.catalogue import CATALOGUE, HANDLERS, OPEN_TASKS
 from p2pledger.market.conditions.corporate_actions import is_record_date_overdue
 from p2pledger.market.conditions.reorganisations import must_wait
 from p2pledger.market.containment import BULK_TASKS, Fault, contain, is_compiled, is_rule_fault
@@ -41,7 +41,7 @@ from p2pledger.market.features.corporate_actions.record_dates import (
 )
 from p2pledger.market.features.faults.parties import parties_of
 from p2pledger.market.features.governance import progress
-from p2pledger.market.features.orders.stop import OPEN_TASKS, resume_market
+from p2pledger.market.features.orders.stop import resume_market
 from p2pledger.market.features.orders.sums import begin_summing
 from p2pledger.market.features.settlement.agreement import schedule_reindexing
 from p2pledger.market.holdings.backlog import backlog_of, note_block

@@ -90,6 +90,9 @@ HANDLERS: Final[Mapping[DueKind, Handler]] = MappingProxyType(
 )
 """The handler of each kind of scheduled task."""
 
+OPEN_TASKS: Final = frozenset(kind for feature in FEATURES for kind in feature.runs_in_stop)
+"""The scheduled tasks that run during a market-wide stop."""
+
 ENCUMBRANCERS: Final = CATALOGUE.encumbrancers
 """All kinds of objects that encumber units. Several may share a bucket."""
 

@@ -1,6 +1,6 @@
 """The declaration of a feature: everything that block execution, views and reports need to know about it.
 
-Each folder of ``features/`` exports one ``Feature``, and ``catalogue.py`` lists them. No field has a default, so a new
+Each folder of ``features/`` exports one ``Feature``, and ``catalogue.py`` lists them. No report has a default, so a new
 feature has to decide what it adds to each report. docs/internals/adding-a-feature.md is the guide.
 """
 
@@ -13,7 +13,7 @@ from typing import Any, Final, Generic, Literal, Protocol, TypeAlias, TypeVar
 
 from p2pledger.engine.ledger.books import Books, Readable, Row, RowT
 from p2pledger.engine.ledger.rule import BlockContext, Rule
-from p2pledger.engine.ledger.tables import Table
+from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.reorganisations import Change
 from p2pledger.market.holdings.buckets import Spot
 from p2pledger.market.holdings.due import DueKind
@@ -84,6 +84,32 @@ class View:
     respond: Callable[[Reading, Fields], object]
     arguments: Form
     audience: Tells
+
+
+@dataclass(frozen=True, slots=True)
+class Identified:
+    """A kind of record whose key is its identifier, and which users may name by a prefix (``overview/identifiers.py``).
+
+    ``name``             the word for it, as in the ``Reference`` fields of operations
+    ``sides``            the accounts that describe a record. Unless ``may_read`` decides, their readers may find it
+    ``may_read``         (read, identifier, row): whether this reader of a closed network may find it
+    ``is_open_by_name``  anybody who knows 16 digits may find it
+    """
+
+    name: str
+    row: Any
+    sides: Callable[[Any], tuple[bytes, ...]]
+    may_read: Callable[[Reading, bytes, Any], object] | None = None
+    is_open_by_name: bool = False
+
+    @property
+    def prefix(self) -> bytes:
+        return bytes(self.row.prefix()) if issubclass(self.row, PartRow) else b""
+
+
+def is_public(read: Reading, identifier: bytes, row: Any) -> bool:
+    """The ``may_read`` of records that everybody may find."""
+    return True
 
 
 @dataclass(frozen=True, slots=True)
@@ -248,6 +274,9 @@ class Feature:
     cash_ladder: Callable[[Reading, set[bytes]], Iterable[CashFlow | UnknownFlows]] | NotApplicable
     retention: tuple[Retention, ...] | NotApplicable
     reorganisation: tuple[Follower[Any] | Busy, ...] | NotApplicable
+    identifiers: tuple[Identified, ...] = ()
+    runs_in_stop: tuple[DueKind, ...] = ()
+    """The scheduled tasks that a market-wide stop does not postpone. They move units only under a regulatory order."""
 
 
 class Catalogue:

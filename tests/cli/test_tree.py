@@ -49,7 +49,7 @@ def test_the_help_of_each_group_fits_one_screen_and_lists_no_former_spelling() -
 
 def test_every_operation_has_one_visible_place() -> None:
     places = Counter(entry.operation for _, entry in entries_below() if entry.operation)
-    assert places == Counter(list(NAMES)), "give each operation one line in p2pledger/cli/layout.py"
+    assert places == Counter(list(NAMES)), "an operation's command must name a group, and follow one of its commands"
 
 
 def test_no_field_of_an_operation_hides_behind_another_option() -> None:

@@ -21,6 +21,10 @@ def test_names_fit_into_a_receipt(article: Article) -> None:
     assert sum(other.name == article.name for other in ARTICLES) == 1
 
 
+def test_each_article_has_a_number_of_its_own() -> None:
+    assert len({kind.article.number for kind in OPERATIONS.values()}) == len(ARTICLES)
+
+
 def test_there_is_no_operation_without_a_code() -> None:
     assert name_of(31) is None
     with pytest.raises(AssertionError, match="says nothing"):

@@ -14,7 +14,6 @@ from p2pledger.market.features.contracts.rows import ContractStatus
 from p2pledger.market.features.corporate_actions.reorganisation_rows import Step, require_reorganisation
 from p2pledger.market.features.escrow.rules import EscrowRow, EscrowStatus
 from p2pledger.market.features.orders import stop as stop_rules
-from p2pledger.market.features.orders.stop import OPEN_OPERATIONS
 from p2pledger.market.features.repo.rows import Delay
 from p2pledger.market.holdings.due import Postponed, next_due_ms
 from p2pledger.market.holdings.stop import is_stopped
@@ -494,10 +493,6 @@ def test_each_retry_after_a_stop_does_not_add_its_length_to_a_deadline():
     assert delay.after_outage(world.books, world.place, now_ms) == delay
 
 
-def test_the_open_operations_exist():
-    assert {operation_name(kind) for kind in RULES} >= OPEN_OPERATIONS
-
-
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", [1, 2])
 def test_no_operation_or_task_moves_units_in_a_stop(seed):
@@ -522,7 +517,7 @@ def test_no_operation_or_task_moves_units_in_a_stop(seed):
             outcome = stage.block([room.transaction(operations)], stage.now_ms + 5 * DAY_MS // len(kinds) // 2)
             succeeded |= {operation_name(type(each)) for each in operations if outcome.receipt(0).succeeded}
             assert totals() == before, kind
-    assert {"propose", "publish_value"} <= succeeded <= OPEN_OPERATIONS
+    assert {"propose", "publish_value"} <= succeeded <= {operation_name(kind) for kind in RULES if kind.runs_in_stop}
     assert sum(1 for _ in room.books.rows(Postponed)) > 5
     walker.pause(2)
     assert not is_stopped(stage.version)

@@ -54,7 +54,7 @@ PAYMENT = Transfer(ALICE, BOB, BOND, 1)
 
 @pytest.fixture
 def dear_transfers(monkeypatch):
-    monkeypatch.setitem(work.REVISED_WORK, LATER, {"transfer": (300_000, 0)})
+    monkeypatch.setattr(Transfer, "revised_work", {LATER: (300_000, 0)})
     work.costs_in.cache_clear()
     yield
     work.costs_in.cache_clear()
@@ -166,6 +166,7 @@ def add_give(monkeypatch):
         teach_the_reference(monkeypatch, {Give.code: Give})
         for module in (catalogue, transition):
             monkeypatch.setattr(module, "RULES", {**module.RULES, Give: GiveRule()})
+        monkeypatch.setattr(catalogue.CATALOGUE, "rules", catalogue.RULES)
         monkeypatch.setattr(rulebook, "BOOK", {**rulebook.BOOK, "give": replace(GIVING, roles=())})
         monkeypatch.setattr(making, "ARTICLES", (*rulebook.ARTICLES, GIVING))
 

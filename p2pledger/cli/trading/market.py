@@ -2,7 +2,7 @@
 
 The fields of an operation are the options, parsed by ``notation/operations.py``, and its docstrings are the help. A
 node reports the required signers from the operation's rule; the keys come from the cluster's directory. A new
-operation therefore needs only a place in ``layout.py``.
+operation therefore only declares the path and the summary of its ``command``.
 
 Commands are generated on lookup, so that ``p2pledger --help`` does not load the operations.
 """
@@ -188,7 +188,7 @@ def _option_help(kind: type[Operation], field: Field, *, whole_units: bool) -> s
     from p2pledger.primitives.schema.forms import Amount
 
     form = ""
-    if record := record_kinds(kind.form).get(field.name):
+    if record := record_kinds(kind).get(field.name):
         form = f"the {record.replace('_', ' ')}'s {_OTHER_NAMES.get(record, '')}identifier or a unique prefix of it"
     elif field.name in FUTURE_TIMES:
         form = "a time, or a duration such as 30m"

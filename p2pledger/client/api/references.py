@@ -20,7 +20,7 @@ if TYPE_CHECKING:  # The command line loads a client only when it needs one.
     from p2pledger.primitives.notation.values import Names
     from p2pledger.primitives.responses.identifiers import IdentifierLine
     from p2pledger.primitives.responses.views import InstructionLine
-    from p2pledger.primitives.schema.forms import Field, Form
+    from p2pledger.primitives.schema.forms import Field, Operation
 
 __all__ = ["INSTRUCTION", "instruction_meant", "instruction_named"]
 
@@ -28,20 +28,6 @@ INSTRUCTION: Final = "instruction"
 """The field by which operations name an instruction."""
 TYPED: Final[ContextVar[object]] = ContextVar("typed", default=())
 """The arguments of the running command. ``all_names`` looks up the account prefixes in them."""
-_RETIRING: Final = (
-    "action",
-    "contract",
-    "crossing",
-    "draft",
-    "escrow",
-    "offering",
-    "order",
-    "payment",
-    "repo",
-    "sale",
-    "vote",
-)
-"""The kinds of record, other than instructions, that ``record_named`` looks for."""
 _MOST_PAGES: Final = 10
 """Pages of instructions among which a mistyped reference is looked for."""
 _MAX_NAMESAKES: Final = 1_000
@@ -161,17 +147,12 @@ def _account_prefixes(given: object) -> Iterator[str]:
             yield from _account_prefixes(each)
 
 
-def record_kinds(form: Form) -> dict[str, str]:
-    """Return the kind of record that each identifier field of an operation names."""
-    from p2pledger.primitives.market.trading import CancelTradingOrder
+def record_kinds(kind: type[Operation]) -> dict[str, str]:
+    """Return the kind of record that each identifier field of an operation names, if a prefix may stand for it."""
     from p2pledger.primitives.schema.fields import Reference
 
-    # A note is always named in full: looking up a prefix would tell the node whose note it is.
-    fields = [field.name for field in form if isinstance(field, Reference) and field.name != "note"]
-    kinds = {"lifts": "order", "answers": "posting", "quote": "posting", "replaces": "trading_order"}
-    if form is CancelTradingOrder.form:
-        kinds["order"] = "trading_order"
-    return {name: fields[0] if name == "against" else kinds.get(name, name) for name in fields}
+    fields = [field.name for field in kind.form if isinstance(field, Reference)]
+    return {name: record for name in fields if (record := kind.refers_to.get(name, name))}
 
 
 def _has_account(field: Field) -> bool:
@@ -201,7 +182,7 @@ async def completed(
         from p2pledger.client.api.program_files import program_named
 
         given["program"] = (await program_named(client, names, program)).program.hex()
-    for field, kind in record_kinds(form).items():
+    for field, kind in record_kinds(operation_kind(operation)).items():
         text = given.get(field)
         if not isinstance(text, str) or not text or is_whole(text):
             continue
@@ -435,6 +416,7 @@ async def instruction_meant(client: Questions, names: Names, operation: str, fie
 async def record_named(client: Questions, names: Names, name: str | bytes, *, by: bytes = b"") -> bytes:
     """Return the identifier of a retired record of any kind. Either side stands for a matched pair of instructions."""
     from p2pledger.client.api.retired import past_identifiers, retired_instructions
+    from p2pledger.primitives.chain.transactions import all_operations
 
     if isinstance(name, bytes):
         return name
@@ -443,7 +425,7 @@ async def record_named(client: Questions, names: Names, name: str | bytes, *, by
     lines = (await retired_instructions(client, name, b"", by) if len(name.encode()) <= 63 else None) or []
     if len(lines) == 2 and lines[1].id in (lines[0].id, (await client.instruction(lines[0].id)).statement.pair):
         lines = lines[:1]
-    kinds = _RETIRING if is_prefix(name) and not by else ()
+    kinds = sorted({kind.retires_as for kind in all_operations().values()} - {""}) if is_prefix(name) and not by else ()
     others = [line for kind in kinds for line in await past_identifiers(client, kind, name) or ()]
     if others and len(others) + len(lines) > 1:
         described = [(line.id, f"{line.kind} {line.detail}") for line in others]

@@ -13,14 +13,9 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import Refused
 from p2pledger.engine.ledger.tables import AccountFlag, PartRow, Table
 from p2pledger.market.conditions.parties import holder_of, party_named, same_party
-from p2pledger.primitives.chain.transactions import Pay, Transfer
+from p2pledger.primitives.chain.transactions import OPERATIONS
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.drafts import ExecuteDraft
-from p2pledger.primitives.market.governance import PortAccount, PortHolding
-from p2pledger.primitives.market.instructions import AuthoriseVenue
-from p2pledger.primitives.market.money import PayAcross
-from p2pledger.primitives.market.parties import Allocate
-from p2pledger.primitives.market.programs import CallProgram
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import Operation, operation_name
 
@@ -39,29 +34,8 @@ __all__ = [
 
 _EXPELLED: Final = int(AccountFlag.EXPELLED)
 
-WIND_DOWN: Final = frozenset({
-    "release", "redeem", "set_policy", "unstake", "cross", "appeal", "revoke_claim",
-    "fulfil_escrow", "return_escrow", "withdraw_offer", "release_payment", "cancel_payment",
-    "announce_reorganisation", "elect",
-    "announce_action", "withdraw_action", "fund_action", "service_bond", "attest", "reconcile", "end_link",
-    "secure_contract", "release_collateral", "exercise_contract", "end_contract", "publish_value",
-    "move_repo_margin", "reprice_repo", "substitute_repo", "end_repo", "deliver_repo_part", "pair_off_repos",
-    "close_out_repos", "set_hold", "cancel", "lock_instruction", "settle", "allow_partial", "settle_part",
-    "authorise_penalties", "end_limit", "release_units", "leave_market", "post_cover", "withdraw_cover", "close_cycle",
-    "post_draft", "sign_draft", "execute_draft", "decline_draft", "set_recovery", "cancel_recovery",
-    "record_vesting", "cancel_options",
-    "retry_task", "cancel_task", "decline_posting", "withdraw_posting",
-    "withdraw_vote", "cast_ballot", "appoint_proxy",
-    "withdraw_subscription", "cancel_offering", "reveal_secret", "report_milestone", "vote_in_campaign",
-    "leave_campaign",
-    "pay_obligation", "set_off_obligations", "write_off_obligation",
-    "approve_sale", "cancel_sale", "tag_along",
-    "open_rscoin_period", "redeem_rscoin", "expel_mintette", "end_rscoin",
-    "publish_program_file", "wake_program", "grow_program", "sweep_program",
-    "withdraw_note", "close_pool",
-    "cancel_trading_order", "halt_book", "set_book_phase", "refuse_trade",
-})  # fmt: skip
-"""The operations that serve or end what was agreed before. ``_winds_down`` knows those that only sometimes do."""
+WIND_DOWN: Final = frozenset(operation_name(kind) for kind in OPERATIONS.values() if kind.winds_down)
+"""The names of the operations that always serve or end what was agreed before."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -137,29 +111,8 @@ def require_may_sign(books: Books, account: bytes, operation: Operation, transac
 
 
 def _winds_down(books: Books, account: bytes, operation: Operation, transaction: Sequence[Operation]) -> bool:
-    if _giver(operation):
+    if operation.given_by():
         # With a leg from somebody else it would be a trade.
-        givers = {_giver(one) for one in transaction if not isinstance(one, ExecuteDraft)}
+        givers = {one.given_by() for one in transaction if not isinstance(one, ExecuteDraft)}
         return all(giver and same_party(books, account, giver) for giver in givers)
-    match operation:
-        case AuthoriseVenue():
-            return not operation.on
-        case CallProgram():  # It may collect what a program owes it, but pays nothing in.
-            return not operation.allowances
-        case PortHolding():  # It may leave as a customer, but takes no customers in.
-            return account == operation.customer
-        case PortAccount():
-            return account != operation.custodian
-    return operation_name(type(operation)) in WIND_DOWN
-
-
-def _giver(operation: Operation) -> bytes | None:
-    """The account that gives something of its own away by this operation."""
-    match operation:
-        case Transfer() | Pay():
-            return operation.source
-        case PayAcross():
-            return operation.payer
-        case Allocate() if not operation.source:
-            return operation.account
-    return None
+    return operation.winds_down_for(account)

@@ -7,34 +7,16 @@ Accounts, offers and transactions are open to whoever can name them, and so to w
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from itertools import islice
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from p2pledger.engine.ledger import queries
-from p2pledger.engine.ledger.tables import Account, PartRow, ReplayRow, Stake, Table
-from p2pledger.market.conditions.corporate_actions import ActionRow
-from p2pledger.market.conditions.orders import OrderRow
-from p2pledger.market.conditions.postings import PostingRow
+from p2pledger.engine.ledger.tables import ReplayRow, Table
+from p2pledger.market.catalogue import FEATURES
 from p2pledger.market.conditions.retired import day_key
-from p2pledger.market.features.ballots.rows import VoteRow
 from p2pledger.market.features.contracts.rows import ContractRow
-from p2pledger.market.features.drafts.rules import DraftRow
-from p2pledger.market.features.escrow.rules import EscrowRow
-from p2pledger.market.features.exchange.rows import BookRow, FinishedOrder, OpenOrder
-from p2pledger.market.features.exchange.views import may_read_trading_order
-from p2pledger.market.features.governance.rows import NumberRow
-from p2pledger.market.features.links.rules import Crossing
-from p2pledger.market.features.obligations.rows import Obligation
-from p2pledger.market.features.offerings.rows import CampaignRow, OfferingRow
-from p2pledger.market.features.offers.rules import OfferRow
-from p2pledger.market.features.orders.views import may_read_order
-from p2pledger.market.features.payments.rules import Payment
-from p2pledger.market.features.repo.rows import RepoRow
-from p2pledger.market.features.restrictions.rows import SaleRow
-from p2pledger.market.features.restrictions.views import may_read_sale
-from p2pledger.market.features.settlement.rows import InstructionRow
-from p2pledger.market.features.settlement.views import concerns
+from p2pledger.market.features.exchange.rows import FinishedOrder
 from p2pledger.market.reading.access import NoView, Reading
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.names import asset_text
@@ -47,68 +29,7 @@ from p2pledger.primitives.responses.identifiers import (
     Identifiers,
 )
 
-
-class Kind(NamedTuple):
-    """A kind of record whose key is its identifier.
-
-    ``sides`` returns the accounts that describe a record. Unless ``may_read`` decides, their readers may find it.
-    """
-
-    row: Any
-    sides: Callable[[Any], tuple[bytes, ...]]
-    may_read: Callable[[Reading, bytes, Any], object] | None = None
-    is_open_by_name: bool = False
-
-    @property
-    def prefix(self) -> bytes:
-        return bytes(self.row.prefix()) if issubclass(self.row, PartRow) else b""
-
-
-def _is_public(read: Reading, identifier: bytes, row: Any) -> bool:
-    return True
-
-
-def _may_read_account(read: Reading, account: bytes, row: Account) -> object:
-    return read.name(account) or read.scope.may_read(account)
-
-
-def _may_read_escrow(read: Reading, identifier: bytes, row: EscrowRow) -> bool:
-    return read.scope.may_read_any((row.account, row.beneficiary, *row.signers), row.asset)
-
-
-def _may_read_payment(read: Reading, identifier: bytes, row: Payment) -> object:
-    return read.scope.may_read(row.payer, row.source_asset) or read.scope.may_read(row.payee, row.target_asset)
-
-
-def _may_read_posting(read: Reading, identifier: bytes, row: PostingRow) -> bool:
-    return not row.addressees or read.scope.may_read_any((row.by, *row.addressees))
-
-
-KINDS: Final = {
-    "account": Kind(Account, lambda row: (), _may_read_account, is_open_by_name=True),
-    "action": Kind(ActionRow, lambda row: (), _is_public),
-    "book": Kind(BookRow, lambda row: (row.venue,), _is_public),
-    "campaign": Kind(CampaignRow, lambda row: (row.terms.by,), _is_public),
-    "contract": Kind(ContractRow, lambda row: (row.terms.by, row.terms.other)),
-    "crossing": Kind(Crossing, lambda row: (row.account,)),
-    "draft": Kind(DraftRow, lambda row: (row.by,), lambda read, _, row: read.scope.may_read_any(row.concerned)),
-    "escrow": Kind(EscrowRow, lambda row: (row.account, row.beneficiary), _may_read_escrow),
-    "instruction": Kind(InstructionRow, lambda row: (row.by,), concerns),
-    "obligation": Kind(Obligation, lambda row: (row.debtor, row.creditor)),
-    "offer": Kind(OfferRow, lambda row: (row.by, row.taker), is_open_by_name=True),
-    "offering": Kind(OfferingRow, lambda row: (row.terms.by,), _is_public),
-    "order": Kind(OrderRow, lambda row: (row.authority,), lambda read, _, row: may_read_order(read, row)),
-    "payment": Kind(Payment, lambda row: (row.payer, row.payee), _may_read_payment),
-    "posting": Kind(PostingRow, lambda row: (row.by,), _may_read_posting),
-    "proposal": Kind(NumberRow, lambda row: (), _is_public),
-    "repo": Kind(RepoRow, lambda row: (row.seller, row.buyer)),
-    "sale": Kind(SaleRow, lambda row: (row.seller, row.buyer), lambda read, _, row: may_read_sale(read, row)),
-    "stake": Kind(Stake, lambda row: (row.account,), _is_public),
-    "trading_order": Kind(
-        OpenOrder, lambda row: (row.order.account,), lambda read, _, row: may_read_trading_order(read, row.order)
-    ),
-    "vote": Kind(VoteRow, lambda row: (row.terms.by,), _is_public),
-}
+KINDS: Final = dict(sorted((each.name, each) for feature in FEATURES for each in feature.identifiers))
 
 
 def identifiers(read: Reading, fields: Fields) -> Identifiers:

@@ -21,6 +21,7 @@ from p2pledger.primitives.hashing import RULES_TAG
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.schema.field_types import Approval
 from p2pledger.primitives.schema.forms import ASCENDING, Operation, within
+from p2pledger.primitives.schema.properties import VALIDATION, Command
 
 __all__ = ["FIRST_RULES", "NEWEST_RULES", "RULES_VERSIONS", "ActivateRules", "may_exist", "rules_message"]
 
@@ -49,6 +50,10 @@ class ActivateRules(Operation):
 
     code: ClassVar[int] = 15
     rules_version: ClassVar[int] = 3
+    article = VALIDATION
+    command = Command("tx raw activate-rules", "See 'network rules submit'.")
+    runs_in_stop = True
+
     version: Annotated[int, within(1, 2**32 - 1)]
     """The rules version to activate."""
     epoch: int

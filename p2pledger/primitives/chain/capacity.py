@@ -7,6 +7,7 @@ from typing import Annotated, ClassVar, Final
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.schema.field_types import PublicKey
 from p2pledger.primitives.schema.forms import Operation, within
+from p2pledger.primitives.schema.properties import ArticleTerms, Command, Work
 
 __all__ = ["MOST_LATENCY_MS", "AttestLatency", "AttestationLine", "Capacity", "CapacityDecision", "ParameterLine"]
 
@@ -21,6 +22,11 @@ class AttestLatency(Operation):
 
     code: ClassVar[int] = 25
     rules_version: ClassVar[int] = 4
+    article = ArticleTerms(11, "validators attest their latency", fixed=True)
+    command = Command("network validators attest-latency", "Report a validator's block latency.")
+    work = Work(400)
+    runs_in_stop = True
+
     validator: PublicKey
     """The validator's node key."""
     period: int

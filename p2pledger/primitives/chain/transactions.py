@@ -26,6 +26,7 @@ from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.schema import fields
 from p2pledger.primitives.schema.field_types import Account, Amount, Approval, AssetName, PublicKey, Reference, Salt
 from p2pledger.primitives.schema.forms import ASCENDING, Operation, Record, beyond, operation_name, values_of, within
+from p2pledger.primitives.schema.properties import OWN_ACCOUNTS, OWN_REGISTER, VALIDATION, ArticleTerms, Command, Work
 
 __all__ = [
     "OPERATIONS",
@@ -58,18 +59,28 @@ _MAX_SEATS: Final = 1_024
 _MAX_STATEMENT: Final = 1_024
 
 
+_ISSUANCE: Final = ArticleTerms(2, "issuers create and redeem what they have issued")
+
+
 @dataclass(frozen=True, slots=True)
 class Transfer(Operation):
     """Transfers free units to another account. Signed by ``source``."""
 
     code: ClassVar[int] = 1
     rules_version: ClassVar[int] = 1
+    article = OWN_ACCOUNTS
+    command = Command("tx raw transfer", "See 'tx transfer'.")
+    work = Work(700)
+
     source: Account
     """The account that delivers the units."""
     target: Account
     """The account that receives the units."""
     asset: AssetName
     amount: Amount
+
+    def given_by(self) -> bytes | None:
+        return self.source
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,6 +89,10 @@ class Lock(Operation):
 
     code: ClassVar[int] = 2
     rules_version: ClassVar[int] = 1
+    article = OWN_ACCOUNTS
+    command = Command("account lock", "Lock free units under a controller.", after="allocate")
+    work = Work(800)
+
     account: Account
     """The account that owns the units."""
     asset: AssetName
@@ -92,6 +107,11 @@ class Release(Operation):
 
     code: ClassVar[int] = 3
     rules_version: ClassVar[int] = 1
+    article = OWN_ACCOUNTS
+    command = Command("account release", "Release locked units to their owner.")
+    work = Work(800)
+    winds_down = True
+
     account: Account
     """The account that owns the units."""
     asset: AssetName
@@ -106,6 +126,10 @@ class Issue(Operation):
 
     code: ClassVar[int] = 4
     rules_version: ClassVar[int] = 1
+    article = _ISSUANCE
+    command = Command("asset issue", "Issue units to an account.", after="set-holder-rules")
+    work = Work(800)
+
     asset: AssetName
     target: Account
     """The account that receives the new units."""
@@ -118,6 +142,11 @@ class Redeem(Operation):
 
     code: ClassVar[int] = 5
     rules_version: ClassVar[int] = 1
+    article = _ISSUANCE
+    command = Command("asset redeem", "Redeem free units.")
+    work = Work(800)
+    winds_down = True
+
     asset: AssetName
     source: Account
     """The account whose free units are destroyed."""
@@ -130,6 +159,10 @@ class Define(Operation):
 
     code: ClassVar[int] = 6
     rules_version: ClassVar[int] = 1
+    article = OWN_REGISTER
+    command = Command("asset define", "Create an asset in a register.", after="show")
+    work = Work(800)
+
     asset: AssetName
     """The new asset: an ISIN or a currency code, and its register."""
     kind: Annotated[int, fields.Choice("kind", AssetKind)]
@@ -148,6 +181,11 @@ class Open(Operation):
 
     code: ClassVar[int] = 7
     rules_version: ClassVar[int] = 1
+    article = OWN_ACCOUNTS
+    command = Command("account open", "Open an account under a signing policy.", after="")
+    work = Work(1_500)
+    runs_in_stop = True
+
     opener: Account
     """The existing account that opens the new one."""
     salt: Salt
@@ -161,6 +199,12 @@ class SetPolicy(Operation):
 
     code: ClassVar[int] = 8
     rules_version: ClassVar[int] = 1
+    article = OWN_ACCOUNTS
+    command = Command("account set-policy", "Replace an account's signing policy.", after="register")
+    work = Work(1_500)
+    runs_in_stop = True
+    winds_down = True
+
     account: Account
     """The account whose policy is replaced."""
     policy: Policy
@@ -173,12 +217,20 @@ class Pay(Operation):
 
     code: ClassVar[int] = 9
     rules_version: ClassVar[int] = 1
+    article = OWN_ACCOUNTS
+    command = Command("tx raw pay", "See 'tx pay'.")
+    work = Work(400)
+    runs_in_stop = True
+
     source: Account
     """The account that pays."""
     target: Account
     """The account that is paid."""
     amount: int
     """The amount of native money, which has no decimals."""
+
+    def given_by(self) -> bytes | None:
+        return self.source
 
 
 @dataclass(frozen=True, slots=True)
@@ -187,6 +239,11 @@ class Stake(Operation):
 
     code: ClassVar[int] = 10
     rules_version: ClassVar[int] = 1
+    article = OWN_ACCOUNTS
+    command = Command("tx raw stake", "See 'network stake add'.", after="activate-rules")
+    work = Work(400)
+    runs_in_stop = True
+
     account: Account
     """The account that owns the stake."""
     amount: int
@@ -207,6 +264,12 @@ class Unstake(Operation):
 
     code: ClassVar[int] = 11
     rules_version: ClassVar[int] = 1
+    article = OWN_ACCOUNTS
+    command = Command("tx raw unstake", "See 'network stake remove'.")
+    work = Work(400)
+    runs_in_stop = True
+    winds_down = True
+
     account: Account
     """The account that owns the stake."""
     stake: Reference
@@ -220,6 +283,10 @@ class SetFinality(Operation):
 
     code: ClassVar[int] = 12
     rules_version: ClassVar[int] = 1
+    article = _ISSUANCE
+    command = Command("tx raw set-finality", "See 'tx finality'.", after="pay")
+    work = Work(400)
+
     asset: AssetName
     confirmations: int
     """The depth in blocks at which a block counts as final. 0 leaves it to the engine."""
@@ -236,6 +303,10 @@ class SetValidators(Operation):
 
     code: ClassVar[int] = 13
     rules_version: ClassVar[int] = 1
+    article = VALIDATION
+    command = Command("tx raw set-validators", "See 'network validators submit'.", after="decree")
+    runs_in_stop = True
+
     epoch: int
     """The first epoch of the new set: the epoch after the next."""
     seats: Annotated[tuple[_Seat, ...], within(1, _MAX_SEATS), ASCENDING]
@@ -265,6 +336,10 @@ class Report(Operation):
 
     code: ClassVar[int] = 14
     rules_version: ClassVar[int] = 1
+    article = VALIDATION
+    command = Command("network validators report", "Submit evidence that a validator signed twice.")
+    runs_in_stop = True
+
     first: Annotated[bytes, within(1, _MAX_STATEMENT)]
     """One of the two signed statements."""
     second: Annotated[bytes, within(1, _MAX_STATEMENT)]

@@ -10,6 +10,7 @@ from p2pledger.primitives.names import object_id
 from p2pledger.primitives.schema import fields as f
 from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, Day, Digest, Reference, Salt, TimeMs
 from p2pledger.primitives.schema.forms import OPTIONAL, Operation, within
+from p2pledger.primitives.schema.properties import ArticleTerms, Command
 
 MAX_CLASSES: Final = 8
 MAX_CANDIDATES: Final = 32
@@ -30,6 +31,10 @@ class MajorityBase(IntEnum):
     """all votes at the record date"""
 
 
+_CALLING: Final = ArticleTerms(44, "issuers call votes of their holders")
+_VOTING: Final = ArticleTerms(45, "holders vote, themselves or by proxy", fixed=True)
+
+
 @dataclass(frozen=True, slots=True)
 class CallVote(Operation):
     """Calls a vote of the holders at a record date: on a resolution or, with candidates, a cumulative election. Signed
@@ -40,6 +45,10 @@ class CallVote(Operation):
 
     code: ClassVar[int] = 212
     rules_version: ClassVar[int] = 5
+    article = _CALLING
+    command = Command("company ballot call", "Call a vote on a resolution, or an election.")
+    retires_as = "vote"
+
     by: Account
     """An account of the issuer."""
     salt: Salt
@@ -96,6 +105,11 @@ class WithdrawVote(Operation):
 
     code: ClassVar[int] = 213
     rules_version: ClassVar[int] = 5
+    article = _CALLING
+    command = Command("company ballot withdraw", "Withdraw a vote before its record date ends.")
+    runs_in_stop = True
+    winds_down = True
+
     vote: Reference
 
 
@@ -108,6 +122,11 @@ class CastBallot(Operation):
 
     code: ClassVar[int] = 214
     rules_version: ClassVar[int] = 5
+    article = _VOTING
+    command = Command("tx raw cast-ballot", "See 'company ballot cast'.", after="offering")
+    runs_in_stop = True
+    winds_down = True
+
     by: Account
     """The holder, its party, its proxy, or the omnibus account that holds for it."""
     vote: Reference
@@ -129,6 +148,11 @@ class AppointProxy(Operation):
 
     code: ClassVar[int] = 215
     rules_version: ClassVar[int] = 5
+    article = _VOTING
+    command = Command("company ballot proxy", "Appoint or revoke a proxy.", after="cast")
+    runs_in_stop = True
+    winds_down = True
+
     by: Account
     """The holder, or its party."""
     vote: Reference

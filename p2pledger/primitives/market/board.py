@@ -16,6 +16,7 @@ from p2pledger.primitives.names import object_id
 from p2pledger.primitives.schema import fields as f
 from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, Price, Reference, Salt, TimeMs
 from p2pledger.primitives.schema.forms import ASCENDING, Operation, within
+from p2pledger.primitives.schema.properties import ArticleTerms, Command
 from p2pledger.primitives.text.prices import PRICE_DECIMALS
 
 MAX_DEALERS: Final = 32
@@ -27,12 +28,18 @@ def _posting_id(posting: Posting) -> bytes:
     return object_id(posting.code, posting.by, encode(posting.values()))
 
 
+_NEGOTIATING: Final = ArticleTerms(41, "owners negotiate on the board")
+
+
 @dataclass(frozen=True, slots=True)
 class PostIndication(Operation):
     """Tells everybody of an interest to buy or sell. It is not binding, and reserves nothing."""
 
     code: ClassVar[int] = 170
     rules_version: ClassVar[int] = 5
+    article = _NEGOTIATING
+    command = Command("market board indicate", "Post an indication of interest.", after="negotiations")
+
     by: Account
     """The account that would trade."""
     salt: Salt
@@ -61,6 +68,9 @@ class RequestQuotes(Operation):
 
     code: ClassVar[int] = 171
     rules_version: ClassVar[int] = 5
+    article = _NEGOTIATING
+    command = Command("market board request", "Ask dealers, or everybody, for quotes.")
+
     by: Account
     """The account that would trade."""
     salt: Salt
@@ -92,6 +102,10 @@ class SendQuote(Operation):
 
     code: ClassVar[int] = 172
     rules_version: ClassVar[int] = 5
+    article = _NEGOTIATING
+    command = Command("market board quote", "Answer with a firm quote or a counter-offer.")
+    refers_to: ClassVar = {"answers": "posting"}
+
     by: Account
     """The account that trades if the quote is accepted."""
     salt: Salt
@@ -134,6 +148,10 @@ class AcceptQuote(Operation):
 
     code: ClassVar[int] = 173
     rules_version: ClassVar[int] = 5
+    article = _NEGOTIATING
+    command = Command("market board accept", "Accept a quote, and settle it.")
+    refers_to: ClassVar = {"quote": "posting"}
+
     by: Account
     """The account to which the quote is addressed."""
     quote: Reference
@@ -158,6 +176,11 @@ class DeclinePosting(Operation):
 
     code: ClassVar[int] = 174
     rules_version: ClassVar[int] = 5
+    article = _NEGOTIATING
+    command = Command("market board decline", "Decline a request or a quote.")
+    runs_in_stop = True
+    winds_down = True
+
     by: Account
     """The account to which the posting is addressed."""
     posting: Reference
@@ -169,6 +192,11 @@ class WithdrawPosting(Operation):
 
     code: ClassVar[int] = 175
     rules_version: ClassVar[int] = 5
+    article = _NEGOTIATING
+    command = Command("market board withdraw", "Withdraw your own posting.")
+    runs_in_stop = True
+    winds_down = True
+
     by: Account
     """The author of the posting."""
     posting: Reference

@@ -14,6 +14,7 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.schema import fields
 from p2pledger.primitives.schema.field_types import Account, Day, TimeMs, TimeOfDay, UtcOffset, Weekday
 from p2pledger.primitives.schema.forms import ASCENDING, Formed, Operation, beyond, since, within
+from p2pledger.primitives.schema.properties import ArticleTerms, Command, Role
 from p2pledger.primitives.text.dates import NO_OFFSET
 
 __all__ = [
@@ -73,12 +74,20 @@ class OffsetChange(Formed):
     """The new offset from UTC."""
 
 
+_CALENDARS: Final = ArticleTerms(
+    23, "operators, depositories and venues keep calendars", roles=(Role.OPERATOR, Role.DEPOSITORY, Role.VENUE)
+)
+
+
 @dataclass(frozen=True, slots=True)
 class SetCalendar(Operation):
     """Creates or replaces a calendar. Locked instructions keep their dates and times."""
 
     code: ClassVar[int] = 60
     rules_version: ClassVar[int] = 1
+    article = _CALENDARS
+    command = Command("market calendar set", "Create or replace a calendar.")
+
     by: Account
     """An operator, a depository or a venue. Only its creator can replace a calendar."""
     name: _CalendarName
@@ -111,6 +120,9 @@ class CloseDay(Operation):
 
     code: ClassVar[int] = 62
     rules_version: ClassVar[int] = 4
+    article = _CALENDARS
+    command = Command("market calendar close-day", "Close a business day at short notice.")
+
     by: Account
     """The calendar's creator."""
     calendar: _CalendarName
@@ -127,6 +139,9 @@ class ReopenDay(Operation):
 
     code: ClassVar[int] = 63
     rules_version: ClassVar[int] = 4
+    article = _CALENDARS
+    command = Command("market calendar reopen-day", "Reopen a day that was closed at short notice.")
+
     by: Account
     """The calendar's creator."""
     calendar: _CalendarName

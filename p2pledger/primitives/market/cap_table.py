@@ -13,6 +13,7 @@ from p2pledger.primitives.market.vesting import MAX_CONDITIONS, Allocation, Vest
 from p2pledger.primitives.schema import fields as f
 from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, Day, Price
 from p2pledger.primitives.schema.forms import OPTIONAL, Operation, within, zero_is
+from p2pledger.primitives.schema.properties import ArticleTerms, Command, Work
 
 MAX_CLASSES: Final = 32
 MAX_POOLS: Final = 32
@@ -37,6 +38,9 @@ class GrantKind(IntEnum):
     """restricted stock units, which have no exercise price"""
 
 
+_CAP_TABLES: Final = ArticleTerms(3, "issuers keep their cap tables")
+
+
 @dataclass(frozen=True, slots=True)
 class SetShareClass(Operation):
     """Makes a security a share class of its issuer, or replaces the terms of the class. Signed by the issuer.
@@ -46,6 +50,9 @@ class SetShareClass(Operation):
 
     code: ClassVar[int] = 200
     rules_version: ClassVar[int] = 5
+    article = _CAP_TABLES
+    command = Command("captable class", "Make a security a share class, or change its terms.", after="export")
+
     asset: AssetName
     name: Annotated[str, within(1, 100)]
     """The name of the class, such as Series A Preferred."""
@@ -73,6 +80,9 @@ class SetOptionPool(Operation):
 
     code: ClassVar[int] = 201
     rules_version: ClassVar[int] = 5
+    article = _CAP_TABLES
+    command = Command("captable pool", "Create or resize an option pool.")
+
     asset: AssetName
     name: Annotated[str, within(1, 100)]
     """The name of the pool or plan."""
@@ -89,6 +99,10 @@ class GrantOptions(Operation):
 
     code: ClassVar[int] = 202
     rules_version: ClassVar[int] = 5
+    article = _CAP_TABLES
+    command = Command("captable grant", "Grant options.")
+    work = Work(10_000, per_byte=6)
+
     asset: AssetName
     grant: Label
     """A new label, such as EC-1."""
@@ -126,6 +140,11 @@ class RecordVesting(Operation):
 
     code: ClassVar[int] = 203
     rules_version: ClassVar[int] = 5
+    article = _CAP_TABLES
+    command = Command("captable vest", "Record a vesting event, or accelerate vesting.")
+    work = Work(15_000)
+    winds_down = True
+
     asset: AssetName
     grant: Label
     """The label of the grant."""
@@ -143,6 +162,10 @@ class ExerciseOptions(Operation):
 
     code: ClassVar[int] = 204
     rules_version: ClassVar[int] = 5
+    article = ArticleTerms(4, "holders exercise their options")
+    command = Command("captable exercise", "Exercise vested options.")
+    work = Work(15_000)
+
     asset: AssetName
     grant: Label
     """The label of the grant."""
@@ -160,6 +183,11 @@ class CancelOptions(Operation):
 
     code: ClassVar[int] = 205
     rules_version: ClassVar[int] = 5
+    article = _CAP_TABLES
+    command = Command("captable cancel", "Cancel options.")
+    work = Work(15_000)
+    winds_down = True
+
     asset: AssetName
     grant: Label
     """The label of the grant."""
@@ -187,6 +215,10 @@ class ImportHistory(Operation):
 
     code: ClassVar[int] = 206
     rules_version: ClassVar[int] = 5
+    article = _CAP_TABLES
+    command = Command("tx raw import-history", "See 'captable import'.", after="offering")
+    work = Work(15_000, per_byte=12)
+
     company: Account
     """The issuer of the share classes."""
     first: int
@@ -210,6 +242,10 @@ class IssueImported(Operation):
 
     code: ClassVar[int] = 207
     rules_version: ClassVar[int] = 5
+    article = _CAP_TABLES
+    command = Command("tx raw issue-imported", "See 'captable import'.")
+    work = Work(5_000, per_byte=150)
+
     company: Account
     """The issuer of the share classes."""
     holdings: Annotated[tuple[ImportedHolding, ...], within(0, MAX_IMPORTED)] = ()

@@ -25,6 +25,7 @@ from p2pledger.primitives.schema.field_types import (
     TimeMs,
 )
 from p2pledger.primitives.schema.forms import ASCENDING, OPTIONAL, Operation, within, zero_is
+from p2pledger.primitives.schema.properties import ArticleTerms, Command, Role, Work
 
 BOX_BYTES: Final = 745
 MAX_INPUTS: Final = 4
@@ -119,6 +120,11 @@ class NoteLeg:
     """The blinders of the outputs minus those of the inputs."""
 
 
+_USING_POOLS: Final = ArticleTerms(50, "keepers run confidential pools, and owners use them")
+_NO_LOCK_IN: Final = ArticleTerms(51, "nobody is locked into a confidential pool", fixed=True)
+_SUPERVISING: Final = ArticleTerms(52, "two supervisors freeze and seize notes", roles=(Role.REGULATOR,), fixed=True)
+
+
 @dataclass(frozen=True, slots=True)
 class OpenPool(Operation):
     """Switches on confidential holdings of an asset, or gives its pool a new regulator and new keys. Signed by the
@@ -129,6 +135,9 @@ class OpenPool(Operation):
 
     code: ClassVar[int] = 241
     rules_version: ClassVar[int] = 5
+    article = _USING_POOLS
+    command = Command("confidential raw open", "Open an asset's pool.")
+
     asset: AssetName
     regulator: Account
     """The regulator that can read every note."""
@@ -144,6 +153,9 @@ class ReplacePoolKey(Operation):
 
     code: ClassVar[int] = 242
     rules_version: ClassVar[int] = 5
+    article = _NO_LOCK_IN
+    command = Command("confidential raw replace-key", "Replace the keeper's or regulator's key.")
+
     by: Account
     """The asset's depository, or the pool's regulator."""
     asset: AssetName
@@ -159,6 +171,10 @@ class EnterPool(Operation):
 
     code: ClassVar[int] = 243
     rules_version: ClassVar[int] = 5
+    article = _USING_POOLS
+    command = Command("confidential raw enter", "Turn free units into notes.")
+    work = Work(4_000)
+
     source: Account
     """The account that the units leave."""
     asset: AssetName
@@ -175,6 +191,10 @@ class TransferNotes(Operation):
 
     code: ClassVar[int] = 244
     rules_version: ClassVar[int] = 5
+    article = _USING_POOLS
+    command = Command("confidential raw transfer", "Spend notes, and create two.")
+    work = Work(4_000)
+
     asset: AssetName
     leg: NoteLeg
     """It spends at least one note."""
@@ -188,6 +208,10 @@ class LeavePool(Operation):
 
     code: ClassVar[int] = 245
     rules_version: ClassVar[int] = 5
+    article = _USING_POOLS
+    command = Command("confidential raw leave", "Turn notes into free units.")
+    work = Work(4_000)
+
     target: Account
     """The account that receives the units."""
     asset: AssetName
@@ -204,6 +228,11 @@ class WithdrawNote(Operation):
 
     code: ClassVar[int] = 246
     rules_version: ClassVar[int] = 5
+    article = _NO_LOCK_IN
+    command = Command("confidential raw withdraw", "Open a note, and pay it to its owner.")
+    winds_down = True
+    refers_to: ClassVar = {"note": ""}  # Looking up a prefix would tell the node whose note it is.
+
     by: Account
     """The owner's account. Once the pool is closing, also its keeper or regulator."""
     asset: AssetName
@@ -224,6 +253,11 @@ class FreezeNotes(Operation):
 
     code: ClassVar[int] = 247
     rules_version: ClassVar[int] = 5
+    article = _SUPERVISING
+    command = Command("confidential raw freeze", "Freeze notes.")
+    work = Work(5_000, per_byte=10)
+    runs_in_stop = True
+
     authority: Account
     """The regulator that issues the order."""
     approver: Account
@@ -249,6 +283,12 @@ class ReleaseNotes(Operation):
 
     code: ClassVar[int] = 248
     rules_version: ClassVar[int] = 5
+    article = _SUPERVISING
+    command = Command("confidential raw release", "Lift a freeze from notes.")
+    work = Work(5_000, per_byte=10)
+    runs_in_stop = True
+    refers_to: ClassVar = {"lifts": "order"}
+
     authority: Account
     """The regulator that lifts the order."""
     approver: Account
@@ -266,6 +306,11 @@ class SeizeNote(Operation):
 
     code: ClassVar[int] = 249
     rules_version: ClassVar[int] = 5
+    article = _SUPERVISING
+    command = Command("confidential raw seize", "Claw back a note.")
+    runs_in_stop = True
+    refers_to: ClassVar = {"note": ""}  # Looking up a prefix would tell the node whose note it is.
+
     authority: Account
     """The regulator that issues the order."""
     approver: Account
@@ -297,6 +342,9 @@ class PayPoolIncome(Operation):
 
     code: ClassVar[int] = 250
     rules_version: ClassVar[int] = 5
+    article = _NO_LOCK_IN
+    command = Command("confidential raw pay-income", "Pass on a pool's income.")
+
     by: Account
     """The keeper; the pool's regulator once the income is overdue."""
     asset: AssetName
@@ -317,6 +365,10 @@ class RedeemNotes(Operation):
 
     code: ClassVar[int] = 251
     rules_version: ClassVar[int] = 5
+    article = _NO_LOCK_IN
+    command = Command("confidential raw redeem", "Cancel the notes of a redeemed bond.")
+    work = Work(5_000, per_byte=10)
+
     asset: AssetName
     notes: _Notes
     """The identifiers of the notes."""
@@ -331,6 +383,10 @@ class ClosePool(Operation):
 
     code: ClassVar[int] = 252
     rules_version: ClassVar[int] = 5
+    article = _NO_LOCK_IN
+    command = Command("confidential raw close", "Wind a pool down.")
+    winds_down = True
+
     by: Account
     """The issuer, the keeper or the pool's regulator."""
     asset: AssetName

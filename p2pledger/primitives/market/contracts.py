@@ -12,6 +12,7 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.names import object_id
 from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, Day, Rate, Reference, Salt
 from p2pledger.primitives.schema.forms import Formed, Operation, within
+from p2pledger.primitives.schema.properties import ArticleTerms, Command, Work
 
 __all__ = [
     "CONTRACT_OPERATIONS",
@@ -26,6 +27,9 @@ __all__ = [
 ]
 
 
+_CONTRACTS: Final = ArticleTerms(6, "owners make contracts, and publishers tell them prices")
+
+
 @dataclass(frozen=True, slots=True)
 class AgreeContract(Operation):
     """Creates a contract between two accounts, which the ledger then executes. Signed by both.
@@ -36,6 +40,11 @@ class AgreeContract(Operation):
 
     code: ClassVar[int] = 88
     rules_version: ClassVar[int] = 4
+    article = _CONTRACTS
+    command = Command("tx raw agree-contract", "See 'contract agree'.")
+    work = Work(15_000, per_byte=3)  # It reads rows that its bytes do not show.
+    retires_as = "contract"
+
     by: Account
     """The side from whose viewpoint the terms are written."""
     other: Account
@@ -60,6 +69,10 @@ class SecureContract(Operation):
 
     code: ClassVar[int] = 89
     rules_version: ClassVar[int] = 4
+    article = _CONTRACTS
+    command = Command("contract secure", "Pledge collateral for a contract.", after="portfolio")
+    winds_down = True
+
     contract: Reference
     by: Account
     """The side that pledges."""
@@ -73,6 +86,10 @@ class ReleaseCollateral(Operation):
 
     code: ClassVar[int] = 90
     rules_version: ClassVar[int] = 4
+    article = _CONTRACTS
+    command = Command("contract release-collateral", "Return the counterparty's collateral.")
+    winds_down = True
+
     contract: Reference
     by: Account
     """The secured side."""
@@ -86,6 +103,11 @@ class ExerciseContract(Operation):
 
     code: ClassVar[int] = 91
     rules_version: ClassVar[int] = 4
+    article = _CONTRACTS
+    command = Command("contract exercise", "Exercise an option, or call a loan.", after="agree-margin")
+    runs_in_stop = True
+    winds_down = True
+
     contract: Reference
     by: Account
     """The lender, or the buyer of the option."""
@@ -97,6 +119,10 @@ class EndContract(Operation):
 
     code: ClassVar[int] = 92
     rules_version: ClassVar[int] = 4
+    article = _CONTRACTS
+    command = Command("contract end", "Terminate a contract early.")
+    winds_down = True
+
     contract: Reference
 
 
@@ -106,6 +132,12 @@ class PublishValue(Operation):
 
     code: ClassVar[int] = 93
     rules_version: ClassVar[int] = 4
+    article = _CONTRACTS
+    command = Command("market publish-value", "Publish a price or a rate for a date.", after="obligation")
+    work = Work(800)
+    runs_in_stop = True
+    winds_down = True
+
     by: Account
     """The publisher."""
     name: Annotated[str, within(1, 64)]
@@ -131,6 +163,9 @@ class AgreeMargin(Operation):
 
     code: ClassVar[int] = 95
     rules_version: ClassVar[int] = 4
+    article = _CONTRACTS
+    command = Command("contract agree-margin", "Agree on daily valuation and margining.", after="release-collateral")
+
     contract: Reference
     money: AssetName
     """The money in which the contract is valued."""

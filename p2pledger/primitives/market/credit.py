@@ -11,6 +11,7 @@ from typing import Annotated, ClassVar, Final
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.schema.field_types import Account, Amount, AssetName
 from p2pledger.primitives.schema.forms import Operation, within
+from p2pledger.primitives.schema.properties import ArticleTerms, Command, Work
 
 __all__ = ["CREDIT_OPERATIONS", "CommitUnits", "EndLimit", "LimitKind", "ReleaseUnits", "ReserveUnits", "SetLimit"]
 
@@ -33,12 +34,19 @@ class LimitKind(IntEnum):
         return "credit line" if self is LimitKind.CREDIT else f"{self.name.lower()} limit"
 
 
+_LIMITS: Final = ArticleTerms(13, "grantors set limits, holders commit, venues reserve")
+
+
 @dataclass(frozen=True, slots=True)
 class SetLimit(Operation):
     """Sets or changes a credit line, a venue limit, a counterparty limit or a trust limit."""
 
     code: ClassVar[int] = 116
     rules_version: ClassVar[int] = 4
+    article = _LIMITS
+    command = Command("market credit set-limit", "Set or change a credit line or a limit.")
+    work = Work(800)
+
     grantor: Account
     """The broker, venue or counterparty; for a trust limit the account itself."""
     account: Account
@@ -56,6 +64,11 @@ class EndLimit(Operation):
 
     code: ClassVar[int] = 117
     rules_version: ClassVar[int] = 4
+    article = _LIMITS
+    command = Command("market credit end-limit", "End a credit line or a limit.")
+    work = Work(800)
+    winds_down = True
+
     by: Account
     """The grantor. A customer may also end a credit line that is not in use."""
     account: Account
@@ -71,6 +84,10 @@ class CommitUnits(Operation):
 
     code: ClassVar[int] = 118
     rules_version: ClassVar[int] = 4
+    article = _LIMITS
+    command = Command("market credit commit", "Commit units to a venue for the day.")
+    work = Work(1_500)
+
     account: Account
     """The account that owns the units."""
     venue: Account
@@ -87,6 +104,10 @@ class ReserveUnits(Operation):
 
     code: ClassVar[int] = 119
     rules_version: ClassVar[int] = 4
+    article = _LIMITS
+    command = Command("market credit reserve", "As a venue, reserve an account's units.")
+    work = Work(1_500)
+
     venue: Account
     """The venue that reserves the units."""
     account: Account
@@ -103,6 +124,11 @@ class ReleaseUnits(Operation):
 
     code: ClassVar[int] = 120
     rules_version: ClassVar[int] = 4
+    article = _LIMITS
+    command = Command("market credit release", "Release committed or reserved units.")
+    work = Work(1_500)
+    winds_down = True
+
     by: Account
     """The account, to release unused units, or the venue, to release its reservation."""
     account: Account

@@ -26,6 +26,7 @@ from p2pledger.primitives.schema.forms import (
     values_of,
     within,
 )
+from p2pledger.primitives.schema.properties import ArticleTerms, Command, Work
 from p2pledger.primitives.text.dates import DAY_MS
 
 MAX_LEDGERS: Final = 8
@@ -105,6 +106,9 @@ def _in_order(parts: Iterable[PartDigest]) -> tuple[PartDigest, ...]:
     return tuple(sorted(parts, key=lambda part: part.ledger))
 
 
+_FINISHING: Final = ArticleTerms(54, "trades across ledgers finish by proof", fixed=True)
+
+
 @dataclass(frozen=True, slots=True)
 class Earmark(Operation):
     """Votes for a trade across ledgers, and sets this ledger's legs aside. Signed by their deliverers.
@@ -114,6 +118,10 @@ class Earmark(Operation):
 
     code: ClassVar[int] = 225
     rules_version: ClassVar[int] = 5
+    article = ArticleTerms(53, "owners earmark units for trades across ledgers")
+    command = Command("link raw earmark", "Set this ledger's legs of a trade aside.")
+    work = Work(1_000, per_byte=3)
+
     ledger: Digest
     """The genesis hash of this ledger."""
     salt: Salt
@@ -150,6 +158,12 @@ class RefuseTrade(Operation):
 
     code: ClassVar[int] = 226
     rules_version: ClassVar[int] = 5
+    article = _FINISHING
+    command = Command("link raw refuse-trade", "Vote against a trade.")
+    work = Work(1_000, per_byte=3)
+    runs_in_stop = True
+    winds_down = True
+
     by: Account
     """The account that refuses."""
     deadline_ms: TimeMs
@@ -186,6 +200,11 @@ class RelayVotes(Operation):
 
     code: ClassVar[int] = 227
     rules_version: ClassVar[int] = 5
+    article = _FINISHING
+    command = Command("link raw relay-votes", "Prove another ledger's header and votes.")
+    work = Work(2_000, per_byte=2)
+    runs_in_stop = True
+
     ledger: Digest
     """The genesis hash of the foreign ledger."""
     headers: Annotated[tuple[_Header, ...], within(1, 128)]
@@ -208,6 +227,11 @@ class RelayValidators(Operation):
 
     code: ClassVar[int] = 228
     rules_version: ClassVar[int] = 5
+    article = _FINISHING
+    command = Command("link raw relay-validators", "Prove another ledger's next validators.")
+    work = Work(2_000, per_byte=2)
+    runs_in_stop = True
+
     ledger: Digest
     """The genesis hash of the foreign ledger."""
     proof: _Bytes
@@ -224,6 +248,11 @@ class ReportFork(Operation):
 
     code: ClassVar[int] = 229
     rules_version: ClassVar[int] = 5
+    article = _FINISHING
+    command = Command("link raw report-fork", "Freeze the link to a ledger that has forked.")
+    work = Work(2_000, per_byte=2)
+    runs_in_stop = True
+
     ledger: Digest
     """The genesis hash of the foreign ledger."""
     headers: Annotated[tuple[_Header, ...], within(1, 128)]
@@ -242,6 +271,11 @@ class CheckpointLink(Operation):
 
     code: ClassVar[int] = 230
     rules_version: ClassVar[int] = 5
+    article = _FINISHING
+    command = Command("link raw checkpoint-link", "Let another ledger retire its old votes.")
+    work = Work(1_000, per_byte=3)
+    runs_in_stop = True
+
     ledger: Digest
     """The genesis hash of the foreign ledger."""
 

@@ -13,6 +13,7 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.hashing import POSTED_DRAFT_TAG, tagged_hash
 from p2pledger.primitives.schema.field_types import Account, Reference, Salt, TimeMs
 from p2pledger.primitives.schema.forms import Blob, Operation, within
+from p2pledger.primitives.schema.properties import ArticleTerms, Command
 
 __all__ = [
     "DRAFT_OPERATIONS",
@@ -35,12 +36,21 @@ def encoded(operations: Iterable[Operation]) -> tuple[bytes, ...]:
     return tuple([encode(operation.values()) for operation in operations])
 
 
+_ANSWERING: Final = ArticleTerms(56, "who is asked signs or declines a draft", fixed=True)
+
+
 @dataclass(frozen=True, slots=True)
 class PostDraft(Operation):
     """Posts operations for other accounts to sign. Posting neither signs them nor reserves units."""
 
     code: ClassVar[int] = 45
     rules_version: ClassVar[int] = 4
+    article = ArticleTerms(55, "parties post drafts")
+    command = Command("tx raw post-draft", "See 'draft post'.", after="set-finality")
+    runs_in_stop = True
+    winds_down = True
+    retires_as = "draft"
+
     by: Account
     """The account that posts the draft."""
     salt: Salt
@@ -63,6 +73,11 @@ class SignDraft(Operation):
 
     code: ClassVar[int] = 46
     rules_version: ClassVar[int] = 4
+    article = _ANSWERING
+    command = Command("tx raw sign-draft", "See 'draft sign'.")
+    runs_in_stop = True
+    winds_down = True
+
     draft: Reference
     by: Account
     """The account that signs."""
@@ -77,6 +92,11 @@ class ExecuteDraft(Operation):
 
     code: ClassVar[int] = 47
     rules_version: ClassVar[int] = 4
+    article = _ANSWERING
+    command = Command("tx raw execute-draft", "See 'draft sign'.")
+    runs_in_stop = True
+    winds_down = True
+
     draft: Reference
     by: Account
     """The account that posted the draft, or one whose signature it needs."""
@@ -88,6 +108,11 @@ class DeclineDraft(Operation):
 
     code: ClassVar[int] = 48
     rules_version: ClassVar[int] = 4
+    article = _ANSWERING
+    command = Command("tx raw decline-draft", "See 'draft decline'.")
+    runs_in_stop = True
+    winds_down = True
+
     draft: Reference
     by: Account
     """The account that posted the draft, or one whose signature it needs."""

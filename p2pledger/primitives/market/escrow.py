@@ -12,6 +12,7 @@ from p2pledger.primitives.names import object_id
 from p2pledger.primitives.schema import fields
 from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, Digest, Reference, Salt, TimeMs
 from p2pledger.primitives.schema.forms import ASCENDING, OPTIONAL, Operation, within
+from p2pledger.primitives.schema.properties import OWN_ACCOUNTS, Command, Work
 
 __all__ = ["ESCROW_OPERATIONS", "FulfilEscrow", "OpenEscrow", "ReturnEscrow"]
 
@@ -31,6 +32,11 @@ class OpenEscrow(Operation):
 
     code: ClassVar[int] = 82
     rules_version: ClassVar[int] = 1
+    article = OWN_ACCOUNTS
+    command = Command("account escrow open", "Put units in escrow.")
+    work = Work(1_500)
+    retires_as = "escrow"
+
     account: Account
     """The account that owns the units."""
     salt: Salt
@@ -63,6 +69,12 @@ class FulfilEscrow(Operation):
 
     code: ClassVar[int] = 83
     rules_version: ClassVar[int] = 1
+    article = OWN_ACCOUNTS
+    command = Command("account escrow fulfil", "Meet the conditions, and pay the beneficiary.")
+    work = Work(1_500)
+    runs_in_stop = True
+    winds_down = True
+
     escrow: Reference
     signers: Annotated[tuple[_Signer, ...], within(0, _MOST_SIGNERS), ASCENDING] = ()
     """The escrow's signers who sign this fulfilment."""
@@ -76,6 +88,11 @@ class ReturnEscrow(Operation):
 
     code: ClassVar[int] = 84
     rules_version: ClassVar[int] = 1
+    article = OWN_ACCOUNTS
+    command = Command("account escrow return", "As the beneficiary, return the units.")
+    work = Work(1_500)
+    winds_down = True
+
     escrow: Reference
     by: Account
     """The beneficiary."""

@@ -11,6 +11,7 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.names import object_id
 from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, Rate, Reference
 from p2pledger.primitives.schema.forms import OPTIONAL, Formed, Operation, within
+from p2pledger.primitives.schema.properties import ArticleTerms, Command, Role, Work
 from p2pledger.primitives.text.rates import NO_RATE, read_rate
 
 __all__ = [
@@ -61,6 +62,9 @@ EU_2017_389: Final = (
 """Points 1 to 7 of the annex of Delegated Regulation (EU) 2017/389. Point 8 is ``SetFailRules.cash_rate``."""
 
 
+_PARTS_AND_PENALTIES: Final = ArticleTerms(26, "parties split their own trades and pay their own penalties")
+
+
 @dataclass(frozen=True, slots=True)
 class SetFailRules(Operation):
     """Sets a market's penalty rates, retry times and buy-in day for failing trades.
@@ -71,6 +75,11 @@ class SetFailRules(Operation):
 
     code: ClassVar[int] = 123
     rules_version: ClassVar[int] = 4
+    article = ArticleTerms(
+        25, "who keeps a calendar sets its rules for fails", roles=(Role.OPERATOR, Role.DEPOSITORY, Role.VENUE)
+    )
+    command = Command("market penalties set-rules", "Set penalty rates, retries and the buy-in day.")
+
     by: Account
     """The calendar's creator."""
     calendar: Annotated[str, within(1, 16)]
@@ -99,6 +108,10 @@ class AuthorisePenalties(Operation):
 
     code: ClassVar[int] = 124
     rules_version: ClassVar[int] = 4
+    article = _PARTS_AND_PENALTIES
+    command = Command("market penalties authorise", "Authorise direct debits for penalties.")
+    winds_down = True
+
     account: Account
     """The account to debit."""
     calendar: Annotated[str, within(1, 16)]
@@ -115,6 +128,11 @@ class AllowPartial(Operation):
 
     code: ClassVar[int] = 125
     rules_version: ClassVar[int] = 4
+    article = _PARTS_AND_PENALTIES
+    command = Command("instruction allow-partial", "Allow or refuse partial settlement.")
+    work = Work(800)
+    winds_down = True
+
     account: Account
     """The account that gives or refuses its consent."""
     on: bool
@@ -133,6 +151,10 @@ class SettlePart(Operation):
 
     code: ClassVar[int] = 126
     rules_version: ClassVar[int] = 4
+    article = _PARTS_AND_PENALTIES
+    command = Command("instruction settle-part", "Settle a part of a trade.")
+    winds_down = True
+
     instruction: Reference
     by: Account
     """A participant in the trade."""
@@ -158,6 +180,10 @@ class AllocateBlock(Operation):
 
     code: ClassVar[int] = 127
     rules_version: ClassVar[int] = 4
+    article = _PARTS_AND_PENALTIES
+    command = Command("instruction allocate", "Allocate a block trade to sub-accounts.")
+    work = Work(5_000, per_byte=15)
+
     instruction: Reference
     account: Account
     """The buyer or seller of the block."""

@@ -7,11 +7,15 @@ from typing import Annotated, ClassVar, Final, TypeAlias
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.schema.field_types import Account
 from p2pledger.primitives.schema.forms import Operation, within
+from p2pledger.primitives.schema.properties import ArticleTerms, Command
 
 TASK_BYTES: Final = 41
 """A task is identified by its key in the queue: time, kind and reference."""
 
 _Task: TypeAlias = Annotated[bytes, within(TASK_BYTES, TASK_BYTES)]
+
+
+_PARKED_TASKS: Final = ArticleTerms(59, "parties and operators retry or cancel parked tasks", fixed=True)
 
 
 @dataclass(frozen=True, slots=True)
@@ -20,6 +24,10 @@ class RetryTask(Operation):
 
     code: ClassVar[int] = 128
     rules_version: ClassVar[int] = 5
+    article = _PARKED_TASKS
+    command = Command("party retry-task", "Put a parked task back into the queue.", after="parked")
+    winds_down = True
+
     by: Account
     """A party to the task, or an operator."""
     task: _Task
@@ -32,6 +40,10 @@ class CancelTask(Operation):
 
     code: ClassVar[int] = 129
     rules_version: ClassVar[int] = 5
+    article = _PARKED_TASKS
+    command = Command("party cancel-task", "Delete a parked task.")
+    winds_down = True
+
     by: Account
     """A party to the task, or an operator."""
     task: _Task

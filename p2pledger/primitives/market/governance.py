@@ -14,6 +14,7 @@ from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.schema import fields
 from p2pledger.primitives.schema.field_types import Account, AssetName, Reference, Salt
 from p2pledger.primitives.schema.forms import OPTIONAL, Formed, Operation, within
+from p2pledger.primitives.schema.properties import ArticleTerms, Command, Work
 
 __all__ = [
     "GOVERNANCE_OPERATIONS",
@@ -51,6 +52,10 @@ class Option(Formed):
     """The encoded changes."""
 
 
+_GOVERNING: Final = ArticleTerms(9, "members govern by vote", fixed=True)
+_PORTING: Final = ArticleTerms(10, "customers leave an expelled custodian", fixed=True)
+
+
 @dataclass(frozen=True, slots=True)
 class Propose(Operation):
     """Puts changes to the network to a vote. They are not enacted before ``height``. Signed by ``by``.
@@ -60,6 +65,11 @@ class Propose(Operation):
 
     code: ClassVar[int] = 20
     rules_version: ClassVar[int] = 4
+    article = _GOVERNING
+    command = Command("tx raw propose", "See 'network proposal make'.", after="cancel-recovery")
+    work = Work(50_000, per_byte=3)
+    runs_in_stop = True
+
     by: Account
     """The voter who makes the proposal."""
     salt: Salt
@@ -84,6 +94,10 @@ class CastVote(Operation):
 
     code: ClassVar[int] = 21
     rules_version: ClassVar[int] = 4
+    article = _GOVERNING
+    command = Command("tx raw cast-vote", "See 'network proposal vote'.")
+    runs_in_stop = True
+
     by: Account
     """The voter."""
     proposal: Reference
@@ -99,6 +113,10 @@ class WithdrawProposal(Operation):
 
     code: ClassVar[int] = 18
     rules_version: ClassVar[int] = 4
+    article = _GOVERNING
+    command = Command("tx raw withdraw-proposal", "See 'network proposal withdraw'.", after="cast-vote")
+    runs_in_stop = True
+
     by: Account
     """The proposer."""
     proposal: Reference
@@ -113,6 +131,11 @@ class Decree(Operation):
 
     code: ClassVar[int] = 22
     rules_version: ClassVar[int] = 4
+    article = _GOVERNING
+    command = Command("tx raw decree", "See 'network proposal decree'.", after="withdraw-proposal")
+    work = Work(50_000, per_byte=3)
+    runs_in_stop = True
+
     by: Account
     """The designated operator."""
     salt: Salt
@@ -133,6 +156,9 @@ class PortAccount(Operation):
 
     code: ClassVar[int] = 23
     rules_version: ClassVar[int] = 4
+    article = _PORTING
+    command = Command("account port", "Move an account away from an expelled custodian.", after="release")
+
     account: Account
     """The account whose custodian was expelled."""
     custodian: Account
@@ -142,6 +168,9 @@ class PortAccount(Operation):
     upper: Annotated[Account, OPTIONAL] = b""
     """The new custodian's account at the next tier. Required unless it is a depository or a bank."""
 
+    def winds_down_for(self, signer: bytes) -> bool:
+        return signer != self.custodian
+
 
 @dataclass(frozen=True, slots=True)
 class PortHolding(Operation):
@@ -150,6 +179,9 @@ class PortHolding(Operation):
 
     code: ClassVar[int] = 24
     rules_version: ClassVar[int] = 4
+    article = _PORTING
+    command = Command("account port-holding", "Move a customer's units out of an expelled member's omnibus.")
+
     account: Account
     """The omnibus account."""
     customer: Account
@@ -157,6 +189,9 @@ class PortHolding(Operation):
     asset: AssetName
     target: Account
     """An account of the customer, or another omnibus account."""
+
+    def winds_down_for(self, signer: bytes) -> bool:
+        return signer == self.customer  # It may leave as a customer, but takes no customers in.
 
 
 GOVERNANCE_OPERATIONS: Final = (WithdrawProposal, Propose, CastVote, Decree, PortAccount, PortHolding)

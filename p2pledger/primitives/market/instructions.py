@@ -18,6 +18,7 @@ from p2pledger.primitives.hashing import LEGS_TAG, tagged_hash
 from p2pledger.primitives.names import object_id
 from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, Day, Digest, Reference, Salt
 from p2pledger.primitives.schema.forms import OPTIONAL, Formed, Operation, counted, within
+from p2pledger.primitives.schema.properties import ArticleTerms, Command, Work
 
 __all__ = [
     "INSTRUCTION_OPERATIONS",
@@ -76,12 +77,19 @@ def legs_digest(legs: Iterable[Leg], before: bytes) -> bytes:
     return before
 
 
+_SETTLEMENT: Final = ArticleTerms(12, "parties instruct, affirm and settle trades of their own")
+
+
 @dataclass(frozen=True, slots=True)
 class Instruct(Operation):
     """Enters a settlement instruction, with all or the first of its legs."""
 
     code: ClassVar[int] = 50
     rules_version: ClassVar[int] = 1
+    article = _SETTLEMENT
+    command = Command("instruction enter", "Enter a settlement instruction.")
+    work = Work(1_500, per_byte=3)
+
     by: Account
     """The sender: a party to the trade, or its venue."""
     salt: Salt
@@ -121,6 +129,10 @@ class AddLegs(Operation):
 
     code: ClassVar[int] = 51
     rules_version: ClassVar[int] = 1
+    article = _SETTLEMENT
+    command = Command("instruction add-legs", "Add legs to an incomplete instruction.")
+    work = Work(1_500, per_byte=3)
+
     instruction: Reference
     by: Account
     """The instruction's sender."""
@@ -136,6 +148,10 @@ class Affirm(Operation):
 
     code: ClassVar[int] = 52
     rules_version: ClassVar[int] = 1
+    article = _SETTLEMENT
+    command = Command("instruction affirm", "Affirm an instruction for one account.")
+    work = Work(3_000)
+
     instruction: Reference
     account: Account
     """The participant that affirms: the counterparty, or a deliverer."""
@@ -149,6 +165,11 @@ class SetHold(Operation):
 
     code: ClassVar[int] = 53
     rules_version: ClassVar[int] = 1
+    article = _SETTLEMENT
+    command = Command("instruction hold", "Put an instruction on hold, or release it.")
+    work = Work(800)
+    winds_down = True
+
     instruction: Reference
     party: Account
     """The participant whose hold is set or released."""
@@ -162,6 +183,11 @@ class Cancel(Operation):
 
     code: ClassVar[int] = 54
     rules_version: ClassVar[int] = 1
+    article = _SETTLEMENT
+    command = Command("instruction cancel", "Cancel an instruction, or agree to cancel it.")
+    work = Work(3_000)
+    winds_down = True
+
     instruction: Reference
     by: Account
     """The participant that requests the cancellation."""
@@ -173,6 +199,10 @@ class LockInstruction(Operation):
 
     code: ClassVar[int] = 55
     rules_version: ClassVar[int] = 1
+    article = _SETTLEMENT
+    command = Command("instruction lock", "Reserve all legs, making it irrevocable.")
+    winds_down = True
+
     instruction: Reference
     by: Account
     """A participant, or the venue that sent the instruction."""
@@ -184,6 +214,10 @@ class Settle(Operation):
 
     code: ClassVar[int] = 56
     rules_version: ClassVar[int] = 1
+    article = _SETTLEMENT
+    command = Command("instruction settle", "Settle all legs of an instruction now.")
+    winds_down = True
+
     instruction: Reference
     by: Account
     """A participant, or the venue that sent the instruction."""
@@ -195,12 +229,21 @@ class AuthoriseVenue(Operation):
 
     code: ClassVar[int] = 61
     rules_version: ClassVar[int] = 1
+    article = _SETTLEMENT
+    command = Command(
+        "market venue authorise", "Let a venue instruct for an account, or revoke that.", after="conformance"
+    )
+    work = Work(800)
+
     account: Account
     """The account that grants the authority."""
     venue: Account
     """A party with the role venue."""
     on: bool
     """Whether the venue has the authority."""
+
+    def winds_down_for(self, signer: bytes) -> bool:
+        return not self.on
 
 
 INSTRUCTION_OPERATIONS: Final = (

@@ -14,6 +14,7 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.schema import fields
 from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, Country, Day, TimeMs, Topic
 from p2pledger.primitives.schema.forms import ASCENDING, Operation, within, zero_is
+from p2pledger.primitives.schema.properties import OWN_REGISTER, ArticleTerms, Command, Role, Work
 
 __all__ = [
     "INSTRUMENT_OPERATIONS",
@@ -81,6 +82,9 @@ class Describe(Operation):
 
     code: ClassVar[int] = 37
     rules_version: ClassVar[int] = 1
+    article = OWN_REGISTER
+    command = Command("asset describe", "Set an instrument's reference data.")
+
     by: Account
     """The depository of the asset's register."""
     asset: AssetName
@@ -112,6 +116,10 @@ class SetStatus(Operation):
 
     code: ClassVar[int] = 38
     rules_version: ClassVar[int] = 1
+    article = OWN_REGISTER
+    command = Command("asset set-status", "Activate or suspend an instrument.")
+    runs_in_stop = True
+
     by: Account
     """The depository of the asset's register."""
     asset: AssetName
@@ -125,6 +133,16 @@ class Accredit(Operation):
 
     code: ClassVar[int] = 39
     rules_version: ClassVar[int] = 1
+    article = ArticleTerms(
+        20,
+        "supervisors, operators and depositories accredit issuers",
+        roles=(Role.REGULATOR, Role.OPERATOR, Role.DEPOSITORY),
+        fixed=True,
+    )
+    command = Command("party accredit", "Accredit an issuer until a given time.")
+    work = Work(800)
+    runs_in_stop = True
+
     by: Account
     """A regulator, an operator or a depository."""
     issuer: Account
@@ -139,6 +157,10 @@ class SetVenue(Operation):
 
     code: ClassVar[int] = 40
     rules_version: ClassVar[int] = 1
+    article = OWN_REGISTER
+    command = Command("market venue enable", "Enable or disable a venue for an asset.", after="authorise")
+    work = Work(800)
+
     by: Account
     """The depository of the asset's register."""
     asset: AssetName
@@ -159,6 +181,9 @@ class SetHolderRules(Operation):
 
     code: ClassVar[int] = 41
     rules_version: ClassVar[int] = 1
+    article = OWN_REGISTER
+    command = Command("asset set-holder-rules", "Restrict who may hold an asset, and how much.")
+
     by: Account
     """The depository of the asset's register."""
     asset: AssetName

@@ -22,8 +22,12 @@ from p2pledger.primitives.schema.field_types import (
     TimeMs,
 )
 from p2pledger.primitives.schema.forms import Operation, counted, zero_is
+from p2pledger.primitives.schema.properties import OWN_ACCOUNTS, OWN_REGISTER, ArticleTerms, Command, Work
 
 __all__ = ["LINK_OPERATIONS", "AgreeLink", "Cross", "EndLink", "Reconcile"]
+
+
+_LINKING: Final = ArticleTerms(15, "depositories link their own register only", keeper=True)
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,6 +40,9 @@ class AgreeLink(Operation):
 
     code: ClassVar[int] = 72
     rules_version: ClassVar[int] = 1
+    article = _LINKING
+    command = Command("asset link agree", "Link two registers for an instrument.")
+
     source: RegisterCode
     """The register that units leave."""
     target: RegisterCode
@@ -54,6 +61,10 @@ class EndLink(Operation):
 
     code: ClassVar[int] = 73
     rules_version: ClassVar[int] = 1
+    article = _LINKING
+    command = Command("asset link end", "Close a link to new transfers.")
+    winds_down = True
+
     depository: Account
     """The depository of either register."""
     source: RegisterCode
@@ -70,6 +81,12 @@ class Cross(Operation):
 
     code: ClassVar[int] = 74
     rules_version: ClassVar[int] = 1
+    article = OWN_ACCOUNTS
+    command = Command("asset link cross", "Move units to another register.")
+    work = Work(1_500)
+    winds_down = True
+    retires_as = "crossing"
+
     account: Account
     """The account that holds the units, in both registers."""
     asset: AssetName
@@ -96,6 +113,11 @@ class Reconcile(Operation):
 
     code: ClassVar[int] = 75
     rules_version: ClassVar[int] = 1
+    article = OWN_REGISTER
+    command = Command("asset link reconcile", "State an external register's end-of-day total.")
+    work = Work(800)
+    winds_down = True
+
     asset: AssetName
     """The mirror."""
     day: Day

@@ -14,6 +14,7 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.names import object_id
 from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, Digest, Reference, Salt, TimeMs
 from p2pledger.primitives.schema.forms import OPTIONAL, Operation, since, within
+from p2pledger.primitives.schema.properties import OWN_ACCOUNTS, ArticleTerms, Command, Role, Work
 
 __all__ = [
     "MONEY_OPERATIONS",
@@ -38,6 +39,9 @@ class MoneyKind(IntEnum):
     """a bank's: backed by attested deposits, and paid to other banks' customers through reserves"""
 
 
+_AUTHORISING: Final = ArticleTerms(32, "central banks authorise money", roles=(Role.CENTRAL_BANK,))
+
+
 @dataclass(frozen=True, slots=True)
 class AuthoriseMoney(Operation):
     """Authorises an asset as money. Signed by the central bank, and for bank money also by the bank and its reserve
@@ -48,6 +52,9 @@ class AuthoriseMoney(Operation):
 
     code: ClassVar[int] = 65
     rules_version: ClassVar[int] = 1
+    article = _AUTHORISING
+    command = Command("money authorise", "Admit an asset as money.")
+
     central_bank: Account
     """The central bank of the currency."""
     asset: AssetName
@@ -69,6 +76,11 @@ class Attest(Operation):
 
     code: ClassVar[int] = 66
     rules_version: ClassVar[int] = 1
+    article = ArticleTerms(33, "the attestor of a money attests its deposits")
+    command = Command("money attest", "Attest the deposits that back a bank's money.")
+    work = Work(800)
+    winds_down = True
+
     asset: AssetName
     """The bank's money."""
     value: Amount
@@ -90,6 +102,11 @@ class PayAcross(Operation):
 
     code: ClassVar[int] = 67
     rules_version: ClassVar[int] = 1
+    article = OWN_ACCOUNTS
+    command = Command("money pay", "Pay a customer of another bank.")
+    work = Work(1_500)
+    retires_as = "payment"
+
     payer: Account
     """The account that pays."""
     payee: Account
@@ -110,6 +127,9 @@ class PayAcross(Operation):
         """The identifier of the payment that it makes."""
         return object_id(self.code, self.payer, self.salt)
 
+    def given_by(self) -> bytes | None:
+        return self.payer
+
 
 @dataclass(frozen=True, slots=True)
 class ReleasePayment(Operation):
@@ -117,6 +137,11 @@ class ReleasePayment(Operation):
 
     code: ClassVar[int] = 68
     rules_version: ClassVar[int] = 1
+    article = OWN_ACCOUNTS
+    command = Command("money release-payment", "Retry a queued payment now.")
+    work = Work(15_000, per_byte=3)  # It reads rows that its bytes do not show.
+    winds_down = True
+
     account: Account
     """The payer, or the payer's bank."""
     payment: Reference
@@ -128,6 +153,10 @@ class CancelPayment(Operation):
 
     code: ClassVar[int] = 69
     rules_version: ClassVar[int] = 1
+    article = OWN_ACCOUNTS
+    command = Command("money cancel-payment", "Return a queued payment to its payer.")
+    winds_down = True
+
     account: Account
     """The payer, or the payer's bank."""
     payment: Reference
@@ -147,6 +176,15 @@ class Quarantine(Operation):
 
     code: ClassVar[int] = 70
     rules_version: ClassVar[int] = 1
+    article = ArticleTerms(
+        37,
+        "central banks and supervisors quarantine a bank's money",
+        roles=(Role.CENTRAL_BANK, Role.REGULATOR),
+        fixed=True,
+    )
+    command = Command("money quarantine", "Quarantine a failed bank's money, or lift that.")
+    runs_in_stop = True
+
     authority: Account
     """The central bank of the currency, or a regulator."""
     asset: AssetName
@@ -165,6 +203,10 @@ class SetPaymentPolicy(Operation):
 
     code: ClassVar[int] = 71
     rules_version: ClassVar[int] = 1
+    article = _AUTHORISING
+    command = Command("money set-policy", "Restrict a currency to authorised money.")
+    work = Work(15_000, per_byte=3)  # It reads rows that its bytes do not show.
+
     central_bank: Account
     """The central bank of the currency."""
     currency: Annotated[str, within(3, 3)]

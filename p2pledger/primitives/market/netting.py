@@ -13,6 +13,7 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.contracts import Eligible
 from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, TimeOfDay
 from p2pledger.primitives.schema.forms import ASCENDING, OPTIONAL, Operation, counted, within
+from p2pledger.primitives.schema.properties import ArticleTerms, Command
 
 __all__ = [
     "NETTING_OPERATIONS",
@@ -37,12 +38,18 @@ class NettingMode(IntEnum):
     BOTH = 2
 
 
+_NETTING: Final = ArticleTerms(24, "markets set their netting, and members agree to it")
+
+
 @dataclass(frozen=True, slots=True)
 class SetNetting(Operation):
     """Sets whether and how a market nets its instructions. While it has members, only the times can change."""
 
     code: ClassVar[int] = 96
     rules_version: ClassVar[int] = 4
+    article = _NETTING
+    command = Command("netting set", "Set a market's settlement mode and cycles.")
+
     by: Account
     """The creator of the market's calendar."""
     market: _Market
@@ -69,6 +76,9 @@ class JoinMarket(Operation):
 
     code: ClassVar[int] = 97
     rules_version: ClassVar[int] = 4
+    article = _NETTING
+    command = Command("netting join", "Admit a member, or change its net debit cap.")
+
     account: Account
     """The member's account."""
     market: _Market
@@ -88,6 +98,10 @@ class PostCover(Operation):
 
     code: ClassVar[int] = 98
     rules_version: ClassVar[int] = 4
+    article = _NETTING
+    command = Command("netting post-cover", "Pledge cash or securities as cover.", after="leave")
+    winds_down = True
+
     account: Account
     """The account that pledges the cover."""
     market: _Market
@@ -102,6 +116,10 @@ class WithdrawCover(Operation):
 
     code: ClassVar[int] = 99
     rules_version: ClassVar[int] = 4
+    article = _NETTING
+    command = Command("netting withdraw-cover", "Withdraw excess cover.")
+    winds_down = True
+
     account: Account
     """The account that pledged the cover."""
     market: _Market
@@ -116,6 +134,10 @@ class CloseCycle(Operation):
 
     code: ClassVar[int] = 100
     rules_version: ClassVar[int] = 4
+    article = _NETTING
+    command = Command("netting close-cycle", "Close the open cycle early.")
+    winds_down = True
+
     market: _Market
     """The name of the market's calendar."""
     cycle: Annotated[int, within(1, 2**32 - 1)]
@@ -128,6 +150,9 @@ class DeclareDefault(Operation):
 
     code: ClassVar[int] = 101
     rules_version: ClassVar[int] = 4
+    article = _NETTING
+    command = Command("netting declare-default", "Declare a member in default.")
+
     account: Account
     """The member in default."""
     market: _Market
@@ -140,6 +165,10 @@ class LeaveMarket(Operation):
 
     code: ClassVar[int] = 102
     rules_version: ClassVar[int] = 4
+    article = _NETTING
+    command = Command("netting leave", "End a membership and return its cover.", after="join")
+    winds_down = True
+
     account: Account
     """The member that leaves."""
     market: _Market

@@ -7,6 +7,9 @@ from typing import Annotated, ClassVar, Final
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, Reference
 from p2pledger.primitives.schema.forms import OPTIONAL, Operation
+from p2pledger.primitives.schema.properties import ArticleTerms, Command
+
+_DEBTS: Final = ArticleTerms(27, "parties pay, set off and write off their own debts")
 
 
 @dataclass(frozen=True, slots=True)
@@ -15,6 +18,10 @@ class PayObligation(Operation):
 
     code: ClassVar[int] = 132
     rules_version: ClassVar[int] = 5
+    article = _DEBTS
+    command = Command("market obligation pay", "Pay an obligation, in full or in part.", after="list")
+    winds_down = True
+
     source: Account
     """The account that pays: the debtor, or another account of its party."""
     obligation: Reference
@@ -28,6 +35,11 @@ class SetOffObligations(Operation):
 
     code: ClassVar[int] = 133
     rules_version: ClassVar[int] = 5
+    article = _DEBTS
+    command = Command("market obligation set-off", "Set off two mutual obligations.")
+    winds_down = True
+    refers_to: ClassVar = {"against": "obligation"}
+
     by: Account
     """The debtor of either obligation."""
     obligation: Reference
@@ -41,6 +53,10 @@ class WriteOffObligation(Operation):
 
     code: ClassVar[int] = 134
     rules_version: ClassVar[int] = 5
+    article = _DEBTS
+    command = Command("market obligation write-off", "Forgive an amount of an obligation.")
+    winds_down = True
+
     creditor: Account
     """The account that is owed."""
     obligation: Reference

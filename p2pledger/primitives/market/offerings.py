@@ -26,6 +26,7 @@ from p2pledger.primitives.schema.field_types import (
     Topic,
 )
 from p2pledger.primitives.schema.forms import ASCENDING, OPTIONAL, Operation, within
+from p2pledger.primitives.schema.properties import ArticleTerms, Command
 from p2pledger.primitives.text.rates import NO_RATE
 
 MAX_BIDS: Final = 16
@@ -66,12 +67,20 @@ class Verdict(IntEnum):
     STOP = 3
 
 
+_RAISING: Final = ArticleTerms(46, "issuers raise money, and investors subscribe")
+_AS_AGREED: Final = ArticleTerms(47, "offerings and campaigns run as agreed", fixed=True)
+
+
 @dataclass(frozen=True, slots=True)
 class OpenOffering(Operation):
     """Offers an issuer's securities to the public, and sets them aside. The ledger allots them at the close."""
 
     code: ClassVar[int] = 178
     rules_version: ClassVar[int] = 5
+    article = _RAISING
+    command = Command("company offering open", "As an issuer, open an offering or an auction.", after="subscriptions")
+    retires_as = "offering"
+
     by: Account
     """The issuer's account that holds the securities and receives the proceeds."""
     salt: Salt
@@ -154,6 +163,10 @@ class OpenCampaign(Operation):
 
     code: ClassVar[int] = 179
     rules_version: ClassVar[int] = 5
+    article = _RAISING
+    command = Command("company campaign open", "As an issuer, open a crowdfunding campaign.", after="show")
+    retires_as = "offering"
+
     by: Account
     """The issuer's account that holds the securities and receives the proceeds."""
     salt: Salt
@@ -213,6 +226,9 @@ class Subscribe(Operation):
 
     code: ClassVar[int] = 180
     rules_version: ClassVar[int] = 5
+    article = _RAISING
+    command = Command("tx raw offering subscribe", "See 'company offering subscribe'.")
+
     investor: Account
     """The account that pays, and receives the securities."""
     offering: Reference
@@ -229,6 +245,9 @@ class BidRate(Operation):
 
     code: ClassVar[int] = 181
     rules_version: ClassVar[int] = 5
+    article = _RAISING
+    command = Command("tx raw offering bid-rate", "See 'company offering bid'.")
+
     investor: Account
     """The account that pays, and receives the securities."""
     offering: Reference
@@ -246,6 +265,11 @@ class WithdrawSubscription(Operation):
 
     code: ClassVar[int] = 182
     rules_version: ClassVar[int] = 5
+    article = _AS_AGREED
+    command = Command("tx raw offering withdraw-subscription", "See 'company offering withdraw'.")
+    runs_in_stop = True
+    winds_down = True
+
     investor: Account
     """The account that subscribed, or its party."""
     offering: Reference
@@ -260,6 +284,10 @@ class CancelOffering(Operation):
 
     code: ClassVar[int] = 183
     rules_version: ClassVar[int] = 5
+    article = _RAISING
+    command = Command("company offering cancel", "Cancel an offering, or give up a campaign.", after="withdraw")
+    winds_down = True
+
     by: Account
     """The account that opened it."""
     offering: Reference
@@ -271,6 +299,10 @@ class RevealSecret(Operation):
 
     code: ClassVar[int] = 184
     rules_version: ClassVar[int] = 5
+    article = _AS_AGREED
+    command = Command("tx raw offering reveal-secret", "See 'company offering reveal'.")
+    winds_down = True
+
     by: Account
     """The issuer's account, or the witness."""
     offering: Reference
@@ -284,6 +316,10 @@ class ReportMilestone(Operation):
 
     code: ClassVar[int] = 185
     rules_version: ClassVar[int] = 5
+    article = _AS_AGREED
+    command = Command("tx raw offering report-milestone", "See 'company campaign report'.")
+    winds_down = True
+
     by: Account
     """The account that opened the campaign."""
     campaign: Reference
@@ -299,6 +335,10 @@ class VoteInCampaign(Operation):
 
     code: ClassVar[int] = 186
     rules_version: ClassVar[int] = 5
+    article = _AS_AGREED
+    command = Command("tx raw offering vote-in-campaign", "See 'company campaign vote'.")
+    winds_down = True
+
     investor: Account
     """The account that subscribed, or its party."""
     campaign: Reference
@@ -314,6 +354,10 @@ class LeaveCampaign(Operation):
 
     code: ClassVar[int] = 187
     rules_version: ClassVar[int] = 5
+    article = _AS_AGREED
+    command = Command("tx raw offering leave-campaign", "See 'company campaign leave'.")
+    winds_down = True
+
     investor: Account
     """The account that subscribed, or its party."""
     campaign: Reference

@@ -9,6 +9,7 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.names import object_id
 from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, Reference, Salt, TimeMs
 from p2pledger.primitives.schema.forms import OPTIONAL, Operation, since, within
+from p2pledger.primitives.schema.properties import OWN_ACCOUNTS, Command, Work
 
 __all__ = ["OFFER_OPERATIONS", "PlaceOffer", "TakeOffer", "WithdrawOffer"]
 
@@ -19,6 +20,10 @@ class PlaceOffer(Operation):
 
     code: ClassVar[int] = 57
     rules_version: ClassVar[int] = 1
+    article = OWN_ACCOUNTS
+    command = Command("market offer place", "Offer lots of one asset for another.")
+    work = Work(1_500)
+
     by: Account
     """The maker of the offer."""
     salt: Salt
@@ -52,6 +57,10 @@ class TakeOffer(Operation):
 
     code: ClassVar[int] = 58
     rules_version: ClassVar[int] = 1
+    article = OWN_ACCOUNTS
+    command = Command("market offer take", "Take lots of an offer.")
+    work = Work(1_500)
+
     offer: Reference
     by: Account
     """The account that takes the lots and pays their price."""
@@ -73,6 +82,12 @@ class WithdrawOffer(Operation):
 
     code: ClassVar[int] = 59
     rules_version: ClassVar[int] = 1
+    article = OWN_ACCOUNTS
+    command = Command("market offer withdraw", "Withdraw the rest of an offer.")
+    work = Work(1_500)
+    runs_in_stop = True
+    winds_down = True
+
     offer: Reference
     by: Account
     """The maker of the offer."""

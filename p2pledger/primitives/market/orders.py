@@ -16,6 +16,7 @@ from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.names import object_id
 from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, Digest, Reference, Salt, TimeMs
 from p2pledger.primitives.schema.forms import OPTIONAL, Operation, since, up_to, within, zero_is
+from p2pledger.primitives.schema.properties import ArticleTerms, Command, Role, Work
 
 __all__ = ["ORDER_OPERATIONS", "Appeal", "Order", "Power"]
 
@@ -46,6 +47,13 @@ class Order(Operation):
 
     code: ClassVar[int] = 80
     rules_version: ClassVar[int] = 1
+    article = ArticleTerms(38, "supervisors order, and a second one approves", roles=(Role.REGULATOR,), fixed=True)
+    command = Command("account orders issue", "As two regulators, issue or lift an order.")
+    work = Work(240_000)
+    runs_in_stop = True
+    refers_to: ClassVar = {"lifts": "order"}
+    retires_as = "order"
+
     authority: Account
     """The regulator that issues the order."""
     approver: Account
@@ -90,6 +98,12 @@ class Appeal(Operation):
 
     code: ClassVar[int] = 81
     rules_version: ClassVar[int] = 1
+    article = ArticleTerms(40, "who is under an order appeals", fixed=True)
+    command = Command("account orders appeal", "Appeal against an order.", after="stop-market")
+    work = Work(800)
+    runs_in_stop = True
+    winds_down = True
+
     order: Reference
     party: Account
     """The party, or the account, that the order concerns."""
@@ -109,6 +123,11 @@ class StopMarket(Operation):
 
     code: ClassVar[int] = 253
     rules_version: ClassVar[int] = 5
+    article = ArticleTerms(39, "two supervisors stop the market", roles=(Role.REGULATOR,), fixed=True)
+    command = Command("account orders stop-market", "As two regulators, stop all business for a time.", after="issue")
+    runs_in_stop = True
+    retires_as = "order"
+
     authority: Account
     """The regulator that orders the stop."""
     approver: Account

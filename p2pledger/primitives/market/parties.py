@@ -11,7 +11,7 @@ Moments named ``until_ms`` are the last at which something holds; 0 is without e
 from __future__ import annotations
 
 import re
-from enum import IntEnum, StrEnum
+from enum import IntEnum
 from typing import Annotated, ClassVar, Final, TypeAlias
 
 from p2pledger.primitives.deferred import dataclass
@@ -27,6 +27,7 @@ from p2pledger.primitives.schema.field_types import (
     Topic,
 )
 from p2pledger.primitives.schema.forms import ASCENDING, OPTIONAL, Operation, beyond, counted, within, zero_is
+from p2pledger.primitives.schema.properties import ArticleTerms, Command, Role, Work
 
 __all__ = [
     "PARTY_OPERATIONS",
@@ -50,21 +51,6 @@ __all__ = [
 _LEI: Final = re.compile(r"[0-9A-Z]{18}[0-9]{2}")
 _NEVER_CHECK_DIGITS: Final = ("00", "01", "99")
 _COUNTRY: Final = re.compile(r"[A-Z]{2}")
-
-
-class Role(StrEnum):
-    """A party's role in the market. The texts are stored in the genesis and in the table PARTIES."""
-
-    DEPOSITORY = "depository"
-    VENUE = "venue"
-    ISSUER = "issuer"
-    BANK = "bank"
-    CENTRAL_BANK = "central_bank"
-    BROKER = "broker"
-    INVESTOR = "investor"
-    REGULATOR = "regulator"
-    AUDITOR = "auditor"
-    OPERATOR = "operator"
 
 
 class RoleNumber(IntEnum):
@@ -132,6 +118,12 @@ def country_is_valid(text: str) -> bool:
 _Role: TypeAlias = Annotated[RoleNumber, fields.Choice("role", RoleNumber)]
 
 
+_PERMISSIONS: Final = ArticleTerms(
+    19, "operators set permissions, depositories in their register", roles=(Role.OPERATOR,), keeper=True, fixed=True
+)
+_CLAIMS: Final = ArticleTerms(22, "parties state claims in their own name")
+
+
 @dataclass(frozen=True, slots=True)
 class RegisterParty(Operation):
     """Registers an account as a party with a name and roles, or updates its entry. Signed by the sponsor and the party.
@@ -141,6 +133,11 @@ class RegisterParty(Operation):
 
     code: ClassVar[int] = 32
     rules_version: ClassVar[int] = 1
+    article = ArticleTerms(16, "operators and depositories sponsor parties", roles=(Role.OPERATOR, Role.DEPOSITORY))
+    command = Command("party register", "Register a party, or change its entry.", after="list")
+    work = Work(1_500)
+    runs_in_stop = True
+
     sponsor: Account
     """The operator or depository that registers the party."""
     party: Account
@@ -165,6 +162,12 @@ class RegisterAccount(Operation):
 
     code: ClassVar[int] = 33
     rules_version: ClassVar[int] = 1
+    article = ArticleTerms(
+        17, "depositories, brokers and banks keep accounts", roles=(Role.DEPOSITORY, Role.BROKER, Role.BANK)
+    )
+    command = Command("account register", "Record an account's owner and custodian.", after="open")
+    work = Work(15_000, per_byte=3)  # It reads rows that its bytes do not show.
+
     account: Account
     """The account to register."""
     owner: Account
@@ -188,6 +191,12 @@ class Allocate(Operation):
 
     code: ClassVar[int] = 34
     rules_version: ClassVar[int] = 1
+    article = ArticleTerms(
+        18, "depositories, brokers and banks allocate to customers", roles=(Role.DEPOSITORY, Role.BROKER, Role.BANK)
+    )
+    command = Command("account allocate", "Reallocate units within an omnibus account.", after="look-through")
+    work = Work(1_500)
+
     account: Account
     """The omnibus account."""
     source: Annotated[Account, OPTIONAL]
@@ -196,6 +205,9 @@ class Allocate(Operation):
     """The beneficiary whose share increases. Omit it for the house."""
     asset: AssetName
     amount: Amount
+
+    def given_by(self) -> bytes | None:
+        return None if self.source else self.account
 
 
 @dataclass(frozen=True, slots=True)
@@ -209,6 +221,11 @@ class SetPermission(Operation):
 
     code: ClassVar[int] = 35
     rules_version: ClassVar[int] = 1
+    article = _PERMISSIONS
+    command = Command("party permissions set", "Allow or deny operations.")
+    work = Work(50_000, per_byte=3)
+    runs_in_stop = True
+
     by: Account
     """An operator, or the depository of ``register``."""
     name: Annotated[str, within(1, 32)]
@@ -239,6 +256,11 @@ class DropPermission(Operation):
 
     code: ClassVar[int] = 36
     rules_version: ClassVar[int] = 1
+    article = _PERMISSIONS
+    command = Command("party permissions drop", "Remove a permission.")
+    work = Work(50_000, per_byte=3)
+    runs_in_stop = True
+
     by: Account
     """The party that set the permission, or an operator."""
     name: Annotated[str, within(1, 32)]
@@ -251,6 +273,16 @@ class TrustIssuer(Operation):
 
     code: ClassVar[int] = 42
     rules_version: ClassVar[int] = 1
+    article = ArticleTerms(
+        21,
+        "supervisors, operators and depositories say whom to trust",
+        roles=(Role.REGULATOR, Role.OPERATOR, Role.DEPOSITORY),
+        fixed=True,
+    )
+    command = Command("party claim trust", "Trust or distrust an issuer of claims.", after="revoke")
+    work = Work(800)
+    runs_in_stop = True
+
     by: Account
     """A regulator, an operator or a depository."""
     topic: Topic
@@ -267,6 +299,11 @@ class IssueClaim(Operation):
 
     code: ClassVar[int] = 43
     rules_version: ClassVar[int] = 1
+    article = _CLAIMS
+    command = Command("party claim issue", "Issue or renew a claim about a party.", after="")
+    work = Work(800)
+    runs_in_stop = True
+
     issuer: Account
     """A party that is trusted on the topic."""
     subject: Account
@@ -285,6 +322,12 @@ class RevokeClaim(Operation):
 
     code: ClassVar[int] = 44
     rules_version: ClassVar[int] = 1
+    article = _CLAIMS
+    command = Command("party claim revoke", "Revoke a claim.")
+    work = Work(800)
+    runs_in_stop = True
+    winds_down = True
+
     issuer: Account
     """The party that issued the claim."""
     subject: Account

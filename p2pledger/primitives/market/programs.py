@@ -9,6 +9,7 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.names import object_id
 from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, Digest, Salt
 from p2pledger.primitives.schema.forms import OPTIONAL, Formed, Operation, within
+from p2pledger.primitives.schema.properties import ArticleTerms, Command, Role, Work
 
 ADDRESS_BYTES: Final = 20
 MAX_GAS: Final = 3_000_000
@@ -42,12 +43,23 @@ Allowances: TypeAlias = Annotated[tuple[Allowance, ...], within(0, MAX_ALLOWANCE
 Slots: TypeAlias = Annotated[int, within(0, MAX_SLOTS)]
 
 
+_CALLING: Final = ArticleTerms(49, "owners call programs")
+
+
 @dataclass(frozen=True, slots=True)
 class DeployProgram(Operation):
     """Deploys a program of EVM bytecode. It gets an account of the deployer's party, which only its code controls."""
 
     code: ClassVar[int] = 217
     rules_version: ClassVar[int] = 5
+    article = ArticleTerms(
+        48,
+        "institutions deploy programs",
+        roles=(Role.OPERATOR, Role.DEPOSITORY, Role.VENUE, Role.ISSUER, Role.BANK, Role.BROKER),
+    )
+    command = Command("program raw deploy", "Deploy compiled bytecode.")
+    work = Work(15_000, per_byte=3)  # It reads rows that its bytes do not show.
+
     by: Account
     """The deployer. The constructor sees it as the caller."""
     salt: Salt
@@ -80,6 +92,10 @@ class CallProgram(Operation):
 
     code: ClassVar[int] = 218
     rules_version: ClassVar[int] = 5
+    article = _CALLING
+    command = Command("program raw call", "Call a program with encoded data.")
+    work = Work(1_500)
+
     by: Account
     """The caller."""
     program: Account
@@ -91,6 +107,9 @@ class CallProgram(Operation):
     allowances: Allowances = ()
     """The most that the program may take from the caller."""
 
+    def winds_down_for(self, signer: bytes) -> bool:
+        return not self.allowances  # It may collect what a program owes it, but pays nothing in.
+
 
 @dataclass(frozen=True, slots=True)
 class PublishProgramFile(Operation):
@@ -98,6 +117,11 @@ class PublishProgramFile(Operation):
 
     code: ClassVar[int] = 219
     rules_version: ClassVar[int] = 5
+    article = _CALLING
+    command = Command("program raw publish", "Publish a program's source or ABI.")
+    work = Work(1_500, per_byte=3)
+    winds_down = True
+
     by: Account
     """Any account."""
     program: Account
@@ -112,6 +136,11 @@ class WakeProgram(Operation):
 
     code: ClassVar[int] = 220
     rules_version: ClassVar[int] = 5
+    article = _CALLING
+    command = Command("program raw wake", "Retry a program's failed wake-up.")
+    work = Work(1_500)
+    winds_down = True
+
     by: Account
     """Any account. The program does not see it."""
     program: Account
@@ -126,6 +155,10 @@ class GrowProgram(Operation):
 
     code: ClassVar[int] = 221
     rules_version: ClassVar[int] = 5
+    article = _CALLING
+    command = Command("program raw grow", "Reserve more storage for a program.")
+    winds_down = True
+
     by: Account
     """An account of the deployer's party."""
     program: Account
@@ -140,6 +173,10 @@ class SweepProgram(Operation):
 
     code: ClassVar[int] = 222
     rules_version: ClassVar[int] = 5
+    article = _CALLING
+    command = Command("program raw sweep", "Collect the units of a finished program.")
+    winds_down = True
+
     by: Account
     """The heir."""
     program: Account

@@ -11,6 +11,7 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.schema.field_types import Account, Digest
 from p2pledger.primitives.schema.forms import ASCENDING, Operation, within
+from p2pledger.primitives.schema.properties import ArticleTerms, Command, Role
 
 __all__ = ["RECOVERY_OPERATIONS", "CancelRecovery", "OrderRecovery", "SetRecovery", "StartRecovery"]
 
@@ -19,12 +20,20 @@ _MOST_HOURS: Final = 90 * 24
 _LEAST_ORDER_HOURS: Final = 72
 
 
+_GUARDIANS: Final = ArticleTerms(57, "owners name guardians, who replace their keys", fixed=True)
+
+
 @dataclass(frozen=True, slots=True)
 class SetRecovery(Operation):
     """Names the guardians who may replace an account's keys. A later change waits for the time lock in force."""
 
     code: ClassVar[int] = 26
     rules_version: ClassVar[int] = 4
+    article = _GUARDIANS
+    command = Command("tx raw set-recovery", "See 'account recovery set'.", after="issue-imported")
+    runs_in_stop = True
+    winds_down = True
+
     account: Account
     """The account to protect."""
     guardians: Annotated[tuple[Account, ...], within(0, _MOST_GUARDIANS), ASCENDING]
@@ -43,6 +52,10 @@ class StartRecovery(Operation):
 
     code: ClassVar[int] = 27
     rules_version: ClassVar[int] = 4
+    article = _GUARDIANS
+    command = Command("tx raw start-recovery", "See 'account recovery start'.")
+    runs_in_stop = True
+
     account: Account
     """The account to recover."""
     guardians: Annotated[tuple[Account, ...], within(1, _MOST_GUARDIANS), ASCENDING]
@@ -59,6 +72,10 @@ class OrderRecovery(Operation):
 
     code: ClassVar[int] = 28
     rules_version: ClassVar[int] = 4
+    article = ArticleTerms(58, "two supervisors order new keys", roles=(Role.REGULATOR,), fixed=True)
+    command = Command("tx raw order-recovery", "See 'account recovery order'.")
+    runs_in_stop = True
+
     authority: Account
     """The regulator that orders the recovery."""
     approver: Account
@@ -79,6 +96,11 @@ class CancelRecovery(Operation):
 
     code: ClassVar[int] = 29
     rules_version: ClassVar[int] = 4
+    article = _GUARDIANS
+    command = Command("tx raw cancel-recovery", "See 'account recovery cancel'.")
+    runs_in_stop = True
+    winds_down = True
+
     account: Account
     """The account under recovery."""
     number: int

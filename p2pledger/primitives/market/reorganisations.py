@@ -14,6 +14,7 @@ from p2pledger.primitives.names import object_id
 from p2pledger.primitives.schema import fields
 from p2pledger.primitives.schema.field_types import Account, AssetName, Day, Price, Reference, Salt
 from p2pledger.primitives.schema.forms import OPTIONAL, Formed, Operation, within
+from p2pledger.primitives.schema.properties import OWN_ACCOUNTS, SERVICING, Command
 
 MAX_OPTIONS: Final = 3
 
@@ -65,6 +66,11 @@ class AnnounceReorganisation(Operation):
 
     code: ClassVar[int] = 167
     rules_version: ClassVar[int] = 5
+    article = SERVICING
+    command = Command("asset action reorganise", "Announce a split, merger, tender or the like.", after="announce")
+    winds_down = True
+    retires_as = "action"
+
     by: Account
     """The account that provides the outturns, and receives tendered units and subscription money."""
     salt: Salt
@@ -124,6 +130,11 @@ class Elect(Operation):
 
     code: ClassVar[int] = 168
     rules_version: ClassVar[int] = 5
+    article = OWN_ACCOUNTS
+    command = Command("asset action elect", "Choose an option of a reorganisation.")
+    runs_in_stop = True
+    winds_down = True
+
     by: Account
     """The account that holds the units."""
     action: Reference

@@ -16,6 +16,7 @@ from p2pledger.primitives.names import object_id
 from p2pledger.primitives.schema import fields
 from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, Day, Rate, Reference, Salt
 from p2pledger.primitives.schema.forms import ASCENDING, OPTIONAL, Formed, Operation, since, within, zero_is
+from p2pledger.primitives.schema.properties import ArticleTerms, Command, Work
 from p2pledger.primitives.text.rates import BILLION, NO_RATE
 
 __all__ = [
@@ -71,12 +72,18 @@ def agreement_id(one: bytes, other: bytes, money: bytes) -> bytes:
     return hashlib.sha256(b"p2pledger repo agreement" + min(one, other) + max(one, other) + money).digest()
 
 
+_REPOS: Final = ArticleTerms(7, "owners lend and borrow against collateral")
+
+
 @dataclass(frozen=True, slots=True)
 class AgreeRepoTerms(Operation):
     """Creates or amends the master agreement for all repos and pledges of two accounts in one money. Signed by both."""
 
     code: ClassVar[int] = 104
     rules_version: ClassVar[int] = 4
+    article = _REPOS
+    command = Command("repo agree-terms", "Make or amend a master agreement; do this first.")
+
     by: Account
     """One side of the agreement."""
     other: Account
@@ -112,6 +119,11 @@ class OpenRepo(Operation):
 
     code: ClassVar[int] = 105
     rules_version: ClassVar[int] = 4
+    article = _REPOS
+    command = Command("repo open", "Open a repo or a pledge.")
+    work = Work(15_000, per_byte=3)  # It reads rows that its bytes do not show.
+    retires_as = "repo"
+
     seller: Account
     """The side that delivers the collateral and owes the cash."""
     buyer: Account
@@ -150,6 +162,11 @@ class MoveRepoMargin(Operation):
 
     code: ClassVar[int] = 106
     rules_version: ClassVar[int] = 4
+    article = _REPOS
+    command = Command("repo margin", "Post or withdraw margin.")
+    work = Work(50_000, per_byte=3)
+    winds_down = True
+
     by: Account
     """The side that pledges or withdraws."""
     other: Account
@@ -169,6 +186,11 @@ class RepriceRepo(Operation):
 
     code: ClassVar[int] = 107
     rules_version: ClassVar[int] = 4
+    article = _REPOS
+    command = Command("repo reprice", "Adjust cash or collateral to today's price.")
+    work = Work(15_000, per_byte=3)  # It reads rows that its bytes do not show.
+    winds_down = True
+
     repo: Reference
     adjust: Adjusted = Adjusted.CASH
     """Whether the cash or the collateral changes."""
@@ -180,6 +202,11 @@ class SubstituteRepo(Operation):
 
     code: ClassVar[int] = 108
     rules_version: ClassVar[int] = 4
+    article = _REPOS
+    command = Command("repo substitute", "Substitute the collateral.")
+    work = Work(15_000, per_byte=3)  # It reads rows that its bytes do not show.
+    winds_down = True
+
     repo: Reference
     asset: AssetName
     """The new collateral."""
@@ -193,6 +220,9 @@ class ChangeRepoRate(Operation):
 
     code: ClassVar[int] = 109
     rules_version: ClassVar[int] = 4
+    article = _REPOS
+    command = Command("repo change-rate", "Change the repo rate from a given date.")
+
     repo: Reference
     rate: Rate
     """The new annual repo rate."""
@@ -206,6 +236,9 @@ class RollRepo(Operation):
 
     code: ClassVar[int] = 110
     rules_version: ClassVar[int] = 4
+    article = _REPOS
+    command = Command("repo roll", "Roll a repo over on the same terms.")
+
     repo: Reference
     end_day: Day
     """The new repurchase date."""
@@ -217,6 +250,11 @@ class EndRepo(Operation):
 
     code: ClassVar[int] = 111
     rules_version: ClassVar[int] = 4
+    article = _REPOS
+    command = Command("repo end", "Terminate a repo early, or release a pledge.")
+    runs_in_stop = True
+    winds_down = True
+
     repo: Reference
     day: Annotated[Day, zero_is("today")] = 0
     """The new repurchase date. Omit it for a notice or a release."""
@@ -225,6 +263,9 @@ class EndRepo(Operation):
     release: bool = False
     """Whether the buyer frees a plain pledge at once, without collecting anything."""
 
+    def is_open_in_stop(self) -> bool:
+        return bool(self.by) and not self.release  # Only one side's notice is a right.
+
 
 @dataclass(frozen=True, slots=True)
 class DeliverRepoPart(Operation):
@@ -232,6 +273,10 @@ class DeliverRepoPart(Operation):
 
     code: ClassVar[int] = 112
     rules_version: ClassVar[int] = 4
+    article = _REPOS
+    command = Command("repo deliver-part", "Settle a part of the opening or closing leg.")
+    winds_down = True
+
     repo: Reference
     salt: Salt
     asset: AssetName
@@ -251,6 +296,11 @@ class PairOffRepos(Operation):
 
     code: ClassVar[int] = 113
     rules_version: ClassVar[int] = 4
+    article = _REPOS
+    command = Command("repo pair-off", "Settle two repos net.")
+    winds_down = True
+    refers_to: ClassVar = {"against": "repo"}
+
     repo: Reference
     against: Reference
     """The other repo."""
@@ -286,6 +336,10 @@ class NovateRepo(Operation):
 
     code: ClassVar[int] = 114
     rules_version: ClassVar[int] = 4
+    article = _REPOS
+    command = Command("repo novate", "Novate a repo to a central counterparty.")
+    work = Work(15_000, per_byte=3)  # It reads rows that its bytes do not show.
+
     repo: Reference
     ccp: Account
     """The central counterparty. It needs a master agreement with each side."""
@@ -308,6 +362,11 @@ class CloseOutRepos(Operation):
 
     code: ClassVar[int] = 115
     rules_version: ClassVar[int] = 4
+    article = _REPOS
+    command = Command("repo close-out", "Close out all repos with a defaulted counterparty.")
+    work = Work(240_000)
+    winds_down = True
+
     by: Account
     """The side that closes out."""
     other: Account

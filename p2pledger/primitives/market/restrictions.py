@@ -14,6 +14,7 @@ from p2pledger.primitives.names import object_id
 from p2pledger.primitives.schema import fields as f
 from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, Price, Rate, Reference, Salt, TimeMs
 from p2pledger.primitives.schema.forms import ASCENDING, OPTIONAL, Operation, within, zero_is
+from p2pledger.primitives.schema.properties import ArticleTerms, Command
 from p2pledger.primitives.text.rates import NO_RATE
 
 MAX_FOUNDERS: Final = 128
@@ -25,6 +26,10 @@ _Representatives: TypeAlias = Annotated[tuple[Account, ...], within(0, MAX_REPRE
 _Days: TypeAlias = Annotated[int, within(1, MAX_PERIOD_DAYS)]
 
 
+_SELLING: Final = ArticleTerms(42, "companies restrict their shares, and holders sell them")
+_RIGHTS_IN_SALES: Final = ArticleTerms(43, "companies and holders exercise their rights in a sale", fixed=True)
+
+
 @dataclass(frozen=True, slots=True)
 class RestrictTransfers(Operation):
     """Restricts a share, so that it changes hands only by a sale or a drag-along under these terms; or amends them.
@@ -34,6 +39,9 @@ class RestrictTransfers(Operation):
 
     code: ClassVar[int] = 190
     rules_version: ClassVar[int] = 5
+    article = _SELLING
+    command = Command("company restrictions set", "Restrict a share, or amend its terms.")
+
     by: Account
     """An account of the company."""
     asset: AssetName
@@ -79,6 +87,9 @@ class LiftRestrictions(Operation):
 
     code: ClassVar[int] = 191
     rules_version: ClassVar[int] = 5
+    article = _SELLING
+    command = Command("company restrictions lift", "End the restrictions of a share.", after="show")
+
     by: Account
     """An account of the company."""
     asset: AssetName
@@ -94,6 +105,10 @@ class OfferSale(Operation):
 
     code: ClassVar[int] = 192
     rules_version: ClassVar[int] = 5
+    article = _SELLING
+    command = Command("company sale offer", "Offer shares to a named buyer.", after="show")
+    retires_as = "sale"
+
     by: Account
     """The account that sells."""
     salt: Salt
@@ -119,6 +134,9 @@ class AcceptSale(Operation):
 
     code: ClassVar[int] = 193
     rules_version: ClassVar[int] = 5
+    article = _SELLING
+    command = Command("company sale accept", "As the buyer, accept a sale and reserve its price.")
+
     by: Account
     """The buyer."""
     sale: Reference
@@ -130,6 +148,10 @@ class ApproveSale(Operation):
 
     code: ClassVar[int] = 194
     rules_version: ClassVar[int] = 5
+    article = _RIGHTS_IN_SALES
+    command = Command("company sale approve", "As the company, let a sale go ahead.")
+    winds_down = True
+
     by: Account
     """An account of the company."""
     sale: Reference
@@ -141,6 +163,10 @@ class CancelSale(Operation):
 
     code: ClassVar[int] = 195
     rules_version: ClassVar[int] = 5
+    article = _RIGHTS_IN_SALES
+    command = Command("company sale cancel", "Withdraw, decline or reject a sale.")
+    winds_down = True
+
     by: Account
     """The seller or the buyer; to reject, an account of the company."""
     sale: Reference
@@ -152,6 +178,9 @@ class ExerciseFirstRefusal(Operation):
 
     code: ClassVar[int] = 196
     rules_version: ClassVar[int] = 5
+    article = _RIGHTS_IN_SALES
+    command = Command("company sale buy", "Exercise a right of first refusal.")
+
     by: Account
     """An account of the company, or an investor's account that holds the share."""
     sale: Reference
@@ -167,6 +196,10 @@ class TagAlong(Operation):
 
     code: ClassVar[int] = 197
     rules_version: ClassVar[int] = 5
+    article = _RIGHTS_IN_SALES
+    command = Command("company sale tag", "Join a founder's sale as a seller.")
+    winds_down = True
+
     by: Account
     """An investor's account that holds the share."""
     sale: Reference
@@ -182,6 +215,10 @@ class ProposeDrag(Operation):
 
     code: ClassVar[int] = 198
     rules_version: ClassVar[int] = 5
+    article = _SELLING
+    command = Command("company sale drag", "Bid for all shares, as a drag-along.")
+    retires_as = "sale"
+
     by: Account
     """The account that buys."""
     salt: Salt
@@ -203,6 +240,9 @@ class ConsentToDrag(Operation):
 
     code: ClassVar[int] = 199
     rules_version: ClassVar[int] = 5
+    article = _SELLING
+    command = Command("company sale consent", "Consent to a drag-along.")
+
     by: Account
     """An account that holds the share."""
     sale: Reference

@@ -16,6 +16,7 @@ from p2pledger.primitives.hashing import ZERO_HASH, tagged_hash
 from p2pledger.primitives.keys import verify
 from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, Digest, PublicKey, Signature
 from p2pledger.primitives.schema.forms import Operation, within
+from p2pledger.primitives.schema.properties import ArticleTerms, Command, Role, Work
 
 SHARD_SIZE: Final = 4
 QUORUM: Final = 3
@@ -168,12 +169,21 @@ def offence_of(first: Testimony, second: Testimony) -> str:
     return ""
 
 
+_PERIODS: Final = ArticleTerms(34, "central banks open RSCoin periods", roles=(Role.CENTRAL_BANK,))
+_REDEEMING: Final = ArticleTerms(36, "holders redeem notes, and anybody reports a mintette", fixed=True)
+
+
 @dataclass(frozen=True, slots=True)
 class OpenRscoinPeriod(Operation):
     """Closes the current RSCoin period, if there is one, and opens the next with the audited notes."""
 
     code: ClassVar[int] = 235
     rules_version: ClassVar[int] = 5
+    article = _PERIODS
+    command = Command("money rscoin raw open-period", "See 'money rscoin close'.")
+    work = Work(1_500, per_byte=1)
+    winds_down = True
+
     central_bank: Account
     """The issuer of the base money."""
     asset: AssetName
@@ -197,6 +207,10 @@ class IssueRscoin(Operation):
 
     code: ClassVar[int] = 236
     rules_version: ClassVar[int] = 5
+    article = ArticleTerms(35, "owners buy RSCoin notes")
+    command = Command("money rscoin raw issue", "Buy a note for any key.")
+    work = Work(1_500, per_byte=1)
+
     source: Account
     """The account that pays for the note."""
     asset: AssetName
@@ -211,6 +225,11 @@ class RedeemRscoin(Operation):
 
     code: ClassVar[int] = 237
     rules_version: ClassVar[int] = 5
+    article = _REDEEMING
+    command = Command("money rscoin raw redeem", "See 'money rscoin collect'.")
+    work = Work(1_500, per_byte=1)
+    winds_down = True
+
     account: Account
     """The account that the note names."""
     asset: AssetName
@@ -231,6 +250,12 @@ class ExpelMintette(Operation):
 
     code: ClassVar[int] = 238
     rules_version: ClassVar[int] = 5
+    article = _REDEEMING
+    command = Command("money rscoin raw expel", "Submit evidence against a mintette.")
+    work = Work(1_500, per_byte=1)
+    runs_in_stop = True
+    winds_down = True
+
     by: Account
     """The account that reports it."""
     asset: AssetName
@@ -248,6 +273,11 @@ class EndRscoin(Operation):
 
     code: ClassVar[int] = 239
     rules_version: ClassVar[int] = 5
+    article = _PERIODS
+    command = Command("money rscoin raw end", "See 'money rscoin end'.")
+    work = Work(1_500, per_byte=1)
+    winds_down = True
+
     central_bank: Account
     """The issuer of the base money."""
     asset: AssetName

@@ -13,6 +13,7 @@ from p2pledger.primitives.names import object_id
 from p2pledger.primitives.schema import fields
 from p2pledger.primitives.schema.field_types import Account, AssetName, Price, Rate, Reference, Salt, TimeOfDay
 from p2pledger.primitives.schema.forms import ASCENDING, OPTIONAL, Formed, Operation, within
+from p2pledger.primitives.schema.properties import ArticleTerms, Command, Role, Work
 from p2pledger.primitives.text.rates import NO_RATE
 
 MAX_SYMBOL_BYTES: Final = 16
@@ -102,12 +103,21 @@ class PhaseChange(Formed):
     """The phase that begins then."""
 
 
+_RUNNING_BOOKS: Final = ArticleTerms(28, "venues run their order books", roles=(Role.VENUE,))
+_HALTING_BOOKS: Final = ArticleTerms(
+    29, "venues and their successors halt and close books", roles=(Role.VENUE, Role.DEPOSITORY)
+)
+
+
 @dataclass(frozen=True, slots=True)
 class SetBook(Operation):
     """Lists a security in a venue's order book, or changes the book's terms."""
 
     code: ClassVar[int] = 161
     rules_version: ClassVar[int] = 5
+    article = _RUNNING_BOOKS
+    command = Command("book set", "As a venue, list a security or change a book's terms.", after="trades")
+
     venue: Account
     """The venue that runs the book."""
     symbol: Annotated[str, within(1, MAX_SYMBOL_BYTES)]
@@ -149,6 +159,11 @@ class SetBookPhase(Operation):
 
     code: ClassVar[int] = 162
     rules_version: ClassVar[int] = 5
+    article = _HALTING_BOOKS
+    command = Command("tx raw set-book-phase", "See 'book phase'.")
+    work = Work(1_500)
+    winds_down = True
+
     by: Account
     """The book's venue."""
     book: Reference
@@ -163,6 +178,12 @@ class HaltBook(Operation):
 
     code: ClassVar[int] = 163
     rules_version: ClassVar[int] = 5
+    article = _HALTING_BOOKS
+    command = Command("tx raw halt-book", "See 'book halt'.")
+    work = Work(1_500)
+    runs_in_stop = True
+    winds_down = True
+
     by: Account
     """The book's venue."""
     book: Reference
@@ -179,6 +200,10 @@ class AdmitTrader(Operation):
 
     code: ClassVar[int] = 164
     rules_version: ClassVar[int] = 5
+    article = _RUNNING_BOOKS
+    command = Command("book admit", "Admit a party to a venue's books, or end that.", after="resume")
+    work = Work(1_500)
+
     venue: Account
     """The venue."""
     party: Account
@@ -193,6 +218,11 @@ class EnterTradingOrder(Operation):
 
     code: ClassVar[int] = 165
     rules_version: ClassVar[int] = 5
+    article = ArticleTerms(30, "owners enter trading orders")
+    command = Command("tx raw enter-trading-order", "See 'book buy'.")
+    work = Work(3_000)
+    refers_to: ClassVar = {"replaces": "trading_order"}
+
     by: Account
     """The account that trades; or the book's venue, if `account` has authorised it."""
     salt: Salt
@@ -229,6 +259,13 @@ class CancelTradingOrder(Operation):
 
     code: ClassVar[int] = 166
     rules_version: ClassVar[int] = 5
+    article = ArticleTerms(31, "owners and venues cancel trading orders", fixed=True)
+    command = Command("tx raw cancel-trading-order", "See 'book cancel'.")
+    work = Work(1_500)
+    runs_in_stop = True
+    winds_down = True
+    refers_to: ClassVar = {"order": "trading_order"}
+
     by: Account
     """The order's account, or the book's venue."""
     order: Reference

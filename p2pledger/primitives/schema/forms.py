@@ -56,6 +56,7 @@ from typing import (
     get_type_hints,
 )
 
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import Fields, Value
 from p2pledger.primitives.deferred import dataclass, defer
 from p2pledger.primitives.errors import PeerFault
@@ -96,6 +97,7 @@ from p2pledger.primitives.schema.fields import (
     Word,
 )
 from p2pledger.primitives.schema.growth import Growth
+from p2pledger.primitives.schema.properties import ArticleTerms, Command, Work
 
 __all__ = [
     "ASCENDING",
@@ -639,11 +641,46 @@ class Operation(Formed):
     ``rules_version`` is the first version of the rules that has the operation, ``grown`` the one that gave it its
     present schema. Each operation of the ledger states its own ``rules_version``, or ``OPERATIONS`` refuses it; the
     inherited value only serves subclasses in users' programs.
+
+    An operation assigns its further properties in its class. Only ``article`` and ``command`` have no default. All but
+    the command and the identifiers are part of the rules, so a released operation never changes them.
     """
 
     code: ClassVar[int]
     rules_version: ClassVar[int] = 1
     grown: ClassVar[int]
+
+    article: ClassVar[ArticleTerms]
+    """Who may send it."""
+    command: ClassVar[Command]
+    work: ClassVar[Work] = Work(5_000, per_byte=3)
+    """Its charge against the capacity of a block. It must also cover rows that its bytes do not show."""
+    revised_work: ClassVar[Mapping[Gate, Work]] = {}
+    """Charges that replace ``work`` from a gate on, oldest first."""
+    runs_in_stop: ClassVar[bool] = False
+    """Whether it is accepted during a market-wide stop (``features/orders/stop.py`` says which may be)."""
+    winds_down: ClassVar[bool] = False
+    """Whether it only serves or ends earlier business, so that an expelled member may still sign it."""
+    refers_to: ClassVar[Mapping[str, str]] = {}
+    """The kind of record that a ``Reference`` field identifies, where that is not the field's name. Clients complete
+    prefixes by it. An empty kind must be given in full."""
+    retires_as: ClassVar[str] = ""
+    """The kind of record that it creates, if a prefix of its ``id`` should find the record after it has retired."""
+
+    def is_open_in_stop(self) -> bool:
+        """Return ``runs_in_stop``, unless the fields decide."""
+        return self.runs_in_stop
+
+    def winds_down_for(self, signer: bytes) -> bool:
+        """Return ``winds_down``, unless the fields or the signer decide."""
+        return self.winds_down
+
+    def given_by(self) -> bytes | None:
+        """Return the account that gives its own units away, if the operation is a one-way delivery or payment.
+
+        An expelled member may sign such an operation, but not as a leg of a trade.
+        """
+        return None
 
     @classmethod
     def _made_names(cls) -> Iterable[str]:

@@ -75,7 +75,7 @@ def made(node, name, names=PARTIES, **fields):
 
 
 def test_every_identifier_field_of_an_operation_has_a_kind() -> None:
-    assert {kind for each in NAMES.values() for kind in record_kinds(each.form).values()} <= set(KINDS)
+    assert {kind for each in NAMES.values() for kind in record_kinds(each).values()} <= set(KINDS)
 
 
 @pytest.mark.parametrize("kind", ["account", "action", "contract", "draft", "obligation", "order", "proposal"])

@@ -9,14 +9,21 @@ from p2pledger.engine.ledger.tables import Account, Asset, FinalityRow, Holding,
 from p2pledger.market.feature import (
     Encumbrancer,
     Feature,
+    Identified,
     NotApplicable,
 )
 from p2pledger.market.features.accounts.causes import CAUSES
 from p2pledger.market.features.accounts.rules import RULES
 from p2pledger.market.holdings.buckets import Encumbrance
+from p2pledger.market.reading.access import Reading
 from p2pledger.primitives.market.buckets import Bucket
 
 _IMMEDIATE: Final = NotApplicable("its operations take effect at once, and leave nothing owed")
+
+
+def _may_read_account(read: Reading, account: bytes, row: Account) -> object:
+    return read.name(account) or read.scope.may_read(account)
+
 
 ACCOUNTS: Final = Feature(
     name="accounts",
@@ -33,4 +40,5 @@ ACCOUNTS: Final = Feature(
     cash_ladder=_IMMEDIATE,
     retention=NotApplicable("accounts and assets are standing data, and empty holdings are deleted"),
     reorganisation=NotApplicable("holdings, locks and encumbrances are the positions that it converts"),
+    identifiers=(Identified("account", Account, lambda row: (), _may_read_account, is_open_by_name=True),),
 )

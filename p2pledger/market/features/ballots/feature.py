@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from p2pledger.market.conditions.corporate_actions import VoteRecord
-from p2pledger.market.feature import Feature, NotApplicable, View
+from p2pledger.market.feature import Feature, Identified, NotApplicable, View, is_public
 from p2pledger.market.features.ballots import lifecycle, views
 from p2pledger.market.features.ballots.invariants import check_votes
 from p2pledger.market.features.ballots.rows import Ballot, PendingVote, Proxy, Tally, VoteOf, VoteRow, VotesFor
@@ -37,4 +37,6 @@ BALLOTS: Final = Feature(
     cash_ladder=_MOVES_NOTHING,
     retention=(lifecycle.RETENTION,),
     reorganisation=NotApplicable("votes are fixed at the record date, and a reorganisation waits for their recording"),
+    identifiers=(Identified("vote", VoteRow, lambda row: (row.terms.by,), is_public),),
+    runs_in_stop=(DueKind.COUNT_VOTERS, DueKind.CLOSE_VOTE),
 )

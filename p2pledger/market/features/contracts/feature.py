@@ -9,6 +9,7 @@ from p2pledger.market.conditions.published import PublishedValue
 from p2pledger.market.feature import (
     Encumbrancer,
     Feature,
+    Identified,
     View,
 )
 from p2pledger.market.features.contracts import indexes, margin, reports, rules, views
@@ -53,4 +54,5 @@ CONTRACTS: Final = Feature(
     cash_ladder=reports.cash_flows,
     retention=RETENTIONS,
     reorganisation=FOLLOWERS,
+    identifiers=(Identified("contract", ContractRow, lambda row: (row.terms.by, row.terms.other)),),
 )

@@ -27,7 +27,9 @@ from p2pledger.market.feature import (
     Catalogue,
     Encumbrancer,
     Feature,
+    Identified,
     View,
+    is_public,
 )
 from p2pledger.market.features.corporate_actions import (
     bonds,
@@ -119,4 +121,5 @@ def declare_corporate_actions(catalogue: Catalogue) -> Feature:
         cash_ladder=forecast.cash_flows,
         retention=RETENTIONS,
         reorganisation=FOLLOWERS,
+        identifiers=(Identified("action", ActionRow, lambda row: (), is_public),),
     )

@@ -58,4 +58,5 @@ CROSS_LEDGER: Final = Feature(
     cash_ladder=reports.cash_flows,
     retention=voting.RETENTIONS,
     reorganisation=units.FOLLOWERS,
+    runs_in_stop=(DueKind.FORGET_REFUSAL,),
 )

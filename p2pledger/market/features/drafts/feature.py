@@ -7,6 +7,7 @@ from typing import Final
 from p2pledger.market.feature import (
     Catalogue,
     Feature,
+    Identified,
     NotApplicable,
     View,
 )
@@ -44,4 +45,13 @@ def declare_drafts(catalogue: Catalogue) -> Feature:
         cash_ladder=_NO_UNITS,
         retention=NotApplicable("a draft deletes itself a week after its deadline"),
         reorganisation=FOLLOWERS,
+        identifiers=(
+            Identified(
+                "draft",
+                rules.DraftRow,
+                lambda row: (row.by,),
+                lambda read, _, row: read.scope.may_read_any(row.concerned),
+            ),
+        ),
+        runs_in_stop=(DueKind.DRAFT_EXPIRY,),
     )

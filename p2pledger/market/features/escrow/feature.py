@@ -10,6 +10,7 @@ from p2pledger.market.feature import (
     Catalogue,
     Encumbrancer,
     Feature,
+    Identified,
     NotApplicable,
     StatusEvents,
     View,
@@ -21,11 +22,16 @@ from p2pledger.market.features.escrow.reorganisation import FOLLOWERS
 from p2pledger.market.features.escrow.retention import RETENTIONS
 from p2pledger.market.features.escrow.rules import RULES, EscrowRow, expire_escrow, pass_on
 from p2pledger.market.holdings.due import DueKind
+from p2pledger.market.reading.access import Reading
 from p2pledger.market.reading.readers import Tells
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.schema.fields import Reference
 
 _CONDITIONAL: Final = NotApplicable("nothing is owed until the conditions are met, and the units are set aside")
+
+
+def _may_read_escrow(read: Reading, identifier: bytes, row: EscrowRow) -> bool:
+    return read.scope.may_read_any((row.account, row.beneficiary, *row.signers), row.asset)
 
 
 def declare_escrow(catalogue: Catalogue) -> Feature:
@@ -48,4 +54,5 @@ def declare_escrow(catalogue: Catalogue) -> Feature:
         cash_ladder=_CONDITIONAL,
         retention=RETENTIONS,
         reorganisation=FOLLOWERS,
+        identifiers=(Identified("escrow", EscrowRow, lambda row: (row.account, row.beneficiary), _may_read_escrow),),
     )

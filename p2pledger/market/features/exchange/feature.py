@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from p2pledger.engine.ledger.tables import Table
-from p2pledger.market.feature import Encumbrancer, Feature, NotApplicable, View
+from p2pledger.market.feature import Encumbrancer, Feature, Identified, NotApplicable, View, is_public
 from p2pledger.market.features.exchange import rows, views
 from p2pledger.market.features.exchange.causes import CAUSES
 from p2pledger.market.features.exchange.invariants import check_books, check_orders
@@ -91,4 +91,13 @@ EXCHANGE: Final = Feature(
     cash_ladder=NotApplicable("an open order promises no payment on any date, and a bid's reserve is not free money"),
     retention=NotApplicable("a finished order is deleted after the next UTC day, and a delisted book after 31 days"),
     reorganisation=FOLLOWERS,
+    identifiers=(
+        Identified("book", rows.BookRow, lambda row: (row.venue,), is_public),
+        Identified(
+            "trading_order",
+            rows.OpenOrder,
+            lambda row: (row.order.account,),
+            lambda read, _, row: views.may_read_trading_order(read, row.order),
+        ),
+    ),
 )

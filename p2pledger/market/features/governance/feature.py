@@ -8,8 +8,10 @@ from p2pledger.market.conditions.membership import MemberRow, ReaderRow, Success
 from p2pledger.market.conditions.rulebook import ArticleRow
 from p2pledger.market.feature import (
     Feature,
+    Identified,
     NotApplicable,
     View,
+    is_public,
 )
 from p2pledger.market.features.governance import node_keys, rows, views
 from p2pledger.market.features.governance.progress import wake
@@ -58,4 +60,6 @@ GOVERNANCE: Final = Feature(
     cash_ladder=_NO_UNITS,
     retention=RETENTIONS,
     reorganisation=NotApplicable("no proposal states a quantity of a security"),
+    identifiers=(Identified("proposal", rows.NumberRow, lambda row: (), is_public),),
+    runs_in_stop=(DueKind.PROPOSAL,),
 )

@@ -30,4 +30,5 @@ def declare_indexes(catalogue: Catalogue) -> Feature:
         cash_ladder=_DERIVED,
         retention=NotApplicable("an entry leaves with its row"),
         reorganisation=NotApplicable("an index follows the rows that it lists"),
+        runs_in_stop=(DueKind.INDEX_ROWS,),
     )

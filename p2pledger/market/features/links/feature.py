@@ -7,6 +7,7 @@ from typing import Final
 from p2pledger.engine.ledger.tables import Flow
 from p2pledger.market.feature import (
     Feature,
+    Identified,
     NotApplicable,
 )
 from p2pledger.market.features.links import indexes
@@ -32,4 +33,5 @@ LINKS: Final = Feature(
     cash_ladder=_IMMEDIATE,
     retention=RETENTIONS,
     reorganisation=FOLLOWERS,
+    identifiers=(Identified("crossing", Crossing, lambda row: (row.account,)),),
 )

@@ -6,7 +6,7 @@ from typing import Final
 
 from p2pledger.engine.ledger.tables import PART_KEY_WIDTH
 from p2pledger.market.conditions.debts import Collection, Payable
-from p2pledger.market.feature import Feature, NotApplicable, View
+from p2pledger.market.feature import Feature, Identified, NotApplicable, View
 from p2pledger.market.features.obligations import views
 from p2pledger.market.features.obligations.causes import CAUSES
 from p2pledger.market.features.obligations.collection import collect_debts
@@ -33,4 +33,5 @@ OBLIGATIONS: Final = Feature(
     cash_ladder=views.cash_flows,
     retention=NotApplicable("an obligation is deleted when nothing remains of it"),
     reorganisation=FOLLOWERS,
+    identifiers=(Identified("obligation", Obligation, lambda row: (row.debtor, row.creditor)),),
 )

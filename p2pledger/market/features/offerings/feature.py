@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from p2pledger.engine.ledger.tables import Table
-from p2pledger.market.feature import Encumbrancer, Feature, MovementCauses, View
+from p2pledger.market.feature import Encumbrancer, Feature, Identified, MovementCauses, View, is_public
 from p2pledger.market.features.offerings import campaigns, reports, rows, rules, views
 from p2pledger.market.features.offerings.allotting import advance_offering
 from p2pledger.market.features.offerings.following import FOLLOWERS
@@ -74,4 +74,8 @@ OFFERINGS: Final = Feature(
     cash_ladder=reports.cash_flows,
     retention=RETENTIONS,
     reorganisation=FOLLOWERS,
+    identifiers=(
+        Identified("campaign", rows.CampaignRow, lambda row: (row.terms.by,), is_public),
+        Identified("offering", rows.OfferingRow, lambda row: (row.terms.by,), is_public),
+    ),
 )

@@ -8,6 +8,7 @@ from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.feature import (
     Encumbrancer,
     Feature,
+    Identified,
     NotApplicable,
     StatusEvents,
 )
@@ -39,4 +40,5 @@ OFFERS: Final = Feature(
     cash_ladder=_UNTIL_TAKEN,
     retention=NotApplicable("an offer is deleted when it is taken, withdrawn or expired, and its terms after a day"),
     reorganisation=FOLLOWERS,
+    identifiers=(Identified("offer", OfferRow, lambda row: (row.by, row.taker), is_open_by_name=True),),
 )

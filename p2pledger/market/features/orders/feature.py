@@ -9,6 +9,7 @@ from p2pledger.market.conditions.orders import NativeFreeze, OrderOver, OrderRow
 from p2pledger.market.feature import (
     Catalogue,
     Feature,
+    Identified,
     NotApplicable,
     StatusEvents,
     View,
@@ -74,4 +75,10 @@ def declare_orders(catalogue: Catalogue) -> Feature:
         cash_ladder=_NO_DEBT,
         retention=RETENTIONS,
         reorganisation=FOLLOWERS,
+        identifiers=(
+            Identified(
+                "order", OrderRow, lambda row: (row.authority,), lambda read, _, row: views.may_read_order(read, row)
+            ),
+        ),
+        runs_in_stop=(DueKind.ORDER_EXPIRY, DueKind.SEIZE_SHARES, DueKind.SPREAD_FREEZE, DueKind.SUM_BUCKETS),
     )

@@ -3,8 +3,17 @@
 A stop is recorded as a freeze without a scope, so it is listed, appealed, lifted and retired like any other order. It
 needs no guard, because units move only in operations and in scheduled tasks, and it suspends both by default:
 
-    operations   all but ``OPEN_OPERATIONS`` are refused, and the core executes none (``execution/transition.py``)
-    tasks        all but ``OPEN_TASKS`` are postponed when they fall due (``agenda.py``)
+    operations   refused unless they declare ``runs_in_stop``; the core executes none (``execution/transition.py``)
+    tasks        postponed when they fall due, unless ``Feature.runs_in_stop`` lists them (``agenda.py``)
+
+An operation may run only if no units change hands by it, except under a regulatory order. These do:
+
+* consensus, governance, and the native money that pays for both;
+* supervision and due process;
+* keys, signatures and information. The operations of a draft are checked like any others;
+* cancellations, so that nobody has to meet the reopening with prices from before the stop;
+* rights with a deadline, and notices whose day matters, such as the claim of a hash lock. Their payments wait;
+* relaying, since links would expire without headers. A decided trade waits for its scheduled task.
 
 Afterwards the tasks return to the queue at their original times, before any transaction. The blocks of a stop are not
 recorded in ``holdings/backlog.py``, so the tasks see an outage, for which nobody is at fault.
@@ -26,41 +35,13 @@ from p2pledger.market.holdings.due import DueKind, resume_postponed, schedule
 from p2pledger.market.holdings.stop import STOP_KEY, MarketStop, current_stop
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.orders import MAX_STOP_MS, Power, StopMarket
-from p2pledger.primitives.market.repos import EndRepo
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import Operation, operation_name
+from p2pledger.primitives.schema.forms import Operation
 from p2pledger.primitives.text.dates import DAY_MS
 
 RESUME_PAGE: Final = 1_024
 MAX_SERIES_MS: Final = 30 * DAY_MS
 """After stops of this length in all, the market opens for a day."""
-
-OPEN_OPERATIONS: Final = frozenset({
-    # Consensus, governance, and the native money that pays for both.
-    "set_validators", "report", "activate_rules", "attest_latency", "propose", "cast_vote", "withdraw_proposal",
-    "decree", "pay", "stake", "unstake",
-    # Supervision and due process.
-    "stop_market", "order", "appeal", "freeze_notes", "release_notes", "seize_note", "quarantine", "expel_mintette",
-    "set_permission", "drop_permission", "accredit", "trust_issuer", "issue_claim", "revoke_claim", "set_status",
-    # Keys, signatures and information. The operations of a draft are checked like any others.
-    "open", "register_party", "set_policy", "set_recovery", "start_recovery", "cancel_recovery", "order_recovery",
-    "post_draft", "sign_draft", "execute_draft", "decline_draft", "publish_value", "cast_ballot", "appoint_proxy",
-    # Nobody has to meet the reopening with prices from before the stop.
-    "cancel_trading_order", "halt_book", "withdraw_offer", "withdraw_posting", "decline_posting",
-    # Rights with a deadline.
-    "elect", "withdraw_subscription", "withdraw_action", "withdraw_vote",
-    # Notices whose day matters: the claim of a hash lock, an exercise, a call. Their payments wait.
-    "fulfil_escrow", "exercise_contract", "end_repo",
-    # Links would expire without headers. A decided trade waits for its scheduled task.
-    "relay_votes", "relay_validators", "report_fork", "checkpoint_link", "refuse_trade",
-})  # fmt: skip
-"""By none of these do units change hands, except under a regulatory order."""
-
-OPEN_TASKS: Final = frozenset({
-    DueKind.PROPOSAL, DueKind.ORDER_EXPIRY, DueKind.SEIZE_SHARES, DueKind.SPREAD_FREEZE, DueKind.SUM_BUCKETS,
-    DueKind.RECOVERY, DueKind.GUARDIANS, DueKind.DRAFT_EXPIRY, DueKind.INDEX_ROWS, DueKind.FLAG_ASSETS,
-    DueKind.COUNT_VOTERS, DueKind.CLOSE_VOTE, DueKind.FORGET_REFUSAL, DueKind.FORGET_STAKE,
-})  # fmt: skip
 
 
 class StopMarketRule:
@@ -116,14 +97,8 @@ def _following(books: Books, stop: MarketStop) -> MarketStop:
 
 def require_open(books: Books, operation: Operation) -> None:
     """Refuse with ``market_stopped`` if a stop suspends this operation."""
-    if (stop := current_stop(books)) is not None and not _is_open(operation):
+    if (stop := current_stop(books)) is not None and not operation.is_open_in_stop():
         raise Refused(Reason.MARKET_STOPPED, name_of(stop.order))
-
-
-def _is_open(operation: Operation) -> bool:
-    if isinstance(operation, EndRepo) and (operation.release or not operation.by):
-        return False  # Only one side's notice is a right.
-    return operation_name(type(operation)) in OPEN_OPERATIONS
 
 
 def resume_market(books: Books, place: BlockContext, stop: MarketStop) -> bool:

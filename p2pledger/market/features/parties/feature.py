@@ -37,4 +37,5 @@ PARTIES: Final = Feature(
     reorganisation=NotApplicable(
         "customers' shares are positions, and a permission's amount applies to a class of assets"
     ),
+    runs_in_stop=(DueKind.FLAG_ASSETS,),
 )

@@ -9,6 +9,7 @@ from p2pledger.market.conditions.money import Attestation, Money
 from p2pledger.market.feature import (
     Encumbrancer,
     Feature,
+    Identified,
     NotApplicable,
     StatusEvents,
     View,
@@ -18,8 +19,14 @@ from p2pledger.market.features.payments.causes import CAUSES
 from p2pledger.market.features.payments.invariants import check_payments
 from p2pledger.market.features.payments.retention import RETENTIONS
 from p2pledger.market.holdings.due import DueKind
+from p2pledger.market.reading.access import Reading
 from p2pledger.market.reading.readers import Tells
 from p2pledger.primitives.market.buckets import Bucket
+
+
+def _may_read_payment(read: Reading, identifier: bytes, row: rules.Payment) -> object:
+    return read.scope.may_read(row.payer, row.source_asset) or read.scope.may_read(row.payee, row.target_asset)
+
 
 PAYMENTS: Final = Feature(
     name="payments",
@@ -41,4 +48,5 @@ PAYMENTS: Final = Feature(
     cash_ladder=reports.cash_flows,
     retention=RETENTIONS,
     reorganisation=NotApplicable("money is never reorganised"),
+    identifiers=(Identified("payment", rules.Payment, lambda row: (row.payer, row.payee), _may_read_payment),),
 )

@@ -35,4 +35,5 @@ RECOVERY: Final = Feature(
     cash_ladder=_NO_UNITS,
     retention=NotApplicable("an account keeps only its latest recovery"),
     reorganisation=NotApplicable("guardians and recoveries name no asset"),
+    runs_in_stop=(DueKind.RECOVERY, DueKind.GUARDIANS),
 )

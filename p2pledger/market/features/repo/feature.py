@@ -8,6 +8,7 @@ from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.feature import (
     Encumbrancer,
     Feature,
+    Identified,
     View,
 )
 from p2pledger.market.features.repo import close_out, events, indexes, opening, reports, views
@@ -48,4 +49,5 @@ REPO: Final = Feature(
     cash_ladder=reports.cash_flows,
     retention=RETENTIONS,
     reorganisation=FOLLOWERS,
+    identifiers=(Identified("repo", RepoRow, lambda row: (row.seller, row.buyer)),),
 )

@@ -8,7 +8,7 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.market.conditions.restrictions import RestrictedShare, RestrictionRow
 from p2pledger.market.conditions.retired import remember
-from p2pledger.market.feature import Encumbrancer, Feature, Retention, View
+from p2pledger.market.feature import Encumbrancer, Feature, Identified, Retention, View
 from p2pledger.market.features.restrictions import drags, reports, sales, terms, views
 from p2pledger.market.features.restrictions.closing import advance_sale, withdraw_participant
 from p2pledger.market.features.restrictions.following import FOLLOWERS
@@ -72,4 +72,9 @@ RESTRICTIONS: Final = Feature(
     cash_ladder=reports.cash_flows,
     retention=(Retention(SaleRow, _finished_ms, _retire),),
     reorganisation=FOLLOWERS,
+    identifiers=(
+        Identified(
+            "sale", SaleRow, lambda row: (row.seller, row.buyer), lambda read, _, row: views.may_read_sale(read, row)
+        ),
+    ),
 )

@@ -9,6 +9,7 @@ from p2pledger.market.conditions.limits import LimitRow
 from p2pledger.market.feature import (
     Encumbrancer,
     Feature,
+    Identified,
     StatusEvents,
     View,
 )
@@ -122,4 +123,5 @@ SETTLEMENT: Final = Feature(
     cash_ladder=reports.cash_flows,
     retention=RETENTIONS,
     reorganisation=FOLLOWERS,
+    identifiers=(Identified("instruction", InstructionRow, lambda row: (row.by,), views.concerns),),
 )

@@ -19,8 +19,10 @@ from p2pledger.engine.ledger.tables import (
 )
 from p2pledger.market.feature import (
     Feature,
+    Identified,
     NotApplicable,
     View,
+    is_public,
 )
 from p2pledger.market.features.validators.capacity_view import capacity
 from p2pledger.market.features.validators.elastic import Attested, AttestLatencyRule, DecisionRow, Period
@@ -83,4 +85,6 @@ VALIDATORS: Final = Feature(
     cash_ladder=_NO_UNITS,
     retention=NotApplicable("validator sets prove old blocks, and evidence bars a key for good"),
     reorganisation=NotApplicable("stakes are in native money, which cannot be reorganised"),
+    identifiers=(Identified("stake", Stake, lambda row: (row.account,), is_public),),
+    runs_in_stop=(DueKind.FORGET_STAKE,),
 )

@@ -1,0 +1,66 @@
+"""The values by which an operation declares its article, its command and its work (see ``forms.Operation``)."""
+
+from __future__ import annotations
+
+from enum import StrEnum
+from typing import Final, NamedTuple
+
+
+class Role(StrEnum):
+    """A party's role in the market. The texts are stored in the genesis and in the table PARTIES."""
+
+    DEPOSITORY = "depository"
+    VENUE = "venue"
+    ISSUER = "issuer"
+    BANK = "bank"
+    CENTRAL_BANK = "central_bank"
+    BROKER = "broker"
+    INVESTOR = "investor"
+    REGULATOR = "regulator"
+    AUDITOR = "auditor"
+    OPERATOR = "operator"
+
+
+class ArticleTerms(NamedTuple):
+    """An article of the rulebook (``market/conditions/rulebook.py``), which says who may send its operations.
+
+    ``number``  its place in the rulebook. A new article takes the next one
+    ``name``    what refusals and votes call it, in at most 64 bytes
+    ``roles``   these may anywhere. Without roles and without ``keeper``, anybody may who can sign
+    ``keeper``  the depository of the register concerned may, there
+    ``fixed``   no permission reaches it, so that nobody shuts out those who could open again, or supervise
+    """
+
+    number: int
+    name: str
+    roles: tuple[Role, ...] = ()
+    keeper: bool = False
+    fixed: bool = False
+
+
+# The articles that operations of several modules share. Any other stands beside its operations.
+OWN_ACCOUNTS: Final = ArticleTerms(1, "owners dispose of their own accounts")
+SERVICING: Final = ArticleTerms(5, "issuers serve what they have issued")
+VALIDATION: Final = ArticleTerms(8, "validators keep the ledger")
+OWN_REGISTER: Final = ArticleTerms(14, "depositories write in their own register only", keeper=True)
+
+
+class Command(NamedTuple):
+    """The command that is generated from an operation's schema.
+
+    ``path``     its words after ``p2pledger``: a group of ``cli/layout.py``, then its own name
+    ``summary``  its line in the help of the group
+    ``after``    the command that it follows there; empty for the top. By default it follows the group's operation with
+                 the next lower code
+    """
+
+    path: str
+    summary: str
+    after: str | None = None
+
+
+class Work(NamedTuple):
+    """The charge of an operation, in the units of ``chain/work.py``. Lists and terms need a charge for each byte."""
+
+    fixed: int
+    per_byte: int = 0
