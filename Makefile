@@ -102,6 +102,7 @@ bench: $(INSTALL_STAMP)
 
 forms: $(TOOLS_STAMP)
 	@for generator in forms numbers reasons; do $(BIN)/python -m tests.core.test_$$generator || exit; done
+	@$(BIN)/python -m tests.client.generate
 	@$(MAKE) --no-print-directory environment
 
 # A copy of what is tested, so that the core in use stays what it is. Python itself is not built with sanitizers: their

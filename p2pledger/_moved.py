@@ -453,6 +453,9 @@ NAMES: Final[Mapping[str, Mapping[str, str]]] = MappingProxyType(
         "p2pledger.primitives.market": {
             "MARKET_OPERATIONS": "p2pledger.primitives.market.operations:MARKET_OPERATIONS",
         },
+        "p2pledger.primitives.responses.views": {
+            "Record": "p2pledger.primitives.responses.record:Record",
+        },
         "p2pledger.market.conditions.claims": {"RULES": "p2pledger.market.features.parties.claims:RULES"},
         "p2pledger.market.conditions.holders": {"RULES": "p2pledger.market.features.instruments.holder_rules:RULES"},
         "p2pledger.market.conditions.omnibus": {"RULES": "p2pledger.market.features.parties.omnibus:RULES"},

@@ -19,19 +19,23 @@ from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from functools import partial, update_wrapper
 from pathlib import Path
 from types import TracebackType
-from typing import Any, Concatenate, Generic, ParamSpec, Self, TypeVar
+from typing import TYPE_CHECKING, Any, Generic, ParamSpec, Self, TypeVar
 
 from anyio.from_thread import BlockingPortal
 
 from p2pledger import sync
+from p2pledger._wrapped import CLUSTER, LEDGER
 from p2pledger.client.api import ledger as api
 from p2pledger.client.api.client import Outcome
-from p2pledger.client.api.events import Event
-from p2pledger.client.api.executions import Execution
+from p2pledger.client.api.lazy_methods import lazy_methods
 from p2pledger.client.api.market import Market
-from p2pledger.cluster import local
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.errors import InvalidInput
+
+if TYPE_CHECKING:  # These are imported on first use, so that a client loads no node.
+    from p2pledger.client.api.events import Event
+    from p2pledger.client.api.executions import Execution
+    from p2pledger.cluster import local
 
 __all__ = ["Cluster", "Ledger", "connect"]
 
@@ -73,30 +77,23 @@ def _close(future: Future[_Opened]) -> None:
         future.result().close()
 
 
-def _awaits(
-    method: Callable[Concatenate[_Inner, _P], Awaitable[_T]],
-) -> Callable[Concatenate[_Awaited[_Inner], _P], Coroutine[Any, Any, _T]]:
-    """The method of the same name, for asyncio. Who cancels the call cancels it there."""
+def _awaitable(method: Callable[..., Any]) -> Callable[..., Any]:
+    """Return a method for asyncio that calls this one in the portal's thread. Cancelling it cancels that call."""
 
-    async def wait(self: _Awaited[_Inner], /, *arguments: _P.args, **named: _P.kwargs) -> _T:
-        call = partial(method, self.blocking.inner, *arguments, **named)
-        return await _result(self.blocking.portal, call)
+    async def wait(self: _Awaited[Any], /, *arguments: Any, **named: Any) -> Any:
+        return await _result(self.blocking.portal, sync.as_task(method, self.blocking.inner, arguments, named))
 
     return update_wrapper(wait, method)
 
 
-def _calls(
-    method: Callable[Concatenate[_Inner, _P], _T],
-) -> Callable[Concatenate[_Awaited[_Inner], _P], Coroutine[Any, Any, _T]]:
-    """The method of the same name, called where the cluster runs."""
-
-    async def there(inner: _Inner, /, *arguments: _P.args, **named: _P.kwargs) -> _T:
-        return method(inner, *arguments, **named)
-
-    return _awaits(update_wrapper(there, method))
+if TYPE_CHECKING:
+    from p2pledger._wrapped import AwaitedCluster, AwaitedLedger
+else:
+    AwaitedLedger = lazy_methods("AwaitedLedger", LEDGER, _awaitable)
+    AwaitedCluster = lazy_methods("AwaitedCluster", CLUSTER, _awaitable)
 
 
-class Ledger(_Awaited[api.Ledger]):
+class Ledger(AwaitedLedger, _Awaited[api.Ledger]):
     """``p2pledger.Ledger`` for asyncio."""
 
     def __init__(self, blocking: sync.Ledger) -> None:
@@ -106,70 +103,6 @@ class Ledger(_Awaited[api.Ledger]):
     def market(self) -> Market[Coroutine[Any, Any, Outcome]]:
         """Every operation as a method: ``await ledger.market.instruct(by="broker-1", ...)``."""
         return Market(self.do)
-
-    transfer = _awaits(api.Ledger.transfer)
-    trade = _awaits(api.Ledger.trade)
-    enter_pool = _awaits(api.Ledger.enter_pool)
-    leave_pool = _awaits(api.Ledger.leave_pool)
-    lodge_tickets = _awaits(api.Ledger.lodge_tickets)
-    withdraw_notes = _awaits(api.Ledger.withdraw_notes)
-    do = _awaits(api.Ledger.do)
-    all_of = _awaits(api.Ledger.all_of)
-    draft = _awaits(api.Ledger.draft)
-    draft_of = _awaits(api.Ledger.draft_of)
-    sign = _awaits(api.Ledger.sign)
-    submit = _awaits(api.Ledger.submit)
-    post = _awaits(api.Ledger.post)
-    drafts = _awaits(api.Ledger.drafts)
-    posted = _awaits(api.Ledger.posted)
-    sign_posted = _awaits(api.Ledger.sign_posted)
-    decline = _awaits(api.Ledger.decline)
-    board = _awaits(api.Ledger.board)
-    cap_table = _awaits(api.Ledger.cap_table)
-    certificate_chain = _awaits(api.Ledger.certificate_chain)
-    vesting = _awaits(api.Ledger.vesting)
-    reorganisation = _awaits(api.Ledger.reorganisation)
-    outturns = _awaits(api.Ledger.outturns)
-    negotiations = _awaits(api.Ledger.negotiations)
-    offerings = _awaits(api.Ledger.offerings)
-    offering = _awaits(api.Ledger.offering)
-    campaign = _awaits(api.Ledger.campaign)
-    subscriptions = _awaits(api.Ledger.subscriptions)
-    check_draw = _awaits(api.Ledger.check_draw)
-    vote = _awaits(api.Ledger.vote)
-    votes = _awaits(api.Ledger.votes)
-    ballots = _awaits(api.Ledger.ballots)
-    restrictions = _awaits(api.Ledger.restrictions)
-    sale = _awaits(api.Ledger.sale)
-    sales = _awaits(api.Ledger.sales)
-    books = _awaits(api.Ledger.books)
-    book = _awaits(api.Ledger.book)
-    depth = _awaits(api.Ledger.depth)
-    trading_orders = _awaits(api.Ledger.trading_orders)
-    trading_order = _awaits(api.Ledger.trading_order)
-    buy = _awaits(api.Ledger.buy)
-    sell = _awaits(api.Ledger.sell)
-    replace_trading_order = _awaits(api.Ledger.replace_trading_order)
-    cancel_trading_order = _awaits(api.Ledger.cancel_trading_order)
-    deploy_program = _awaits(api.Ledger.deploy_program)
-    call_program = _awaits(api.Ledger.call_program)
-    draft_program_call = _awaits(api.Ledger.draft_program_call)
-    read_program = _awaits(api.Ledger.read_program)
-    trace_program = _awaits(api.Ledger.trace_program)
-    trace_program_run = _awaits(api.Ledger.trace_program_run)
-    program = _awaits(api.Ledger.program)
-    programs = _awaits(api.Ledger.programs)
-    program_runs = _awaits(api.Ledger.program_runs)
-    program_events = _awaits(api.Ledger.program_events)
-    verify_program = _awaits(api.Ledger.verify_program)
-    publish_price = _awaits(api.Ledger.publish_price)
-    recovery = _awaits(api.Ledger.recovery)
-    record_proof = _awaits(api.Ledger.record_proof)
-    holdings = _awaits(api.Ledger.holdings)
-    operation = _awaits(api.Ledger.operation)
-    signing = _awaits(api.Ledger.signing)
-    clock_ms = _awaits(api.Ledger.clock_ms)
-    names = _awaits(api.Ledger.names)
 
     async def events(
         self, account: str, *, asset: str = "", after: str | int = "", until: str | int | None = None
@@ -190,13 +123,17 @@ class Ledger(_Awaited[api.Ledger]):
                 yield execution
 
 
-class Cluster(_Awaited[local.Cluster]):
+@sync.like_cluster
+class Cluster(AwaitedCluster, _Awaited["local.Cluster"]):
     """``p2pledger.Cluster`` for ``async with`` in asyncio, with the same arguments."""
 
-    @sync.like(local.Cluster.__init__)
-    def __init__(self, *arguments: Any, **named: Any) -> None:
-        self._whole = sync.Cluster(*arguments, **named)
-        self.blocking = self._whole
+    blocking: sync.Blocking[local.Cluster]
+    _whole: sync.Cluster
+
+    if not TYPE_CHECKING:  # Type checkers see the precise signature in the base class.
+
+        def __init__(self, *arguments: Any, **named: Any) -> None:
+            self.blocking = self._whole = sync.Cluster(*arguments, **named)
 
     async def __aenter__(self) -> Self:
         await _opened(self._whole.start)
@@ -235,24 +172,6 @@ class Cluster(_Awaited[local.Cluster]):
     def faults(self) -> tuple[str, ...]:
         """The injected faults in force, one sentence each."""
         return self._whole.faults
-
-    address = _calls(local.Cluster.address)
-    log_path = _calls(local.Cluster.log_path)
-    open_ledger = _awaits(local.Cluster.open_ledger)
-    ps = _calls(local.Cluster.ps)
-    kill = _awaits(local.Cluster.kill)
-    stop = _awaits(local.Cluster.stop)
-    restart = _awaits(local.Cluster.restart)
-    advance = _calls(local.Cluster.advance)
-    fast_forward = _awaits(local.Cluster.fast_forward)
-    snapshot = _awaits(local.Cluster.snapshot)
-    restore = _awaits(local.Cluster.restore)
-    cut = _calls(local.Cluster.cut)
-    delay = _calls(local.Cluster.delay)
-    bandwidth = _calls(local.Cluster.bandwidth)
-    skew = _calls(local.Cluster.skew)
-    pause = _calls(local.Cluster.pause)
-    heal = _calls(local.Cluster.heal)
 
 
 def _awaited_entry(opening: Callable[_P, sync.Ledger]) -> Callable[_P, AbstractAsyncContextManager[Ledger]]:

@@ -19,22 +19,28 @@ from collections.abc import Awaitable, Callable, Iterator
 from concurrent.futures import Future
 from contextlib import AbstractAsyncContextManager, ExitStack
 from functools import partial, update_wrapper
+from inspect import iscoroutine
 from pathlib import Path
 from types import TracebackType
-from typing import Any, Concatenate, Generic, ParamSpec, Self, TypeVar
+from typing import TYPE_CHECKING, Any, Concatenate, Generic, ParamSpec, Self, TypeVar
 
 from anyio.from_thread import BlockingPortal, start_blocking_portal
 
+from p2pledger._wrapped import CLUSTER, LEDGER, LINKED_LEDGERS
 from p2pledger.client.access import connecting
 from p2pledger.client.api import ledger as api
 from p2pledger.client.api.client import Outcome
-from p2pledger.client.api.events import Event
-from p2pledger.client.api.executions import Execution
+from p2pledger.client.api.lazy_methods import lazy_methods
 from p2pledger.client.api.market import Market
-from p2pledger.cluster import local
 from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.deferred import defer
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.services.relay import clusters, linked
+
+if TYPE_CHECKING:  # These are imported on first use, so that a client loads no node.
+    from p2pledger.client.api.events import Event
+    from p2pledger.client.api.executions import Execution
+    from p2pledger.cluster import local
+    from p2pledger.services.relay import clusters, linked
 
 __all__ = [
     "Blocking",
@@ -86,6 +92,18 @@ class Blocking(Generic[_Inner]):
         self.__exit__(None, None, None)
 
 
+def as_task(
+    method: Callable[..., Any], inner: object, arguments: tuple[Any, ...], named: dict[str, Any]
+) -> Callable[[], Awaitable[Any]]:
+    """Return the call of a method, asynchronous or not, for ``started``."""
+
+    async def call() -> Any:
+        result = method(inner, *arguments, **named)
+        return await result if iscoroutine(result) else result
+
+    return call
+
+
 def started(portal: BlockingPortal, call: Callable[[], Awaitable[_T]]) -> Future[_T]:
     """Start a call in the portal's thread. Raises InvalidInput ``closed`` if the portal has ended."""
     try:
@@ -97,30 +115,24 @@ def started(portal: BlockingPortal, call: Callable[[], Awaitable[_T]]) -> Future
         raise InvalidInput(what, why=str(error), hint=hint, code="closed") from None
 
 
-def _waits(
-    method: Callable[Concatenate[_Inner, _P], Awaitable[_T]],
-) -> Callable[Concatenate[Blocking[_Inner], _P], _T]:
-    """The method of the same name, which waits for what comes of it."""
+def _blocking(method: Callable[..., Any]) -> Callable[..., Any]:
+    """Return a method that calls this one in the portal's thread, and waits for its result."""
 
-    def wait(self: Blocking[_Inner], /, *arguments: _P.args, **named: _P.kwargs) -> _T:
-        return started(self.portal, partial(method, self.inner, *arguments, **named)).result()
+    def wait(self: Blocking[Any], /, *arguments: Any, **named: Any) -> Any:
+        return started(self.portal, as_task(method, self.inner, arguments, named)).result()
 
     return update_wrapper(wait, method)
 
 
-def _calls(method: Callable[Concatenate[_Inner, _P], _T]) -> Callable[Concatenate[Blocking[_Inner], _P], _T]:
-    """The method of the same name, called where the cluster runs."""
-
-    def call(self: Blocking[_Inner], /, *arguments: _P.args, **named: _P.kwargs) -> _T:
-        async def there() -> _T:
-            return method(self.inner, *arguments, **named)
-
-        return started(self.portal, there).result()
-
-    return update_wrapper(call, method)
+if TYPE_CHECKING:
+    from p2pledger._wrapped import BlockingCluster, BlockingLedger, BlockingLinkedLedgers
+else:
+    BlockingLedger = lazy_methods("BlockingLedger", LEDGER, _blocking)
+    BlockingCluster = lazy_methods("BlockingCluster", CLUSTER, _blocking)
+    BlockingLinkedLedgers = lazy_methods("BlockingLinkedLedgers", LINKED_LEDGERS, _blocking)
 
 
-class Ledger(Blocking[api.Ledger]):
+class Ledger(BlockingLedger, Blocking[api.Ledger]):
     """``p2pledger.Ledger`` for any thread."""
 
     def __init__(self, portal: BlockingPortal, inner: api.Ledger) -> None:
@@ -141,70 +153,6 @@ class Ledger(Blocking[api.Ledger]):
     def market(self) -> Market[Outcome]:
         """Every operation as a method: ``ledger.market.instruct(by="broker-1", ...)``."""
         return Market(self.do)
-
-    transfer = _waits(api.Ledger.transfer)
-    trade = _waits(api.Ledger.trade)
-    enter_pool = _waits(api.Ledger.enter_pool)
-    leave_pool = _waits(api.Ledger.leave_pool)
-    lodge_tickets = _waits(api.Ledger.lodge_tickets)
-    withdraw_notes = _waits(api.Ledger.withdraw_notes)
-    do = _waits(api.Ledger.do)
-    all_of = _waits(api.Ledger.all_of)
-    draft = _waits(api.Ledger.draft)
-    draft_of = _waits(api.Ledger.draft_of)
-    sign = _waits(api.Ledger.sign)
-    submit = _waits(api.Ledger.submit)
-    post = _waits(api.Ledger.post)
-    drafts = _waits(api.Ledger.drafts)
-    posted = _waits(api.Ledger.posted)
-    sign_posted = _waits(api.Ledger.sign_posted)
-    decline = _waits(api.Ledger.decline)
-    board = _waits(api.Ledger.board)
-    cap_table = _waits(api.Ledger.cap_table)
-    certificate_chain = _waits(api.Ledger.certificate_chain)
-    vesting = _waits(api.Ledger.vesting)
-    reorganisation = _waits(api.Ledger.reorganisation)
-    outturns = _waits(api.Ledger.outturns)
-    negotiations = _waits(api.Ledger.negotiations)
-    offerings = _waits(api.Ledger.offerings)
-    offering = _waits(api.Ledger.offering)
-    campaign = _waits(api.Ledger.campaign)
-    subscriptions = _waits(api.Ledger.subscriptions)
-    check_draw = _waits(api.Ledger.check_draw)
-    vote = _waits(api.Ledger.vote)
-    votes = _waits(api.Ledger.votes)
-    ballots = _waits(api.Ledger.ballots)
-    restrictions = _waits(api.Ledger.restrictions)
-    sale = _waits(api.Ledger.sale)
-    sales = _waits(api.Ledger.sales)
-    books = _waits(api.Ledger.books)
-    book = _waits(api.Ledger.book)
-    depth = _waits(api.Ledger.depth)
-    trading_orders = _waits(api.Ledger.trading_orders)
-    trading_order = _waits(api.Ledger.trading_order)
-    buy = _waits(api.Ledger.buy)
-    sell = _waits(api.Ledger.sell)
-    replace_trading_order = _waits(api.Ledger.replace_trading_order)
-    cancel_trading_order = _waits(api.Ledger.cancel_trading_order)
-    deploy_program = _waits(api.Ledger.deploy_program)
-    call_program = _waits(api.Ledger.call_program)
-    draft_program_call = _waits(api.Ledger.draft_program_call)
-    read_program = _waits(api.Ledger.read_program)
-    trace_program = _waits(api.Ledger.trace_program)
-    trace_program_run = _waits(api.Ledger.trace_program_run)
-    program = _waits(api.Ledger.program)
-    programs = _waits(api.Ledger.programs)
-    program_runs = _waits(api.Ledger.program_runs)
-    program_events = _waits(api.Ledger.program_events)
-    verify_program = _waits(api.Ledger.verify_program)
-    publish_price = _waits(api.Ledger.publish_price)
-    recovery = _waits(api.Ledger.recovery)
-    record_proof = _waits(api.Ledger.record_proof)
-    holdings = _waits(api.Ledger.holdings)
-    operation = _waits(api.Ledger.operation)
-    signing = _waits(api.Ledger.signing)
-    clock_ms = _waits(api.Ledger.clock_ms)
-    names = _waits(api.Ledger.names)
 
     def events(
         self, account: str, *, asset: str = "", after: str | int = "", until: str | int | None = None
@@ -228,12 +176,31 @@ def like(
     return lambda own: update_wrapper(own, init)
 
 
-class Cluster(Blocking[local.Cluster]):
+def like_cluster(kind: type[_T]) -> type[_T]:
+    """Give a class's constructor the signature of ``p2pledger.Cluster``, which is imported on first use."""
+    own = kind.__init__
+
+    def constructor(_: type[_T]) -> object:
+        from p2pledger.cluster import local
+
+        return like(local.Cluster.__init__)(own)
+
+    defer(kind, "__init__", constructor)
+    return kind
+
+
+@like_cluster
+class Cluster(BlockingCluster, Blocking["local.Cluster"]):
     """``p2pledger.Cluster`` for ``with``, with the same arguments; any thread may use it."""
 
-    @like(local.Cluster.__init__)
-    def __init__(self, *arguments: Any, **named: Any) -> None:
-        self._wanted = partial(local.Cluster, *arguments, **named)
+    _wanted: Callable[[], local.Cluster]
+
+    if not TYPE_CHECKING:  # Type checkers see the precise signature in the base class.
+
+        def __init__(self, *arguments: Any, **named: Any) -> None:
+            from p2pledger.cluster import local
+
+            self._wanted = partial(local.Cluster, *arguments, **named)
 
     def start(self) -> Self:
         """Start the cluster without a ``with`` block."""
@@ -276,24 +243,6 @@ class Cluster(Blocking[local.Cluster]):
         """The injected faults in force, one sentence each."""
         return self.inner.faults
 
-    address = _calls(local.Cluster.address)
-    log_path = _calls(local.Cluster.log_path)
-    open_ledger = _waits(local.Cluster.open_ledger)
-    ps = _calls(local.Cluster.ps)
-    kill = _waits(local.Cluster.kill)
-    stop = _waits(local.Cluster.stop)
-    restart = _waits(local.Cluster.restart)
-    advance = _calls(local.Cluster.advance)
-    fast_forward = _waits(local.Cluster.fast_forward)
-    snapshot = _waits(local.Cluster.snapshot)
-    restore = _waits(local.Cluster.restore)
-    cut = _calls(local.Cluster.cut)
-    delay = _calls(local.Cluster.delay)
-    bandwidth = _calls(local.Cluster.bandwidth)
-    skew = _calls(local.Cluster.skew)
-    pause = _calls(local.Cluster.pause)
-    heal = _calls(local.Cluster.heal)
-
 
 def _opens(opening: Callable[_P, AbstractAsyncContextManager[api.Ledger]]) -> Callable[_P, Ledger]:
     """Opens the same, at once."""
@@ -308,39 +257,33 @@ connect = _opens(connecting.connect)
 """``p2pledger.connect`` for ``with``, with the same arguments; or without, until ``close``."""
 
 
-class LinkedLedgers(Blocking[linked.LinkedLedgers]):
+class LinkedLedgers(BlockingLinkedLedgers, Blocking["linked.LinkedLedgers"]):
     """``p2pledger.LinkedLedgers`` for any thread."""
+
+    inner: linked.LinkedLedgers
 
     def __getitem__(self, name: str) -> Ledger:
         return Ledger(self.portal, self.inner[name])
 
-    describe = _waits(linked.LinkedLedgers.describe)
-    propose_link = _waits(linked.LinkedLedgers.propose_link)
-    vote_link = _waits(linked.LinkedLedgers.vote_link)
-    links = _waits(linked.LinkedLedgers.links)
-    terms = _waits(linked.LinkedLedgers.terms)
-    text = _waits(linked.LinkedLedgers.text)
-    earmark = _waits(linked.LinkedLedgers.earmark)
-    draft_earmark = _waits(linked.LinkedLedgers.draft_earmark)
-    refuse = _waits(linked.LinkedLedgers.refuse)
-    status = _waits(linked.LinkedLedgers.status)
-    wait = _waits(linked.LinkedLedgers.wait)
-    finish = _waits(linked.LinkedLedgers.finish)
-    trades = _waits(linked.LinkedLedgers.trades)
-
 
 def connect_linked(*directories: str | Path, member: str = "") -> LinkedLedgers:
     """``p2pledger.connect_linked`` for ``with``, with the same arguments; or without, until ``close``."""
+    from p2pledger.services.relay import linked
+
     return LinkedLedgers()._open(linked.connect_linked(*directories, member=member))
 
 
-class LinkedClusters(Blocking[clusters.LinkedClusters]):
+class LinkedClusters(Blocking["clusters.LinkedClusters"]):
     """``p2pledger.linked_clusters`` for ``with``, with the same arguments; or without, until ``close``.
 
     ``ledgers`` are the connections, and ``clusters`` has both networks by name.
     """
 
+    inner: clusters.LinkedClusters
+
     def __init__(self, **options: Any) -> None:
+        from p2pledger.services.relay import clusters
+
         self._open(clusters.linked_clusters(**options))
         self.directory, self.ledgers = self.inner.directory, LinkedLedgers()
         self.ledgers.portal, self.ledgers.inner = self.portal, self.inner.ledgers

@@ -364,6 +364,7 @@ def first_paragraph(thing: object) -> str:
 
 def methods(kind: type) -> Iterator[tuple[str, Any]]:
     for name in dir(kind):
+        getattr(kind, name, None)  # A feature's method is loaded by its first use.
         member = inspect.getattr_static(kind, name)
         is_member = isinstance(member, (property, classmethod, staticmethod)) or inspect.isfunction(member)
         if is_member and not name.startswith("_") and inspect.getdoc(member):

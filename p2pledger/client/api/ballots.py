@@ -6,18 +6,17 @@ from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from decimal import Decimal
 from functools import partial
-from typing import TYPE_CHECKING
 
+from p2pledger.client.api.ledger_base import LedgerBase
 from p2pledger.client.api.paging import all_pages
+from p2pledger.client.api.queries import Questions, Viewed
 from p2pledger.client.api.references import identifier_named
+from p2pledger.engine.rpc.arguments import checked
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.names import asset_id, asset_text
+from p2pledger.primitives.notation.values import Names
+from p2pledger.primitives.responses.ballots import BallotLine, Ballots, ChoiceLine, HoldersVote, Votes
 from p2pledger.primitives.text.amounts import amount_of
-
-if TYPE_CHECKING:
-    from p2pledger.client.api.queries import Questions, Viewed
-    from p2pledger.primitives.notation.values import Names
-    from p2pledger.primitives.responses.ballots import BallotLine, Ballots, ChoiceLine, HoldersVote, Votes
 
 
 @dataclass(frozen=True, slots=True)
@@ -124,3 +123,26 @@ def ballot_of(line: BallotLine, names: Names) -> Ballot:
 
     held = who(line.holder), who(line.omnibus), asset_text(line.asset), amount_of(line.available, line.decimals)
     return Ballot(*held, who(line.proxy), who(line.cast_by), line.cast_as, _by_choice(line.choices, line.decimals))
+
+
+class BallotCalls(LedgerBase):
+    """The methods of ``Ledger`` for holders' votes."""
+
+    @checked
+    async def vote(self, vote: str | bytes) -> Vote:
+        """Return a holders' vote with its count and result. ``market.call_vote`` calls one."""
+        return vote_of((await self._answered(lambda: vote_named(self.client, vote))).statement)
+
+    @checked
+    async def votes(self, asset: str) -> list[Vote]:
+        """Return the holders' votes in which an asset is a class, the latest record date first."""
+        answer = await self._answered(lambda: votes_of(self.client, asset))
+        return [vote_of(line) for line in answer.statement.lines]
+
+    @checked
+    async def ballots(self, vote: str | bytes, who: str = "") -> list[Ballot]:
+        """Return who voted how; or all votes that a party has as a holder, a customer or a proxy, cast or not."""
+        names = await self._names_again(fresh=True)
+        party = await self._account(who, names) if who else b""
+        answer = await self._answered(lambda: ballots_of(self.client, vote, party))
+        return [ballot_of(line, names) for line in answer.statement.lines]

@@ -4,16 +4,15 @@ from __future__ import annotations
 
 from decimal import Decimal
 from functools import partial
-from typing import TYPE_CHECKING
 
+from p2pledger.client.api.ledger_base import LedgerBase
 from p2pledger.client.api.paging import all_pages
+from p2pledger.client.api.queries import Questions, Viewed
+from p2pledger.engine.rpc.arguments import checked
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.names import asset_id, asset_text
-
-if TYPE_CHECKING:
-    from p2pledger.client.api.queries import Questions, Viewed
-    from p2pledger.primitives.notation.values import Names
-    from p2pledger.primitives.responses.board import PostingLine, Postings
+from p2pledger.primitives.notation.values import Names
+from p2pledger.primitives.responses.board import PostingLine, Postings
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,3 +76,23 @@ def postings_of(answer: Viewed[Postings], names: Names) -> list[Posting]:
         )
         for line in answer.statement.lines
     ]
+
+
+class BoardCalls(LedgerBase):
+    """The methods of ``Ledger`` for the over-the-counter board."""
+
+    @checked
+    async def board(self, security: str = "") -> list[Posting]:
+        """Return the indications and requests on the over-the-counter board that everybody may answer."""
+
+        async def ask() -> list[Posting]:
+            return postings_of(await board_of(self.client, security), await self.names(fresh=True))
+
+        return await self._answered(ask)
+
+    @checked
+    async def negotiations(self, who: str) -> list[Posting]:
+        """Return the open indications, requests and quotes by a party or to it."""
+        names = await self._names_again(fresh=True)
+        party = await self._account(who, names)
+        return postings_of(await self._answered(lambda: negotiations_of(self.client, party)), names)

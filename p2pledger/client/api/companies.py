@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Mapping
 from datetime import date, timedelta
 from decimal import Decimal
-from typing import TYPE_CHECKING
 
+from p2pledger.client.api.cap_table import cap_table_of, chain_of, vesting_of
+from p2pledger.client.api.ledger_base import LedgerBase
+from p2pledger.engine.rpc.arguments import checked
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.names import asset_text
-
-if TYPE_CHECKING:
-    from p2pledger.primitives.notation.values import Names
-    from p2pledger.primitives.responses.cap_table import CapTable, CertificateLine, Vesting
+from p2pledger.primitives.notation.values import Names
+from p2pledger.primitives.responses.cap_table import CapTable, CertificateLine, Vesting
 
 
 @dataclass(frozen=True, slots=True)
@@ -163,3 +163,28 @@ def grant_of(found: Vesting, names: Names) -> Grant:
         tuple((_date(each.day), Decimal(each.quantity)) for each in found.instalments),
         found.awaits,
     )
+
+
+class CompanyCalls(LedgerBase):
+    """The methods of ``Ledger`` for cap tables."""
+
+    @checked
+    async def cap_table(self, company: str) -> Ownership:
+        """Return a company's classes, pools and holders with their certificates. ``services.ocf`` has past dates."""
+        account = await self._account(company, names := await self._names_again(fresh=True))
+        answer = await self._answered(lambda: cap_table_of(self.client, account))
+        return ownership_of(answer.statement, names)
+
+    @checked
+    async def certificate_chain(self, company: str, label: str) -> list[Certificate]:
+        """Return a share certificate with its predecessors and successors, the oldest first."""
+        account = await self._account(company, names := await self._names_again(fresh=True))
+        answer = await self._answered(lambda: chain_of(self.client, account, label))
+        return [certificate_of(line, names) for line in answer.statement.lines]
+
+    @checked
+    async def vesting(self, company: str, grant: str) -> Grant:
+        """Return an option grant with its instalments, and what has vested by today."""
+        account = await self._account(company, names := await self._names_again(fresh=True))
+        answer = await self._answered(lambda: vesting_of(self.client, account, grant))
+        return grant_of(answer.statement, names)

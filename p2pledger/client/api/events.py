@@ -19,13 +19,14 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import field
 from datetime import UTC, datetime
 from decimal import Decimal
-from functools import cache
+from functools import cache, partial
 from math import inf
 from typing import Any, Final, Generic, Self, TypeVar
 
 import trio
 
 from p2pledger.client.api.index import Index, index_of
+from p2pledger.client.api.ledger_base import LedgerBase
 from p2pledger.client.api.queries import Questions
 from p2pledger.engine.network.transport import CannotConnect
 from p2pledger.engine.rpc.connection import ConnectionLost, NodeRefused
@@ -392,3 +393,15 @@ def _operation_named(code: int) -> str:
 def read_entry(schema: type[Any], fields: Sequence[Value]) -> Any:
     """Validate the fields of an entry that an index has sent. A later release may have added some."""
     return reader_of(schema)(Fields(tuple(fields), what="entry", count=max(len(fields), len(form_of(schema)))))
+
+
+class EventCalls(LedgerBase):
+    """The methods of ``Ledger`` for an account's events."""
+
+    def events(self, account: str, *, asset: str = "", after: str | int = "", until: str | int | None = None) -> Events:
+        """Iterate over an account's events in order, including future ones. It needs a node with an index.
+
+        ``after`` is the ``cursor`` of the last processed event, a height, ``now``, or "" for the first block. ``until``
+        is the last height, ``now``, or None for no end. ``asset`` (``CNY@ICBC``) selects the movements of one asset.
+        """
+        return Events(self.client, partial(self._names_with, account), account, asset, after, until)

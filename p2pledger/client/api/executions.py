@@ -12,9 +12,11 @@ from __future__ import annotations
 from collections.abc import Callable
 from decimal import Decimal
 from fractions import Fraction
+from functools import partial
 
 from p2pledger.client.api.events import Event, Stream, read_entry
 from p2pledger.client.api.index import Index
+from p2pledger.client.api.ledger_base import LedgerBase
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.trading import Side, TimeInForce
 from p2pledger.primitives.reasons import Reason
@@ -129,3 +131,11 @@ def execution_of(
         Reason(entry.reason).title if entry.reason else "", entry.rule if entry.reason else "",
         Decimal(price_text(average)),
     )  # fmt: skip
+
+
+class ExecutionCalls(LedgerBase):
+    """The methods of ``Ledger`` for executions."""
+
+    def executions(self, account: str, *, after: str | int = "", until: str | int | None = None) -> Executions:
+        """Like ``events``, for the executions of an account's trading orders, and of all orders in a venue's books."""
+        return Executions(self.client, partial(self._names_with, account), account, "", after, until)

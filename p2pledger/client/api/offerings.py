@@ -6,20 +6,19 @@ from dataclasses import replace
 from decimal import Decimal
 from functools import partial
 from hashlib import sha256
-from typing import TYPE_CHECKING
 
 from p2pledger.client.api.book_names import account_of
+from p2pledger.client.api.ledger_base import LedgerBase
 from p2pledger.client.api.paging import all_pages
+from p2pledger.client.api.queries import Questions, Viewed
 from p2pledger.client.api.references import identifier_named
+from p2pledger.engine.rpc.arguments import checked
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.allotment import draw, draw_seed
 from p2pledger.primitives.names import asset_id, asset_text
 from p2pledger.primitives.notation.values import Names
-
-if TYPE_CHECKING:
-    from p2pledger.client.api.queries import Questions, Viewed
-    from p2pledger.primitives.responses import offerings as lines
+from p2pledger.primitives.responses import offerings as lines
 
 
 @dataclass(frozen=True, slots=True)
@@ -196,3 +195,38 @@ def subscription_of(line: lines.SubscriptionLine, names: Names) -> Subscription:
         line.verdict,
         Decimal(line.withheld),
     )
+
+
+class OfferingCalls(LedgerBase):
+    """The methods of ``Ledger`` for offerings and campaigns."""
+
+    @checked
+    async def offerings(self, security: str = "") -> list[Offering]:
+        """Return the offerings and campaigns, the latest close first. ``market.subscribe`` subscribes to one."""
+        answer, names = await self._answered(lambda: offerings_of(self.client, security)), await self.names()
+        return [offering_of(line, names) for line in answer.statement.lines]
+
+    @checked
+    async def offering(self, offering: str | bytes) -> Offering:
+        """Return the terms and results of an offering or a campaign."""
+        answer = await self._answered(lambda: offering_named(self.client, offering))
+        return offering_of(answer.statement, await self.names())
+
+    @checked
+    async def campaign(self, campaign: str | bytes) -> Campaign:
+        """Return a campaign with its money and milestones."""
+        answer = await self._answered(lambda: campaign_named(self.client, campaign))
+        return campaign_of(answer.statement, await self.names())
+
+    @checked
+    async def subscriptions(self, offering: str | bytes = "", who: str = "") -> list[Subscription]:
+        """Return an offering's subscriptions; or a party's, to that offering or to all that are running."""
+        names = await self._names_again(fresh=True)
+        party = (await self._account(who, names)).hex() if who else ""
+        answer = await self._answered(lambda: subscriptions_of(self.client, names, offering, party))
+        return [subscription_of(line, names) for line in answer.statement.lines]
+
+    @checked
+    async def check_draw(self, offering: str | bytes) -> CheckedDraw:
+        """Repeat a finished lottery on this machine, and compare it with the ledger's result."""
+        return await self._answered(lambda: checked_draw(self.client, offering))

@@ -14,9 +14,12 @@ from functools import partial
 from p2pledger.client.api.client import Client, Outcome
 from p2pledger.client.api.drafts import Draft, aligned, operation_rows
 from p2pledger.client.api.expiry import duration_ms
+from p2pledger.client.api.ledger_base import LedgerBase
 from p2pledger.client.api.paging import all_pages
 from p2pledger.client.api.program_files import with_terms
+from p2pledger.client.api.references import identifier_named
 from p2pledger.client.api.signing import keys_for
+from p2pledger.engine.rpc.arguments import checked
 from p2pledger.primitives.chain.transactions import Operation, decode_operation
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput, PeerFault
@@ -221,3 +224,56 @@ def _deadline_ms(deadline: str | timedelta, now_ms: int) -> int:
         why = str(error)
     hint = "Write a duration such as 30m, 8h or 3d, or a time such as 2026-03-02T17:00+08:00"
     raise InvalidInput(f"{text[:80]!r} is not a deadline", why=why, hint=hint, code="bad_field")
+
+
+class PostedDraftCalls(LedgerBase):
+    """The methods of ``Ledger`` for posted drafts."""
+
+    @checked
+    async def post(
+        self, draft: Draft, *, by: str, deadline: str | timedelta = "24h", sign: bool = True, timeout_s: float = 60.0
+    ) -> PostedDraft:
+        """Post an unsigned draft on the ledger.
+
+        With ``sign``, ``by`` also signs it if it needs this account and others.
+
+        ``deadline`` is a duration (``30m``, ``8h``, ``3d``) or a time with its offset. Posting a draft again returns
+        the first one while that is open or executed. Raises ``Refused``.
+        """
+        drafts, account = await self._posted(by, timeout_s)
+        return await drafts.post(draft, account, deadline, self._now_ms, sign=sign)
+
+    @checked
+    async def drafts(self, who: str, *, ended: bool = False) -> list[PostedDraft]:
+        """Return the open drafts that a party has posted or is asked to sign; with ``ended``, also the others."""
+        drafts, account = await self._posted(who)
+        return await self._answered(lambda: drafts.of(account, ended=ended))
+
+    @checked
+    async def posted(self, draft: str | bytes) -> PostedDraft:
+        """Return the posted draft with this ``id`` or unique prefix."""
+        drafts = PostedDrafts(self.client, (), await self._names_again(fresh=True))
+        identifier = await self._draft_id(draft)
+        return await self._answered(lambda: drafts.get(identifier))
+
+    @checked
+    async def sign_posted(self, draft: str | bytes, *, by: str, timeout_s: float = 60.0) -> PostedDraft:
+        """Sign a posted draft. The last signature executes it, and signing again has no effect.
+
+        Raises ``Refused`` if the ledger refuses its operations. The draft then stays open, without this signature.
+        """
+        drafts, account = await self._posted(by, timeout_s)
+        return await drafts.sign(await self._draft_id(draft), account)
+
+    @checked
+    async def decline(self, draft: str | bytes, *, by: str, reason: str = "", timeout_s: float = 60.0) -> PostedDraft:
+        """End a posted draft for everybody. Raises ``Refused`` if it has been executed or has expired."""
+        drafts, account = await self._posted(by, timeout_s)
+        return await drafts.decline(await self._draft_id(draft), account, reason)
+
+    async def _draft_id(self, draft: str | bytes) -> bytes:
+        return await self._answered(lambda: identifier_named(self.client, "draft", draft))
+
+    async def _posted(self, who: str, timeout_s: float = 60.0) -> tuple[PostedDrafts, bytes]:
+        names = await self._answered(lambda: self.names(fresh=True), timeout_s)
+        return PostedDrafts(self.client, self._keypairs, names, timeout_s), await self._account(who, names)

@@ -5,17 +5,16 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from decimal import Decimal
 from functools import partial
-from typing import TYPE_CHECKING
 
+from p2pledger.client.api.ledger_base import LedgerBase
 from p2pledger.client.api.paging import all_pages
+from p2pledger.client.api.queries import Questions, Viewed
 from p2pledger.client.api.references import identifier_named
+from p2pledger.engine.rpc.arguments import checked
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.names import asset_text
-
-if TYPE_CHECKING:
-    from p2pledger.client.api.queries import Questions, Viewed
-    from p2pledger.primitives.notation.values import Names
-    from p2pledger.primitives.responses.reorganisations import AssetAmount, OutturnLine, Outturns, ReorganisationStatus
+from p2pledger.primitives.notation.values import Names
+from p2pledger.primitives.responses.reorganisations import AssetAmount, OutturnLine, Outturns, ReorganisationStatus
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,3 +90,20 @@ def outturn_of(line: OutturnLine, names: Names) -> ExpectedOutturn:
         Decimal(line.units),
         _amounts(line.receives),
     )
+
+
+class ReorganisationCalls(LedgerBase):
+    """The methods of ``Ledger`` for reorganisations."""
+
+    @checked
+    async def reorganisation(self, action: str) -> Reorganisation:
+        """Return a split, merger, tender or the like. ``market.announce_reorganisation`` announces one."""
+        answer = await self._answered(lambda: reorganisation_named(self.client, action))
+        return reorganisation_of(answer.statement, await self._names_again(fresh=True))
+
+    @checked
+    async def outturns(self, who: str) -> list[ExpectedOutturn]:
+        """Return a party's elections, and what announced reorganisations would bring it."""
+        party = await self._account(who, names := await self._names_again(fresh=True))
+        answer = await self._answered(lambda: outturns_of(self.client, party))
+        return [outturn_of(line, names) for line in answer.statement.lines]

@@ -4,18 +4,17 @@ from __future__ import annotations
 
 from decimal import Decimal
 from functools import partial
-from typing import TYPE_CHECKING
 
+from p2pledger.client.api.ledger_base import LedgerBase
 from p2pledger.client.api.paging import all_pages
+from p2pledger.client.api.queries import Questions, Viewed
 from p2pledger.client.api.references import identifier_named
+from p2pledger.engine.rpc.arguments import checked
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.names import asset_id, asset_text
+from p2pledger.primitives.notation.values import Names
+from p2pledger.primitives.responses.restrictions import Restrictions, SaleLine, Sales
 from p2pledger.primitives.text.amounts import amount_of
-
-if TYPE_CHECKING:
-    from p2pledger.client.api.queries import Questions, Viewed
-    from p2pledger.primitives.notation.values import Names
-    from p2pledger.primitives.responses.restrictions import Restrictions, SaleLine, Sales
 
 
 @dataclass(frozen=True, slots=True)
@@ -133,3 +132,27 @@ def sale_of(line: SaleLine, names: Names) -> Sale:
         line.deadline_ms,
         line.action.hex(),
     )
+
+
+class RestrictionCalls(LedgerBase):
+    """The methods of ``Ledger`` for transfer restrictions."""
+
+    @checked
+    async def restrictions(self, asset: str) -> ShareRestrictions:
+        """Return the transfer restrictions of a share. ``market.restrict_transfers`` sets them."""
+        answer = await self._answered(lambda: self.client.restrictions(asset_id(asset)))
+        return restrictions_of(answer.statement, await self._names_again(fresh=True))
+
+    @checked
+    async def sale(self, sale: str | bytes) -> Sale:
+        """Return a sale of restricted shares, or a drag-along. ``market.offer_sale`` and ``propose_drag`` make them."""
+        answer = await self._answered(lambda: sale_named(self.client, sale))
+        return sale_of(answer.statement, await self._names_again(fresh=True))
+
+    @checked
+    async def sales(self, who: str) -> list[Sale]:
+        """Return the open sales and drag-alongs by a party, to it, or on which it may have a right."""
+        names = await self._names_again(fresh=True)
+        party = await self._account(who, names)
+        answer = await self._answered(lambda: sales_of(self.client, party))
+        return [sale_of(line, names) for line in answer.statement.lines]

@@ -2,23 +2,24 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from contextlib import suppress
-from dataclasses import field, fields
+from dataclasses import astuple, field, fields, replace
 from decimal import Decimal
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import Any, TypeVar
 
 import trio
 
-from p2pledger.client.api.book_names import book_name
+from p2pledger.client.api.book_names import book_name, book_named, books_of, trading_order_named, trading_orders_of
+from p2pledger.client.api.ledger_base import LedgerBase, Written
 from p2pledger.client.api.outcomes import Outcome
+from p2pledger.client.api.queries import Questions
+from p2pledger.engine.rpc.arguments import checked
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
+from p2pledger.primitives.notation.values import Names
+from p2pledger.primitives.responses.trading import MAX_LEVELS, BookDepth, BookLine, TradingOrderLine
 from p2pledger.primitives.text.display import plain_of
-
-if TYPE_CHECKING:
-    from p2pledger.client.api.queries import Questions
-    from p2pledger.primitives.notation.values import Names
-    from p2pledger.primitives.responses.trading import BookDepth, BookLine, TradingOrderLine
 
 _T = TypeVar("_T")
 
@@ -191,3 +192,140 @@ async def order_after(client: Questions, identifier: bytes, timeout_s: float = 2
     with trio.move_on_after(timeout_s), suppress(P2PLedgerError):
         return (await client.trading_order(identifier)).statement
     return None
+
+
+class TradingCalls(LedgerBase):
+    """The methods of ``Ledger`` for order books."""
+
+    @checked
+    async def books(self, *, venue: str = "", security: str = "", symbol: str = "") -> list[Book]:
+        """Return the order books that pass the filters. ``market.set_book`` lists a security in a new one."""
+        names = await self._names_with(venue, fresh=True)
+        answer = await self._answered(lambda: books_of(self.client, names, venue, security, symbol))
+        return [book_of(line, names) for line in answer.statement.lines]
+
+    @checked
+    async def book(self, book: str) -> Book:
+        """Return an order book by ``SYMBOL@VENUE``, or by a symbol that only one venue has."""
+
+        async def ask(names: Names) -> Book:
+            return book_of(await book_named(self.client, names, book), names)
+
+        return await self._answered(lambda: self._with_names(ask))
+
+    @checked
+    async def depth(self, book: str, *, levels: int = 10) -> Depth:
+        """Return up to 1,000 price levels of each side of a book, and in a call its indicative price."""
+
+        async def ask(names: Names) -> Depth:
+            identifier = (await book_named(self.client, names, book)).book
+            return depth_of((await self.client.book(identifier, levels=levels)).statement, names)
+
+        if levels > MAX_LEVELS:
+            raise InvalidInput(f"a depth has at most {MAX_LEVELS:,} levels", code="usage")
+        return await self._answered(lambda: self._with_names(ask))
+
+    @checked
+    async def trading_orders(self, who: str = "", *, book: str = "") -> list[TradingOrder]:
+        """Return a party's open trading orders, or those in one book. Without ``who``, a venue gets all in its book."""
+        names = await self._names_with(who, fresh=True)
+        answer = await self._answered(lambda: trading_orders_of(self.client, names, who, book))
+        return [order_of(line, names) for line in answer.statement.lines]
+
+    @checked
+    async def trading_order(self, order: str | bytes, *, by: str = "") -> TradingOrder:
+        """Return a trading order by its ``id`` or a prefix, or an open one of ``by`` by its own reference."""
+
+        async def ask(names: Names) -> TradingOrder:
+            account = await self._account(by, names) if by else b""
+            identifier = await trading_order_named(self.client, names, order, account)
+            return order_of((await self.client.trading_order(identifier)).statement, names)
+
+        return await self._answered(lambda: self._with_names(ask))
+
+    @checked
+    async def buy(
+        self,
+        /,
+        who: str,
+        book: str,
+        quantity: str | int | Decimal,
+        *,
+        price: str | int | Decimal | None = None,
+        market: bool = False,
+        time_in_force: str = "",
+        once: str = "",
+        timeout_s: float = 60.0,
+        **fields: Written,
+    ) -> OrderOutcome:
+        """Enter a bid at the limit ``price``, or a ``market`` order that it caps. The outcome has the ``order``.
+
+        ``time_in_force`` is day, gtc, ioc or fok. ``fields`` are the others of ``enter_trading_order``, such as
+        ``reference`` and ``expires_ms``.
+        """
+        terms = order_terms(price, market, time_in_force, **fields)
+        return await self._ordered(
+            {**terms, "by": who, "book": book, "side": "buy", "quantity": quantity}, once, timeout_s
+        )
+
+    @checked
+    async def sell(
+        self,
+        /,
+        who: str,
+        book: str,
+        quantity: str | int | Decimal,
+        *,
+        price: str | int | Decimal | None = None,
+        market: bool = False,
+        time_in_force: str = "",
+        once: str = "",
+        timeout_s: float = 60.0,
+        **fields: Written,
+    ) -> OrderOutcome:
+        """Enter an ask, with the arguments of ``buy``."""
+        terms = order_terms(price, market, time_in_force, **fields)
+        return await self._ordered(
+            {**terms, "by": who, "book": book, "side": "sell", "quantity": quantity}, once, timeout_s
+        )
+
+    @checked
+    async def replace_trading_order(
+        self,
+        order: str | bytes,
+        *,
+        by: str = "",
+        quantity: str | int | Decimal | None = None,
+        price: str | int | Decimal | None = None,
+        time_in_force: str = "",
+        expires_ms: str | int | None = None,
+        reference: str = "",
+        once: str = "",
+        timeout_s: float = 60.0,
+    ) -> OrderOutcome:
+        """Replace a trading order, keeping the terms that are not given. ``quantity`` includes what has filled."""
+        terms = replacement_terms(order, by, quantity, price, time_in_force, expires_ms, reference)
+        return await self._ordered(terms, once, timeout_s)
+
+    @checked
+    async def cancel_trading_order(
+        self, order: str | bytes, *, by: str = "", once: str = "", timeout_s: float = 60.0
+    ) -> OrderOutcome:
+        """Cancel the rest of a trading order, named as in ``trading_order``. ``by`` may be the book's venue."""
+
+        async def ask(names: Names) -> bytes:
+            return await trading_order_named(self.client, names, order, await self._account(by, names) if by else b"")
+
+        identifier = await self._answered(lambda: self._with_names(ask), timeout_s)
+        fields: dict[str, Written] = {"order": identifier.hex(), **({"by": by} if by else {})}
+        outcome = await self.all_of([("cancel_trading_order", fields)], once=once, timeout_s=timeout_s)
+        return await self._with_order(outcome, identifier)
+
+    async def _ordered(self, fields: Mapping[str, Written], once: str, timeout_s: float) -> OrderOutcome:
+        outcome = await self.all_of([("enter_trading_order", fields)], once=once, timeout_s=timeout_s)
+        return await self._with_order(outcome, bytes.fromhex(outcome.made))
+
+    async def _with_order(self, outcome: Outcome, identifier: bytes) -> OrderOutcome:
+        line = await order_after(self.client, identifier) if outcome.ok else None
+        order = None if line is None else order_of(line, self._names or Names())
+        return replace(OrderOutcome(*astuple(outcome)), order=order)

@@ -6,24 +6,16 @@ docs/reference/protocol/queries.md). Amounts are in smallest units, times in mil
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from functools import cache
-from typing import Annotated, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Annotated
 
-from p2pledger.primitives.chain.capacity import Capacity
-from p2pledger.primitives.codec import Fields, decode, encode
+from p2pledger._moved import moved_names
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.primitives.errors import PeerFault
-from p2pledger.primitives.responses.credit import Limits
-from p2pledger.primitives.responses.evidence import EvidenceList
-from p2pledger.primitives.responses.fails import FailRules, Penalties
-from p2pledger.primitives.responses.governance import Proposals, ProposalStatement, Rulebook
-from p2pledger.primitives.responses.keys import DraftLine, DraftList, Recovery
-from p2pledger.primitives.responses.netting import NettingRecord
-from p2pledger.primitives.responses.repos import Repos
-from p2pledger.primitives.schema.forms import form_of, function_of, reader_of, since
+from p2pledger.primitives.responses.directory import Directory, DirectoryLine, KeeperLine, Readers, Signers
+from p2pledger.primitives.responses.packing import MAX_RESPONSE_BYTES, pack, unpack
+from p2pledger.primitives.schema.forms import since
 
 __all__ = [
+    "MAX_RESPONSE_BYTES",
     "ActionLine",
     "Actions",
     "Beneficiaries",
@@ -61,7 +53,6 @@ __all__ = [
     "Readers",
     "ReasonLine",
     "ReasonList",
-    "Record",
     "Settled",
     "SettledLine",
     "ShareLine",
@@ -78,31 +69,6 @@ __all__ = [
     "pack",
     "unpack",
 ]
-
-MAX_RESPONSE_BYTES: Final = 1_048_576
-_T = TypeVar("_T")
-
-
-def pack(statement: object) -> bytes:
-    """Return the canonical bytes of a response."""
-    kind: Any = type(statement)
-    return _packer(kind)(statement)
-
-
-@cache
-def _packer(kind: Any) -> Callable[[object], bytes]:
-    packer: Callable[[object], bytes] = function_of(kind, "lambda self: _encode((1, {written}))", _encode=encode)
-    return packer
-
-
-def unpack(kind: type[_T], data: bytes) -> _T:
-    """Decode a response of this kind. PeerFault for any other bytes."""
-    values = decode(data, limit_bytes=MAX_RESPONSE_BYTES, what=kind.__name__)
-    if type(values) is not tuple or not values or values[0] != 1:
-        raise PeerFault(f"{kind.__name__} is not an array of version 1", code="malformed")
-    read: _T = reader_of(kind)(Fields(values[1:], what=kind.__name__, count=len(form_of(kind))))
-    return read
-
 
 # --- positions --------------------------------------------------------------------------------------------------------
 
@@ -665,88 +631,5 @@ class Contracts:
     lines: tuple[ContractLine, ...]
 
 
-# --- for programs -----------------------------------------------------------------------------------------------------
-
-
-@dataclass(frozen=True, slots=True)
-class DirectoryLine:
-    account: bytes
-    name: str
-    roles: tuple[str, ...]
-    lei: str
-    country: str
-    owner: bytes
-    """The account's owner; the account itself if it is a party."""
-
-
-@dataclass(frozen=True, slots=True)
-class Directory:
-    """Parties and the accounts that were registered for them."""
-
-    lines: tuple[DirectoryLine, ...]
-    next: bytes
-
-
-@dataclass(frozen=True, slots=True)
-class Signers:
-    """The accounts that must sign some operations in the current state."""
-
-    accounts: tuple[bytes, ...]
-
-
-@dataclass(frozen=True, slots=True)
-class KeeperLine:
-    account: bytes
-    name: str
-    wants_closed: bool
-
-
-@dataclass(frozen=True, slots=True)
-class Readers:
-    """Whether a network is open or closed to readers. More than half of the register keepers can close it."""
-
-    is_closed: bool
-    keepers: tuple[KeeperLine, ...]
-    all_because: str
-    """Why the reader may read everything; empty if it may not."""
-
-
-Record = (
-    Positions
-    | Capacity
-    | Investor
-    | Beneficiaries
-    | InstructionStatement
-    | InstructionList
-    | Forecast
-    | DraftLine
-    | DraftList
-    | Recovery
-    | Tasks
-    | MoneySupply
-    | VenueReport
-    | OrderList
-    | Decision
-    | Directory
-    | Signers
-    | Shortages
-    | ReasonList
-    | InstructionReasons
-    | OrderRecords
-    | Breaks
-    | EvidenceList
-    | Limits
-    | Proposals
-    | ProposalStatement
-    | Rulebook
-    | FailRules
-    | Penalties
-    | Settled
-    | Readers
-    | Actions
-    | Income
-    | NettingRecord
-    | Repos
-    | Contracts
-)
-"""The response of any view."""
+if not TYPE_CHECKING:
+    __getattr__ = moved_names(__name__)

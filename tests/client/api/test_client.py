@@ -4,7 +4,6 @@ import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Sequence
 from contextlib import asynccontextmanager
 from functools import partial
-from inspect import iscoroutinefunction
 from pathlib import Path
 from typing import Any
 
@@ -31,6 +30,7 @@ from p2pledger.engine.network.certificates import NodeCertificate
 from p2pledger.engine.network.effects import VALIDATOR, Event, Received
 from p2pledger.engine.network.handshake import LocalEnd
 from p2pledger.engine.network.transport import Sessions
+from p2pledger.engine.rpc.failover import Failover
 from p2pledger.market.proofs.holding_proof import check_holding
 from p2pledger.primitives.chain.messages import (
     Answer,
@@ -256,7 +256,8 @@ async def test_a_wrong_argument_is_refused_by_its_name_and_ends_no_session(tmp_p
         await open_books(client, GENESIS)
         counters = client.counters
         everything: list[Any] = ["bank", 3.5, None, True, -1, b"short", bytes(2_000_000), 2**70, ["x"], {"a": 1}]
-        asked = [name for name, thing in vars(Questions).items() if iscoroutinefunction(thing) and name[0] != "_"]
+        asked = [name for name in set(dir(Questions)) - set(dir(Failover)) if name[0] != "_"]
+        assert {"holdings", "vote"} <= set(asked)
         for wrong in everything:
             for name in {*asked, "submit", "submit_and_wait"} - {"status", "head", "forks", "supply", "money_supply"}:
                 with pytest.raises((InvalidInput, TypeError)):

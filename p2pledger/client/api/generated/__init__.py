@@ -1,0 +1,1 @@
+"""The tables of methods that ``make forms`` writes (tests/client/generate.py)."""

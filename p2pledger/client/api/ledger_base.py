@@ -1,0 +1,432 @@
+"""The part of ``Ledger`` that every feature builds on: names, signing, transfers, trades and holdings."""
+
+from __future__ import annotations
+
+import logging
+import os
+import time
+from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping, Sequence
+from dataclasses import replace
+from decimal import Decimal
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final, TypeVar
+
+import trio
+
+from p2pledger.client.api.client import Client, ConnectionLost, Outcome, TimedOut
+from p2pledger.client.api.expiry import with_expiry
+from p2pledger.client.api.market import Market
+from p2pledger.client.api.names import imitated_accounts, named_nodes
+from p2pledger.client.api.paging import all_pages
+from p2pledger.client.api.references import TYPED, completed, record_named, with_accounts
+from p2pledger.client.api.signing import keys_for
+from p2pledger.client.api.wallets import Deal, OpenWallet, Wallet, trade_sides
+from p2pledger.client.api.zones import with_offsets
+from p2pledger.engine.rpc.arguments import checked
+from p2pledger.engine.rpc.staleness import preparing
+from p2pledger.primitives.chain.transactions import Operation
+from p2pledger.primitives.codec import encode
+from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.keys import Keypair
+from p2pledger.primitives.names import asset_id, asset_text
+from p2pledger.primitives.notation.operations import operation_of
+from p2pledger.primitives.notation.values import Names, field_value
+from p2pledger.primitives.policies import Policy
+from p2pledger.primitives.schema.fields import Account
+from p2pledger.primitives.text.amounts import IN_SMALLEST_UNITS, amount_of, units_of
+from p2pledger.primitives.text.display import html_table
+
+if TYPE_CHECKING:
+    from p2pledger.client.api.drafts import Draft
+
+_T = TypeVar("_T")
+_PAGE: Final = 1_000
+_TRADE: Final = "trade"
+"""Two transfers in one transaction, beside the operations of the ledger."""
+_OF_A_TRADE: Final = ("seller", "buyer", "security", "quantity", "price")
+_UNKNOWN: Final = ("unknown_account", "unknown_asset", "bad_field", "no_key")
+"""Errors that newer names or key files may resolve. An unknown name in a list or policy makes a ``bad_field``."""
+
+Written = str | int | bool | Decimal | Sequence[Any] | Mapping[str, Any] | None
+"""A value as people write it. None omits a field."""
+
+
+class Holdings(dict[str, Decimal]):
+    """An account's free amounts, by asset."""
+
+    def _repr_html_(self) -> str:
+        return html_table([(asset, f"{amount:,f}") for asset, amount in self.items()])
+
+
+class LedgerBase:
+    """The base of each feature's calls. ``make forms`` adds the methods of its subclasses to ``Ledger``."""
+
+    def __init__(
+        self,
+        client: Client,
+        keypairs: Iterable[Keypair],
+        ahead_ms: Callable[[], int] | None = None,
+        *,
+        key_files: Callable[[], Mapping[str, Keypair]] = dict,
+        open_wallet: OpenWallet | None = None,
+    ) -> None:
+        self._open_wallet = open_wallet
+        self._key_files = key_files
+        self._ahead_ms = ahead_ms or (lambda: 0)
+        self.client = client
+        self._keypairs = tuple(keypairs)
+        self._names: Names | None = None
+        self._names_since = 0
+
+    @property
+    def market(self) -> Market[Coroutine[Any, Any, Outcome]]:
+        """Every operation as a method: ``await ledger.market.instruct(by="broker-1", ...)``."""
+        return Market(self.do)
+
+    @checked
+    async def transfer(
+        self,
+        source: str,
+        target: str,
+        asset: str,
+        amount: str | int | Decimal,
+        *,
+        once: str = "",
+        timeout_s: float = 60.0,
+        confidential: bool = False,
+    ) -> Outcome:
+        """Transfer an amount of an asset (``CNY@ICBC``) from one account to another.
+
+        ``confidential`` pays from the source's notes, to a ticket that the target has lodged.
+        """
+        if confidential:
+            wallet, (named, units) = await self._wallet(source), await self._units(asset, amount)
+            return await wallet.transfer(await self._party(target), named, units, once=once, timeout_s=timeout_s)
+        given = {"source": source, "target": target, "asset": asset, "amount": amount}
+        return await self.all_of([("transfer", given)], once=once, timeout_s=timeout_s)
+
+    @checked
+    async def trade(
+        self,
+        seller: str,
+        buyer: str,
+        security: str,
+        quantity: str | int | Decimal,
+        *,
+        price: str,
+        once: str = "",
+        timeout_s: float = 60.0,
+        confidential: bool = False,
+    ) -> Outcome:
+        """Settle a delivery versus payment atomically. ``price`` is the total, such as ``5012.50 CNY@ICBC``.
+
+        ``confidential`` settles in notes. Each party makes the same call with its own key, and waits for the other.
+        """
+        given = {"seller": seller, "buyer": buyer, "security": security, "quantity": quantity, "price": price}
+        if confidential:
+            legs = [await self._units(str(leg["asset"]), leg["amount"]) for _, leg in _legs(given)]
+            deal = Deal(await self._party(seller), await self._party(buyer), *legs[0], *legs[1])
+            return await trade_sides([await self._wallet(seller), await self._wallet(buyer)], deal, once, timeout_s)
+        return await self.all_of([(_TRADE, given)], once=once, timeout_s=timeout_s)
+
+    @checked
+    async def enter_pool(
+        self, who: str, asset: str, amount: str | int | Decimal, *, once: str = "", timeout_s: float = 60.0
+    ) -> Outcome:
+        """Turn free units into confidential notes. The account and the amount of this step are public."""
+        wallet = await self._wallet(who)
+        return await wallet.enter(*await self._units(asset, amount), once=once, timeout_s=timeout_s)
+
+    @checked
+    async def leave_pool(
+        self, who: str, asset: str, amount: str | int | Decimal, *, once: str = "", timeout_s: float = 60.0
+    ) -> Outcome:
+        """Turn confidential notes into free units. The account and the amount of this step are public."""
+        wallet = await self._wallet(who)
+        return await wallet.leave(*await self._units(asset, amount), once=once, timeout_s=timeout_s)
+
+    @checked
+    async def lodge_tickets(self, who: str, asset: str, *, timeout_s: float = 60.0) -> None:
+        """Let others pay a party confidentially in the assets of this one's keeper. Its own payments do that too."""
+        await (await self._wallet(who)).lodge(asset_id(asset), timeout_s=timeout_s)
+
+    @checked
+    async def withdraw_notes(self, who: str, asset: str, *, timeout_s: float = 60.0) -> list[Outcome]:
+        """Open a party's unfrozen notes in public and pay them out, without the keeper. Each note has an outcome."""
+        return await (await self._wallet(who)).withdraw(asset_id(asset), timeout_s=timeout_s)
+
+    async def _party(self, who: str) -> bytes:
+        return await self._answered(lambda: self._with_names(partial(self._account, who)))
+
+    async def _wallet(self, who: str) -> Wallet:
+        if self._open_wallet is None:
+            raise InvalidInput("this ledger has no wallet", hint="Open it with p2pledger.connect", code="usage")
+        return self._open_wallet(self.client, await self._party(who), self._keypairs)
+
+    async def _units(self, asset: str, amount: Written) -> tuple[bytes, int]:
+        """Convert an amount without asking the node about its asset."""
+        named, names = asset_id(asset), await self._names_again(fresh=False)
+        if named not in names.decimals and named not in (names := await self._names_again(fresh=True)).decimals:
+            raise InvalidInput(f"there is no asset {asset}", code="unknown_asset")
+        return named, units_of(str(plain_value("amount", amount)), names.decimals[named], asset)
+
+    @checked
+    async def do(self, operation: str, /, *, once: str = "", timeout_s: float = 60.0, **fields: Written) -> Outcome:
+        """Execute one operation by its name and fields. ``trade`` is accepted too, with that method's arguments."""
+        return await self.all_of([(operation, fields)], once=once, timeout_s=timeout_s)
+
+    @checked
+    async def all_of(
+        self, operations: Sequence[tuple[str, Mapping[str, Written]]], *, once: str = "", timeout_s: float = 60.0
+    ) -> Outcome:
+        """Execute several operations atomically. ``once`` is an idempotency key, as in ``Client.transact``."""
+
+        async def prepare() -> tuple[list[Operation], bytes, list[Keypair]]:
+            made = await self._made(operations)
+            if self.client.has_signed(once):
+                return made, bytes(32), []  # What it refers to may be gone since: nobody can say who signs it now.
+            return made, *await self._with_names(lambda names: signed_by(self.client, made, self._keypairs, names))
+
+        with preparing():
+            made, payer, keypairs = await self._answered(prepare, timeout_s)
+        return await self.client.transact(made, payer, keypairs, timeout_s=timeout_s, once=once)
+
+    async def _account(self, who: str, names: Names) -> bytes:
+        names = await self._answered(lambda: with_accounts(self.client, names, who))
+        return bytes(field_value(Account("account"), who, names))
+
+    @property
+    def _now_ms(self) -> int:
+        return time.time_ns() // 1_000_000 + self._ahead_ms()
+
+    async def _made(self, operations: Sequence[tuple[str, Mapping[str, Written]]]) -> list[Operation]:
+        spoken: list[tuple[str, Mapping[str, Written]]] = []
+        if not operations:
+            raise InvalidInput("there is no operation", hint="Name one, such as ('transfer', {...})", code="usage")
+        for name, fields in operations:
+            spoken += _legs(fields) if name == _TRADE else [(name, fields)]
+        return [await self.operation(name, **fields) for name, fields in spoken]
+
+    async def operation(self, name: str, /, **fields: Written) -> Operation:
+        """Build an operation for ``client.transact``. Raises InvalidInput, naming the wrong field."""
+        plain = {field: plain_value(field, value) for field, value in fields.items() if value is not None}
+        now_ms = self._now_ms
+        plain, _ = with_offsets(name, with_expiry(plain, now_ms), now_ms)
+        return await self._with_names(lambda names: self._operation(name, plain, names))
+
+    async def signing(self, operations: Sequence[Operation], *, payer: str = "") -> tuple[bytes, list[Keypair]]:
+        """Return the fee payer and the local keys for ``client.transact``. Raises InvalidInput ``no_key``.
+
+        ``payer`` signs too. By default the first required signer pays.
+        """
+
+        async def ask(names: Names) -> tuple[bytes, list[Keypair]]:
+            accounts: tuple[bytes, ...] = (await self._account(payer, names),) if payer else ()
+            if operations or not payer:
+                accounts += await _signers(self.client, operations, may_be_none=bool(payer))
+            return accounts[0], await keys_for(self.client, accounts, self._keypairs, names)
+
+        return await self._answered(lambda: self._with_names(ask))
+
+    async def clock_ms(self) -> int:
+        """Return this machine's Unix time, plus the time by which a development cluster's clocks were advanced."""
+        return self._now_ms
+
+    async def _with_names(self, work: Callable[[Names], Awaitable[_T]]) -> _T:
+        """Run ``work`` with the cached names, and once more with fresh ones if it lacks a name or a key."""
+        try:
+            return await work(await self.names())
+        except InvalidInput as error:
+            if error.code not in _UNKNOWN:
+                raise
+        return await work(await self.names(fresh=True))
+
+    async def _operation(self, name: str, plain: Mapping[str, Any], names: Names) -> Operation:
+        plain, names = await completed(self.client, names, name, plain)
+        return operation_of(name, plain, replace(names, say=_warn_of_amounts), os.urandom(16))
+
+    @checked
+    async def holdings(self, who: str, *, at: str | int = "", confidential: bool = False) -> Holdings:
+        """Return an account's free amounts, by asset.
+
+        ``at`` selects an earlier state: a height, a time (``2026-03-02T17:00+08:00``), or the end of a date. That needs
+        a node with an index (``--index``). ``confidential`` returns the unfrozen notes, and needs the owner's key.
+        """
+        if confidential:
+            if at != "":
+                raise InvalidInput("confidential holdings are known only for the present", code="usage")
+            lines = await self._answered((await self._wallet(who)).balances)
+            return Holdings({asset_text(line.asset): amount_of(line.free, line.decimals) for line in lines})
+
+        async def ask(names: Names) -> Holdings:
+            account = await self._account(who, names)
+            if at == "":
+                found = (await self.client.holdings(account)).lines
+            else:
+                async with self.client.at(at) as past:
+                    found = (await past.holdings(account)).lines
+            if any(line.asset not in names.decimals for line in found):
+                names = await self.names(fresh=True)
+            free = {line.asset: Decimal(line.free).scaleb(-names.decimals[line.asset]) for line in found}
+            return Holdings({asset_text(asset): amount for asset, amount in free.items()})
+
+        return await self._answered(lambda: self._with_names(ask))
+
+    async def record_proof(self, name: str | bytes) -> bytes:
+        """Return the file that proves a retired record. ``p2pledger.check_record`` verifies it and returns its rows.
+
+        ``name`` is the identifier of any record, a unique prefix, or an instruction's reference. It needs an index.
+        """
+
+        async def ask() -> bytes:
+            return await self.client.record_proof(await record_named(self.client, await self.names(), name))
+
+        return await self._answered(ask)
+
+    async def _names_with(self, account: str, fresh: bool) -> Names:
+        known = await self._names_again(fresh)
+        return await self._answered(lambda: with_accounts(self.client, known, account))
+
+    async def _names_again(self, fresh: bool) -> Names:
+        return await self._answered(lambda: self.names(fresh=fresh))
+
+    async def _answered(self, ask: Callable[[], Awaitable[_T]], timeout_s: float = 60.0) -> _T:
+        """What ``ask`` finds out. Where the session is lost, a node that answers is asked again."""
+        self.client.check_loop()
+        with trio.move_on_after(timeout_s):
+            while True:
+                try:
+                    return await ask()
+                except ConnectionLost:
+                    await self.client.reconnect()
+        hint = "Try again: nothing was sent"
+        raise TimedOut(f"no node answered within {timeout_s:g} s", why=self.client.why_late, hint=hint)
+
+    async def names(self, *, fresh: bool = False) -> Names:
+        """Return the resolver for parties, nodes, keys and decimals. It is cached unless ``fresh``."""
+        if self._names is None or fresh or self._names_since != self.client.times_restored:
+            self._names_since = self.client.times_restored
+            files = self._key_files()
+            known = {keypair.public_key: keypair for keypair in (*files.values(), *self._keypairs)}
+            self._keypairs = tuple(known.values())  # A key that is known already may have been unlocked.
+            keys = {name: keypair.public_key for name, keypair in files.items()}
+            self._names = replace(await all_names(self.client), keys=keys)
+        return self._names
+
+
+def _legs(fields: Mapping[str, Written]) -> list[tuple[str, Mapping[str, Written]]]:
+    """The two transfers of a trade."""
+    for name in [*fields, *_OF_A_TRADE]:
+        if name in fields and name in _OF_A_TRADE:
+            continue
+        what = f"there is no field {name!r}" if name in fields else f"field {name} is missing"
+        hint = f"It has {', '.join(_OF_A_TRADE)}"
+        raise InvalidInput(what, where=_TRADE, hint=hint, code="unknown_field" if name in fields else "missing_field")
+    seller, buyer, security, quantity, price = (fields[name] for name in _OF_A_TRADE)
+    amount, _, money = str(price).strip().rpartition(" ")
+    if not amount or "@" not in money:
+        hint = "Write the amount and the money, such as '5012.50 CNY@ICBC'"
+        raise InvalidInput(f"{price!r} is not a price", hint=hint, code="bad_field")
+    return [
+        ("transfer", {"source": seller, "target": buyer, "asset": security, "amount": quantity}),
+        ("transfer", {"source": buyer, "target": seller, "asset": money, "amount": amount}),
+    ]
+
+
+async def drafted(
+    client: Client, operations: Sequence[Operation], names: Names, *, payer: bytes = b"", max_fee: int | None = None
+) -> Draft:
+    """Return a draft of operations for all required signers. Without ``payer``, the first one pays the fee."""
+    from p2pledger.client.api.drafts import Draft
+    from p2pledger.client.api.program_files import with_terms
+
+    accounts: tuple[bytes, ...] = (payer,) if payer else ()
+    accounts += await _signers(client, operations, may_be_none=bool(payer))
+    window = client.genesis.parameters.replay_window
+    transaction = await client.draft(operations, accounts[0], max_fee=max_fee, valid_heights=window)
+    asked = {one: Policy.decode((await client.party(one)).policy) for one in dict.fromkeys(accounts)}
+    return Draft(transaction, asked, names=await with_terms(client, names, operations))
+
+
+def _warn_of_amounts(note: str) -> None:
+    """Log that a plain integer counted smallest units. Unlike ``warnings``, a log cannot stop a released program."""
+    if IN_SMALLEST_UNITS in note:
+        logging.getLogger("p2pledger").warning("%s", note)
+
+
+def plain_value(name: str, value: Any) -> Any:
+    """As ``operation_of`` takes it: numbers as people write them, not as smallest units."""
+    match value:
+        case float():
+            why = "a float is not exact"
+            raise InvalidInput(
+                f"field {name} is {value!r}", why=why, hint="Use a string or a Decimal", code="bad_field"
+            )
+        case bool() | str() | bytes():
+            return value
+        case int() | Decimal():
+            return f"{value:f}" if isinstance(value, Decimal) else str(value)
+        case Mapping():
+            return {key: plain_value(f"{name}.{key}", inner) for key, inner in value.items()}
+        case Sequence():
+            return [plain_value(name, inner) for inner in value]
+    raise InvalidInput(f"field {name} is {value!r}", hint="Use a string, an int or a Decimal", code="bad_field")
+
+
+async def all_names(client: Client) -> Names:
+    """Return the resolver for all parties, nodes and assets. Founders keep the names that the genesis gives them."""
+    founders = {member.name: member.account for member in client.genesis.members}
+    accounts = {**await named_accounts(client), **founders}
+    nodes, imitated = await named_nodes(client), await imitated_accounts(client, accounts)
+    names = Names(accounts, await all_decimals(client), nodes=nodes, imitated=imitated)
+    return await with_accounts(client, names, TYPED.get())
+
+
+async def named_accounts(client: Client) -> dict[str, bytes]:
+    """Return the accounts of all parties by name. Of two with the same name, the first counts."""
+    accounts: dict[str, bytes] = {}
+    for line in (await all_pages(client.directory)).statement.lines:
+        if line.name:
+            accounts.setdefault(line.name, line.account)
+    return accounts
+
+
+async def all_decimals(client: Client) -> dict[bytes, int]:
+    """Return the decimals of every asset."""
+    known: dict[bytes, int] = {}
+    after = b""
+    while True:
+        lines = (await client.assets(after=after, limit=_PAGE)).lines
+        known.update({line.asset: line.decimals for line in lines})
+        if len(lines) < _PAGE:
+            return known
+        after = lines[-1].asset
+
+
+async def signed_by(
+    client: Client, operations: Sequence[Operation], keypairs: Iterable[Keypair], names: Names
+) -> tuple[bytes, list[Keypair]]:
+    """Return the fee payer and the required keys. Raises InvalidInput ``no_key`` if one is missing."""
+    accounts = await _signers(client, operations)
+    return accounts[0], await keys_for(client, accounts, keypairs, names)
+
+
+async def _signers(client: Client, operations: Sequence[Operation], *, may_be_none: bool = False) -> tuple[bytes, ...]:
+    """The accounts that have to sign, as the state is now."""
+    accounts = (await client.signers([encode(operation.values()) for operation in operations])).statement.accounts
+    if not accounts and not may_be_none:
+        raise no_signers(operations)
+    return tuple(accounts)
+
+
+def no_signers(operations: Sequence[Operation] = ()) -> InvalidInput:
+    """Return the error for operations of which no signer is known."""
+    from p2pledger.primitives.market.escrow import FulfilEscrow
+
+    if operations and all(isinstance(each, FulfilEscrow) for each in operations):
+        hint = "As 'signers', name those of the escrow who sign. If it has none, name any account of yours"
+        return InvalidInput("nobody is named to sign the fulfilment", hint=hint, code="no_signers")
+    hint = "Check the operation's identifiers and assets"
+    if len(operations) == 1 and (grant := getattr(operations[0], "grant", "")):
+        return InvalidInput(f"the share class has no grant {grant}", hint=hint, code="no_signers")
+    return InvalidInput("the operation refers to a record that does not exist", hint=hint, code="no_signers")

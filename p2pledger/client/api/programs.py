@@ -1,0 +1,198 @@
+"""The methods of ``Ledger`` for programs, and the prices that they read."""
+
+from __future__ import annotations
+
+import os
+from contextlib import suppress
+from decimal import Decimal
+from functools import partial
+from hashlib import sha256
+from typing import Any
+
+from p2pledger.client.api import program_calls, program_history
+from p2pledger.client.api.client import Outcome
+from p2pledger.client.api.drafts import Draft
+from p2pledger.client.api.ledger_base import LedgerBase, drafted, plain_value, signed_by
+from p2pledger.client.api.program_files import OpenedProgram, open_program, program_named, programs_of
+from p2pledger.client.api.program_results import Program, ProgramOutcome, Run, Simulation, Verification
+from p2pledger.client.api.references import with_accounts
+from p2pledger.client.programs.values import Arguments
+from p2pledger.client.programs.values import Event as ProgramEvent
+from p2pledger.engine.rpc.arguments import checked
+from p2pledger.engine.rpc.staleness import preparing
+from p2pledger.primitives.market.programs import DEFAULT_GAS, MAX_GAS
+from p2pledger.primitives.notation.values import Names
+from p2pledger.primitives.text.dates import DAY_MS, day_text
+from p2pledger.primitives.text.typed_text import plain_number
+
+
+class ProgramCalls(LedgerBase):
+    @checked
+    async def deploy_program(
+        self,
+        who: str,
+        source: program_calls.Source,
+        arguments: Arguments = (),
+        *,
+        allow: program_calls.Allow = (),
+        name: str = "",
+        slots: int = 1_024,
+        once: str = "",
+        timeout_s: float = 60.0,
+    ) -> ProgramOutcome:
+        """Compile a Vyper file, deploy it, and publish its source and ABI. The outcome's ``made`` is the program.
+
+        ``allow`` is the most that the constructor may take, such as ``100.00 CNY@ICBC``. ``name`` is by default the
+        file's. Raises InvalidInput ``compile_error`` or ``missing_extra``.
+        """
+        compiled, names = await program_calls.compiled_of(source), await self._names_with(who, fresh=True)
+        # A repeated deployment must name the same program.
+        salt = sha256(once.encode()).digest()[:16] if once else os.urandom(16)
+        terms: dict[str, Any] = {"name": name, "slots": slots, "salt": salt}
+        prepared = program_calls.prepare_deployment(names, self._now_ms, who, compiled, arguments, allow, **terms)
+        return await self._run(prepared, once, timeout_s)
+
+    @checked
+    async def call_program(
+        self,
+        who: str,
+        program: str | bytes,
+        function: str,
+        arguments: Arguments = (),
+        *,
+        allow: program_calls.Allow = (),
+        gas: int = DEFAULT_GAS,
+        once: str = "",
+        timeout_s: float = 60.0,
+    ) -> ProgramOutcome:
+        """Call a program, by its identifier or ``NAME@DEPLOYER``. It can take from ``who`` only what ``allow`` states.
+
+        ``arguments`` are a dict or a list of names, decimal amounts and the like (docs/reference/programs.md).
+        """
+        prepared = await self._call(who, program, function, arguments, allow, gas, self.client.has_signed(once))
+        return await self._run(prepared, once, timeout_s)
+
+    @checked
+    async def draft_program_call(
+        self,
+        who: str,
+        program: str | bytes,
+        function: str,
+        arguments: Arguments = (),
+        *,
+        allow: program_calls.Allow = (),
+        gas: int = DEFAULT_GAS,
+    ) -> Draft:
+        """Like ``call_program``, but return an unsigned draft. Its text has the call, and what that may take."""
+        operation = (await self._call(who, program, function, arguments, allow, gas)).operation
+        return await self._answered(lambda: self._with_names(partial(drafted, self.client, [operation])))
+
+    @checked
+    async def read_program(
+        self, program: str | bytes, function: str, arguments: Arguments = (), *, who: str = ""
+    ) -> Any:
+        """Return the result of a view function, called by ``who`` or by nobody. Raises ``ProgramFailed``."""
+        prepared = await self._call(who, program, function, arguments, (), MAX_GAS)
+        return await self._answered(lambda: program_calls.read(self.client, prepared))
+
+    @checked
+    async def trace_program(
+        self,
+        who: str,
+        program: str | bytes,
+        function: str,
+        arguments: Arguments = (),
+        *,
+        allow: program_calls.Allow = (),
+        gas: int = DEFAULT_GAS,
+    ) -> Simulation:
+        """Return what a call would do now, with its payments and source lines. Nothing is signed or sent."""
+        prepared = await self._call(who, program, function, arguments, allow, gas)
+        return await self._answered(lambda: program_calls.simulation_of(self.client, prepared, traces=True))
+
+    @checked
+    async def trace_program_run(self, program: str | bytes, run: str) -> Simulation:
+        """Trace a past run, by the ``id`` from ``program_runs``. It needs a node with an index."""
+        opened = await self._opened(program, "")
+        return await self._answered(lambda: program_history.traced_run(self.client, opened, run))
+
+    @checked
+    async def program(self, program: str | bytes, *, who: str = "") -> Program:
+        """Return a program with its functions, its source and its state, as the caller ``who`` sees that."""
+        opened, caller = await self._opened(program, who), await self._caller(who)
+        return await self._answered(lambda: program_calls.described(self.client, opened, caller))
+
+    @checked
+    async def programs(self, who: str = "") -> list[Program]:
+        """Return a party's programs, or all that may be read, the newest first."""
+        names = await self._names_with(who, fresh=True)
+        answer = await self._answered(lambda: programs_of(self.client, names, who))
+        return [program_calls.program_of(line, names) for line in answer.statement.lines]
+
+    @checked
+    async def program_runs(self, program: str | bytes, *, who: str = "", since: int = 0) -> list[Run]:
+        """Return a program's runs from a height on, failed ones too; or only those of ``who``. It needs an index."""
+        opened, caller = await self._opened(program, who), await self._caller(who)
+        return await self._answered(lambda: program_history.runs_of(self.client, opened, caller, since))
+
+    @checked
+    async def program_events(self, program: str | bytes, *, who: str = "", since: int = 0) -> list[ProgramEvent]:
+        """Return the events of these runs, the oldest first."""
+        return [event for run in await self.program_runs(program, who=who, since=since) for event in run.events]
+
+    @checked
+    async def verify_program(self, program: str | bytes, source: str | os.PathLike[str] = "") -> Verification:
+        """Compile the published source, or a file, and compare it with the deployed code and the published ABI."""
+        names = await self._names_again(fresh=True)
+        line = await self._answered(lambda: program_named(self.client, names, program))
+        return await self._answered(lambda: program_calls.verified(self.client, names, line, source), 180.0)
+
+    @checked
+    async def publish_price(self, who: str, name: str, price: str | int | Decimal, *, day: str = "") -> Outcome:
+        """Publish the price of one unit, or a rate, for a date (by default today in UTC). Contracts can read it."""
+        value = plain_value("price", price)
+        with suppress(ValueError):  # The ledger takes only the shortest form, and refuses what is no number.
+            value = plain_number(str(value))
+            value = value.rstrip("0").rstrip(".") if "." in value else value
+        return await self.do(
+            "publish_value", by=who, name=name, value=value, day=day or day_text(self._now_ms // DAY_MS)
+        )
+
+    async def _caller(self, who: str) -> bytes:
+        return await self._account(who, await self.names()) if who else b""
+
+    async def _opened(self, program: str | bytes, who: str) -> OpenedProgram:
+        async def ask() -> OpenedProgram:
+            names = await self.names(fresh=True)
+            line = await program_named(self.client, names, program)
+            return await open_program(self.client, names, line, self._now_ms, await self._caller(who))
+
+        return await self._answered(ask)
+
+    async def _call(
+        self,
+        who: str,
+        program: str | bytes,
+        function: str,
+        arguments: Arguments,
+        allow: program_calls.Allow,
+        gas: int,
+        is_repeated: bool = False,
+    ) -> program_calls.Prepared:
+        async def prepare(names: Names) -> program_calls.Prepared:
+            names, terms = await with_accounts(self.client, names, who), (program, function, arguments, allow, gas)
+            return await program_calls.prepare_call(self.client, names, self._now_ms, who, *terms, is_repeated)
+
+        return await self._answered(lambda: self._with_names(prepare))
+
+    async def _run(self, prepared: program_calls.Prepared, once: str, timeout_s: float) -> ProgramOutcome:
+        first, *later = prepared.transactions(self.client.genesis.parameters.max_transaction_bytes)
+        with preparing():
+            sign = partial(signed_by, self.client, first[:1])
+            payer, keys = await self._answered(lambda: self._with_names(lambda names: sign(self._keypairs, names)))
+            expected = await self._answered(lambda: program_calls.forecast(self.client, prepared))
+        outcome = await self.client.transact(first, payer, keys, timeout_s=timeout_s, once=once)
+        for number, files in enumerate(later if outcome.ok else ()):
+            key = once and f"{once} file {number}"
+            (await self.client.transact(files, payer, keys, timeout_s=timeout_s, once=key)).check()
+        return await self._answered(lambda: program_calls.outcome_of(self.client, prepared, outcome, expected))

@@ -1,0 +1,63 @@
+"""The methods of ``Ledger`` for drafts, which collect signatures outside the ledger, and key recovery."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+
+import trio
+
+from p2pledger.client.api.client import Outcome
+from p2pledger.client.api.drafts import Draft
+from p2pledger.client.api.ledger_base import LedgerBase, Written, drafted
+from p2pledger.engine.rpc.arguments import checked
+from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.responses.keys import Recovery
+
+
+class SignatureCalls(LedgerBase):
+    @checked
+    async def draft(self, operation: str, /, **fields: Written) -> Draft:
+        """Like ``do``, but return an unsigned draft with the longest validity that the network allows."""
+        return await self.draft_of([(operation, fields)])
+
+    @checked
+    async def draft_of(self, operations: Sequence[tuple[str, Mapping[str, Written]]]) -> Draft:
+        """Like ``all_of``, but return an unsigned draft."""
+
+        async def make() -> Draft:
+            return await drafted(self.client, await self._made(operations), await self.names())
+
+        return await self._answered(make)
+
+    @checked
+    async def sign(self, draft: Draft) -> Draft:
+        """Sign a draft with the local keys that it requires. Read its text first.
+
+        Raises InvalidInput ``wrong_network``, ``expired``, or ``no_key`` if it requires none of them.
+        """
+        status = await self._answered(self.client.status)
+        draft.check(self.client.genesis.network_id, status.final_height)
+        await self._names_again(fresh=True)  # It also reads the key files.
+        wanted = {key for policy in draft.asked.values() for key, _ in policy.keys}
+        signing = [keypair for keypair in self._keypairs if keypair.public_key in wanted]
+        if not signing:
+            raise InvalidInput("the draft needs none of the local keys", code="no_key")
+        if any(keypair.is_external for keypair in signing):
+            return await trio.to_thread.run_sync(draft.sign, *signing)
+        return draft.sign(*signing)
+
+    @checked
+    async def submit(self, draft: Draft, *, timeout_s: float = 60.0) -> Outcome:
+        """Submit a fully signed draft, and return its outcome. Submitting any copy again returns the same outcome.
+
+        Raises InvalidInput ``unsigned``, naming the missing signers, or the errors of ``Client.submit_and_wait``.
+        """
+        draft.check(self.client.genesis.network_id)
+        [outcome] = await self.client.submit_and_wait([draft.signed], timeout_s=timeout_s)
+        return outcome
+
+    @checked
+    async def recovery(self, who: str) -> Recovery:
+        """Return an account's keys, guardians and latest recovery."""
+        account = await self._account(who, await self._names_again(fresh=True))
+        return (await self._answered(lambda: self.client.recovery(account))).statement

@@ -1,0 +1,46 @@
+"""Requests a view of the market: one consistent read of the final state."""
+
+from __future__ import annotations
+
+from typing import Generic, TypeVar
+
+from p2pledger.engine.rpc.arguments import checked
+from p2pledger.engine.rpc.queries import NodeQueries
+from p2pledger.primitives.codec import Value
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.responses.packing import unpack
+from p2pledger.primitives.responses.queries import ViewAnswer
+from p2pledger.primitives.text.display import html_of
+
+_T = TypeVar("_T")
+
+
+@dataclass(frozen=True, slots=True)
+class Viewed(Generic[_T]):
+    """A view's response for the state after the block of ``height``, with that state's root.
+
+    ``time_ms`` is the block's time if an earlier state was requested.
+    """
+
+    height: int
+    state_root: bytes
+    statement: _T
+    time_ms: int = 0
+
+    def _repr_html_(self) -> str:
+        return f"{html_of(self.statement)}<p>at height {self.height:,}</p>"
+
+
+class Views(NodeQueries):
+    """The base of each subject's views. ``make forms`` adds the methods of its subclasses to ``Questions``."""
+
+    @checked
+    async def view(self, kind: type[_T], name: str, *arguments: Value) -> Viewed[_T]:
+        """Return the response of the view ``name``, decoded as ``kind``. Raises RequestFailed with the node's code.
+
+        A node computes one view at a time for each client, so concurrent calls wait for each other.
+        """
+        self.check_loop()
+        async with self._viewing:
+            answer = await self._reply(ViewAnswer, "view", name, arguments)
+        return Viewed(answer.height, answer.state_root, unpack(kind, answer.statement))

@@ -1,0 +1,20 @@
+"""The views of the over-the-counter board."""
+
+from __future__ import annotations
+
+from p2pledger.client.api.views.base import Viewed, Views
+from p2pledger.engine.rpc.arguments import checked
+from p2pledger.primitives.responses.board import Postings
+from p2pledger.primitives.schema.field_types import Account, AssetName
+
+
+class BoardViews(Views):
+    @checked
+    async def board(self, security: AssetName = b"", *, after: bytes = b"") -> Viewed[Postings]:
+        """The indications and requests that everybody may answer, or those of one security, in pages of up to 250."""
+        return await self.view(Postings, "board", security, after)
+
+    @checked
+    async def negotiations(self, party: Account, *, after: bytes = b"") -> Viewed[Postings]:
+        """The open indications, requests and quotes by a party or to it, in pages of up to 250."""
+        return await self.view(Postings, "negotiations", party, after)

@@ -1,0 +1,44 @@
+"""The views of limits, and pre-trade checks."""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Sequence
+
+from p2pledger.client.api.views.base import Viewed, Views
+from p2pledger.engine.rpc.arguments import checked
+from p2pledger.engine.rpc.connection import RequestFailed
+from p2pledger.primitives.responses.credit import MOST_CHECKS, ChecksAnswer, Limits
+from p2pledger.primitives.schema.field_types import Account, AssetName
+
+
+class CreditViews(Views):
+    async def check_trades(
+        self, venue: Account, accounts: Sequence[Account], assets: Sequence[AssetName], amounts: Sequence[int]
+    ) -> ChecksAnswer:
+        """Pre-trade checks: whether each account can deliver this amount at a venue. Nothing is reserved.
+
+        The three columns have the same length, 1 to 256. Amounts are in smallest units. The checks are independent.
+        """
+        try:
+            count = len(accounts)
+            columns = b"".join(accounts), b"".join(assets), struct.pack(f">{count}Q", *amounts)
+            fits = {len(venue), *map(len, accounts)} == {32} and set(map(len, assets)) == {16} and len(assets) == count
+        except (TypeError, struct.error):
+            fits = False
+        if not fits or count > MOST_CHECKS:
+            raise RequestFailed(
+                "check_trades cannot use these arguments",
+                why=f"it takes a venue and three columns of the same length, 1 to {MOST_CHECKS}",
+                hint="Accounts have 32 bytes and assets 16; amounts are integers from 0 to 2^64 - 1",
+                code="bad_arguments",
+            )
+        answer = await self._reply(ChecksAnswer, "check", venue, *columns)
+        if (len(answer.verdicts), len(answer.amounts)) != (count, 8 * count):
+            raise self._broken(f"{count} checks were answered with columns of another length")
+        return answer
+
+    @checked
+    async def limits(self, party: Account = b"", *, after: bytes = b"") -> Viewed[Limits]:
+        """Limits and committed positions that a party has or has granted, or all: a page of up to 1,000."""
+        return await self.view(Limits, "limits", party, after)

@@ -1,0 +1,127 @@
+"""The views of positions, tasks and other lists that are returned whole, however many pages they take."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Any, Final, TypeVar, cast
+
+from p2pledger.client.api.views.base import Viewed, Views
+from p2pledger.engine.rpc.arguments import checked
+from p2pledger.engine.rpc.connection import RequestFailed
+from p2pledger.primitives.codec import Value
+from p2pledger.primitives.errors import PeerFault
+from p2pledger.primitives.responses.netting import Losses
+from p2pledger.primitives.responses.pages import (
+    ActionsPage,
+    BeneficiariesPage,
+    BreaksPage,
+    ContractsPage,
+    IncomePage,
+    InvestorPage,
+    LossesPage,
+    PositionsPage,
+    TasksPage,
+    joined,
+)
+from p2pledger.primitives.responses.views import (
+    Actions,
+    Beneficiaries,
+    Breaks,
+    Contracts,
+    Income,
+    Investor,
+    Positions,
+    Tasks,
+)
+from p2pledger.primitives.schema.field_types import Account, AssetName, Reference
+
+_T = TypeVar("_T")
+_CUT_LISTS: Final = ("actions", "breaks", "contracts", "income")
+"""The released views that end after ``_CUT_LINES`` lines."""
+_CUT_LINES: Final = 1_000
+
+
+class JoinedViews(Views):
+    async def _joined(self, kind: type[_T], page: type[Any], name: str, *arguments: Value) -> Viewed[_T]:
+        """Return one reply if it holds the whole list, else all pages, with the height of the last one."""
+        first: Viewed[Any] | None = None
+        try:
+            ask = self._contracts(name, *arguments) if kind is Contracts else self.view(kind, name, *arguments)
+            first = cast("Viewed[Any]", await ask)
+            if name not in _CUT_LISTS or len(first.statement.lines) < _CUT_LINES:
+                return first
+        except RequestFailed as refusal:
+            if refusal.code != "too_large":
+                raise
+        try:
+            answer = await self.view(page, f"{name}_page", *arguments, b"")
+        except RequestFailed as refusal:
+            if refusal.code != "unknown_view" or first is None:
+                raise
+            return first  # Nodes of earlier releases have no pages.
+        pages, after = [answer.statement], b""
+        while answer.statement.next:
+            if answer.statement.next <= after:
+                raise PeerFault(f"the cursor of the view {name}_page does not advance", code="malformed")
+            after = answer.statement.next
+            answer = await self.view(page, f"{name}_page", *arguments, after)
+            pages.append(answer.statement)
+        return replace(answer, statement=joined(kind, pages))
+
+    @checked
+    async def positions(self, subject: Account) -> Viewed[Positions]:
+        """The holdings of an account, or of all of a party's, by bucket, with the regulatory orders on them."""
+        return await self._joined(Positions, PositionsPage, "positions", subject)
+
+    @checked
+    async def investor(self, reader: Account, party: Account) -> Viewed[Investor]:
+        """An investor's holdings in all registers. ``reader`` is an entitled account of this client."""
+        return await self._joined(Investor, InvestorPage, "investor", reader, party)
+
+    @checked
+    async def beneficiaries(self, reader: Account, account: Account, asset: AssetName) -> Viewed[Beneficiaries]:
+        """The beneficiaries of an omnibus holding, for entitled readers."""
+        return await self._joined(Beneficiaries, BeneficiariesPage, "look_through", reader, account, asset)
+
+    @checked
+    async def tasks(self, party: Account) -> Viewed[Tasks]:
+        """A party's pending affirmations, holds and payments, with their deadlines."""
+        return await self._joined(Tasks, TasksPage, "tasks", party)
+
+    @checked
+    async def breaks(self, asset: AssetName = b"", *, with_closed: bool = False) -> Viewed[Breaks]:
+        """Mirrors (one or all) that disagree with their external registers; ``with_closed`` adds resolved breaks."""
+        return await self._joined(Breaks, BreaksPage, "breaks", asset, with_closed)
+
+    @checked
+    async def actions(self, asset: AssetName) -> Viewed[Actions]:
+        """An asset's corporate actions, with their payments, dates and next step."""
+        return await self._joined(Actions, ActionsPage, "actions", asset)
+
+    @checked
+    async def income(self, party: Account) -> Viewed[Income]:
+        """A party's entitlements from corporate actions that are announced but not yet paid."""
+        return await self._joined(Income, IncomePage, "income", party)
+
+    @checked
+    async def losses(self, market: str, member: Account) -> Viewed[Losses]:
+        """The claims on a defaulted member, and the amounts that its cover paid."""
+        return await self._joined(Losses, LossesPage, "losses", market, member)
+
+    @checked
+    async def contracts(self, party: Account) -> Viewed[Contracts]:
+        """The contracts of a party's accounts that have not ended, the next to be due first."""
+        return await self._joined(Contracts, ContractsPage, "contracts", party)
+
+    @checked
+    async def contract(self, contract: Reference) -> Viewed[Contracts]:
+        """One contract, ended or not."""
+        return await self._contracts("contract", contract)
+
+    async def _contracts(self, name: str, *arguments: Value) -> Viewed[Contracts]:
+        try:
+            return await self.view(Contracts, f"{name}_with_progress", *arguments)
+        except RequestFailed as refusal:
+            if refusal.code != "unknown_view":
+                raise
+        return await self.view(Contracts, name, *arguments)  # Nodes of earlier releases have only this view.

@@ -1,0 +1,20 @@
+"""The views of reorganisations."""
+
+from __future__ import annotations
+
+from p2pledger.client.api.views.base import Viewed, Views
+from p2pledger.engine.rpc.arguments import checked
+from p2pledger.primitives.responses.reorganisations import Outturns, ReorganisationStatus
+from p2pledger.primitives.schema.field_types import Account, Reference
+
+
+class ReorganisationViews(Views):
+    @checked
+    async def reorganisation(self, action: Reference) -> Viewed[ReorganisationStatus]:
+        """A split, merger, tender or other reorganisation: its options, elections, funding and progress."""
+        return await self.view(ReorganisationStatus, "reorganisation", action)
+
+    @checked
+    async def outturns(self, party: Account, *, after: bytes = b"") -> Viewed[Outturns]:
+        """A party's elections, and what announced reorganisations would bring it, in pages of up to 1,000."""
+        return await self.view(Outturns, "outturns", party, after)

@@ -1,0 +1,20 @@
+"""The views of repos and pledges."""
+
+from __future__ import annotations
+
+from p2pledger.client.api.views.base import Viewed, Views
+from p2pledger.engine.rpc.arguments import checked
+from p2pledger.primitives.responses.repos import Repos
+from p2pledger.primitives.schema.field_types import Account, Reference
+
+
+class RepoViews(Views):
+    @checked
+    async def repos(self, party: Account, *, after: bytes = b"") -> Viewed[Repos]:
+        """A page of a party's master agreements with their open repos; ``after`` is ``more`` of the page before."""
+        return await self.view(Repos, "repos", party, after)
+
+    @checked
+    async def repo(self, repo: Reference) -> Viewed[Repos]:
+        """One repo or pledge, ended or not, with its master agreement."""
+        return await self.view(Repos, "repo", repo)

@@ -1,0 +1,25 @@
+"""The views of transfer restrictions and sales."""
+
+from __future__ import annotations
+
+from p2pledger.client.api.views.base import Viewed, Views
+from p2pledger.engine.rpc.arguments import checked
+from p2pledger.primitives.responses.restrictions import Restrictions, SaleLine, Sales
+from p2pledger.primitives.schema.field_types import Account, AssetName, Reference
+
+
+class RestrictionViews(Views):
+    @checked
+    async def restrictions(self, asset: AssetName) -> Viewed[Restrictions]:
+        """The transfer restrictions of a share."""
+        return await self.view(Restrictions, "restrictions", asset)
+
+    @checked
+    async def sale(self, sale: Reference) -> Viewed[SaleLine]:
+        """A sale of restricted shares, or a drag-along."""
+        return await self.view(SaleLine, "sale", sale)
+
+    @checked
+    async def sales(self, party: Account, *, after: bytes = b"") -> Viewed[Sales]:
+        """The open sales by a party, to it, or on which it may have a right, in pages of up to 250."""
+        return await self.view(Sales, "sales", party, after)
