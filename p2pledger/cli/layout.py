@@ -2,6 +2,8 @@
 
 The command of a ledger operation is not listed: the operation declares its path, and ``members_of`` adds it to its
 group. A former spelling is released: it stays in the table and keeps working.
+
+The hints that point to the commands of a feature stand here too, so that a command is renamed or removed in one file.
 """
 
 from __future__ import annotations
@@ -463,6 +465,79 @@ SECTIONS: Final = {
 
 ROOT: Final = _group("p2pledger", "", *(entry for section in SECTIONS.values() for entry in section))
 
+
+AFTER_REFUSAL: Final = {
+    "expired": "Send it again: a signed transaction is valid only for a window of heights",
+    "duplicate": "It was executed before; 'p2pledger tx show' shows the outcome",
+    "fee_too_low": "Allow more with --max-fee",
+    "unauthorised": "Omit --sign, so that all required signers sign, or name all of them",
+    "insufficient_free": "'p2pledger account positions' shows the free units, and the encumbrances of the rest",
+    "unknown_account": "Give the name of a party, or 12 to 64 hexadecimal digits of an account",
+    "not_permitted": "'p2pledger party permissions explain' shows every rule that was evaluated",
+    "stake_needed": "First stake a tenth as much on a running node ('p2pledger network stake add'), and wait",
+    "not_matched": "'p2pledger instruction show' shows who has not affirmed; 'p2pledger instruction affirm' does it",
+    "on_hold": "'p2pledger instruction show' shows who holds it; 'p2pledger instruction hold --on off' releases it",
+    "unknown_instruction": "'p2pledger instruction list' shows them all",
+    "irrevocable": "Enter an opposite trade to reverse it; only two regulators can stop it",
+    "bad_part": "'p2pledger instruction show' gives the open quantity; both sides need 'instruction allow-partial'",
+    "late": "Choose a later settlement date",
+    "too_early": "It settles automatically when it is due",
+    "stale_attestation": "The attestor must attest the deposits again: 'p2pledger money attest'",
+    "above_attestation": "'p2pledger money supply' shows the circulating and the attested amount",
+    "short_reserves": "It stays queued unless its payer cancels it; 'p2pledger money supply' shows the reserves",
+    "not_in_force": "'p2pledger network rules show' shows the rules in force; a quorum activates later ones",
+    "order_stops": "'p2pledger account orders list' shows the orders; an affected party may appeal",
+    "market_stopped": "'p2pledger account orders list' shows until when; any party may appeal",
+    "last_signature": "'p2pledger draft sign ID WHO' signs and executes it",
+    "bad_recovery": "'p2pledger account recovery show' shows the guardians and any pending recovery",
+    "second_approver": "Name two parties of role regulator, who both sign",
+    "identifier_used": "It was entered before, so do not send it again. A new record needs another --salt",
+    "before_window": "Check with 'p2pledger instruction show' whether it has settled; if not, agree a later trade date",
+    "bad_isin": "Check it for a typing error. 'p2pledger captable isin' makes one up for a private company",
+    "no_share_class": "The issuer makes a security a share class with 'p2pledger captable class'",
+    "not_exercisable": "'p2pledger captable grants' shows the exercisable options",
+    "above_authorised": "'p2pledger captable show' shows what is left; 'captable class' and 'pool' raise the limits",
+    "transfer_restricted": "'p2pledger company restrictions show' shows the terms; 'company sale offer' starts a sale",
+    "not_restricted": "A share without restrictions is sold like any security, such as with 'p2pledger tx trade'",
+    "wrong_sale_phase": "'p2pledger company sale show' shows who decides now",
+    "bad_subscription": "'p2pledger company offering show' shows the lot, the cap and the range of bids",
+    "bad_milestone": "'p2pledger company campaign show' shows the milestones, and the SHA-256 hash of each report",
+    "bad_ballot": "Vote for, against, abstain or for a candidate; 'p2pledger company ballot ballots' shows your votes",
+    "bad_election": "'p2pledger asset action show' shows the asset and the options",
+    "venue_off": "The asset's depository enables a venue with 'p2pledger market venue enable'",
+    "book_closed": "'p2pledger book show' shows the book's phase",
+    "off_limits": "'p2pledger book show' shows the price limits",
+    "not_filled": "'p2pledger book show' shows the depth; --ioc takes a partial fill",
+    "trading_order_ended": "'p2pledger book order' shows how it ended",
+    "retired": "Nothing can change it any more; 'p2pledger proof record' shows how it ended",
+}
+"""The next step after a refusal, by reason. Other reasons refer to the operation's reference."""
+
+ABOUT_TASKS: Final = {
+    "cover": "an instruction that is not covered in time is retried on each business day, until the date shown",
+    "cast_ballot": (
+        "'p2pledger company ballot show ID' shows a vote; 'company ballot cast WHO ID CHOICE' casts a ballot"
+    ),
+    "withdraw_subscription reveal_secret": (
+        "'p2pledger company offering show ID' shows an offering; 'withdraw' and 'reveal' are in the same group"
+    ),
+    "report_milestone vote_in_campaign leave_campaign": (
+        "'p2pledger company campaign show ID' shows a campaign; 'report', 'vote' and 'leave' are in that group"
+    ),
+    "sign_draft": "'p2pledger draft show ID' shows a draft; 'draft sign ID WHO' or 'draft decline ID WHO' answers it",
+    "send_quote accept_quote": "'p2pledger market board quote', 'accept' or 'decline' answers a request or a quote",
+    "elect": "'p2pledger asset action elect' chooses an option; 'asset action show ID' lists them",
+    "accept_sale approve_sale exercise_first_refusal tag_along consent_to_drag": (
+        "'p2pledger company sale show ID' shows a sale, and the commands that answer it"
+    ),
+    "resume_book": "'p2pledger book resume ID' resumes a book; 'book phase ID delisted' delists it",
+    "check_recovery": "'p2pledger account recovery show ID' shows the new keys or guardians",
+    "retry_task": (
+        "'p2pledger party parked WHO' lists the parked tasks, and 'p2pledger party retry-task' runs one again"
+    ),
+    "affirm": "'p2pledger instruction show ID' shows the legs, and their digest for 'instruction affirm --legs'",
+}
+"""The hint below a list of tasks that has one of these kinds."""
 
 _LAST_FLAT_CODE: Final = 134
 """The operations up to this code were released as ``p2pledger market NAME``, before they had groups."""

@@ -21,6 +21,7 @@ from operator import itemgetter
 from typing import TYPE_CHECKING, Any, NoReturn, TextIO, TypeAlias, TypeVar
 from unicodedata import combining, east_asian_width
 
+from p2pledger.cli.layout import AFTER_REFUSAL
 from p2pledger.cli.marks import marking, stale_field
 from p2pledger.cli.options import CsvOption, with_groups_expanded, with_signature
 from p2pledger.client.api.references import TYPED
@@ -85,53 +86,6 @@ _UNBOUNDED = frozenset({"seed", "timeout", "wait", "max_fee", "amount"})
 """Arguments that may be huge: a seed is hashed, ``inf`` waits without a limit, and money has its own limit."""
 _DISK_ERRORS = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG, errno.EIO, errno.EROFS)
 
-_NEXT = {
-    "expired": "Send it again: a signed transaction is valid only for a window of heights",
-    "duplicate": "It was executed before; 'p2pledger tx show' shows the outcome",
-    "fee_too_low": "Allow more with --max-fee",
-    "unauthorised": "Omit --sign, so that all required signers sign, or name all of them",
-    "insufficient_free": "'p2pledger account positions' shows the free units, and the encumbrances of the rest",
-    "unknown_account": "Give the name of a party, or 12 to 64 hexadecimal digits of an account",
-    "not_permitted": "'p2pledger party permissions explain' shows every rule that was evaluated",
-    "stake_needed": "First stake a tenth as much on a running node ('p2pledger network stake add'), and wait",
-    "not_matched": "'p2pledger instruction show' shows who has not affirmed; 'p2pledger instruction affirm' does it",
-    "on_hold": "'p2pledger instruction show' shows who holds it; 'p2pledger instruction hold --on off' releases it",
-    "unknown_instruction": "'p2pledger instruction list' shows them all",
-    "irrevocable": "Enter an opposite trade to reverse it; only two regulators can stop it",
-    "bad_part": "'p2pledger instruction show' gives the open quantity; both sides need 'instruction allow-partial'",
-    "late": "Choose a later settlement date",
-    "too_early": "It settles automatically when it is due",
-    "stale_attestation": "The attestor must attest the deposits again: 'p2pledger money attest'",
-    "above_attestation": "'p2pledger money supply' shows the circulating and the attested amount",
-    "short_reserves": "It stays queued unless its payer cancels it; 'p2pledger money supply' shows the reserves",
-    "not_in_force": "'p2pledger network rules show' shows the rules in force; a quorum activates later ones",
-    "order_stops": "'p2pledger account orders list' shows the orders; an affected party may appeal",
-    "market_stopped": "'p2pledger account orders list' shows until when; any party may appeal",
-    "last_signature": "'p2pledger draft sign ID WHO' signs and executes it",
-    "bad_recovery": "'p2pledger account recovery show' shows the guardians and any pending recovery",
-    "second_approver": "Name two parties of role regulator, who both sign",
-    "identifier_used": "It was entered before, so do not send it again. A new record needs another --salt",
-    "before_window": "Check with 'p2pledger instruction show' whether it has settled; if not, agree a later trade date",
-    "bad_isin": "Check it for a typing error. 'p2pledger captable isin' makes one up for a private company",
-    "no_share_class": "The issuer makes a security a share class with 'p2pledger captable class'",
-    "not_exercisable": "'p2pledger captable grants' shows the exercisable options",
-    "above_authorised": "'p2pledger captable show' shows what is left; 'captable class' and 'pool' raise the limits",
-    "transfer_restricted": "'p2pledger company restrictions show' shows the terms; 'company sale offer' starts a sale",
-    "not_restricted": "A share without restrictions is sold like any security, such as with 'p2pledger tx trade'",
-    "wrong_sale_phase": "'p2pledger company sale show' shows who decides now",
-    "bad_subscription": "'p2pledger company offering show' shows the lot, the cap and the range of bids",
-    "bad_milestone": "'p2pledger company campaign show' shows the milestones, and the SHA-256 hash of each report",
-    "bad_ballot": "Vote for, against, abstain or for a candidate; 'p2pledger company ballot ballots' shows your votes",
-    "bad_election": "'p2pledger asset action show' shows the asset and the options",
-    "venue_off": "The asset's depository enables a venue with 'p2pledger market venue enable'",
-    "book_closed": "'p2pledger book show' shows the book's phase",
-    "off_limits": "'p2pledger book show' shows the price limits",
-    "not_filled": "'p2pledger book show' shows the depth; --ioc takes a partial fill",
-    "trading_order_ended": "'p2pledger book order' shows how it ended",
-    "retired": "Nothing can change it any more; 'p2pledger proof record' shows how it ended",
-}
-"""The next step after a refusal, by reason. Other reasons refer to the operation's reference."""
-
 
 def show_all_letters(stream: TextIO) -> None:
     """Make a stream escape the characters that its encoding lacks, as JSON does: 北 as ``\\u5317``."""
@@ -177,7 +131,7 @@ def say_refusal(code: int, rule: str, operation: str = "", lacks: Iterable[str] 
     if code in (Reason.PROGRAM_REVERTED, Reason.OUT_OF_GAS, Reason.PROGRAM_FAULT, Reason.PROGRAM_LIMIT):
         return  # The program's source explains it, and the reference does not.
     otherwise = f"docs/reference/operations.md lists the preconditions and refusals of {operation or 'each operation'}"
-    say(f"  next:  {_NEXT.get(Reason(code).title, otherwise)}")
+    say(f"  next:  {AFTER_REFUSAL.get(Reason(code).title, otherwise)}")
 
 
 def emit(schema: str, values: dict[str, Any]) -> None:

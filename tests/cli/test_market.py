@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from p2pledger.cli import output
+from p2pledger.cli.layout import AFTER_REFUSAL
 from p2pledger.cli.trading.market import operation_command
 from p2pledger.client.access.consortium import load_genesis
 from p2pledger.primitives.chain.transactions import OPERATIONS
@@ -272,4 +272,4 @@ def test_a_block_shows_what_was_done_in_it(p2pledger: Command, place: tuple[str,
 
 def test_what_to_do_next_is_said_of_reasons_that_there_are() -> None:
     # A hint for a reason that there is not would never be seen.
-    assert set(output._NEXT) <= {reason.title for reason in Reason}
+    assert set(AFTER_REFUSAL) <= {reason.title for reason in Reason}

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from p2pledger.cli.layout import ABOUT_TASKS
 from p2pledger.cli.output import Column, counted, list_command, listing, print_list, say
 from p2pledger.cli.shared.names import account_named_by
 from p2pledger.cli.shared.views import (
@@ -24,8 +25,6 @@ if TYPE_CHECKING:
     from p2pledger.primitives.responses.views import BreakLine
 
 __all__ = ["break_table", "breaks", "tasks"]
-
-_OF_SALES = ("accept_sale", "approve_sale", "exercise_first_refusal", "tag_along", "consent_to_drag")
 
 
 @list_command
@@ -48,30 +47,9 @@ def tasks(who: WhoArgument, query: Query) -> None:
         ("until", lambda line: time_text(line.deadline_ms)),
         ("id", lambda line: plain_of(line.reference)),
     )
-    if any(line.what == "cover" for line in lines):
-        say("an instruction that is not covered in time is retried on each business day, until the date shown")
-    if any(line.what == "cast_ballot" for line in lines):
-        say("'p2pledger company ballot show ID' shows a vote; 'company ballot cast WHO ID CHOICE' casts a ballot")
-    if any(line.what in ("withdraw_subscription", "reveal_secret") for line in lines):
-        say("'p2pledger company offering show ID' shows an offering; 'withdraw' and 'reveal' are in the same group")
-    if any(line.what in ("report_milestone", "vote_in_campaign", "leave_campaign") for line in lines):
-        say("'p2pledger company campaign show ID' shows a campaign; 'report', 'vote' and 'leave' are in that group")
-    if any(line.what == "sign_draft" for line in lines):
-        say("'p2pledger draft show ID' shows a draft; 'draft sign ID WHO' or 'draft decline ID WHO' answers it")
-    if any(line.what in ("send_quote", "accept_quote") for line in lines):
-        say("'p2pledger market board quote', 'accept' or 'decline' answers a request or a quote")
-    if any(line.what == "elect" for line in lines):
-        say("'p2pledger asset action elect' chooses an option; 'asset action show ID' lists them")
-    if any(line.what in _OF_SALES for line in lines):
-        say("'p2pledger company sale show ID' shows a sale, and the commands that answer it")
-    if any(line.what == "resume_book" for line in lines):
-        say("'p2pledger book resume ID' resumes a book; 'book phase ID delisted' delists it")
-    if any(line.what == "check_recovery" for line in lines):
-        say("'p2pledger account recovery show ID' shows the new keys or guardians")
-    if any(line.what == "retry_task" for line in lines):
-        say("'p2pledger party parked WHO' lists the parked tasks, and 'p2pledger party retry-task' runs one again")
-    if any(line.what == "affirm" for line in lines):
-        say("'p2pledger instruction show ID' shows the legs, and their digest for 'instruction affirm --legs'")
+    for kinds, hint in ABOUT_TASKS.items():
+        if any(line.what in kinds.split() for line in lines):
+            say(hint)
     say(f"{counted(len(lines), 'task')} for {who} at height {answer.height}, {time_text(answer.statement.time_ms)}")
 
 
