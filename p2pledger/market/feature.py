@@ -7,6 +7,7 @@ feature has to decide what it adds to each report. docs/internals/adding-a-featu
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from dataclasses import asdict
 from enum import Enum, auto
 from types import MappingProxyType
 from typing import Any, Final, Generic, Literal, Protocol, TypeAlias, TypeVar
@@ -22,7 +23,7 @@ from p2pledger.market.reading.access import Reading
 from p2pledger.market.reading.causes import ExecutedBlock, Explanation, Original
 from p2pledger.market.reading.indexes import Index, by_table
 from p2pledger.market.reading.readers import Tells
-from p2pledger.primitives.codec import Fields
+from p2pledger.primitives.codec import Fields, Value
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.responses.views import TaskLine
@@ -78,12 +79,60 @@ class View:
     returns a frozen dataclass.
 
     ``audience`` states who gets an answer in a closed network. ``respond`` enforces it through ``Reading.scope``.
+    ``facts`` gives a response as texts by name. With it, a scenario can look at a view of one identifier.
     """
 
     name: str
     respond: Callable[[Reading, Fields], object]
     arguments: Form
     audience: Tells
+    facts: Callable[[Any], dict[str, str]] | None = None
+
+
+def texts_of(response: Any) -> dict[str, str]:
+    """Return the fields of a response that are texts: the simplest ``facts``."""
+    return {name: value for name, value in asdict(response).items() if isinstance(value, str)}
+
+
+class Viewer(Protocol):
+    """Answers views for one reader of the explorer. ``visible`` returns None where the reader is not entitled."""
+
+    @property
+    def read(self) -> Reading: ...
+
+    def view(self, name: str, *arguments: Value) -> Any: ...
+
+    def visible(self, name: str, *arguments: Value) -> Any: ...
+
+
+@dataclass(frozen=True, slots=True)
+class DecisionKind:
+    """Tasks that the explorer explains to an investor, with the terms of their subject and the commands to answer.
+
+    ``tasks``     their ``TaskLine.what``
+    ``subject``   the field of the HTTP response that holds the subject
+    ``response``  the type of that field
+    ``explain``   (viewer, task, the account as a command names it): the subject, and the command for each choice,
+                  without ``p2pledger``. Words in capitals stand for the investor's own values
+    """
+
+    tasks: tuple[str, ...]
+    subject: str
+    response: type
+    explain: Callable[[Viewer, TaskLine, str], tuple[object, dict[str, str]]]
+
+
+@dataclass(frozen=True, slots=True)
+class Explorer:
+    """What a feature for issuers and their holders adds to the explorer. ``static/extensions.js`` loads it.
+
+    ``script``  names its files there: ``pages/SCRIPT.js``, and ``words/SCRIPT/`` for its translations
+    ``pages``   the pages that the script shows
+    """
+
+    script: str
+    pages: tuple[str, ...]
+    decisions: tuple[DecisionKind, ...]
 
 
 @dataclass(frozen=True, slots=True)
@@ -277,6 +326,7 @@ class Feature:
     identifiers: tuple[Identified, ...] = ()
     runs_in_stop: tuple[DueKind, ...] = ()
     """The scheduled tasks that a market-wide stop does not postpone. They move units only under a regulatory order."""
+    explorer: Explorer | None = None
 
 
 class Catalogue:

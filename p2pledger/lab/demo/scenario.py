@@ -68,6 +68,7 @@ from p2pledger.client.access.consortium import BANK, DEPOSITORIES, MemberPlan, s
 from p2pledger.client.access.keyfiles import development_keypair
 from p2pledger.engine.storage.files import read_input
 from p2pledger.lab.demo import venues
+from p2pledger.lab.demo.company_looks import VIEW_LOOKS
 from p2pledger.primitives.chain.genesis import ROLES
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.reasons import Reason
@@ -109,11 +110,7 @@ LOOKS: Final[Mapping[str, tuple[str, ...]]] = {
     "proof": ("account", "asset", "amount"),
     "book": ("book",),
     "trading_order": ("order",),
-    "offering": ("offering",),
-    "campaign": ("campaign",),
-    "sale": ("sale",),
-    "vote": ("vote",),
-    "reorganisation": ("action",),
+    **{name: (view.arguments[0].name,) for name, view in VIEW_LOOKS.items()},
     "cap_table": ("company",),
 }
 """Names that each kind of look needs (``of``); asset and amount of a permission may be left out."""

@@ -257,6 +257,14 @@ class VoteRecord(PartRow):
     kind: ClassVar[int] = 110
 
 
+@dataclass(frozen=True, slots=True)
+class PendingVote(PartRow):
+    """The index of the votes that are called or open, under each instrument and the identifier."""
+
+    table: ClassVar[Table] = Table.ISSUER_SERVICES
+    kind: ClassVar[int] = 117
+
+
 def actions_of(books: Books, asset: bytes) -> list[bytes]:
     """The identifiers of all corporate actions that an asset ever had."""
     return [key[17:49] for key, _ in books.rows(ActionOf, ActionOf.prefix(asset))]

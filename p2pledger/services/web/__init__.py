@@ -7,6 +7,7 @@ and health use a session with the node.
     read_context.py the height, reader and deadline of a request
     resources.py    how a handler becomes a resource
     market.py, chain.py, attention.py, ...    the resources
+    extensions.py   the pages that features declare
     openapi.py      their description, generated from the same dataclasses
     tokens.py       bearer tokens
     problems.py     errors as RFC 9457 problem details

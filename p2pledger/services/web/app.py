@@ -51,6 +51,7 @@ from p2pledger.services.web import (
     votes,
 )
 from p2pledger.services.web.draft_store import Tray
+from p2pledger.services.web.extensions import declared_script
 from p2pledger.services.web.freshness import STALE_HEADER
 from p2pledger.services.web.guard import Guard, Reach
 from p2pledger.services.web.live import Live
@@ -239,6 +240,9 @@ def application(shelf: Shelf, desk: Desk, tray: Tray, live: Live, reach: Reach, 
         told = {"schema": "p2pledger.web.health/1", "ok": is_healthy, "state": state}
         return JSONResponse(told, 200 if is_healthy else 503, {"Cache-Control": "no-store"})
 
+    async def declared(request: Request) -> Response:
+        return Response(declared_script(), media_type="text/javascript")
+
     async def problem(request: Request, error: Exception) -> Response:
         return _marked(request, response_to(error))
 
@@ -247,6 +251,7 @@ def application(shelf: Shelf, desk: Desk, tray: Tray, live: Live, reach: Reach, 
     routes = [
         Mount(API, Router(routes, redirect_slashes=False)),
         Route("/health", health),
+        Route("/declared.js", declared),
         Mount("/", StaticFiles(directory=STATIC, html=True)),
     ]
     handlers: dict[Any, Any] = {P2PLedgerError: problem, HTTPException: problem, Exception: problem}

@@ -3,36 +3,19 @@
 from __future__ import annotations
 
 import re
-import shlex
-from dataclasses import replace
-from typing import Final
+from dataclasses import make_dataclass
+from typing import TYPE_CHECKING, Final
 
-from p2pledger.market.features.cap_table.grants import grant_of
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.names import asset_text
-from p2pledger.primitives.responses.ballots import HoldersVote
-from p2pledger.primitives.responses.cap_table import GrantLine
-from p2pledger.primitives.responses.offerings import Campaign, OfferingLine
-from p2pledger.primitives.responses.reorganisations import ReorganisationStatus
-from p2pledger.primitives.responses.restrictions import SaleLine
 from p2pledger.primitives.responses.views import TaskLine
 from p2pledger.primitives.schema.field_types import Account
+from p2pledger.services.web.extensions import EXPLORERS
 from p2pledger.services.web.read_context import Look
 from p2pledger.services.web.resources import Offset, Resource, page_of, read
 
 _PAGE: Final = 50
-_SALE_ANSWERS: Final = {
-    "accept_sale": {"accept": "accept", "decline": "cancel"},
-    "approve_sale": {"approve": "approve", "reject": "cancel"},
-    "exercise_first_refusal": {"buy": "buy"},
-    "tag_along": {"tag": "tag"},
-    "consent_to_drag": {"consent": "consent"},
-}
-"""Task -> each choice, and its command under ``company sale``."""
-_KINDS: Final = frozenset(
-    {*_SALE_ANSWERS, "cast_ballot", "elect", "exercise_options", "vote_in_campaign", "withdraw_subscription"}
-)
+_DECLARED: Final = [kind for each in EXPLORERS for kind in each.decisions]
+_KINDS: Final = {task: kind for kind in _DECLARED for task in kind.tasks}
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,17 +27,22 @@ class DecisionAnswer:
 
 
 @dataclass(frozen=True, slots=True)
-class OpenDecision:
-    """A task with its answers. One of the other fields has its subject."""
-
+class _Answered:
     task: TaskLine
     answers: tuple[DecisionAnswer, ...] = ()
-    sale: SaleLine | None = None
-    offering: OfferingLine | None = None
-    campaign: Campaign | None = None
-    vote: HoldersVote | None = None
-    reorganisation: ReorganisationStatus | None = None
-    grant: GrantLine | None = None
+
+
+if TYPE_CHECKING:
+    OpenDecision = _Answered
+else:  # It has one more field for each kind of subject.
+    OpenDecision = make_dataclass(
+        "OpenDecision",
+        [(kind.subject, kind.response | None, None) for kind in _DECLARED],
+        bases=(_Answered,),
+        namespace={"__doc__": "A task with its answers. One of the other fields has its subject."},
+        frozen=True,
+        slots=True,
+    )
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,53 +70,10 @@ def _word(look: Look, account: bytes) -> str:
 
 
 def _decision(look: Look, task: TaskLine) -> OpenDecision:
-    who, subject = _word(look, task.account), task.reference.hex()
-    found, commands = OpenDecision(task), dict[str, str]()
-    if task.what in _SALE_ANSWERS:
-        found = replace(found, sale=look.visible("sale", task.reference))
-        for choice, verb in _SALE_ANSWERS[task.what].items():
-            commands[choice] = f"company sale {verb} --by {who} --sale {subject}"
-            if verb in ("buy", "tag"):
-                commands[f"{choice}_part"] = f"{commands[choice]} --quantity QUANTITY"
-    elif task.what == "withdraw_subscription":
-        found = replace(found, offering=look.view("offering", task.reference))
-        commands["withdraw"] = f"company offering withdraw {who} {subject}"
-    elif task.what == "vote_in_campaign":
-        campaign: Campaign = look.view("campaign", task.reference)
-        found, report = replace(found, campaign=campaign), campaign.reports[-1].document.hex()
-        for verdict in ("release", "reject", "stop"):
-            commands[verdict] = f"company campaign vote {who} {subject} {verdict}" + f" {report}" * (verdict != "stop")
-        if task.account != campaign.lead:
-            commands["leave"] = f"company campaign leave {who} {subject}"
-    elif task.what == "cast_ballot":
-        vote: HoldersVote = look.view("vote", task.reference)
-        found, cast = replace(found, vote=vote), f"company ballot cast {who} {subject}"
-        cast += " --holder HOLDER" * _is_proxy(task)
-        commands = {"cumulate": f"{cast} CANDIDATE=VOTES"} if vote.seats else {c: f"{cast} {c}" for c in vote.choices}
-    elif task.what == "elect":
-        action: ReorganisationStatus = look.view("reorganisation", task.reference)
-        found, option = replace(found, reorganisation=action), " --option OPTION" * (len(action.options) > 1)
-        asset = asset_text(action.asset)
-        commands["elect"] = f"asset action elect --by {who} --action {subject} --asset {asset} --units UNITS{option}"
-    else:
-        found, commands["exercise"] = _exercise(look, found)
-    return replace(found, answers=tuple(DecisionAnswer(c, f"p2pledger {line}") for c, line in commands.items()))
-
-
-def _is_proxy(task: TaskLine) -> bool:
-    """A holder's own task begins with ``cast your votes``."""
-    return task.sentence.startswith("vote on ")
-
-
-def _exercise(look: Look, found: OpenDecision) -> tuple[OpenDecision, str]:
-    row = grant_of(look.read.books, found.task.reference)
-    if row is None:
-        raise InvalidInput("there is no such grant", code="unknown_grant")
-    grant: GrantLine = look.view("grant_vesting", row.company, row.terms.grant, 0).grant
-    command = f"captable exercise --asset {asset_text(grant.asset)} --grant={shlex.quote(grant.label)}"
-    command += f" --quantity {grant.exercisable}"
-    command += f" --price {grant.price} --money {asset_text(grant.money)}" if grant.money else ""
-    return replace(found, grant=grant), command
+    kind = _KINDS[task.what]
+    subject, commands = kind.explain(look, task, _word(look, task.account))
+    answers = tuple(DecisionAnswer(choice, f"p2pledger {line}") for choice, line in commands.items())
+    return OpenDecision(task, answers, **{kind.subject: subject})
 
 
 RESOURCES: Final[tuple[Resource, ...]] = (read("/parties/{who}/decisions", decisions, "Members"),)

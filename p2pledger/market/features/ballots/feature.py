@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from typing import Final
 
-from p2pledger.market.conditions.corporate_actions import VoteRecord
+from p2pledger.market.conditions.corporate_actions import PendingVote, VoteRecord
 from p2pledger.market.feature import Feature, Identified, NotApplicable, View, is_public
 from p2pledger.market.features.ballots import lifecycle, views
+from p2pledger.market.features.ballots.explorer import EXPLORER
 from p2pledger.market.features.ballots.invariants import check_votes
-from p2pledger.market.features.ballots.rows import Ballot, PendingVote, Proxy, Tally, VoteOf, VoteRow, VotesFor
+from p2pledger.market.features.ballots.rows import Ballot, Proxy, Tally, VoteOf, VoteRow, VotesFor
 from p2pledger.market.features.ballots.rules import RULES
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.market.reading.budget import CURSOR
@@ -23,7 +24,7 @@ BALLOTS: Final = Feature(
     rules=RULES,
     scheduled_tasks={DueKind.COUNT_VOTERS: lifecycle.count_voters, DueKind.CLOSE_VOTE: lifecycle.close_vote},
     views=(
-        View("vote", views.vote, (Reference("vote"),), Tells.PUBLIC),
+        View("vote", views.vote, (Reference("vote"),), Tells.PUBLIC, facts=views.vote_facts),
         View("votes", views.votes, (AssetName("asset"), Blob("after", 0, 32)), Tells.PUBLIC),
         View("ballots", views.ballots, (Reference("vote"), CURSOR), Tells.OWN),
         View("voting_rights", views.voting_rights, (Reference("vote"), Account("party"), CURSOR), Tells.OWN),
@@ -39,4 +40,5 @@ BALLOTS: Final = Feature(
     reorganisation=NotApplicable("votes are fixed at the record date, and a reorganisation waits for their recording"),
     identifiers=(Identified("vote", VoteRow, lambda row: (row.terms.by,), is_public),),
     runs_in_stop=(DueKind.COUNT_VOTERS, DueKind.CLOSE_VOTE),
+    explorer=EXPLORER,
 )

@@ -18,6 +18,7 @@ from p2pledger.engine.ledger.tables import PartRow
 from p2pledger.market.conditions.corporate_actions import (
     ActionRow,
     Entitled,
+    PendingVote,
     RecordDay,
     VoteRecord,
     put_action,
@@ -30,7 +31,6 @@ from p2pledger.market.features.ballots.rows import (
     INSTRUMENT,
     STEM,
     Ballot,
-    PendingVote,
     Proxy,
     Tally,
     VoteOf,

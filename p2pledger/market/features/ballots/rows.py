@@ -136,14 +136,6 @@ class VoteOf(PartRow):
     kind: ClassVar[int] = 116
 
 
-@dataclass(frozen=True, slots=True)
-class PendingVote(PartRow):
-    """The index of the votes that are called or open, under each instrument and the identifier."""
-
-    table: ClassVar[Table] = Table.ISSUER_SERVICES
-    kind: ClassVar[int] = 117
-
-
 def require_vote(books: Books, identifier: bytes) -> VoteRow:
     row = books.row(VoteRow, VoteRow.key(identifier))
     if row is None:

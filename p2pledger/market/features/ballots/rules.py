@@ -11,6 +11,7 @@ from p2pledger.engine.ledger.rule import BlockContext, Refused, Rule, require_ac
 from p2pledger.engine.ledger.tables import register_of
 from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.calendars import require_calendar
+from p2pledger.market.conditions.corporate_actions import PendingVote
 from p2pledger.market.conditions.custody import is_omnibus
 from p2pledger.market.conditions.instruments import is_mirror, outstanding
 from p2pledger.market.conditions.parties import holder_of, same_party
@@ -23,7 +24,6 @@ from p2pledger.market.features.ballots.rows import (
     STEM,
     Ballot,
     Capacity,
-    PendingVote,
     Proxy,
     Tally,
     Voter,

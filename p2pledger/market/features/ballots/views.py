@@ -6,12 +6,16 @@ account is shown only to readers who may look through that account, in an open n
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Iterable, Iterator
+from decimal import Decimal
 from heapq import merge
 from itertools import groupby, islice
 from typing import Final
 
+from p2pledger.market.conditions.corporate_actions import PendingVote
 from p2pledger.market.conditions.custody import entitled_to, is_supervisor
+from p2pledger.market.feature import texts_of
 from p2pledger.market.features.ballots.results import Result, joint_result, result_of
 from p2pledger.market.features.ballots.rows import (
     INSTRUMENT,
@@ -19,7 +23,6 @@ from p2pledger.market.features.ballots.rows import (
     VOTER_KEY,
     Ballot,
     Capacity,
-    PendingVote,
     Tally,
     VoteOf,
     Voter,
@@ -239,3 +242,13 @@ def _holder_task(read: Reading, row: VoteRow, lines: list[BallotLine]) -> TaskLi
     elif first.proxy:
         sentence += f"; your proxy {read.called(first.proxy)} has not yet"
     return TaskLine("cast_ballot", row.terms.id, first.holder, row.closes_ms, sentence)
+
+
+def vote_facts(line: HoldersVote) -> dict[str, str]:
+    """Return the texts of a vote, and its counts summed over all classes."""
+    counted = defaultdict[str, Decimal](Decimal)
+    for each in line.classes:
+        counts = [("eligible", each.eligible), ("present", each.present)]
+        for name, amount in (*counts, *((one.choice, one.amount) for one in each.choices)):
+            counted[name] += Decimal(amount).scaleb(-each.decimals)
+    return {name: f"{amount:f}" for name, amount in counted.items()} | texts_of(line)

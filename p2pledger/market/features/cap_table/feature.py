@@ -17,6 +17,7 @@ from p2pledger.market.conditions.certificates import (
 from p2pledger.market.conditions.retired import remember
 from p2pledger.market.feature import Feature, NotApplicable, Retention, View
 from p2pledger.market.features.cap_table import classes, grants, history, views
+from p2pledger.market.features.cap_table.explorer import EXPLORER
 from p2pledger.market.features.cap_table.grants import GrantRow
 from p2pledger.market.features.cap_table.invariants import check_cap_tables
 from p2pledger.market.features.cap_table.reorganisation import FOLLOWERS
@@ -83,4 +84,5 @@ CAP_TABLE: Final = Feature(
         Retention(GrantRow, lambda books, key, row: row.ended_ms or None, _retire),
     ),
     reorganisation=FOLLOWERS,
+    explorer=EXPLORER,
 )

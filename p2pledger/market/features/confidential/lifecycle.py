@@ -12,7 +12,7 @@ from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset
 from p2pledger.engine.ledger.tables import Account, AccountFlag, AssetFlag
 from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.claims import HolderRules
-from p2pledger.market.conditions.corporate_actions import ActionStatus, open_actions_of, require_action
+from p2pledger.market.conditions.corporate_actions import ActionStatus, PendingVote, open_actions_of, require_action
 from p2pledger.market.conditions.membership import acting_for
 from p2pledger.market.conditions.parties import has_role, same_party
 from p2pledger.market.conditions.pools import (
@@ -25,7 +25,6 @@ from p2pledger.market.conditions.pools import (
     put_pool,
     store_pool,
 )
-from p2pledger.market.features.ballots.rows import INSTRUMENT, PendingVote
 from p2pledger.market.features.confidential.rows import NoteRow, require_pool
 from p2pledger.market.features.corporate_actions.reorganisation_rows import Reorganisation
 from p2pledger.market.features.corporate_actions.reorganisation_rules import involved_in
@@ -76,7 +75,7 @@ def _require_poolable(books: Books, asset: bytes) -> None:
     _require(not flags & AssetFlag.RESTRICTED, "its transfers are restricted")
     _require(not flags & AssetFlag.CERTIFICATED, "it is in a cap table")
     _require(rules is None or not (rules.most_holders or rules.most_share_ppm), "it limits holders or their shares")
-    _require(not any(books.rows(PendingVote, PendingVote.prefix(asset[:INSTRUMENT]))), "a vote of holders is pending")
+    _require(not any(books.rows(PendingVote, PendingVote.prefix(asset[:12]))), "a vote of holders is pending")
     for each in involved_in(books, asset):
         row = books.row(Reorganisation, Reorganisation.key(each))
         if row is not None and require_action(books, each).status is not ActionStatus.WITHDRAWN:

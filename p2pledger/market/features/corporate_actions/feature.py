@@ -30,6 +30,7 @@ from p2pledger.market.feature import (
     Identified,
     View,
     is_public,
+    texts_of,
 )
 from p2pledger.market.features.corporate_actions import (
     bonds,
@@ -42,6 +43,7 @@ from p2pledger.market.features.corporate_actions import (
     views,
 )
 from p2pledger.market.features.corporate_actions.causes import CAUSES
+from p2pledger.market.features.corporate_actions.explorer import EXPLORER
 from p2pledger.market.features.corporate_actions.invariants import check_actions, check_reorganisations
 from p2pledger.market.features.corporate_actions.record_dates import end_record_date
 from p2pledger.market.features.corporate_actions.reorganisation_rows import Election, Reorganisation
@@ -102,7 +104,13 @@ def declare_corporate_actions(catalogue: Catalogue) -> Feature:
         views=(
             View("actions", views.actions, (AssetName("asset"),), Tells.PUBLIC),
             View("actions_page", views.actions_page, (AssetName("asset"), CURSOR), Tells.PUBLIC),
-            View("reorganisation", reorganisation_views.reorganisation, (Reference("action"),), Tells.PUBLIC),
+            View(
+                "reorganisation",
+                reorganisation_views.reorganisation,
+                (Reference("action"),),
+                Tells.PUBLIC,
+                facts=texts_of,
+            ),
             View("outturns", reorganisation_views.outturns, (Account("party"), CURSOR), Tells.OWN),
             View("income", views.income, (Account("party"),), Tells.OWN),
             View("income_page", views.income_page, (Account("party"), CURSOR), Tells.OWN),
@@ -122,4 +130,5 @@ def declare_corporate_actions(catalogue: Catalogue) -> Feature:
         retention=RETENTIONS,
         reorganisation=FOLLOWERS,
         identifiers=(Identified("action", ActionRow, lambda row: (), is_public),),
+        explorer=EXPLORER,
     )

@@ -5,9 +5,10 @@ from __future__ import annotations
 from typing import Final
 
 from p2pledger.engine.ledger.tables import Table
-from p2pledger.market.feature import Encumbrancer, Feature, Identified, MovementCauses, View, is_public
+from p2pledger.market.feature import Encumbrancer, Feature, Identified, MovementCauses, View, is_public, texts_of
 from p2pledger.market.features.offerings import campaigns, reports, rows, rules, views
 from p2pledger.market.features.offerings.allotting import advance_offering
+from p2pledger.market.features.offerings.explorer import EXPLORER
 from p2pledger.market.features.offerings.following import FOLLOWERS
 from p2pledger.market.features.offerings.invariants import check_offerings
 from p2pledger.market.features.offerings.retention import RETENTIONS
@@ -52,8 +53,14 @@ OFFERINGS: Final = Feature(
             (AssetName("security", optional=True), Reference("after", optional=True)),
             Tells.PUBLIC,
         ),
-        View("offering", views.offering, (Reference("offering"),), Tells.PUBLIC),
-        View("campaign", views.campaign, (Reference("campaign"),), Tells.PUBLIC),
+        View("offering", views.offering, (Reference("offering"),), Tells.PUBLIC, facts=texts_of),
+        View(
+            "campaign",
+            views.campaign,
+            (Reference("campaign"),),
+            Tells.PUBLIC,
+            facts=lambda campaign: texts_of(campaign.offering) | texts_of(campaign),
+        ),
         View(
             "subscriptions",
             views.subscription_list,
@@ -78,4 +85,5 @@ OFFERINGS: Final = Feature(
         Identified("campaign", rows.CampaignRow, lambda row: (row.terms.by,), is_public),
         Identified("offering", rows.OfferingRow, lambda row: (row.terms.by,), is_public),
     ),
+    explorer=EXPLORER,
 )

@@ -11,6 +11,7 @@ from p2pledger.market.conditions.retired import remember
 from p2pledger.market.feature import Encumbrancer, Feature, Identified, Retention, View
 from p2pledger.market.features.restrictions import drags, reports, sales, terms, views
 from p2pledger.market.features.restrictions.closing import advance_sale, withdraw_participant
+from p2pledger.market.features.restrictions.explorer import EXPLORER
 from p2pledger.market.features.restrictions.following import FOLLOWERS
 from p2pledger.market.features.restrictions.invariants import check_restrictions
 from p2pledger.market.features.restrictions.rows import (
@@ -58,7 +59,7 @@ RESTRICTIONS: Final = Feature(
     scheduled_tasks={DueKind.SALE: advance_sale},
     views=(
         View("restrictions", views.restrictions, (AssetName("asset"),), Tells.PUBLIC),
-        View("sale", views.sale, (Reference("sale"),), Tells.OWN),
+        View("sale", views.sale, (Reference("sale"),), Tells.OWN, facts=views.sale_facts),
         View("sales", views.sales, (Account("party"), Blob("after", 0, 32)), Tells.OWN),
     ),
     indexes=(),
@@ -77,4 +78,5 @@ RESTRICTIONS: Final = Feature(
             "sale", SaleRow, lambda row: (row.seller, row.buyer), lambda read, _, row: views.may_read_sale(read, row)
         ),
     ),
+    explorer=EXPLORER,
 )

@@ -9,6 +9,7 @@ from typing import Final
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.parties import accounts_of, holder_of
 from p2pledger.market.conditions.restrictions import restriction_of, takeover_of
+from p2pledger.market.feature import texts_of
 from p2pledger.market.features.restrictions.drags import shares_needed
 from p2pledger.market.features.restrictions.rows import (
     OpenSale,
@@ -199,3 +200,9 @@ def _decisions(
             yield "exercise_first_refusal", account, f"you may buy up to {left} first; silence waives that"
         if row.tag_along:
             yield "tag_along", account, "you may sell your proportion too; silence waives that"
+
+
+def sale_facts(line: SaleLine) -> dict[str, str]:
+    """Return the texts and the quantities of a sale."""
+    quantities = ("quantity", "sold", "consenting", "needed")
+    return texts_of(line) | {name: amount_text(getattr(line, name), line.decimals) for name in quantities}

@@ -3,6 +3,7 @@
 import { address, at, go, here, place } from "./address.js";
 import { get, token } from "./api.js";
 import { h, show } from "./dom.js";
+import { EXTENSIONS } from "./extensions.js";
 import { healthBanner, watchHealth } from "./health.js";
 import { signOut, signer } from "./keys.js";
 import { failure, heading, signInForm } from "./parts.js";
@@ -26,12 +27,7 @@ const PAGES = {
   transaction: "transaction",
   instrument: "instrument",
   instruments: "instrument",
-  company: "company",
   decisions: "decisions",
-  offering: "offering",
-  reorganisation: "shareholders",
-  sale: "shareholders",
-  vote: "shareholders",
   contract: "contract",
   record: "record",
   contracts: "contract",
@@ -53,6 +49,7 @@ const PAGES = {
   network: "network",
   proofs: "proofs",
   links: "ledger_links",
+  ...Object.fromEntries(EXTENSIONS.flatMap(({ script, pages }) => pages.map((page) => [page, script]))),
 };
 /** Group -> its pages. The first row of the navigation has the groups, the second the pages of the current one. */
 const MENU = {
@@ -66,7 +63,7 @@ const MENU = {
 /** Page -> the list that it belongs to, where that is not its plural. */
 const LISTS = {
   attention: "overview", decisions: "members", statement: "members", trading_order: "books", transaction: "blocks",
-  company: "instruments", offering: "instruments", reorganisation: "instruments", sale: "instruments", vote: "instruments",
+  ...Object.fromEntries(EXTENSIONS.flatMap(({ pages }) => pages.map((page) => [page, "instruments"]))),
 };
 
 const main = h("main", { id: "main" });

@@ -1,7 +1,8 @@
-// The words of the pages, in one file for each language (words/en.json, words/zh.json), and how numbers and moments are
-// written. What the ledger itself says in sentences stays as it says it.
+// The words of the pages, in one file for each language (words/en.json, words/zh.json, and the same in a folder for each
+// extension), and how numbers and moments are written. What the ledger itself says in sentences stays as it says it.
 
 import { h } from "./dom.js";
+import { EXTENSIONS } from "./extensions.js";
 
 const LANGUAGES = { en: "English", zh: "中文" };
 let words = {};
@@ -14,7 +15,8 @@ export async function loadWords(wanted) {
   const candidates = [wanted, localStorage.getItem("language"), navigator.language.slice(0, 2), "en"];
   const found = candidates.find((each) => Object.hasOwn(LANGUAGES, each));
   if (found !== language() || !Object.keys(words).length) {
-    words = await (await fetch(`words/${found}.json`)).json();
+    const folders = ["words", ...EXTENSIONS.map(({ script }) => `words/${script}`)];
+    words = Object.assign({}, ...await Promise.all(folders.map(async (folder) => (await fetch(`${folder}/${found}.json`)).json())));
     document.documentElement.lang = found;
   }
   if (wanted === found) localStorage.setItem("language", found);

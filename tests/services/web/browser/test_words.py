@@ -2,6 +2,7 @@
 
 import json
 import re
+from collections import ChainMap
 from pathlib import Path
 
 from p2pledger.market.catalogue import FEATURES
@@ -14,14 +15,22 @@ from p2pledger.primitives.market.repos import RepoKind
 from p2pledger.primitives.responses.governance import ProposalStatus
 from p2pledger.services.web.app import STATIC
 from p2pledger.services.web.attention import KINDS
+from p2pledger.services.web.extensions import EXPLORERS
 
-WORDS = {path.stem: json.loads(path.read_text()) for path in (STATIC / "words").glob("*.json")}
+FOLDERS = [STATIC / "words", *(STATIC / "words" / each.script for each in EXPLORERS)]
+PARTS = {
+    path.stem: [json.loads((each / path.name).read_text()) for each in FOLDERS] for path in FOLDERS[0].glob("*.json")
+}
+WORDS = {language: dict(ChainMap(*parts)) for language, parts in PARTS.items()}
 SOURCE = "".join(path.read_text() for path in Path(STATIC).rglob("*.js"))
 
 
 def test_every_language_has_the_same_words() -> None:
     assert set(WORDS) == {"en", "zh"}
-    assert list(WORDS["en"]) == list(WORDS["zh"]) == sorted(WORDS["en"])
+    for english, chinese in zip(PARTS["en"], PARTS["zh"], strict=True):
+        assert list(english) == list(chinese) == sorted(english)
+    assert sum(map(len, PARTS["en"])) == len(WORDS["en"]), "a word stands in two files"
+    assert {path.parent for path in FOLDERS[0].rglob("*.json")} == set(FOLDERS)
     places = {
         language: {name: sorted(re.findall(r"\{\w+\}", text)) for name, text in words.items()}
         for language, words in WORDS.items()

@@ -165,7 +165,7 @@ async function chain(company, label) {
   };
 }
 
-export const grantTerms = (grant) => [
+const grantTerms = (grant) => [
   [t("holder"), account(grant, "holder")],
   [t("asset"), asset(grant.asset)],
   [t("cap.price"), amount(grant.price, grant.money)],
@@ -201,3 +201,5 @@ async function vesting(company, label) {
     ],
   };
 }
+
+export const decisionSubject = ({ grant }) => [[t("cap.grant"), text(grant.label)], ...grantTerms(grant)];

@@ -3,14 +3,14 @@
 
 import { get, part } from "../api.js";
 import { h } from "../dom.js";
+import { EXTENSIONS, scriptOf } from "../extensions.js";
 import { account, asset, link, sentence, short, text } from "../links.js";
 import { address } from "../address.js";
 import { block, empty, failure, figures, heading, mark, pages, record, section, table } from "../parts.js";
 import { shares } from "../plots.js";
 import { orderState } from "../states.js";
 import { amount, number, said, t, time } from "../words.js";
-import { offeringTable } from "./offering.js";
-import { reorganisationLink, restrictionTerms, saleTable, voteTable } from "./shareholders.js";
+import { reorganisationLink } from "./reorganisations.js";
 
 export default async function ({ page, id }) {
   return page === "instruments" || !id ? all() : one(id);
@@ -146,16 +146,10 @@ async function one(name) {
 async function services(name) {
   const wide = (title, body) => block(title, body, { wide: true });
   try {
-    const [terms, offerings, votes] = await Promise.all([get(`instruments/${part(name)}/share-terms`), pages("views/offerings", { security: name }), pages("views/votes", { asset: name })]);
-    return {
-      company: terms.company,
-      blocks: [
-        terms.restrictions && wide(t("sale.restrictions"), restrictionTerms(terms.restrictions)),
-        terms.sales.length > 0 && wide(t("sale.all"), saleTable(terms.sales)),
-        (offerings.rows.length > 0 || offerings.more) && wide(t("offering.all"), offeringTable(offerings)),
-        votes.rows.length > 0 && wide(t("vote.all"), voteTable(votes)),
-      ],
-    };
+    const terms = get(`instruments/${part(name)}/share-terms`);
+    const blocksOf = async (extension) => (await scriptOf(extension)).instrumentBlocks?.(name, terms) ?? [];
+    const [{ company }, ...blocks] = await Promise.all([terms, ...EXTENSIONS.map(blocksOf)]);
+    return { company, blocks: blocks.flat().map((each) => each && wide(...each)) };
   } catch (error) {
     return { blocks: wide("", failure(error)) };
   }

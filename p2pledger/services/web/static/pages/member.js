@@ -3,6 +3,7 @@
 import { address } from "../address.js";
 import { get, part } from "../api.js";
 import { h } from "../dom.js";
+import { deciding } from "../extensions.js";
 import { account, link, namedAsset, reference, referenced, sentence, text } from "../links.js";
 import { block, empty, figures, following, heading, mark, pages, section, sortedBy, table } from "../parts.js";
 import { amount, duration, number, said, t, time } from "../words.js";
@@ -112,16 +113,11 @@ const OBJECTS = {
   resume_book: "book", close_out_repos: "repo", cover_repo: "repo", move_repo_margin: "repo",
   report_milestone: "offering", reveal_secret: "offering",
 };
-/** The tasks that the page of open decisions explains. */
-const DECISIONS = new Set([
-  "accept_sale", "approve_sale", "cast_ballot", "consent_to_drag", "elect", "exercise_first_refusal", "exercise_options", "tag_along",
-  "vote_in_campaign", "withdraw_subscription",
-]);
 
 function taskLink(task, party) {
   const label = said("task", task.what);
   if (task.what === "cast_vote") return link(address("proposals"), label);
-  if (DECISIONS.has(task.what)) return link(address("decisions", party), label);
+  if (deciding(task)) return link(address("decisions", party), label);
   // The reference of a serviced bond or a mirror is its asset.
   return task.reference.includes("@") ? reference("instrument", task.reference, label) : referenced(OBJECTS[task.what], task, label);
 }

@@ -4,7 +4,7 @@ import { address } from "../address.js";
 import { get } from "../api.js";
 import { h } from "../dom.js";
 import { account, accounts, asset, link, sentence, short, text } from "../links.js";
-import { block, figures, heading, record, table } from "../parts.js";
+import { block, figures, heading, pages, record, table } from "../parts.js";
 import { stage } from "../states.js";
 import { amount, number, said, t, time } from "../words.js";
 
@@ -12,9 +12,9 @@ const kindOf = (line) => (line.is_campaign ? t("offering.campaign") : t("offerin
 const minute = (moment) => time(moment, { seconds: false });
 const price = (line) => [amount(line.final_price || line.price), !line.final_price && line.max_price && [" – ", amount(line.max_price)], " ", h("span", { class: "unit" }, line.money)];
 
-export const offeringLink = (line) => link(address("offering", line.offering), text(line.registration));
+const offeringLink = (line) => link(address("offering", line.offering), text(line.registration));
 
-export const offeringTerms = (line) => [
+const offeringTerms = (line) => [
   [t("board.security"), asset(line.security)],
   [t("board.quantity"), amount(line.quantity)],
   [t("board.price"), price(line)],
@@ -75,7 +75,7 @@ const milestoneTable = ({ milestones, offering }) =>
     ],
   });
 
-export const stakes = (report, side, money) => [amount(report[`stake_${side}`], money), h("span", { class: "why" }, t("offering.voters", { count: number(report[`voters_${side}`]) }))];
+const stakes = (report, side, money) => [amount(report[`stake_${side}`], money), h("span", { class: "why" }, t("offering.voters", { count: number(report[`voters_${side}`]) }))];
 
 const reportTable = ({ reports, offering }) =>
   table({
@@ -91,7 +91,7 @@ const reportTable = ({ reports, offering }) =>
     ],
   });
 
-export const offeringTable = ({ rows, more }) =>
+const offeringTable = ({ rows, more }) =>
   table({
     caption: t("offering.all"),
     rows: rows.toSorted((one, other) => other.opened_at.localeCompare(one.opened_at)),
@@ -106,3 +106,21 @@ export const offeringTable = ({ rows, more }) =>
       { head: t("state"), cell: (line) => stage(line.status) },
     ],
   });
+
+export async function instrumentBlocks(name) {
+  const offerings = await pages("views/offerings", { security: name });
+  return [(offerings.rows.length > 0 || offerings.more) && [t("offering.all"), offeringTable(offerings)]];
+}
+
+export function decisionSubject({ offering, campaign }) {
+  if (offering) return [[t("offering.registration"), offeringLink(offering)], ...offeringTerms(offering)];
+  const [report, { money }] = [campaign.reports.at(-1), campaign.offering];
+  const milestone = campaign.milestones[report.milestone - 1];
+  return [
+    [t("offering.campaign"), offeringLink(campaign.offering)],
+    [t("offering.milestone"), [`${milestone.number}. `, text(milestone.title)]],
+    [t("offering.payout"), amount(milestone.payout, money)],
+    [t("answer.for"), stakes(report, "for", money)],
+    [t("answer.against"), stakes(report, "against", money)],
+  ];
+}

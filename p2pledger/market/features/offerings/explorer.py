@@ -1,0 +1,36 @@
+"""Offerings and campaigns in the explorer."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from p2pledger.market.feature import DecisionKind, Explorer, Viewer
+from p2pledger.primitives.responses.offerings import Campaign, OfferingLine
+from p2pledger.primitives.responses.views import TaskLine
+
+
+def _withdraw(viewer: Viewer, task: TaskLine, who: str) -> tuple[object, dict[str, str]]:
+    command = f"company offering withdraw {who} {task.reference.hex()}"
+    return viewer.view("offering", task.reference), {"withdraw": command}
+
+
+def _vote(viewer: Viewer, task: TaskLine, who: str) -> tuple[object, dict[str, str]]:
+    campaign: Campaign = viewer.view("campaign", task.reference)
+    subject, report = task.reference.hex(), campaign.reports[-1].document.hex()
+    commands = {
+        verdict: f"company campaign vote {who} {subject} {verdict}" + f" {report}" * (verdict != "stop")
+        for verdict in ("release", "reject", "stop")
+    }
+    if task.account != campaign.lead:
+        commands["leave"] = f"company campaign leave {who} {subject}"
+    return campaign, commands
+
+
+EXPLORER: Final = Explorer(
+    "offering",
+    ("offering",),
+    (
+        DecisionKind(("withdraw_subscription",), "offering", OfferingLine, _withdraw),
+        DecisionKind(("vote_in_campaign",), "campaign", Campaign, _vote),
+    ),
+)
