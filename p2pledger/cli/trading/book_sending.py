@@ -7,15 +7,17 @@ from __future__ import annotations
 
 import inspect
 from collections.abc import Callable
+from dataclasses import asdict
 from functools import wraps
 from typing import Annotated, Any, TypeAlias
 
 import typer
 
-from p2pledger.cli.options import SignerArgument
+from p2pledger.cli.options import SignerArgument, with_signature
 from p2pledger.cli.output import command
+from p2pledger.cli.shared.sending import Sending
 from p2pledger.cli.trading.book import BookArgument, OrderArgument
-from p2pledger.cli.trading.market import SENDING_OPTIONS, send_operation
+from p2pledger.cli.trading.market import send_operation, sending_parameters
 from p2pledger.primitives.errors import InvalidInput
 
 _Fields: TypeAlias = dict[str, Any]
@@ -40,17 +42,11 @@ def sends(operation: str) -> Callable[[Callable[..., _Fields]], Callable[..., No
         own = inspect.signature(function, eval_str=True).parameters
 
         @wraps(function)
-        def run(**given: Any) -> None:
-            fields = function(**{name: given.pop(name) for name in own})
-            send_operation(operation, {name: text for name, text in fields.items() if text != ""}, **given)
+        def run(sign: list[str] | None = None, *, sending: Sending, **given: Any) -> None:
+            fields = {name: text for name, text in function(**given).items() if text != ""}
+            send_operation(operation, fields, sign, **asdict(sending))
 
-        common = [
-            inspect.Parameter(name, inspect.Parameter.KEYWORD_ONLY, default=default, annotation=annotation)
-            for name, annotation, default in SENDING_OPTIONS
-        ]
-        run.__signature__ = inspect.Signature([*own.values(), *common])  # type: ignore[attr-defined]
-        run.__annotations__ = {each.name: each.annotation for each in (*own.values(), *common)}
-        return command(run)
+        return command(with_signature(run, inspect.Signature([*own.values(), *sending_parameters()])))
 
     return make
 

@@ -12,6 +12,7 @@ from __future__ import annotations
 import inspect
 import re
 from collections.abc import Mapping, Sequence
+from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, Final
 
@@ -19,11 +20,11 @@ import typer
 from typer.core import TyperGroup
 
 from p2pledger._moved import moved_names
-from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
+from p2pledger.cli.options import with_signature
 from p2pledger.cli.output import command, emit, say
-from p2pledger.cli.shared.draft_output import DraftOption, tell_draft, write_draft
+from p2pledger.cli.shared.draft_output import tell_draft, write_draft
 from p2pledger.cli.shared.names import account_named_by, known_names
-from p2pledger.cli.shared.sending import MaxFeeOption, SimulateOption, TimeoutOption, finish
+from p2pledger.cli.shared.sending import Sending, finish
 from p2pledger.client.api.references import INSTRUCTION, completed, record_kinds
 
 if TYPE_CHECKING:
@@ -77,24 +78,18 @@ DraftFileOption = Annotated[
     Path | None,
     typer.Option("--draft-file", metavar="FILE", help="Send nothing: write a draft that others can sign."),
 ]
-"""Replaces ``--draft`` where the operation has a field of that name."""
 
 SignOption = Annotated[
     list[str] | None,
     typer.Option("--sign", metavar="NAME", help="A signer; may be repeated. By default all required signers."),
 ]
 
-SENDING_OPTIONS: Final[tuple[tuple[str, Any, Any], ...]] = (
-    ("sign", SignOption, None),
-    ("directory", DirectoryOption, DEFAULT_DIRECTORY),
-    ("node", NodeOption, ""),
-    ("simulate", SimulateOption, False),
-    ("timeout", TimeoutOption, 60.0),
-    ("max_fee", MaxFeeOption, None),
-    ("as_json", JsonOption, False),
-    ("draft", DraftOption, None),
-)
-"""The last parameters of ``send_operation``, with their annotations and defaults."""
+
+@dataclass(frozen=True, slots=True)
+class _FileSending(Sending):
+    """For an operation that has a field named ``draft``."""
+
+    draft: DraftFileOption = None
 
 
 class MarketCommands(TyperGroup):
@@ -132,12 +127,9 @@ def operation_command(operation: str, *, whole_units: bool = False) -> Any:
 
     name, kind = operation.replace("_", "-"), NAMES[operation]
 
-    @command
-    def run(**given: Any) -> None:
-        texts = {key.removeprefix(_FIELD): value for key, value in given.items() if key.startswith(_FIELD)}
-        rest = {key: value for key, value in given.items() if not key.startswith(_FIELD)}
-        fields = {key: value for key, value in texts.items() if value is not None}
-        send_operation(name, fields, **rest, whole_units=whole_units)
+    def run(sign: list[str] | None = None, *, sending: Sending, **given: Any) -> None:
+        fields = {key.removeprefix(_FIELD): value for key, value in given.items() if value is not None}
+        send_operation(name, fields, sign, **asdict(sending), whole_units=whole_units)
 
     parameters = []
     has_zone = operation == ZONED
@@ -160,22 +152,24 @@ def operation_command(operation: str, *, whole_units: bool = False) -> Any:
             )
         )
     has_draft = any(item.name == "draft" for item in kind.form)
-    for parameter, usual, default in SENDING_OPTIONS:
-        annotation = DraftFileOption if parameter == "draft" and has_draft else usual
-        parameters.append(
-            inspect.Parameter(parameter, inspect.Parameter.KEYWORD_ONLY, default=default, annotation=annotation)
-        )
     # Required ones first, as Python wants them; typer shows them in this order.
     parameters.sort(key=lambda item: item.default is not inspect.Parameter.empty)
-    run.__signature__ = inspect.Signature(parameters)  # type: ignore[attr-defined]
-    run.__annotations__ = {item.name: item.annotation for item in parameters}
+    with_signature(run, inspect.Signature([*parameters, *sending_parameters(_FileSending if has_draft else Sending)]))
     single = typer.Typer(add_completion=False, rich_markup_mode=None)
     used = {placeholder(item).removesuffix(",...") for item in kind.form}
     epilog = " ".join([*(f"{word} is {form}." for word, form in _FORMATS.items() if word in used), _REFERENCE])
     if operation == "set_book":
         epilog = f"The defaults are those of a new book. A listed book keeps the terms that are not given. {epilog}"
-    single.command(name, help=_for_terminal(inspect.cleandoc(kind.__doc__ or ""), kind), epilog=epilog)(run)
+    single.command(name, help=_for_terminal(inspect.cleandoc(kind.__doc__ or ""), kind), epilog=epilog)(command(run))
     return typer.main.get_command(single)
+
+
+def sending_parameters(group: type[Sending] = Sending) -> list[inspect.Parameter]:
+    """Return the last parameters of a command that calls ``send_operation``: ``sign`` and ``sending``."""
+    return [
+        inspect.Parameter("sign", inspect.Parameter.KEYWORD_ONLY, default=None, annotation=SignOption),
+        inspect.Parameter("sending", inspect.Parameter.KEYWORD_ONLY, annotation=group),
+    ]
 
 
 def _flag(field: str) -> str:
