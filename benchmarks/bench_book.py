@@ -34,9 +34,9 @@ from pathlib import Path
 from p2pledger import core
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.chainspec import Chainspec
-from p2pledger.engine.ledger.genesis_state import genesis_state
 from p2pledger.lab.bench.chain import START_MS
 from p2pledger.lab.bench.machine import cpu_model
+from p2pledger.market.execution.genesis_state import genesis_state
 from p2pledger.market.execution.transition import execute_block
 from p2pledger.market.features.exchange.rows import Ticker, Uncrossing, ticker_of
 from p2pledger.market.holdings.due import next_due_ms

@@ -33,9 +33,9 @@ import duckdb
 from p2pledger import asset_id, core
 from p2pledger.engine.directory.config import INDEX_FOLDER, ServerConfig, write_node_directory
 from p2pledger.engine.ledger.chainspec import Chainspec
-from p2pledger.engine.ledger.genesis_state import genesis_state
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.engine.storage.store import Store
+from p2pledger.market.execution.genesis_state import genesis_state
 from p2pledger.market.execution.transition import execute_block
 from p2pledger.market.history.by_account import first_history, history_of
 from p2pledger.market.index.past import Past

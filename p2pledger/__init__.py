@@ -1,6 +1,6 @@
 """A peer-to-peer ledger for securities markets.
 
-The public names are handed out lazily: importing the package loads none of its floors, so that the command
+The public names are handed out lazily: importing the package loads none of its layers, so that the command
 line answers at once and a program pays only for what it touches. See docs/internals/decisions.md.
 """
 
@@ -8,6 +8,7 @@ from importlib import import_module
 from typing import TYPE_CHECKING
 
 from p2pledger import _moved
+from p2pledger.engine import application as _application
 
 if TYPE_CHECKING:
     import p2pledger.core as core
@@ -146,6 +147,8 @@ _HOMES = {
 
 
 _moved.install()
+# The one place that joins the engine and the market.
+_application.set_default(lambda: import_module("p2pledger.market.application").MARKET)
 
 # Hidden from type checkers, which would take it as a promise that every name exists.
 if not TYPE_CHECKING:

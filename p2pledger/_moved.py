@@ -179,6 +179,7 @@ _BY_PACKAGE: Final = {
         "causes": "market.history.causes",
         "containment": "market.containment",
         "elastic": "market.features.validators.elastic",
+        "genesis_state": "market.execution.genesis_state",
         "execution_streams": "market.history.execution_streams",
         "history": "market.history.by_account",
         "holding_proof": "market.proofs.holding_proof",
@@ -482,6 +483,27 @@ NAMES: Final[Mapping[str, Mapping[str, str]]] = MappingProxyType(
         },
         "p2pledger.market.features.escrow.invariants": {
             "check_escrows": "p2pledger._released:check_escrows",
+        },
+        "p2pledger.engine.ledger.capacity": {
+            "DueBudget": "p2pledger.market.execution.due_budget:DueBudget",
+        },
+        "p2pledger.engine.ledger.parameters_in_force": {
+            "change_parameters": "p2pledger.market.features.governance.parameters:change_parameters",
+        },
+        "p2pledger.engine.ledger.queries": {
+            "Finding": "p2pledger.market.features.accounts.conservation:Finding",
+            "check_conservation": "p2pledger.market.features.accounts.conservation:check_conservation",
+        },
+        "p2pledger.engine.network.contents": {
+            "concerns": "p2pledger.market.serving.contents:concerns",
+            "named_together": "p2pledger.market.serving.contents:named_together",
+        },
+        "p2pledger.engine.network.queries": {
+            "HEAVY": "p2pledger.market.serving.queries:HEAVY",
+            "KINDS": "p2pledger.market.serving.queries:KINDS",
+            "OF_ANY_STATE": "p2pledger.market.serving.queries:OF_ANY_STATE",
+            "State": "p2pledger.market.serving.queries:State",
+            "answer_about": "p2pledger.market.serving.queries:answer_about",
         },
         # What a compiled core asks for that was built when the reference was one file.
         "p2pledger._reference": {

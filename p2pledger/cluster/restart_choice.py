@@ -12,10 +12,10 @@ from typing import Final
 
 from p2pledger import core
 from p2pledger.engine.ledger.chainspec import Chainspec
+from p2pledger.engine.ledger.outcome import Outcome
 from p2pledger.engine.ledger.rules_in_force import rules_after
 from p2pledger.engine.node.archive import Archive, Recovery
 from p2pledger.engine.node.epochs import Epochs
-from p2pledger.market.execution.transition import Outcome
 from p2pledger.primitives.chain.blocks import Block, Header
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.restarts import MAX_PATH_BLOCKS, VIEWS_PER_RESTART, Restart, restart_commitment

@@ -16,13 +16,14 @@ from typing import Final
 from p2pledger.cluster.restart_choice import Choice, Report, choose, path_between, restart_after
 from p2pledger.engine.directory.contacts import Contact
 from p2pledger.engine.ledger.chainspec import Chainspec
+from p2pledger.engine.ledger.outcome import Outcome
 from p2pledger.engine.ledger.tables import ValidatorsRow
 from p2pledger.engine.node.archive import Archive
 from p2pledger.engine.node.chain import Entry
 from p2pledger.engine.node.epochs import Epochs
 from p2pledger.engine.server.anchor import scanned
 from p2pledger.market.execution.restarts import members_of, require_approved, require_seatable
-from p2pledger.market.execution.transition import Outcome, execute_block
+from p2pledger.market.execution.transition import execute_block
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.restarts import Restart

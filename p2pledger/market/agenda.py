@@ -23,17 +23,18 @@ so that only the faulty one is undone: a proposal fails, and a record date is pa
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import Final
 
 from p2pledger import core
 from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.outcome import NOTHING_DUE, DueDone, Fault
 from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.catalogue import CATALOGUE, HANDLERS, OPEN_TASKS
 from p2pledger.market.conditions.corporate_actions import is_record_date_overdue
 from p2pledger.market.conditions.reorganisations import must_wait
-from p2pledger.market.containment import BULK_TASKS, Fault, contain, is_compiled, is_rule_fault
+from p2pledger.market.containment import BULK_TASKS, contain, is_compiled, is_rule_fault
 from p2pledger.market.feature import Handler
 from p2pledger.market.features.corporate_actions.record_dates import (
     detach_record_dates,
@@ -49,38 +50,13 @@ from p2pledger.market.holdings.bulk_tasks import TaskBooks
 from p2pledger.market.holdings.due import DueItem, DueKind, Parked, next_due_ms, park, postpone
 from p2pledger.market.holdings.movement import MovedInBulk
 from p2pledger.market.holdings.stop import current_stop
-from p2pledger.market.sweep import NOT_SWEPT, Swept, run_sweep
+from p2pledger.market.sweep import run_sweep
 from p2pledger.primitives.chain.versions import Gate
 
 __all__ = ["HANDLERS", "NOTHING_DUE", "DueDone", "Handler", "run_due"]
 
 _MAX_FAULTS: Final = 16
 """So many faulted tasks use up a block's budget. Their real cost is unknown."""
-
-
-@dataclass(frozen=True, slots=True)
-class DueDone:
-    """The cost of a block's scheduled tasks, and the tasks that failed because of a bug.
-
-    ``dropped`` lists the tasks that refused before rules version 5, and ``faults`` the faults contained since.
-    """
-
-    cost: int
-    dropped: tuple[DueItem, ...] = ()
-    told: tuple[object, ...] = ()
-    """What handlers had to say beside the rows that they wrote (``market/history/report.py``)."""
-    faults: tuple[Fault, ...] = ()
-    swept: Swept = NOT_SWEPT
-    defers_transactions: bool = False
-    """A record date is overdue, so no units may move in this block."""
-
-    @property
-    def has_worked(self) -> bool:
-        """Whether tasks or the sweep have changed the state."""
-        return bool(self.cost or self.swept.cost)
-
-
-NOTHING_DUE: Final = DueDone(0)
 
 
 def run_due(branch: core.Branch, place: BlockContext, *, in_bulk: bool = True) -> DueDone:

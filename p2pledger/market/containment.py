@@ -23,12 +23,12 @@ from types import ModuleType
 from typing import Final
 
 from p2pledger import core
+from p2pledger.engine.ledger.outcome import Fault
 from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.engine.ledger.tables import BrokenState
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.primitives.chain.transactions import Lock, Release, Transfer
 from p2pledger.primitives.chain.versions import Gate
-from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput, NodeStopped, PeerFault
 from p2pledger.primitives.market.instructions import Affirm, Instruct, Settle
 from p2pledger.primitives.market.offers import PlaceOffer, TakeOffer
@@ -54,18 +54,6 @@ _LOCAL_ERRORS: Final = (
 )  # fmt: skip
 _CORE_MODULES: Final = ("p2pledger.core", "p2pledger._core", "p2pledger._reference")
 _MAX_TRACEBACK: Final = 4_000
-
-
-@dataclass(frozen=True, slots=True)
-class Fault:
-    """A contained fault, for the node's log. It is not part of the state.
-
-    ``item`` is ``transaction``, ``proposal`` or the kind of a task, and ``reference`` identifies it.
-    """
-
-    item: str
-    reference: bytes
-    traceback: str
 
 
 def contain(error: Exception, place: BlockContext, item: str, reference: bytes, *, is_final: bool = True) -> Fault:

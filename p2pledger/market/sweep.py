@@ -23,13 +23,14 @@ from typing import Final
 
 from p2pledger import core
 from p2pledger.engine.ledger.books import Books, Readable, decoded_row
+from p2pledger.engine.ledger.outcome import NOT_SWEPT, Fault, Swept
 from p2pledger.engine.ledger.parameters_in_force import parameters_in_force
 from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.catalogue import FEATURES, RETENTIONS
 from p2pledger.market.conditions.calendars import CalendarRow
 from p2pledger.market.conditions.retired import Horizon, horizon_day
-from p2pledger.market.containment import Fault, contain, is_compiled
+from p2pledger.market.containment import contain, is_compiled
 from p2pledger.market.feature import LONG_AGO_MS, ROW_COST, Retention
 from p2pledger.market.features.retention.rows import RetiredRoot, Sighting, Sweep, leaf_of, sighting_key
 from p2pledger.market.holdings.due import next_due_ms
@@ -37,7 +38,6 @@ from p2pledger.market.holdings.packed import Page
 from p2pledger.market.reading.days import calendar_of
 from p2pledger.primitives.chain.parameters import DEFAULT_WINDOW_DAYS, Parameters
 from p2pledger.primitives.codec import U64_MAX
-from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.text.dates import DAY_MS
 
@@ -51,19 +51,6 @@ _BOOKKEEPING: Final = frozenset(
     {Sighting.kind, *(row.kind for feature in FEATURES for row in feature.rows if issubclass(row, Page))}
 )
 """The kinds of rows of SHARED that are no records, so that a block does not commit to them."""
-
-
-@dataclass(frozen=True, slots=True)
-class Swept:
-    """A block's sweep: its cost, the sorted leaves of ``RetiredRoot``, and the number of rows that Python read."""
-
-    cost: int = 0
-    retired: tuple[bytes, ...] = ()
-    faults: tuple[Fault, ...] = ()
-    in_python: int = 0
-
-
-NOT_SWEPT: Final = Swept()
 
 
 def next_work_ms(state: Readable) -> int | None:

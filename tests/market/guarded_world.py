@@ -5,7 +5,7 @@ from dataclasses import replace
 
 from p2pledger import core
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.parameters_in_force import change_parameters
+from p2pledger.market.features.governance.parameters import change_parameters
 from p2pledger.primitives.chain.blocks import sign_batch
 from p2pledger.primitives.chain.transactions import Define, Issue
 from p2pledger.primitives.market.instruments import SetHolderRules

@@ -24,13 +24,14 @@ from typing import TypeVar
 from p2pledger import core
 from p2pledger.engine.ledger.books import Books, Row, Written
 from p2pledger.engine.ledger.chainspec import Chainspec
-from p2pledger.engine.ledger.genesis_state import genesis_state
-from p2pledger.engine.ledger.parameters_in_force import change_parameters
-from p2pledger.engine.ledger.queries import check_conservation
+from p2pledger.engine.ledger.outcome import Outcome
 from p2pledger.engine.ledger.receipts import Receipt
 from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.tables import Holding, Table
-from p2pledger.market.execution.transition import Outcome, execute_block, execute_block_in_python, simulate
+from p2pledger.market.execution.genesis_state import genesis_state
+from p2pledger.market.execution.transition import execute_block, execute_block_in_python, simulate
+from p2pledger.market.features.accounts.conservation import check_conservation
+from p2pledger.market.features.governance.parameters import change_parameters
 from p2pledger.market.features.programs.host import ProgramPayment
 from p2pledger.market.features.programs.running import Run
 from p2pledger.market.history.report import movements, told

@@ -15,11 +15,12 @@ from typing import Any
 
 from p2pledger import _reference, core
 from p2pledger.engine.ledger.chainspec import Chainspec
-from p2pledger.engine.ledger.genesis_state import genesis_state
+from p2pledger.engine.ledger.outcome import Outcome
 from p2pledger.engine.ledger.queries import rows
 from p2pledger.engine.ledger.receipts import Receipt
 from p2pledger.engine.ledger.tables import KEY_WIDTHS, Table
-from p2pledger.market.execution.transition import Outcome, execute_block, execute_block_in_python
+from p2pledger.market.execution.genesis_state import genesis_state
+from p2pledger.market.execution.transition import execute_block, execute_block_in_python
 from p2pledger.market.history.report import movements
 from p2pledger.primitives.chain.blocks import Header, sign_batch
 from p2pledger.primitives.chain.genesis import Genesis, Member, Register

@@ -10,13 +10,13 @@ from functools import cache
 
 import pytest
 
-from p2pledger.engine.ledger.queries import check_conservation
 from p2pledger.market.catalogue import ENCUMBRANCERS, check_invariants
 from p2pledger.market.conditions.corporate_actions import ActionStatus, require_action
 from p2pledger.market.conditions.held import disposable
 from p2pledger.market.conditions.instruments import circulating
 from p2pledger.market.conditions.orders import OrderRow, OrderStatus
 from p2pledger.market.conditions.reorganisations import converting_asset
+from p2pledger.market.features.accounts.conservation import check_conservation
 from p2pledger.market.features.corporate_actions.reorganisation_rows import Step, require_reorganisation
 from p2pledger.market.features.obligations.rows import Obligation
 from p2pledger.market.features.repo.feature import REPO

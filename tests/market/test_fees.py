@@ -4,12 +4,12 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.engine.network.contents import concerns
 from p2pledger.market.features.settlement.reports import exposure
 from p2pledger.market.features.settlement.rows import Moment
 from p2pledger.market.overview.views import view
 from p2pledger.market.reading.access import Reading
 from p2pledger.market.reading.readers import Reader
+from p2pledger.market.serving.contents import concerns
 from p2pledger.oversight.reports.trades import _Pricing
 from p2pledger.primitives.market.instructions import AddLegs, Affirm, AuthoriseVenue, Origin
 from p2pledger.primitives.market.instruments import SetVenue

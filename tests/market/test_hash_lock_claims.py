@@ -5,7 +5,6 @@ from types import SimpleNamespace
 
 import pytest
 
-from p2pledger.engine.network.contents import concerns
 from p2pledger.market.catalogue import check_invariants
 from p2pledger.market.features.corporate_actions import record_dates
 from p2pledger.market.features.escrow.rules import EscrowRow, EscrowStatus
@@ -15,6 +14,7 @@ from p2pledger.market.history.by_account import history_of
 from p2pledger.market.holdings.due import next_due_ms
 from p2pledger.market.overview.views import NoView
 from p2pledger.market.reading.readers import Reader
+from p2pledger.market.serving.contents import concerns
 from p2pledger.primitives.chain.transactions import Transaction, Transfer
 from p2pledger.primitives.market.actions import ActionKind
 from p2pledger.primitives.market.calendars import CloseDay

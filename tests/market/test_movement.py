@@ -11,10 +11,10 @@ import pytest
 
 from p2pledger import core
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.queries import check_conservation
 from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.engine.ledger.tables import AccountFlag, AssetFlag, Flow, Holding, Table
 from p2pledger.market import guards as gathered
+from p2pledger.market.features.accounts.conservation import check_conservation
 from p2pledger.market.holdings.buckets import (
     FACTS,
     FREE_SPOT,

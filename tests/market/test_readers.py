@@ -8,7 +8,6 @@ import pytest
 
 from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.tables import Table
-from p2pledger.engine.network import queries
 from p2pledger.market.contracts.terms import Terms
 from p2pledger.market.features.settlement.rows import InstructionRow
 from p2pledger.market.overview import views
@@ -22,6 +21,7 @@ from p2pledger.market.reading.readers import (
     Tells,
     is_closed,
 )
+from p2pledger.market.serving.queries import KINDS
 from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.codec import Value, encode
 from p2pledger.primitives.market.contracts import AgreeContract, SecureContract
@@ -60,7 +60,7 @@ def closed() -> World:
 
 
 def test_whoever_adds_a_query_or_a_table_says_of_whom_it_tells() -> None:
-    assert set(QUERIES) == set(queries.KINDS), "give each query its line in reading/readers.py"
+    assert set(QUERIES) == set(KINDS), "give each query its line in reading/readers.py"
     assert set(TABLES) == set(Table), "give each table its line in reading/readers.py"
 
 

@@ -12,11 +12,11 @@ import pytest
 
 from p2pledger import core
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.queries import check_conservation
 from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.snapshot import export_chunks, import_chunks
 from p2pledger.engine.ledger.tables import AssetFlag, Holding, Table, holding_key
 from p2pledger.market.conditions.corporate_actions import ActionRow, ActionStatus, payment_for
+from p2pledger.market.features.accounts.conservation import check_conservation
 from p2pledger.market.features.corporate_actions.servicing import RULES
 from p2pledger.market.holdings.buckets import Spot, amount_in
 from p2pledger.market.overview.views import view

@@ -6,10 +6,10 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from p2pledger.engine.ledger.queries import check_conservation
 from p2pledger.engine.ledger.tables import Holding, Table, holding_key
 from p2pledger.market.conditions.calendars import CalendarRow, calendar_key
 from p2pledger.market.conditions.holders import holder_count, miscounts
+from p2pledger.market.features.accounts.conservation import check_conservation
 from p2pledger.market.features.settlement.rows import (
     NEVER,
     RULES_VERSION,

@@ -12,8 +12,9 @@ import pytest
 
 from p2pledger import _reference, core
 from p2pledger.engine.ledger.chainspec import Chainspec
-from p2pledger.engine.ledger.genesis_state import genesis_state
-from p2pledger.market.execution.transition import Outcome, execute_block, execute_block_in_python
+from p2pledger.engine.ledger.outcome import Outcome
+from p2pledger.market.execution.genesis_state import genesis_state
+from p2pledger.market.execution.transition import execute_block, execute_block_in_python
 from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.chain.genesis import Genesis
 from tests.market.small_market import copy_into

@@ -96,8 +96,8 @@ def propose(
 
     from p2pledger.client.access.remote import Remote
     from p2pledger.cluster.rules import rules_standing
+    from p2pledger.engine.ledger.approvals import EPOCHS_AHEAD
     from p2pledger.engine.server.rules_file import RulesProposal
-    from p2pledger.market.features.validators.seats import EPOCHS_AHEAD
     from p2pledger.primitives.chain.activation import NEWEST_RULES
     from p2pledger.primitives.errors import InvalidInput
 

@@ -159,7 +159,7 @@ def propose(
     from p2pledger.client.access.remote import Remote
     from p2pledger.cluster.proposal import Proposal, changed
     from p2pledger.cluster.validator_sets import validator_sets
-    from p2pledger.market.features.validators.seats import EPOCHS_AHEAD
+    from p2pledger.engine.ledger.approvals import EPOCHS_AHEAD
     from p2pledger.primitives.errors import InvalidInput
 
     remote = Remote(common.directory)

@@ -17,28 +17,17 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from dataclasses import dataclass
-from itertools import islice
-from typing import Final
+from typing import TYPE_CHECKING
 
-from p2pledger.engine.ledger.books import Books, Readable
+from p2pledger._moved import moved_names
+from p2pledger.engine.ledger.books import Readable
 from p2pledger.engine.ledger.parameters_in_force import CapacityTerms, in_force
-from p2pledger.engine.ledger.rule import Refused
-from p2pledger.engine.ledger.tables import Holding
-from p2pledger.market.conditions.holders import MOST_COUNTED
-from p2pledger.market.features.instruments.holder_rules import HOLDING_PAGE
-from p2pledger.market.features.settlement.rows import InstructionRow
-from p2pledger.primitives.chain.activation import FIRST_RULES
 from p2pledger.primitives.chain.parameters import Parameters
-from p2pledger.primitives.chain.versions import Gate
-from p2pledger.primitives.chain.work import LEGS_INCLUDED
-from p2pledger.primitives.market.instructions import MOST_LEGS, AddLegs, Affirm, Cancel, LockInstruction, Settle
-from p2pledger.primitives.market.instruments import SetHolderRules
-from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import Operation
 
-__all__ = ["BlockLimits", "DueBudget", "block_limits"]
+__all__ = ["BlockLimits", "block_limits"]
 
-_HOLDERS_A_UNIT: Final = 10
+if not TYPE_CHECKING:
+    __getattr__ = moved_names(__name__)
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,36 +66,3 @@ def limits_under(parameters: Parameters, terms: CapacityTerms) -> BlockLimits:
     return BlockLimits(
         parameters.max_block_batches, parameters.block_bytes, work, terms.block_work, bool(terms.elastic)
     )
-
-
-@dataclass(slots=True)
-class DueBudget:
-    """What is left of ``due_per_block`` for large operations. As with scheduled tasks, the last one may exceed it.
-
-    The core leaves all of them to the rules in Python, so both count alike.
-    """
-
-    left: int
-
-    def take(self, books: Books, operation: Operation, taken: int, rules_version: int = FIRST_RULES) -> int:
-        """Charges an operation of a transaction that has ``taken`` so much before, and returns the new sum."""
-        if isinstance(operation, AddLegs | Affirm | Cancel | LockInstruction | Settle):
-            row = books.row(InstructionRow, operation.instruction)
-            if row is None or row.leg_count <= LEGS_INCLUDED:
-                return taken
-            self._require_some(taken)
-            cost = row.leg_count
-        elif isinstance(operation, SetHolderRules):
-            self._require_some(taken)
-            most = HOLDING_PAGE if Gate.PAGED_HOLDER_COUNTS.applies(rules_version) else MOST_COUNTED
-            cost = 1 + sum(1 for _ in islice(books.rows(Holding, operation.asset), most)) // _HOLDERS_A_UNIT
-        else:
-            return taken
-        self.left -= cost
-        if taken + cost > MOST_LEGS:
-            raise Refused(Reason.NOT_PERMITTED, "large operations need transactions of their own")
-        return taken + cost
-
-    def _require_some(self, taken: int) -> None:
-        if not taken and self.left <= 0:
-            raise Refused(Reason.BLOCK_FULL)

@@ -16,15 +16,15 @@ from struct import Struct
 from typing import Final
 
 from p2pledger import core
+from p2pledger.primitives.chain.parameters import CALL_WORK, MAX_GAS, WAKE_UP_GAS
 from p2pledger.primitives.codec import U64_MAX
-from p2pledger.primitives.market.programs import MAX_GAS, WAKE_UP_GAS, CallProgram
 
 GAS_PER_MS: Final = 10_000
 """The default budget for each millisecond of a view. The slowest program spends it in a quarter of that time
 (``p2pledger bench programs``)."""
 MIN_BLOCK_GAS: Final = MAX_GAS + WAKE_UP_GAS
 GAS_PER_WORK: Final = 4 * GAS_PER_MS // 1_000
-PREPAID_GAS: Final = CallProgram.work.fixed * GAS_PER_WORK
+PREPAID_GAS: Final = CALL_WORK * GAS_PER_WORK
 """A call's static work covers this much, so that a block that is full of ordinary calls can run them all."""
 MAX_EVENT_BYTES_PER_PARTY: Final = 262_144
 """Once the programs of one party have emitted so much in a block, further calls to them wait for the next block."""

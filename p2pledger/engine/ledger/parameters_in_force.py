@@ -16,16 +16,16 @@ from collections.abc import Iterator, Mapping
 from dataclasses import asdict, dataclass, fields
 from functools import lru_cache
 from types import MappingProxyType
-from typing import Annotated, Final, cast
+from typing import TYPE_CHECKING, Annotated, Final, cast
 
 from p2pledger import core
+from p2pledger._moved import moved_names
 from p2pledger.engine.ledger.books import Books, Readable
 from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.elections.pos import SLOTS_PER_BLOCK
 from p2pledger.engine.ledger.gas import GAS_PER_MS, MIN_BLOCK_GAS
 from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.engine.ledger.tables import ParameterRow, Table, parameter_key
-from p2pledger.market.features.governance.seats import voters_of
 from p2pledger.primitives.chain.parameters import MAX_RETENTION_DAYS, MOST_BLOCK_BATCHES, Parameters
 from p2pledger.primitives.chain.versions import NEWEST_RULES, Gate
 from p2pledger.primitives.chain.work import DUE_WORK, LEAST_BLOCK_WORK
@@ -37,11 +37,13 @@ __all__ = [
     "KEYS",
     "CapacityTerms",
     "capacity_terms",
-    "change_parameters",
     "parameters_in_force",
     "settings",
     "spec_in_force",
 ]
+
+if not TYPE_CHECKING:
+    __getattr__ = moved_names(__name__)
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,8 +81,6 @@ _BY_ROOT: Final[dict[bytes, tuple[Parameters, CapacityTerms]]] = {}
 _MOST_BLOCK_BYTES: Final = 64 * 1_048_576
 _BYTES_PER_MS: Final = 49_152
 """Bytes of plain trades that the core executes in a millisecond, over a million accounts."""
-_OPERATIONS_AFFORDED: Final = 100
-"""For so many operations voters must be able to pay a higher fee: they may want to take it back."""
 _LARGEST: Final = 2**40
 _RANGES: Final[Mapping[str, tuple[int, int]]] = MappingProxyType(
     {
@@ -180,24 +180,15 @@ def _split(values: Mapping[str, int]) -> tuple[Parameters, CapacityTerms]:
     return Parameters(**stated), CapacityTerms(**voted)
 
 
-def change_parameters(books: Books, place: BlockContext, changes: Mapping[str, int]) -> None:
-    """Write new values, which govern the next block. They are validated together, and all are written or none.
-
-    Refuses ``bad_parameter`` for an unknown or fixed parameter, and for a value that could halt the chain or lock
-    everybody out.
-    """
+def require_safe(books: Books, place: BlockContext, changes: Mapping[str, int]) -> None:
+    """Refuse ``bad_parameter`` for an unknown or fixed parameter, and for values that could halt the chain."""
     for name, value in sorted(changes.items()):
         if why := _objection(name, value, place):
             raise Refused(Reason.BAD_PARAMETER, why)
-    before = settings(books)
-    parameters, terms = _split({**before, **changes})
+    parameters, terms = _split({**settings(books), **changes})
     for names, holds, why in _conditions(parameters, terms, place.spec):
         if not holds and not changes.keys().isdisjoint(names):
             raise Refused(Reason.BAD_PARAMETER, why)
-    if parameters.least_fee > before["least_fee"] and not _voters_can_pay(books, place, parameters.least_fee):
-        raise Refused(Reason.BAD_PARAMETER, f"least_fee: too few voters could pay it {_OPERATIONS_AFFORDED} times")
-    for name, value in changes.items():
-        books.put(ParameterRow, KEYS[name], ParameterRow(value))
 
 
 def objection_to_vote(parameters: Parameters, name: str) -> str:
@@ -276,11 +267,3 @@ def _conditions(new: Parameters, terms: CapacityTerms, spec: Chainspec) -> Itera
             terms.latency_band_ms < terms.latency_objective_ms,
             "latency_band_ms must be below latency_objective_ms",
         )
-
-
-def _voters_can_pay(books: Books, place: BlockContext, fee: int) -> bool:
-    """Whether more than two thirds of the voters have the native money, by seats and by stake."""
-    voters = voters_of(books, place)
-    poor = [voter for voter in voters if books.native(voter.account) < _OPERATIONS_AFFORDED * fee]
-    by_seats = 3 * sum(voter.seats for voter in poor) < sum(voter.seats for voter in voters)
-    return by_seats and 3 * sum(voter.stake for voter in poor) < max(1, sum(voter.stake for voter in voters))

@@ -9,15 +9,14 @@ from __future__ import annotations
 from bisect import bisect_left
 from collections.abc import Iterator, Sequence
 from heapq import heapreplace
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
-from p2pledger.engine.ledger.books import Books, Readable
+from p2pledger._moved import moved_names
+from p2pledger.engine.ledger.books import Readable
 from p2pledger.engine.ledger.tables import (
-    NOBODY,
     Account,
     Asset,
     FinalityRow,
-    Flow,
     Holding,
     Issued,
     Lock,
@@ -30,30 +29,23 @@ from p2pledger.engine.ledger.tables import (
     Staked,
     Table,
     ValidatorsRow,
-    asset_of,
     engine_key,
     holding_key,
-    instrument_of,
     parameter_key,
     replay_key,
     validators_key,
 )
-from p2pledger.market.conditions.custody import misallocations
-from p2pledger.market.conditions.holders import miscounts
-from p2pledger.market.holdings.buckets import Encumbrance
 from p2pledger.primitives.chain.parameters import OPTIONAL_NAMES, Parameters
 from p2pledger.primitives.chain.validators import Validators
 from p2pledger.primitives.deferred import dataclass
 
 __all__ = [
-    "Finding",
     "HoldingLine",
     "LockLine",
     "account_of",
     "accounts_named",
     "asset_row",
     "assets",
-    "check_conservation",
     "check_native",
     "finality_of",
     "holders_of",
@@ -70,6 +62,9 @@ __all__ = [
     "stakes_owned_by",
     "validators_of",
 ]
+
+if not TYPE_CHECKING:
+    __getattr__ = moved_names(__name__)
 
 _FEW_ACCOUNTS: Final = 16
 _PAGE: Final = 1_000
@@ -92,19 +87,6 @@ class LockLine:
     account: bytes
     controller: bytes
     amount: int
-
-
-@dataclass(frozen=True, slots=True)
-class Finding:
-    """One place where the books do not add up. ``account`` is None where the whole asset is meant; ``asset`` ends with
-    four zero bytes where an instrument is meant in all of its registers.
-    """
-
-    asset: bytes
-    account: bytes | None
-    what: str
-    expected: int
-    found: int
 
 
 def rows(
@@ -261,54 +243,4 @@ def check_native(version: Readable) -> list[str]:
         findings.append(f"{free} of native money are free and {staked} staked, but {issued} were issued")
     if {key: Staked.decode(data) for key, data in rows(version, Table.STAKED)} != behind:
         findings.append("what stands behind a key is not the sum of its stakes")
-    return findings
-
-
-def check_conservation(version: Readable) -> list[Finding]:
-    """Whether the books add up; an empty list means that they do.
-
-    For each asset, free and locked over all holdings make issued less redeemed, and what came from other registers less
-    what went there; for each instrument, what came into its registers is what went out of them; for each holding, its
-    locks and encumbrances make its locked amount; nothing is held or locked that is not in the books; counted holders
-    and the shares in omnibus accounts are what the holdings say. It reads every row: for checks, not for clients.
-    """
-    findings: list[Finding] = []
-    held: dict[bytes, int] = {}
-    locked: dict[bytes, int] = {}
-    for key, row in rows(version, Table.LOCKS):
-        locked[key[:48]] = locked.get(key[:48], 0) + Lock.decode(row).amount
-    for key, row in rows(version, Table.ENCUMBRANCES):
-        locked[key[:48]] = locked.get(key[:48], 0) + Encumbrance.decode(row).amount
-    for key, row in rows(version, Table.HOLDINGS):
-        holding = Holding.decode(row)
-        held[asset_of(key)] = held.get(asset_of(key), 0) + holding.total
-        expected = locked.pop(key, 0)
-        if expected != holding.locked:
-            findings.append(
-                Finding(
-                    asset_of(key), key[16:], "locked is not the sum of locks and encumbrances", expected, holding.locked
-                )
-            )
-    for key, amount in locked.items():
-        findings.append(Finding(asset_of(key), key[16:], "locks without a holding", 0, amount))
-    flows: dict[bytes, Flow] = {key: Flow.decode(row) for key, row in rows(version, Table.FLOWS)}
-    for asset, entry in assets(version):
-        total, flow = held.pop(asset, 0), flows.get(asset, Flow())
-        expected = entry.circulating + flow.arrived - flow.departed
-        if total != expected:
-            what = "holdings are not issued less redeemed, and in less out"
-            findings.append(Finding(asset, None, what, expected, total))
-    crossed: dict[bytes, tuple[int, int]] = {}
-    for asset, flow in flows.items():
-        before = crossed.get(instrument_of(asset), (0, 0))
-        crossed[instrument_of(asset)] = (before[0] + flow.arrived, before[1] + flow.departed)
-    for instrument, (arrived, departed) in crossed.items():
-        if arrived != departed:
-            what = "what came into the registers is not what went out of them"
-            findings.append(Finding(instrument + bytes(4), None, what, departed, arrived))
-    for asset, total in held.items():
-        findings.append(Finding(asset, None, "holdings of an unknown asset", 0, total))
-    books = Books(version)
-    for asset, account, what, expected, present in (*miscounts(books), *misallocations(books)):
-        findings.append(Finding(asset, None if account == NOBODY else account, what, expected, present))
     return findings

@@ -19,11 +19,11 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import ClassVar
 
+from p2pledger.engine.ledger.approvals import EPOCHS_AHEAD, approving_weight
 from p2pledger.engine.ledger.books import Books, Readable, validators_in_force
 from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.engine.ledger.tables import Table, TableRow
-from p2pledger.market.features.validators.seats import EPOCHS_AHEAD, approving_weight
 from p2pledger.primitives.chain.activation import (
     NEWEST_RULES,
     RULES_VERSIONS,

@@ -2,23 +2,14 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
 from p2pledger import core
-from p2pledger.engine.ledger.tables import PART_KEY_WIDTH, PartRow, Table
-from p2pledger.market.catalogue import FEATURES
+from p2pledger.engine.ledger.tables import PART_KEY_WIDTH, Table
 
 _ROW_OVERHEAD_BYTES: Final = 76
 """What the tree adds to a row's key and value: a fork, the head of a leaf, and rounding."""
-ROW_NAMES: Final = {
-    (row.table, row.kind): re.sub("(?<=.)(?=[A-Z])", "_", row.__name__.removesuffix("Row")).lower()
-    for feature in FEATURES
-    for row in feature.rows
-    if issubclass(row, PartRow)
-}
-"""The name of each kind of row in a shared table, such as ``retired_ids``."""
 
 
 class TableSize(NamedTuple):

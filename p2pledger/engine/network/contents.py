@@ -8,26 +8,24 @@ beside the node's main loop, over bytes that it has handed out.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from hashlib import sha256
-from typing import Any, Final
+from typing import TYPE_CHECKING, Final
 
 from p2pledger import core
+from p2pledger._moved import moved_names
+from p2pledger.engine.application import Access
 from p2pledger.engine.node.node import Node
-from p2pledger.market.features.escrow.rules import EscrowRow, EscrowStatus
-from p2pledger.market.features.settlement.fees import reveals_fees
-from p2pledger.market.reading.readers import Reader
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.messages import Query
 from p2pledger.primitives.chain.parameters import limits_of
-from p2pledger.primitives.chain.transactions import SignedTransaction
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.errors import PeerFault
-from p2pledger.primitives.market.escrow import FulfilEscrow
 from p2pledger.primitives.responses.queries import TransactionLine, TransactionsAnswer
 from p2pledger.primitives.responses.storage import Pruned
-from p2pledger.primitives.schema.forms import Account, AssetName, Form, ListOf, Operation, Record
 
-__all__ = ["concerns", "named_together", "transactions_told"]
+__all__ = ["transactions_told"]
+
+if not TYPE_CHECKING:
+    __getattr__ = moved_names(__name__)
 
 _MOST_NAMED: Final = 4_096
 _PAGE_BYTES: Final = 524_288
@@ -38,7 +36,7 @@ _BYTES_A_US: Final = 2
 """How fast transactions are looked at, for a guess of what an answer costs."""
 
 
-def transactions_told(query: Query, node: Node, reader: Reader) -> tuple[Callable[[], TransactionsAnswer], int]:
+def transactions_told(query: Query, node: Node, reader: Access) -> tuple[Callable[[], TransactionsAnswer], int]:
     """The work that answers, and its cost in microseconds. PeerFault for a question that cannot be answered."""
     fields = Fields(query.arguments, what="query transactions", count=3)
     height, first = fields.integer("height"), fields.integer("from")
@@ -68,7 +66,7 @@ def transactions_told(query: Query, node: Node, reader: Reader) -> tuple[Callabl
             if index < first or (named and identifier not in named):
                 continue
             signed = columns.transaction(at)
-            if not concerns(reader, signed):
+            if not node.application.may_read(reader, signed):
                 if not named:
                     continue
                 signed = b""
@@ -83,51 +81,3 @@ def transactions_told(query: Query, node: Node, reader: Reader) -> tuple[Callabl
         return TransactionsAnswer(height, block.header.time_ms, tuple(lines), 0)
 
     return run, 1 + sum(len(batch or b"") for batch in batches) // _BYTES_A_US
-
-
-def concerns(reader: Reader, data: bytes) -> bool:
-    """Whether one has signed a transaction, needs its secret, or may read some operation of it and all its fees."""
-    if reader.reads_all:
-        return True
-    signed = SignedTransaction.decode(data, limit_bytes=len(data))
-    if reader.key in signed.signers or reader.may_read(signed.transaction.fee_payer):
-        return True
-    # No row records a secret before rules version 5, so the beneficiary could hide it by adding another operation.
-    locks = [_opened_hash_lock(reader, operation) for operation in signed.transaction.operations]
-    if all(locks) or any(row and not row.preimage for row in locks):
-        return True
-    if any(reveals_fees(reader, operation) for operation in signed.transaction.operations):
-        return False
-    return any(
-        reader.may_read_any(accounts, asset)
-        for operation in signed.transaction.operations
-        for accounts, assets in named_together(operation.form, operation)
-        for asset in assets or (None,)
-    )
-
-
-def _opened_hash_lock(reader: Reader, operation: Operation) -> EscrowRow | None:
-    """Return the reader's claimed or fulfilled hash lock whose secret an operation has, if there is one.
-
-    The secret of a failed claim stays hidden, since the owner could take both sides with it.
-    """
-    if not isinstance(operation, FulfilEscrow) or (row := reader.books.row(EscrowRow, operation.escrow)) is None:
-        return None
-    is_opened = row.is_claimed or row.status is EscrowStatus.FULFILLED
-    has_secret = sha256(operation.preimage).digest() == row.preimage_hash
-    return row if is_opened and has_secret and reader.may_read(row.account) else None
-
-
-def named_together(form: Form, record: Any) -> Iterator[tuple[list[bytes], list[bytes]]]:
-    """Accounts and assets that stand side by side in a record; then those in each record within it, such as a leg."""
-    named = [(item, getattr(record, item.name)) for item in form]
-    yield (
-        [value for item, value in named if isinstance(item, Account) and value],
-        [value for item, value in named if isinstance(item, AssetName) and value],
-    )
-    for item, values in named:
-        if isinstance(item, ListOf) and isinstance(item.item, Account):
-            yield list(values), []
-        elif isinstance(item, ListOf) and isinstance(item.item, Record):
-            for value in values:
-                yield from named_together(item.item.form, value)

@@ -24,12 +24,11 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from functools import partial
 from hashlib import sha256
-from typing import Final
+from typing import Any, Final
 
 from p2pledger import core
+from p2pledger.engine.application import Application, Effort
 from p2pledger.engine.consensus import engine as consensus
-from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.tables import Table
 from p2pledger.engine.network.admission import Admission
 from p2pledger.engine.network.block_exchange import Talk
 from p2pledger.engine.network.discovery import Discovery
@@ -60,10 +59,10 @@ from p2pledger.engine.network.peer_scores import LIMIT_POINTS, Conduct
 from p2pledger.engine.network.queries import (
     CHECK,
     FAILED,
-    HEAVY,
     NodeStatus,
     answer,
     answer_check,
+    effort_of,
     heavy_answer,
     or_failed,
     reader_of,
@@ -92,7 +91,6 @@ from p2pledger.engine.node.effects import (
 )
 from p2pledger.engine.node.node import Node
 from p2pledger.engine.node.outbox import NodeEffect
-from p2pledger.market.reading.readers import is_closed
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.messages import (
@@ -141,8 +139,6 @@ INLINE_US: Final = 1_000
 """The server's ``inline_us``."""
 _TOLD_PER_MESSAGE: Final = 4_096
 """Most transactions of which a client is told in one message."""
-_READING_RIGHTS: Final = (Table.CLAIMS, Table.PARTIES, Table.ACCOUNTS)
-"""The tables that close a network, and that hold the roles and keys of supervisors."""
 _CLIENT_MESSAGES: Final = (Submit, Query, Follow)
 _FOR_THE_NODE: Final = (VoteMessage, BatchMessage, BatchForLeader, Submit, Query)
 """Messages that change nothing here, but perhaps in the node, which knows that itself."""
@@ -178,6 +174,7 @@ class Peer:
         inline_us: int = 0,
         voted_view: int | None = None,
         serves_parties: bool = False,
+        application: Application[Any] | None = None,
     ) -> None:
         """NodeStopped if the stored chain cannot be replayed. ``quorum`` and ``faults`` are for tests only.
 
@@ -186,10 +183,13 @@ class Peer:
         happens to batches and blocks (``tracing.py``). ``routing``: where votes go; None: by the
         distance and number of the validators (``routes.py``). ``inline_us``: see ``Node.inline_us``.
         ``voted_view``: how far the vote log reaches; with it, the node asks for its last vote (``last_vote.py``).
+        ``application``: by default the securities market.
         """
         self.name = name
         self.genesis = genesis
-        self.node = Node(genesis, keypair, archive=archive, recovery=recovery, quorum=quorum, faults=faults)
+        self.node = Node(
+            genesis, keypair, archive=archive, recovery=recovery, quorum=quorum, faults=faults, application=application
+        )
         self.node.traces = traces
         self.node.inline_us = inline_us
         self.nodes: dict[bytes, PeerSession] = {}
@@ -207,11 +207,12 @@ class Peer:
             self.node.is_validator,
             lambda: self.final_version,
             serves_parties=serves_parties,
+            application=application,
         )
         self._reviewed: tuple[int, bytes, int] = (-1, b"", 0)
-        """The final height, the root of table GOVERNANCE and the epoch, when the sessions were last looked at."""
+        """The final height, the root of the members and the epoch, when the sessions were last looked at."""
         self._reading_rights: tuple[int | bytes, ...] = ()
-        """The epoch and the roots of ``_READING_RIGHTS``, when the sessions of nodes were last looked at."""
+        """The epoch and the root of the rights to read, when the sessions of nodes were last looked at."""
         self._refused_questions = 0
         self.is_introduced: Callable[[bytes], bool] = lambda key: False
         """Whether the shell knows a key as that of a validator, while the state here is too old to know it."""
@@ -388,24 +389,23 @@ class Peer:
             if key in self.nodes and (refusal := self.admit(self.nodes[key].identity)):
                 self._disconnect(self.nodes[key], *refusal)
         before, state = self._reviewed[1:], self.final_version
-        if not self.catching_up:
-            self._review_nodes(state)
-        if not state.scan(Table.GOVERNANCE, limit=1) or self.catching_up:  # An old state does not know newer members.
+        members, rights = self.node.application.access_roots(state)
+        if rights and not self.catching_up:
+            self._review_nodes(state, rights)
+        if not members or self.catching_up:  # An old state does not know newer members.
             self._reviewed = self.final_height, *before
             return
-        self._reviewed = self.final_height, state.table_root(Table.GOVERNANCE), self.node.validators.epoch
+        self._reviewed = self.final_height, members, self.node.validators.epoch
         if self._reviewed[1:] != before:
             for session in list(self._sessions.values()):
                 if refusal := self.admit(session.identity):
                     self._disconnect(session, *refusal)
 
-    def _review_nodes(self, state: core.Version) -> None:
+    def _review_nodes(self, state: core.Version, rights: bytes) -> None:
         """In a closed network, end the sessions of nodes that may no longer have all blocks."""
-        if not state.count(Table.CLAIMS):  # The network is open.
-            return
         before = self._reading_rights
-        self._reading_rights = self.node.validators.epoch, *map(state.table_root, _READING_RIGHTS)
-        if self._reading_rights != before and is_closed(Books(state)):
+        self._reading_rights = self.node.validators.epoch, rights
+        if self._reading_rights != before and self.node.application.is_closed(state):
             for session in list(self.nodes.values()):
                 if refusal := self.admit(session.identity):
                     self._disconnect(session, *refusal)
@@ -614,7 +614,7 @@ class Peer:
             self._answer(session, finish(or_failed(query, work)), overtakes=True)
         elif query.kind in self.shell_queries:
             self._answer(session, or_failed(query, partial(self.shell_queries[query.kind], query)))
-        elif query.kind in HEAVY or runs_programs(query, self.node):
+        elif effort_of(query, self.node) is not Effort.LIGHT:
             self._work_out_answer(session, query, finish)
         else:
             work = partial(answer, query, self.node, self.status(), session.key, session.identity.name)

@@ -4,9 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
+from p2pledger.engine.application import Access, NoAnswer
 from p2pledger.engine.node.node import Node
-from p2pledger.market.overview.views import NoView
-from p2pledger.market.reading.readers import Reader
 from p2pledger.primitives.chain.messages import Query
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.responses.storage import MOST_SNAPSHOTS, MOST_TURNS, ChunkAnswer, StorageAnswer, TurnsAnswer
@@ -19,14 +18,14 @@ _PAGE_BYTES: Final = 524_288
 _MOST_NUMBER: Final = 2**62
 
 
-def storage_told(node: Node, fields: Fields, reader: Reader) -> StorageAnswer:
+def storage_told(node: Node, fields: Fields, reader: Access) -> StorageAnswer:
     """A snapshot is offered once the block above it, which carries its root, is final."""
     first, final = node.retention.first_height, node.final_height
     offered = [snapshot for snapshot in node.retention.snapshots() if first <= snapshot[0] < final]
     return StorageAnswer(first, final, tuple(offered[:MOST_SNAPSHOTS]))
 
 
-def turns_told(node: Node, fields: Fields, reader: Reader) -> TurnsAnswer:
+def turns_told(node: Node, fields: Fields, reader: Access) -> TurnsAnswer:
     first, insists = fields.integer("epoch", least=2, most=_MOST_NUMBER), fields.integer("insists", most=1)
     turns: list[bytes] = []
     size_bytes = 0
@@ -36,11 +35,11 @@ def turns_told(node: Node, fields: Fields, reader: Reader) -> TurnsAnswer:
     if not turns:
         if insists and first <= node.final_block.header.epoch:
             node.retention.want_turns()
-        raise NoView("no_turns", f"this node cannot prove the validators of epoch {first} yet")
+        raise NoAnswer("no_turns", f"this node cannot prove the validators of epoch {first} yet")
     return TurnsAnswer(tuple(turns))
 
 
-def chunk_told(query: Query, node: Node, reader: Reader) -> ChunkAnswer:
+def chunk_told(query: Query, node: Node, reader: Access) -> ChunkAnswer:
     """For those who may have all batches, from which the whole state follows anyway."""
     fields = Fields(query.arguments, what="query snapshot", count=2)
     height, cursor = fields.integer("height"), fields.integer("cursor", most=_MOST_NUMBER)
@@ -48,5 +47,5 @@ def chunk_told(query: Query, node: Node, reader: Reader) -> ChunkAnswer:
         raise reader.refusal("a snapshot of the whole state")
     found = node.retention.chunk(height, cursor)
     if found is None:
-        raise NoView("unknown_snapshot", f"this node has no snapshot of height {height} with a chunk at {cursor}")
+        raise NoAnswer("unknown_snapshot", f"this node has no snapshot of height {height} with a chunk at {cursor}")
     return ChunkAnswer(*found)

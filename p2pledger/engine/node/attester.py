@@ -14,11 +14,11 @@ from collections import deque
 from statistics import median_high
 from typing import Final
 
+from p2pledger.engine.ledger.attestations import PERIOD_MS, Attested, period_of
 from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.outcome import Outcome
 from p2pledger.engine.node.chain import Entry
 from p2pledger.engine.node.mempool import Candidate
-from p2pledger.market.execution.transition import Outcome
-from p2pledger.market.features.validators.elastic import PERIOD_MS, Attested, period_of
 from p2pledger.primitives.chain.capacity import MOST_LATENCY_MS, AttestLatency
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.transactions import Transaction

@@ -12,7 +12,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
-from p2pledger.market.execution.transition import Outcome
+from p2pledger.engine.ledger.outcome import Outcome
 from p2pledger.primitives.chain.blocks import Block
 
 __all__ = ["Chain", "Entry"]

@@ -86,7 +86,7 @@ class _Arrived:
 class Intake:
     """The batches of one node, from their makers into the pool and out of it."""
 
-    def __init__(self, home: Home, family: Family, recovery: Recovery) -> None:
+    def __init__(self, home: Home, family: Family, recovery: Recovery, urgent: frozenset[int] = frozenset()) -> None:
         self._home = home
         self._family = family
         self._out = home.out
@@ -100,7 +100,7 @@ class Intake:
         self.desk = Desk(self._parameters, home.archive)
         self._retention = retention_of(home.archive)
         self._backlog = Backlog()
-        self._fast_lane = FastLane(self._network_id, self._parameters)
+        self._fast_lane = FastLane(self._network_id, self._parameters, urgent)
         self.dropped = 0
         """Batches that were not kept because their maker's lane was full."""
         self._sequence = 0

@@ -28,10 +28,12 @@ from operator import attrgetter
 from typing import Any, Final
 
 from p2pledger import core
+from p2pledger.engine.application import Application, or_default
 from p2pledger.engine.consensus import engine as consensus
 from p2pledger.engine.consensus.simplex import Simplex
 from p2pledger.engine.ledger.capacity import block_limits
 from p2pledger.engine.ledger.chainspec import Chainspec
+from p2pledger.engine.ledger.outcome import Outcome
 from p2pledger.engine.ledger.parameters_in_force import parameters_in_force
 from p2pledger.engine.node.archive import Archive, Recovery
 from p2pledger.engine.node.attester import Attester
@@ -54,9 +56,6 @@ from p2pledger.engine.node.rules import Rules
 from p2pledger.engine.node.skipped_time import SkippedTime
 from p2pledger.engine.node.validator_proofs import TurnRecorder
 from p2pledger.engine.node.voting import Voting
-from p2pledger.market.execution.transition import Outcome, execute_block
-from p2pledger.market.features.confidential.legs import count_legs
-from p2pledger.market.sweep import next_work_ms
 from p2pledger.primitives.chain.activation import ActivateRules
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.genesis import Genesis
@@ -73,9 +72,6 @@ from p2pledger.primitives.reasons import Reason
 
 __all__ = ["Node"]
 
-_EXECUTE_US: Final = 8
-_LEG_US: Final = 1_500
-"""What the execution of a transaction is taken to cost, in microseconds."""
 _MAX_LOGGED_FAULTS: Final = 32
 _FORGET_EVERY: Final = 256
 """Heights between two cleanings of the disk."""
@@ -93,8 +89,10 @@ class Node:
         recovery: Recovery | None = None,
         quorum: int | None = None,
         faults: Faults = NO_FAULTS,
+        application: Application[Any] | None = None,
     ) -> None:
         """``quorum`` and ``faults`` are for tests that must see it fail, and for nothing else."""
+        self.application = or_default(application)
         self._faults = faults
         self.genesis = genesis
         self.keypair = keypair
@@ -103,7 +101,7 @@ class Node:
         self.archive = archive
         self.retention = retention_of(archive)
         recovery = recovery or Recovery()
-        self.chain, self.certified = replay(genesis, archive, recovery)
+        self.chain, self.certified = replay(genesis, archive, recovery, self.application)
         """``certified``: the newest outcome whose roots a final header carries, and its height."""
         self.epochs = Epochs(genesis)
         self.head = Head(self.chain)
@@ -128,11 +126,12 @@ class Node:
             else Heaviest(self, recovery)
         )
         self._turns = TurnRecorder(archive, self._family)
-        self._intake = Intake(self, self._family, recovery)
+        urgent = self.application.urgent_operations
+        self._intake = Intake(self, self._family, recovery, urgent)
         self.pool = self._intake.pool
         self._followers = Followers(self.parameters, self._intake.desk, self.pool, self.chain)
         self._proposals = Proposals(
-            genesis, keypair.public_key, self.chain, self.pool, archive, self.rules, self._family.builders
+            genesis, keypair.public_key, self.chain, self.pool, archive, self.rules, self._family.builders, urgent
         )
         self.proposal_counts = ProposalCounts(self, self._family, self._intake.lacks, self._intake.has_own_unordered)
         self._reports = Reports(genesis, keypair)
@@ -176,6 +175,11 @@ class Node:
     def final_version(self) -> core.Version:
         """The state after the newest final block: frozen, safe to read from any thread."""
         return self.final_outcome.version
+
+    @property
+    def next_rules_version(self) -> int:
+        """The rules version of the block above the final one."""
+        return self.rules.after(self.chain.root)
 
     @property
     def validators(self) -> Validators:
@@ -553,7 +557,7 @@ class Node:
 
         def run() -> Outcome | PeerFault:
             try:
-                return execute_block(version, columns, header=header, spec=spec)
+                return self.application.execute(version, columns, header, spec)
             except PeerFault as fault:
                 return fault
 
@@ -576,8 +580,7 @@ class Node:
             self.out.mark(Stage.EXECUTED, block.id, is_block=True)
             self._family.executed(entry)
 
-        count = sum(item.count for item in columns)
-        self.out.compute_soon(run, done, cost_us=100 + count * _EXECUTE_US + sum(map(count_legs, columns)) * _LEG_US)
+        self.out.compute_soon(run, done, cost_us=100 + sum(map(self.application.execution_us, columns)))
 
     def _without_undoing(self, parent: Entry) -> core.Version | None:
         """A planted fault: the state of a head whose batches this branch does not have, instead of the parent's."""
@@ -739,7 +742,7 @@ class Node:
         """When the ledger has to do something by itself; None if never."""
         version = (tip.outcome or self.final_outcome).version
         if self._due is None or self._due[0] is not version:
-            self._due = version, next_work_ms(version)
+            self._due = version, self.application.next_task_ms(version)
         due_ms, skipped = self._due[1], self._skipped
         if skipped is None or self.final_block.header.time_ms >= skipped.end_ms:
             return due_ms
@@ -756,7 +759,7 @@ class Node:
             return None
         if not Gate.NO_FAULT_NO_PENALTY.applies(header.protocol_version):
             return None
-        time_ms = self._skipped.block_time_ms(parent.outcome.version, header.height, header.time_ms)
+        time_ms = self._skipped.block_time_ms(self.application, parent.outcome.version, header.height, header.time_ms)
         return time_ms if time_ms is not None and time_ms <= self.out.now_ms else None
 
     def _is_due(self, tip: Entry) -> bool:

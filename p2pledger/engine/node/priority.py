@@ -10,6 +10,7 @@ from __future__ import annotations
 import struct
 from collections import Counter
 from collections.abc import Iterable, Sequence
+from functools import cache
 from typing import Final
 
 from p2pledger import core
@@ -19,26 +20,32 @@ from p2pledger.primitives.chain.activation import ActivateRules
 from p2pledger.primitives.chain.capacity import AttestLatency
 from p2pledger.primitives.chain.parameters import BATCH_OVERHEAD_BYTES, Parameters, limits_of
 from p2pledger.primitives.chain.transactions import Report
-from p2pledger.primitives.market.governance import CastVote, Decree, Propose, WithdrawProposal
 
-_URGENT: Final = (Propose, CastVote, WithdrawProposal, Decree, ActivateRules, AttestLatency, Report)
-_FREE_CODES: Final = frozenset({0, *(kind.code for kind in _URGENT)})
-_OTHERS: Final = b"".join(struct.pack(">II", code not in _FREE_CODES, 0) for code in range(256))
-"""A table of costs by which the work of a transaction is its number of other operations."""
+_OWN_URGENT: Final = frozenset({0, ActivateRules.code, AttestLatency.code, Report.code})
 _MAX_TRANSACTIONS: Final = 4
 _PER_SECOND: Final = 64
 """Submissions that may skip a node's queues. One client may use half."""
 
 
-def is_urgent(columns: core.Columns) -> bool:
-    """Return whether these are a few transactions, and all their operations have priority."""
-    return 0 < columns.count <= _MAX_TRANSACTIONS and not any(columns.work(_OTHERS))
+def is_urgent(columns: core.Columns, urgent: frozenset[int]) -> bool:
+    """Return whether these are a few transactions, and all their operations have priority.
+
+    ``urgent`` has the codes of the application's operations that do.
+    """
+    return 0 < columns.count <= _MAX_TRANSACTIONS and not any(columns.work(_others(urgent)))
+
+
+@cache
+def _others(urgent: frozenset[int]) -> bytes:
+    """Return a table of costs by which the work of a transaction is its number of other operations."""
+    return b"".join(struct.pack(">II", code not in urgent | _OWN_URGENT, 0) for code in range(256))
 
 
 class FastLane:
     """Decides which submissions skip the queues of one node."""
 
-    def __init__(self, network_id: bytes, parameters: Parameters) -> None:
+    def __init__(self, network_id: bytes, parameters: Parameters, urgent: frozenset[int]) -> None:
+        self._urgent = urgent
         self._network_id, self._limits = network_id, limits_of(parameters)
         self._max_bytes = parameters.max_batch_bytes - BATCH_OVERHEAD_BYTES
         self._second = 0
@@ -49,7 +56,7 @@ class FastLane:
         if len(transactions) > _MAX_TRANSACTIONS:
             return False
         columns, refused = core.scan_transactions(transactions, self._network_id, self._limits)
-        if refused or not is_urgent(columns):
+        if refused or not is_urgent(columns, self._urgent):
             return False
         if len(columns.data) > self._max_bytes or columns.signature_count > self._limits.max_batch_signatures:
             return False
@@ -61,7 +68,9 @@ class FastLane:
         return True
 
 
-def choose(waiting: Sequence[HeldBatch], limits: BlockLimits, size_bytes: int, rules_version: int) -> list[bytes]:
+def choose(
+    waiting: Sequence[HeldBatch], limits: BlockLimits, size_bytes: int, rules_version: int, urgent: frozenset[int]
+) -> list[bytes]:
     """Return the digests for a block of at most ``size_bytes``, from batches in their order of arrival.
 
     If not all fit, the oldest comes first, so the line moves with every block. Urgent batches follow, in up to a
@@ -89,7 +98,7 @@ def choose(waiting: Sequence[HeldBatch], limits: BlockLimits, size_bytes: int, r
     rest: list[HeldBatch] = []
     passed_over: set[bytes] = set()  # A vote must not overtake its proposal from the same node.
     for held in others:
-        if is_urgent(held.columns) and held.columns.maker not in passed_over:
+        if is_urgent(held.columns, urgent) and held.columns.maker not in passed_over:
             work = held.work_in(rules_version) if limits.work else 0
             if held.size_bytes <= room and work <= work_left and len(ahead) < limits.batches // 4:
                 room, work_left = room - held.size_bytes, work_left - work

@@ -89,6 +89,7 @@ class Proposals:
         archive: Archive,
         rules: Rules | None = None,
         builders: Callable[[bytes], Iterable[bytes]] = lambda block_id: (),
+        urgent: frozenset[int] = frozenset(),
     ) -> None:
         """``key`` is the own node key (32 bytes), the proposer of what is built here. ``builders``: who has built on a
         block that is not accepted yet."""
@@ -104,6 +105,7 @@ class Proposals:
         self._retention = retention_of(archive)
         self._rules = rules or Rules(Chainspec.of(genesis), Outbox())
         self._builders = builders
+        self._urgent = urgent
         self._has_epochs = not Epochs(genesis).is_endless
         """Whether headers name epochs, or only heights do."""
         parameters = genesis.parameters
@@ -261,4 +263,4 @@ class Proposals:
             for digest, held in self._pool.open.items()
             if digest not in ordered and digest not in self._pool.doubtful and held.columns.rules_version <= version
         ]
-        return choose(waiting, limits, self.room.size_bytes, version)
+        return choose(waiting, limits, self.room.size_bytes, version, self._urgent)

@@ -6,14 +6,15 @@ header says; if it is not, the disk or this program is wrong, and the node does 
 
 from __future__ import annotations
 
+from typing import Any
+
 from p2pledger import core
+from p2pledger.engine.application import Application, or_default
 from p2pledger.engine.ledger.chainspec import Chainspec
-from p2pledger.engine.ledger.genesis_state import genesis_state
+from p2pledger.engine.ledger.outcome import NOTHING_DUE, DueDone, Outcome
 from p2pledger.engine.node.archive import Archive, Recovery
 from p2pledger.engine.node.batches import limits_of
 from p2pledger.engine.node.chain import Chain
-from p2pledger.market.agenda import NOTHING_DUE, DueDone
-from p2pledger.market.execution.transition import Outcome, execute_block
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.errors import NodeStopped
@@ -21,13 +22,16 @@ from p2pledger.primitives.errors import NodeStopped
 __all__ = ["replay"]
 
 
-def replay(genesis: Genesis, archive: Archive, recovery: Recovery) -> tuple[Chain, tuple[Outcome, int] | None]:
+def replay(
+    genesis: Genesis, archive: Archive, recovery: Recovery, application: Application[Any] | None = None
+) -> tuple[Chain, tuple[Outcome, int] | None]:
     """The chain's root as the disk remembers it: a snapshot or the genesis, and the final blocks after it executed.
 
     With the outcome before the root and its height, if it was computed on the way.
     """
     limits, spec = limits_of(genesis.parameters), Chainspec.of(genesis)
-    version, height = genesis_state(genesis), 0
+    application = or_default(application)
+    version, height = application.genesis_state(genesis), 0
     block = genesis.block
     receipts_root = core.merkle_root([])
     due = NOTHING_DUE
@@ -50,7 +54,7 @@ def replay(genesis: Genesis, archive: Archive, recovery: Recovery) -> tuple[Chai
             core.scan_batch(_final_batch(archive, digest), genesis.network_id, limits) for digest in following.digests
         ]
         certified = (outcome, next_height - 1)
-        outcome = execute_block(outcome.version, columns, header=following.header, spec=spec)
+        outcome = application.execute(outcome.version, columns, following.header, spec)
         block = following
     return Chain(block, outcome), certified
 

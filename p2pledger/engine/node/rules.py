@@ -20,13 +20,13 @@ from itertools import islice
 from typing import Final
 
 from p2pledger import core
+from p2pledger.engine.ledger.approvals import EPOCHS_AHEAD
 from p2pledger.engine.ledger.books import validators_in_force
 from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.rules_in_force import is_approved, may_follow, next_activation, require_known, rules_after
 from p2pledger.engine.node.chain import Entry
 from p2pledger.engine.node.effects import Halt
 from p2pledger.engine.node.outbox import Outbox
-from p2pledger.market.features.validators.seats import EPOCHS_AHEAD
 from p2pledger.primitives.chain.activation import NEWEST_RULES, RULES_VERSIONS, ActivateRules
 from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.chain.versions import Gate

@@ -8,18 +8,13 @@ since a block's time only has to follow its parent's. Transactions wait, and get
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import Final
+from typing import Any, Final
 
+from p2pledger.engine.application import Application
 from p2pledger.engine.ledger.books import Readable
-from p2pledger.engine.ledger.tables import Table
-from p2pledger.market.holdings.due import DueItem, DueKind
-from p2pledger.primitives.text.dates import DAY_MS
 
 MAX_BLOCKS: Final = 500
 """Keeps a long jump short. After so many blocks the rest of the period is an outage."""
-_POLLING: Final = frozenset({DueKind.PAYMENT_RETRY, DueKind.COLLECT_DEBTS})
-"""Tasks that repeat while money is missing, and see no outages. They run with the next block."""
-_MAX_SCANNED: Final = 64
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,17 +25,9 @@ class SkippedTime:
     end_ms: int
     height: int
 
-    def block_time_ms(self, state: Readable, height: int, time_ms: int) -> int | None:
+    def block_time_ms(self, application: Application[Any], state: Readable, height: int, time_ms: int) -> int | None:
         """Return the time of the child of the block with this state, height and time, if it lies in the period."""
         if height >= self.height + MAX_BLOCKS:
             return None
-        tasks = [DueItem.of(key) for key, _ in state.scan(Table.DUE, limit=_MAX_SCANNED)]
-        stops = [
-            # Underfunded income is retried hourly, and a block a day is enough for it.
-            max(each.time_ms, time_ms + DAY_MS) if each.kind is DueKind.PAY_HOLDERS else each.time_ms
-            for each in tasks
-            if each.kind not in _POLLING
-        ]
-        if len(tasks) == _MAX_SCANNED:
-            stops.append(tasks[-1].time_ms)
-        return max(min(stops), self.start_ms) if stops and min(stops) <= self.end_ms else None
+        next_ms = application.next_milestone_ms(state, time_ms)
+        return max(next_ms, self.start_ms) if next_ms is not None and next_ms <= self.end_ms else None

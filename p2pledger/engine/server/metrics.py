@@ -9,7 +9,7 @@ import json
 import shutil
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, field
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -19,7 +19,8 @@ import trio
 
 from p2pledger.engine.directory.config import ServerConfig
 from p2pledger.engine.directory.contacts import host_and_port
-from p2pledger.engine.ledger.state_size import ROW_NAMES, TableSize
+from p2pledger.engine.ledger.state_size import TableSize
+from p2pledger.engine.ledger.tables import Table
 from p2pledger.engine.network.queries import NodeStatus
 from p2pledger.engine.node.proposal_counts import OUTCOMES
 from p2pledger.engine.server.attendance import Attendance
@@ -59,6 +60,7 @@ class Sample:
     scrubbed: Progress | None = None
     index_height: int | None = None
     export_height: int | None = None
+    row_names: Mapping[tuple[Table, int], str] = field(default_factory=dict)
 
 
 def _add(
@@ -131,7 +133,7 @@ def exposition(sample: Sample) -> str:
     add("commits_total", "Groups of records synced to the disk.", stats.commits)
     levels = {_labels(level=level): sample.logged.get(level, 0) for level in ("warning", "error")}
     add("log_lines_total", "Warnings and errors logged.", levels)
-    sizes = {_table_labels(size): size for size in sample.tables}
+    sizes = {_table_labels(size, sample.row_names): size for size in sample.tables}
     add("state_rows", "Rows of the state.", {labels: size.rows for labels, size in sizes.items()})
     add(
         "state_bytes",
@@ -149,11 +151,11 @@ def exposition(sample: Sample) -> str:
     return "\n".join(lines) + "\n"
 
 
-def _table_labels(size: TableSize) -> str:
+def _table_labels(size: TableSize, names: Mapping[tuple[Table, int], str]) -> str:
     table = size.table.name.lower()
     if size.kind is None:
         return _labels(table=table)
-    return _labels(table=table, kind=str(size.kind), row=ROW_NAMES.get((size.table, size.kind), ""))
+    return _labels(table=table, kind=str(size.kind), row=names.get((size.table, size.kind), ""))
 
 
 def _labels(**labels: str) -> str:

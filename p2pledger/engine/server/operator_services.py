@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import json
-from contextlib import closing, suppress
+from contextlib import suppress
 from dataclasses import asdict
 from typing import Final
 
 import trio
 
-from p2pledger.engine.directory.config import INDEX_FOLDER, ServerConfig
+from p2pledger.engine.directory.config import ServerConfig
 from p2pledger.engine.ledger.state_size import table_sizes
 from p2pledger.engine.network.peer import Peer
 from p2pledger.engine.server.attendance import Attendance, attendance_of
@@ -21,8 +21,6 @@ from p2pledger.engine.server.usage_log import log_usage
 from p2pledger.engine.server.validator_queries import Exchange
 from p2pledger.engine.storage.holds import lowest_hold
 from p2pledger.engine.storage.store import Store
-from p2pledger.market.holdings.due import Parked
-from p2pledger.market.index.reader import IndexReader
 from p2pledger.primitives.chain.messages import Answer, Query
 from p2pledger.primitives.errors import P2PLedgerError
 
@@ -88,7 +86,7 @@ class Attendant:
                 peer, monitor, directory = self._peer, self._monitor, self._config.directory
                 node = peer.node
                 header, logged = node.final_block.header, monitor.logged
-                faults = node.faults_contained, bool(node.final_version.scan(Parked.table, Parked.prefix(), limit=1))
+                faults = node.faults_contained, node.application.has_parked_tasks(node.final_version)
                 health, tables = monitor.health(), tuple(table_sizes(node.final_version))
                 return Sample(
                     health,
@@ -103,6 +101,7 @@ class Attendant:
                     scrubbed=self._scrubber.progress,
                     index_height=self._index_height,
                     export_height=self._export_height,
+                    row_names=node.application.row_names,
                 )
 
             await nursery.start(self._watch_followers)
@@ -119,11 +118,8 @@ class Attendant:
             index_height = hold = None
             if self._config.index:
                 index_height = 0
-                with (
-                    suppress(P2PLedgerError),
-                    closing(IndexReader(directory / INDEX_FOLDER, self._peer.genesis.network_id)) as index,
-                ):
-                    index_height = index.height
+                with suppress(P2PLedgerError):
+                    index_height = self._peer.node.application.indexed_height(directory, self._peer.genesis.network_id)
             with suppress(OSError):
                 hold = lowest_hold(directory)
             return index_height, None if hold is None else hold.height

@@ -7,15 +7,14 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
-from contextlib import closing
 from dataclasses import replace
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 import trio
 
+from p2pledger.engine.application import Application, or_default
 from p2pledger.engine.directory.config import (
-    INDEX_FOLDER,
     SNAPSHOTS_FOLDER,
     ServerConfig,
     load_config,
@@ -24,7 +23,6 @@ from p2pledger.engine.directory.config import (
 )
 from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.finality import turn_of
-from p2pledger.engine.ledger.genesis_state import genesis_state
 from p2pledger.engine.ledger.validator_chain import ValidatorChain
 from p2pledger.engine.node.engines import PAST_BLOCKS
 from p2pledger.engine.server.anchor import check_blocks, final_block, prove_snapshot, scanned
@@ -35,8 +33,6 @@ from p2pledger.engine.storage.errors import DamagedStore, StorageFailed
 from p2pledger.engine.storage.holds import lowest_hold
 from p2pledger.engine.storage.snapshots import Snapshots
 from p2pledger.engine.storage.store import Store
-from p2pledger.market.execution.transition import execute_block
-from p2pledger.market.index.reader import IndexReader
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.records import TurnRecord
@@ -58,7 +54,9 @@ class Pruner:
         store: Store,
         snapshots: Snapshots,
         pause: Callable[[], None] = lambda: None,
+        application: Application[Any] | None = None,
     ) -> None:
+        self._application = or_default(application)
         self._config, self._genesis, self._store, self._snapshots = config, genesis, store, snapshots
         self._pause = pause
         self._validators = ValidatorChain(genesis) if genesis.engine == "simplex" else None
@@ -118,8 +116,7 @@ class Pruner:
         if not self._config.index:
             return final
         try:
-            with closing(IndexReader(self._config.directory / INDEX_FOLDER, self._genesis.network_id)) as index:
-                return index.height
+            return self._application.indexed_height(self._config.directory, self._genesis.network_id)
         except (StorageFailed, DamagedStore):
             return 0
 
@@ -132,7 +129,7 @@ class Pruner:
         if store.proved_epoch() >= epoch:
             return
         self._has_rebuilt = True
-        state, spec = genesis_state(genesis), Chainspec.of(genesis)
+        state, spec = self._application.genesis_state(genesis), Chainspec.of(genesis)
         for stored in store.blocks(1, store.final_height):
             block = Block.decode(stored.data)
             header = block.header
@@ -144,7 +141,7 @@ class Pruner:
             if store.proved_epoch() > epoch:
                 return
             batches = [scanned(genesis, digest, store.batch(digest)) for digest in block.digests]
-            state = execute_block(state, batches, header=header, spec=spec).version
+            state = self._application.execute(state, batches, header, spec).version
             self._pause()
 
 

@@ -11,11 +11,12 @@ from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager, closing, suppress
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import Final
+from typing import Any, Final
 
 import trio
 
 from p2pledger import core
+from p2pledger.engine.application import Application, or_default
 from p2pledger.engine.directory.config import (
     LOG_FILE,
     NEVER_VOTED_FILE,
@@ -68,7 +69,6 @@ from p2pledger.engine.server.validator_queries import with_contacts
 from p2pledger.engine.storage.files import remove_durably
 from p2pledger.engine.storage.snapshots import Snapshots
 from p2pledger.engine.storage.store import Store
-from p2pledger.market.index.launcher import keep_index
 from p2pledger.primitives.chain.activation import ActivateRules
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.genesis import Genesis
@@ -87,6 +87,7 @@ _NOTE_VOTES_S: Final = 2.0
 async def serve(
     config: ServerConfig,
     *,
+    application: Application[Any] | None = None,
     make_peer: MakePeer | None = None,
     unix_time: Callable[[], float] | None = None,
     echo: LogLine | None = None,
@@ -96,6 +97,7 @@ async def serve(
 
     NodeStopped when it cannot keep its promises any more; BadConfiguration, DirectoryInUse and other errors of the
     store when it cannot start. They are written to the log of the node as well. ``echo`` is told each line of it.
+    ``application`` is by default the securities market.
     """
     log = config.directory / LOG_FILE
     try:
@@ -107,7 +109,7 @@ async def serve(
         journal.listeners.append(echo)
     try:
         clock = Clock() if unix_time is None else Clock(unix_time)
-        async with _opened(with_contacts(config), journal, clock, make_peer) as node:
+        async with _opened(with_contacts(config), journal, clock, or_default(application), make_peer) as node:
             # From here on the contacts change, and the attendant says whom to call.
             with closing(Poller()) as poller:
                 await replace(node, config=config).run(poller, task_status)
@@ -141,6 +143,7 @@ class _Node:
     """Everything of a node that is open while it runs."""
 
     config: ServerConfig
+    application: Application[Any]
     journal: Journal
     clock: Clock
     genesis: Genesis
@@ -258,7 +261,7 @@ class _Node:
                     watch_rules_file, self.config.directory, genesis.network_id, rules_read, journal.write
                 )
                 if self.config.index:
-                    nursery.start_soon(keep_index, self.config.directory, index_listens, journal.write)
+                    nursery.start_soon(self.application.keep_index, self.config.directory, index_listens, journal.write)
                 journal.write("info", "listening", (("host", self.config.listen_host), ("port", port)))
                 votes = self._may_produce and self.store.may_vote
                 running = RunningServer(port, votes, peer, sessions, driver, ready, self.clock, self.shaper)
@@ -335,7 +338,7 @@ class _Node:
 
 @asynccontextmanager
 async def _opened(
-    config: ServerConfig, journal: Journal, clock: Clock, make_peer: MakePeer | None
+    config: ServerConfig, journal: Journal, clock: Clock, application: Application[Any], make_peer: MakePeer | None
 ) -> AsyncIterator[_Node]:
     """The node of a directory, with everything that was final when it last ended."""
     require_no_stop(config.directory)
@@ -352,11 +355,9 @@ async def _opened(
         snapshots = Snapshots(config.directory / SNAPSHOTS_FOLDER, network_id=genesis.network_id)
         snapshots.anchor_height = store.anchor_height
         archive = RetainingArchive(store, snapshots)
-        pruner = Pruner(config, genesis, store, snapshots, trio.from_thread.check_cancelled)
+        pruner = Pruner(config, genesis, store, snapshots, trio.from_thread.check_cancelled, application)
         if config.from_snapshot and not store.final_height:
-            from p2pledger.engine.server.state_sync import (
-                StateSync,  # It loads the client, which other starts do not need.
-            )
+            from p2pledger.engine.server.state_sync import StateSync  # Other starts do not need it.
 
             await StateSync(config, genesis, keypair, store, snapshots, journal).run()
         if config.keep_blocks:
@@ -387,6 +388,7 @@ async def _opened(
                 inline_us=INLINE_US,
                 voted_view=store.voted_view(),
                 serves_parties=config.serves_parties,
+                application=application,
                 discovery=None if addresses is None else addresses.discovery,
             )
 
@@ -402,6 +404,7 @@ async def _opened(
         try:
             yield _Node(
                 config,
+                application,
                 journal,
                 clock,
                 genesis,

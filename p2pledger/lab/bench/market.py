@@ -19,9 +19,10 @@ from typing import Final
 
 from p2pledger import core
 from p2pledger.engine.ledger.chainspec import Chainspec
-from p2pledger.engine.ledger.genesis_state import genesis_state
+from p2pledger.engine.ledger.outcome import Outcome
 from p2pledger.engine.ledger.tables import Table
-from p2pledger.market.execution.transition import Outcome, execute_block
+from p2pledger.market.execution.genesis_state import genesis_state
+from p2pledger.market.execution.transition import execute_block
 from p2pledger.primitives.chain.blocks import Header, sign_batch
 from p2pledger.primitives.chain.genesis import Genesis, Member, Register
 from p2pledger.primitives.chain.parameters import Parameters

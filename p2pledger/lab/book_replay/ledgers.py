@@ -14,10 +14,11 @@ from p2pledger.client.access.consortium import Consortium, MemberPlan
 from p2pledger.client.api.outcomes import Outcome
 from p2pledger.engine.ledger import queries
 from p2pledger.engine.ledger.chainspec import Chainspec
-from p2pledger.engine.ledger.genesis_state import genesis_state
 from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.market.catalogue import check_invariants
+from p2pledger.market.execution.genesis_state import genesis_state
 from p2pledger.market.execution.transition import execute_block
+from p2pledger.market.features.accounts.conservation import check_conservation
 from p2pledger.market.features.exchange.executions import executions_of
 from p2pledger.market.history.report import told
 from p2pledger.market.overview.views import response_of
@@ -133,7 +134,7 @@ class LocalLedger:
         return queries.holding_of(self._version, asset, account_named(member)).total
 
     async def findings(self) -> list[str]:
-        return [*map(str, queries.check_conservation(self._version)), *check_invariants(self._version)]
+        return [*map(str, check_conservation(self._version)), *check_invariants(self._version)]
 
 
 class ClusterLedger:

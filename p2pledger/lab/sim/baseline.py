@@ -33,7 +33,7 @@ from itertools import permutations
 from math import ceil
 from typing import Final
 
-from p2pledger.engine.ledger.queries import check_conservation, rows
+from p2pledger.engine.ledger.queries import rows
 from p2pledger.engine.ledger.tables import Holding, Table, asset_of
 from p2pledger.engine.network.peer import Peer
 from p2pledger.engine.node.archive import Archive, Recovery
@@ -42,6 +42,7 @@ from p2pledger.lab.sim.links import Delay, Weather
 from p2pledger.lab.sim.market import Order
 from p2pledger.lab.sim.random_streams import secret_of, stream
 from p2pledger.lab.sim.world import Machine, PeerLike, World
+from p2pledger.market.features.accounts.conservation import check_conservation
 from p2pledger.market.features.links.rules import check_registers
 from p2pledger.primitives.chain.genesis import Genesis, Member, Register
 from p2pledger.primitives.chain.parameters import Parameters

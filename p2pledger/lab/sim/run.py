@@ -19,7 +19,6 @@ import msgpack
 
 from p2pledger import core
 from p2pledger.engine.ledger.chainspec import Chainspec
-from p2pledger.engine.ledger.genesis_state import genesis_state
 from p2pledger.engine.ledger.tables import KEY_WIDTHS, Table
 from p2pledger.engine.network.peer import INLINE_US, Peer
 from p2pledger.engine.network.topology import Topology
@@ -38,6 +37,7 @@ from p2pledger.lab.sim.scenario import ROUTINGS, Fault, Scenario, twin_of
 from p2pledger.lab.sim.timekeeper import Timekeeper
 from p2pledger.lab.sim.trace import Trace
 from p2pledger.lab.sim.world import Machine, PeerLike, World
+from p2pledger.market.execution.genesis_state import genesis_state
 from p2pledger.market.execution.transition import execute_block
 from p2pledger.market.history.report import changed_rows
 from p2pledger.primitives.chain.blocks import Block

@@ -11,10 +11,10 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.genesis_state import genesis_state
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.lab.sim.business import Cue
 from p2pledger.lab.sim.world import World
+from p2pledger.market.execution.genesis_state import genesis_state
 from p2pledger.market.holdings.due import DueKind, next_due_ms
 from p2pledger.market.sweep import next_work_ms
 from p2pledger.primitives.chain.transactions import Operation

@@ -39,36 +39,37 @@ as it was.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import field, replace
+from collections.abc import Sequence
+from dataclasses import replace
 from types import MappingProxyType
 from typing import Final
 
 from p2pledger import core
 from p2pledger.engine.ledger import elections
 from p2pledger.engine.ledger.books import Books, Readable
-from p2pledger.engine.ledger.capacity import DueBudget, block_limits
+from p2pledger.engine.ledger.capacity import block_limits
 from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.elections.stake_total import advance_total
 from p2pledger.engine.ledger.gas import GAS_PER_WORK, GasBudget
+from p2pledger.engine.ledger.outcome import NO_RULES, Fault, Outcome
 from p2pledger.engine.ledger.parameters_in_force import block_gas, capacity_terms, spec_in_force
 from p2pledger.engine.ledger.receipts import Receipt
 from p2pledger.engine.ledger.rule import BlockContext, Refused, require_account
 from p2pledger.engine.ledger.rules_in_force import require_known
 from p2pledger.engine.ledger.tables import Account, Issued, ReplayRow, Table, engine_key, replay_key
-from p2pledger.market.agenda import NOTHING_DUE, DueDone, run_due
+from p2pledger.market.agenda import run_due
 from p2pledger.market.catalogue import CATALOGUE, RULES
 from p2pledger.market.conditions.membership import require_may_sign
 from p2pledger.market.conditions.reorganisations import require_none_closed
 from p2pledger.market.containment import (
     BULK_OPERATIONS,
-    Fault,
     contain,
     has_local_cause,
     is_compiled,
     is_rule_fault,
     require_default_interpreter,
 )
+from p2pledger.market.execution.due_budget import DueBudget
 from p2pledger.market.execution.restarts import execute_restart
 from p2pledger.market.execution.surcharges import Guarding, Surcharges, guarding_of
 from p2pledger.market.features.confidential.legs import verify_ahead
@@ -107,63 +108,6 @@ __all__ = ["Outcome", "Simulation", "execute_block", "execute_block_in_python", 
 
 _MAX_FORGOTTEN: Final = 65_536
 _BLOCK_FULL: Final = Reason.BLOCK_FULL.to_bytes(2, "big") + WHOLE_TRANSACTION.to_bytes(2, "big")
-_NO_RULES: Final[Mapping[int, str]] = MappingProxyType({})
-_NOTHING_TOLD: Final[Mapping[int, tuple[object, ...]]] = MappingProxyType({})
-
-
-@dataclass(frozen=True, slots=True)
-class Outcome:
-    """What a block did. Its roots stand in the header of the next block.
-
-    ``ids`` holds 32 bytes a transaction and ``codes`` 4 (code, then operation, two bytes each, big-endian), in the
-    order of execution over all batches. ``rules`` names what refused a transaction, by its index, where a rule of the
-    market did. ``due`` is the result of the scheduled tasks; if they had any cost, the block changed the state even if
-    it has no transaction.
-    """
-
-    version: core.Version
-    ids: bytes
-    codes: bytes
-    state_root: bytes
-    receipts_root: bytes
-    rules: Mapping[int, str] = field(default_factory=lambda: _NO_RULES)
-    due: DueDone = NOTHING_DUE
-    told: Mapping[int, tuple[object, ...]] = field(default_factory=lambda: _NOTHING_TOLD)
-    """By index, for each transaction that was executed here and not in bulk, what its rules told beside the rows that
-    they wrote. ``report.py`` makes the report of a block from it."""
-    dealings: tuple[tuple[int, bytes, bytes], ...] = ()
-    """What the core told of instructions, offers and trades (``Branch.dealings_written`` and ``dealings_moved``),
-    each time behind the number of transactions before those that it counts."""
-    faults: tuple[Fault, ...] = ()
-    """The faults that were contained, in scheduled tasks and then in transactions. Each is a bug."""
-    calls: tuple[tuple[int, bytes], ...] = ()
-    """The core's records of calls of programs (``programs/bulk.py``), each time after a number as in ``dealings``."""
-
-    def __len__(self) -> int:
-        """The number of transactions."""
-        return len(self.ids) // 32
-
-    @property
-    def roots(self) -> tuple[bytes, bytes]:
-        """State root and receipts root, as they must stand in a child's header."""
-        return self.state_root, self.receipts_root
-
-    def receipt(self, index: int) -> Receipt:
-        if not 0 <= index < len(self):
-            raise IndexError(index)
-        code, operation = self.codes[4 * index : 4 * index + 2], self.codes[4 * index + 2 : 4 * index + 4]
-        return Receipt(
-            self.ids[32 * index : 32 * index + 32], int.from_bytes(code, "big"), int.from_bytes(operation, "big")
-        )
-
-    def rules_of(self, start: int, count: int) -> Mapping[int, str]:
-        """The rules that were named for ``count`` transactions from ``start`` on, counted from there."""
-        if not self.rules:
-            return _NO_RULES
-        return {index - start: rule for index, rule in self.rules.items() if start <= index < start + count}
-
-    def receipts(self) -> Iterator[Receipt]:
-        return (self.receipt(index) for index in range(len(self)))
 
 
 @dataclass(frozen=True, slots=True)
@@ -309,7 +253,7 @@ def _execute(
     faults.found.extend(index_faults)
     ids = b"".join([columns.ids for columns in batches])
     joined = b"".join(all_codes)
-    named = MappingProxyType(rules) if rules else _NO_RULES
+    named = MappingProxyType(rules) if rules else NO_RULES
     roots = version.root(), core.receipts_root(ids, joined)
     return Outcome(version, ids, joined, *roots, named, due, told, tuple(dealings), tuple(faults.found), tuple(calls))
 

@@ -24,9 +24,9 @@ from typing import Any, Final
 
 from p2pledger import core
 from p2pledger.engine.ledger.books import Books, Written
+from p2pledger.engine.ledger.outcome import Outcome
 from p2pledger.engine.ledger.tables import KEY_WIDTHS, Table
 from p2pledger.market.catalogue import FEATURES
-from p2pledger.market.execution.transition import Outcome
 from p2pledger.market.feature import NotApplicable, StatusEvents
 from p2pledger.market.features.exchange.executions import executions_of
 from p2pledger.market.features.programs.running import Run

@@ -27,11 +27,11 @@ from typing import Final
 
 from p2pledger import core
 from p2pledger.engine.ledger import proofs
+from p2pledger.engine.ledger.outcome import Outcome
 from p2pledger.engine.ledger.tables import KEY_WIDTHS, PART_KEY_WIDTH, PartRow, Table
 from p2pledger.market.catalogue import FEATURES, RETENTIONS
 from p2pledger.market.conditions.corporate_actions import Entitled
 from p2pledger.market.conditions.retired import RetiredIds
-from p2pledger.market.execution.transition import Outcome
 from p2pledger.market.features.contracts.rows import ContractRow
 from p2pledger.market.features.exchange.rows import BookRow, FinishedOrder, OpenOrder, Trader
 from p2pledger.market.features.offers.ended import EndedOffer

@@ -17,8 +17,8 @@ from typing import Final
 
 from p2pledger import core
 from p2pledger.engine.ledger.books import Written
+from p2pledger.engine.ledger.outcome import Outcome
 from p2pledger.engine.ledger.tables import Table
-from p2pledger.market.execution.transition import Outcome
 from p2pledger.market.features.programs.bulk import records_in, told_by
 from p2pledger.market.holdings.buckets import FREE_SPOT, Spot
 from p2pledger.market.holdings.bulk_tasks import MovedForHolders

@@ -7,11 +7,12 @@ from pathlib import Path
 from p2pledger import core
 from p2pledger.engine.directory.config import SNAPSHOTS_FOLDER
 from p2pledger.engine.ledger.chainspec import Chainspec
-from p2pledger.engine.ledger.genesis_state import genesis_state
+from p2pledger.engine.ledger.outcome import Outcome
 from p2pledger.engine.ledger.snapshot import import_chunks
 from p2pledger.engine.storage.final_blocks import Finals
 from p2pledger.engine.storage.snapshots import Snapshots
-from p2pledger.market.execution.transition import Outcome, execute_block
+from p2pledger.market.execution.genesis_state import genesis_state
+from p2pledger.market.execution.transition import execute_block
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.parameters import limits_of

@@ -17,7 +17,6 @@ from p2pledger.engine.directory.config import INDEX_FOLDER, SNAPSHOTS_FOLDER, lo
 from p2pledger.engine.ledger.books import Readable
 from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.finality import Turn
-from p2pledger.engine.ledger.genesis_state import genesis_state
 from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.rules_in_force import rules_after
 from p2pledger.engine.ledger.snapshot import import_chunks
@@ -25,6 +24,7 @@ from p2pledger.engine.storage.errors import StorageFailed
 from p2pledger.engine.storage.final_blocks import Finals
 from p2pledger.engine.storage.snapshots import Snapshots
 from p2pledger.market.conditions.parties import accounts_of
+from p2pledger.market.execution.genesis_state import genesis_state
 from p2pledger.market.features.retention.views import MAY_HAVE_RETIRED
 from p2pledger.market.features.settlement.rows import participants_of, require_instruction
 from p2pledger.market.features.settlement.views import concerns, instruction

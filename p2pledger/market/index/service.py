@@ -24,7 +24,7 @@ from p2pledger.engine.ledger.books import Readable, validators_in_force
 from p2pledger.engine.ledger.tables import PART_KEY_WIDTH
 from p2pledger.engine.network.admission import Admission
 from p2pledger.engine.network.effects import CLIENT, Event, Identity, Received, SessionClosed, SessionOpened
-from p2pledger.engine.network.queries import OF_ANY_STATE, answer_about, or_failed
+from p2pledger.engine.network.queries import or_failed
 from p2pledger.engine.storage.final_blocks import Finals
 from p2pledger.market.history.execution_streams import account_stream
 from p2pledger.market.index.executions import stream_page
@@ -34,6 +34,7 @@ from p2pledger.market.index.record_proofs import part_of
 from p2pledger.market.index.store import Index
 from p2pledger.market.reading.access import NoView
 from p2pledger.market.reading.readers import NotEntitled
+from p2pledger.market.serving.queries import OF_ANY_STATE, answer_about
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.messages import Answer, Query, decode_message
 from p2pledger.primitives.codec import U64_MAX, Fields, Value

@@ -8,6 +8,7 @@ from heapq import merge
 from itertools import groupby, takewhile
 from typing import Any, Final, TypeVar
 
+from p2pledger.engine.application import NoAnswer
 from p2pledger.engine.ledger import queries
 from p2pledger.engine.ledger.books import Books, Readable, Row, decoded_row
 from p2pledger.engine.ledger.rule import BlockContext
@@ -33,12 +34,8 @@ _MOST_OPERATION_BYTES: Final = 65_536
 """Most bytes of one of them."""
 
 
-class NoView(Exception):
-    """There is no answer: a code for programs, a sentence for people."""
-
-    def __init__(self, code: str, sentence: str) -> None:
-        super().__init__(sentence)
-        self.code, self.sentence = code, sentence
+class NoView(NoAnswer):
+    """A view has no response."""
 
 
 class Reading:

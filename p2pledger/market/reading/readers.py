@@ -42,6 +42,7 @@ from types import MappingProxyType
 from typing import TYPE_CHECKING, Final
 
 from p2pledger._moved import moved_names
+from p2pledger.engine.application import NotEntitled
 from p2pledger.engine.ledger.books import Books, Readable, validators_in_force
 from p2pledger.engine.ledger.tables import Asset, Register, Table
 from p2pledger.market.conditions.claims import Claim, topic_key
@@ -77,6 +78,9 @@ ENTITLED: Final = "entitled"
 NODES: Final = "nodes hold everything"
 """Why a node's key reads all data."""
 _ACCOUNT: Final = re.compile("[0-9a-f]{64}")
+_PRIVATE: Final = frozenset({Table.BENEFICIARIES, Table.HOLDER_SUMS})
+"""Tables that are not handed out row by row: who stands behind an account is for those entitled to it; and what a party
+holds in all, less what is in its own accounts, is its share behind those of others."""
 _MOST_REMEMBERED: Final = 65_536
 """Most answers that a reader remembers."""
 
@@ -98,10 +102,6 @@ def is_closed(books: Books) -> bool:
         return False
     keepers = keepers_of(books)
     return 2 * sum(wants_closed(books, keeper) for keeper in keepers) > len(keepers)
-
-
-class NotEntitled(Exception):
-    """Somebody may not read this; the sentence says who, what, why, and who could change it."""
 
 
 class Reader:
@@ -161,6 +161,11 @@ class Reader:
     @cached_property
     def _whole_assets(self) -> tuple[bytes, ...]:
         return tuple(asset for asset, _ in self._books.rows(Asset) if self.may_read_asset(asset))
+
+    def require_table(self, table: int) -> None:
+        """NotEntitled for a table whose rows nobody gets, even in an open network."""
+        if table in _PRIVATE:
+            raise NotEntitled(f"table {table} can be read only through the view look_through, by entitled readers")
 
     def may_read_table(self, table: int) -> bool:
         """Whether it may read a table from end to end."""

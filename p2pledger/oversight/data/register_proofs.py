@@ -19,10 +19,10 @@ from p2pledger import core
 from p2pledger.engine.ledger import proofs
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.finality import MAX_FINALITY_BYTES, FinalityProof, Trusted, check_finality, turn_of
-from p2pledger.engine.ledger.genesis_state import genesis_state
 from p2pledger.engine.ledger.tables import Holding, Party, Table
 from p2pledger.market.conditions.instruments import circulating
 from p2pledger.market.conditions.parties import holder_of
+from p2pledger.market.execution.genesis_state import genesis_state
 from p2pledger.oversight.data.checking import compare
 from p2pledger.oversight.data.columns import SCHEMA_VERSION, Row
 from p2pledger.oversight.data.export import Part, whole_file

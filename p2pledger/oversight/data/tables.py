@@ -17,7 +17,6 @@ from p2pledger import core
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.queries import rows
 from p2pledger.engine.ledger.tables import Asset, Holding, Lock, Party, Table
-from p2pledger.engine.network.contents import concerns, named_together
 from p2pledger.market.conditions.instruments import circulating
 from p2pledger.market.conditions.orders import OrderRow
 from p2pledger.market.features.obligations.rows import Obligation
@@ -30,6 +29,7 @@ from p2pledger.market.features.settlement.rows import (
     require_instruction,
 )
 from p2pledger.market.holdings.buckets import Encumbrance
+from p2pledger.market.serving.contents import concerns, named_together
 from p2pledger.oversight.data.business import BUCKETS, LAST_DAY, finished_trades, postings, trades
 from p2pledger.oversight.data.columns import COLUMNS, SCHEMA_VERSION, Column, Row
 from p2pledger.oversight.data.cross_ledger import cross_ledger_legs

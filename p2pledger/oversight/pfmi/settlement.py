@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from p2pledger.engine.ledger.queries import check_conservation
+from p2pledger.market.features.accounts.conservation import check_conservation
 from p2pledger.market.features.links.rules import Link
 from p2pledger.market.features.settlement.fails.settings import FailRulesRow
 from p2pledger.market.reading.access import NoView

@@ -16,7 +16,7 @@ from p2pledger.engine.consensus.engine import BlockRef
 from p2pledger.engine.directory.config import SNAPSHOTS_FOLDER
 from p2pledger.engine.ledger.capacity import block_limits
 from p2pledger.engine.ledger.chainspec import Chainspec
-from p2pledger.engine.ledger.genesis_state import genesis_state
+from p2pledger.engine.ledger.outcome import Outcome
 from p2pledger.engine.ledger.rules_in_force import may_follow
 from p2pledger.engine.ledger.validator_chain import ValidatorChain
 from p2pledger.engine.node.batch_makers import Makers
@@ -27,7 +27,8 @@ from p2pledger.engine.node.epochs import Epochs
 from p2pledger.engine.server.anchor import check_blocks, final_block, proved_state
 from p2pledger.engine.storage.snapshots import Snapshots
 from p2pledger.engine.storage.store import Store, StoredBlock
-from p2pledger.market.execution.transition import Outcome, execute_block
+from p2pledger.market.execution.genesis_state import genesis_state
+from p2pledger.market.execution.transition import execute_block
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.validators import Validators

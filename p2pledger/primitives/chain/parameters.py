@@ -17,6 +17,12 @@ from p2pledger.primitives.schema.forms import since
 
 __all__ = ["BATCH_OVERHEAD_BYTES", "MAY_BE_ZERO", "MOST_BLOCK_BATCHES", "Parameters", "limits_of"]
 
+MAX_GAS: Final = 3_000_000
+"""The sum of the gas limits in one transaction."""
+WAKE_UP_GAS: Final = 1_000_000
+"""The gas limit of a program's scheduled run."""
+CALL_WORK: Final = 1_500
+"""The work of a call of a program, apart from its gas."""
 BATCH_OVERHEAD_BYTES: Final = 160
 """What a signed batch holds at most beside its transactions."""
 FORK_HORIZON: Final = 8_192

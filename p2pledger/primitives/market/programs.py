@@ -5,6 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Annotated, ClassVar, Final, TypeAlias
 
+from p2pledger.primitives.chain.parameters import CALL_WORK
+from p2pledger.primitives.chain.parameters import MAX_GAS as MAX_GAS
+from p2pledger.primitives.chain.parameters import WAKE_UP_GAS as WAKE_UP_GAS
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.names import object_id
 from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, Digest, Salt
@@ -12,10 +15,7 @@ from p2pledger.primitives.schema.forms import OPTIONAL, Formed, Operation, withi
 from p2pledger.primitives.schema.properties import ArticleTerms, Command, Role, Work
 
 ADDRESS_BYTES: Final = 20
-MAX_GAS: Final = 3_000_000
-"""The sum of the gas limits in one transaction."""
 DEFAULT_GAS: Final = 1_000_000
-WAKE_UP_GAS: Final = 1_000_000
 MAX_CODE_BYTES: Final = 24_576
 MAX_DATA_BYTES: Final = 16_384
 MAX_FILE_BYTES: Final = 61_440
@@ -94,7 +94,7 @@ class CallProgram(Operation):
     rules_version: ClassVar[int] = 5
     article = _CALLING
     command = Command("program raw call", "Call a program with encoded data.")
-    work = Work(1_500)
+    work = Work(CALL_WORK)
 
     by: Account
     """The caller."""

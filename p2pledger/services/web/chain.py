@@ -9,7 +9,7 @@ from contextlib import suppress
 from typing import Annotated, Any, Final
 
 from p2pledger import core
-from p2pledger.engine.network.contents import concerns
+from p2pledger.market.serving.contents import concerns
 from p2pledger.primitives.chain.parameters import limits_of
 from p2pledger.primitives.chain.transactions import Operation, SignedTransaction
 from p2pledger.primitives.codec import encode

@@ -10,7 +10,7 @@ import threading
 
 from p2pledger import core
 from p2pledger.engine.ledger.finality import Turn, turn_of
-from p2pledger.engine.ledger.genesis_state import genesis_state
+from p2pledger.market.execution.genesis_state import genesis_state
 from p2pledger.market.execution.transition import execute_block
 from p2pledger.oversight.reports.blocks import block_at
 from p2pledger.primitives.chain.votes import Certificate, VoteKind

@@ -16,9 +16,10 @@ from p2pledger import core
 from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.elections import pos
 from p2pledger.engine.ledger.elections.dpos import Schedule
-from p2pledger.engine.ledger.genesis_state import genesis_state
+from p2pledger.engine.ledger.outcome import Outcome
 from p2pledger.engine.ledger.receipts import Receipt
-from p2pledger.market.execution.transition import Outcome, execute_block, execute_block_in_python
+from p2pledger.market.execution.genesis_state import genesis_state
+from p2pledger.market.execution.transition import execute_block, execute_block_in_python
 from p2pledger.primitives.chain.blocks import Header, sign_batch
 from p2pledger.primitives.chain.genesis import Genesis, Money, Stake
 from p2pledger.primitives.chain.parameters import Parameters

@@ -10,9 +10,10 @@ import pytest
 from p2pledger import _reference, core
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.capacity import block_limits
-from p2pledger.engine.ledger.parameters_in_force import CapacityTerms, change_parameters, parameters_in_force, settings
+from p2pledger.engine.ledger.parameters_in_force import CapacityTerms, parameters_in_force, settings
 from p2pledger.engine.ledger.queries import parameters_of
 from p2pledger.engine.ledger.rule import Refused
+from p2pledger.market.features.governance.parameters import change_parameters
 from p2pledger.market.features.validators.elastic import (
     PERIOD_MS,
     DecisionRow,

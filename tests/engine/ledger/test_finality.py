@@ -10,8 +10,8 @@ import pytest
 
 from p2pledger import core
 from p2pledger.engine.ledger.finality import FinalityProof, Turn, check_finality, turn_of
-from p2pledger.engine.ledger.genesis_state import genesis_state
 from p2pledger.engine.ledger.tables import Table, ValidatorsRow, validators_key
+from p2pledger.market.execution.genesis_state import genesis_state
 from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.parameters import Parameters

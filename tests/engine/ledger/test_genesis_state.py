@@ -4,11 +4,9 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.engine.ledger.genesis_state import genesis_state
 from p2pledger.engine.ledger.queries import (
     account_of,
     accounts_named,
-    check_conservation,
     parameters_of,
     party_of,
     registers,
@@ -16,6 +14,8 @@ from p2pledger.engine.ledger.queries import (
 )
 from p2pledger.engine.ledger.tables import Account, Party, Register, Table
 from p2pledger.market.conditions.lookalikes import Lookalike, NameKind
+from p2pledger.market.execution.genesis_state import genesis_state
+from p2pledger.market.features.accounts.conservation import check_conservation
 from p2pledger.primitives.chain.genesis import Genesis, Money, Stake
 from p2pledger.primitives.chain.genesis import Register as GenesisRegister
 from p2pledger.primitives.codec import encode

@@ -3,8 +3,9 @@
 import pytest
 
 from p2pledger.engine.ledger import queries
-from p2pledger.engine.ledger.queries import Finding, HoldingLine, LockLine
+from p2pledger.engine.ledger.queries import HoldingLine, LockLine
 from p2pledger.engine.ledger.tables import Holding, Lock, Table, holding_key, lock_key, parameter_key
+from p2pledger.market.features.accounts.conservation import Finding, check_conservation
 from p2pledger.market.reading.budget import Budgeted
 from p2pledger.primitives.chain.transactions import Issue, Open, SignedTransaction, Transfer
 from p2pledger.primitives.chain.transactions import Lock as LockOperation
@@ -120,43 +121,43 @@ def test_a_missing_parameter_is_a_broken_state(market: Market) -> None:
 
 
 def test_honest_books_add_up(market: Market) -> None:
-    assert queries.check_conservation(market.version) == []
+    assert check_conservation(market.version) == []
     market.block(signed(Issue(BOND, BOB, 5), "issuer"))
-    assert queries.check_conservation(market.version) == []
+    assert check_conservation(market.version) == []
 
 
 def test_money_from_nowhere_is_found(market: Market) -> None:
     market.alter(Table.HOLDINGS, holding_key(BOND, BOB), Holding(1_001).encode())
-    [finding] = queries.check_conservation(market.version)
+    [finding] = check_conservation(market.version)
     assert finding == Finding(BOND, None, "holdings are not issued less redeemed, and in less out", 3_000, 3_001)
 
 
 def test_a_lock_without_cover_is_found(market: Market) -> None:
     market.alter(Table.LOCKS, lock_key(BOND, ALICE, BOB), Lock(31).encode())
-    [finding] = queries.check_conservation(market.version)
+    [finding] = check_conservation(market.version)
     assert finding == Finding(BOND, ALICE, "locked is not the sum of locks and encumbrances", 43, 42)
 
 
 def test_a_lock_without_any_holding_is_found(market: Market) -> None:
     market.alter(Table.LOCKS, lock_key(BOND, CAROL, BOB), Lock(2).encode())
-    [finding] = queries.check_conservation(market.version)
+    [finding] = check_conservation(market.version)
     assert finding == Finding(BOND, CAROL, "locks without a holding", 0, 2)
 
 
 def test_locked_without_locks_and_free_exchanged_is_found(market: Market) -> None:
     market.alter(Table.HOLDINGS, holding_key(BOND, BOB), Holding(999, 1).encode())
-    [finding] = queries.check_conservation(market.version)
+    [finding] = check_conservation(market.version)
     assert (finding.account, finding.expected, finding.found) == (BOB, 0, 1)
 
 
 def test_holdings_of_what_does_not_exist_are_found(market: Market) -> None:
     market.alter(Table.HOLDINGS, holding_key(UNKNOWN_ASSET, BOB), Holding(9).encode())
-    [finding] = queries.check_conservation(market.version)
+    [finding] = check_conservation(market.version)
     assert finding == Finding(UNKNOWN_ASSET, None, "holdings of an unknown asset", 0, 9)
 
 
 def test_an_asset_that_nobody_holds_any_more_is_found(market: Market) -> None:
     for name in ("alice", "bob", "carol"):
         market.alter(Table.HOLDINGS, holding_key(CASH, account(name)), None)
-    [finding] = queries.check_conservation(market.version)
+    [finding] = check_conservation(market.version)
     assert (finding.asset, finding.expected, finding.found) == (CASH, 150_000, 0)

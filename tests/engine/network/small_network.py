@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from itertools import count
 
+from p2pledger.engine.ledger.outcome import Outcome
 from p2pledger.engine.network.effects import (
     CLIENT,
     VALIDATOR,
@@ -32,7 +33,6 @@ from p2pledger.engine.network.peer import Peer
 from p2pledger.engine.network.reads import WAIT_MS
 from p2pledger.engine.network.routes import Routing
 from p2pledger.engine.node.archive import Recovery
-from p2pledger.market.execution.transition import Outcome
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.genesis import Genesis, Member, Money, Register, Stake
 from p2pledger.primitives.chain.messages import (

@@ -9,7 +9,6 @@ import pytest
 
 from p2pledger import core
 from p2pledger.engine.ledger.elections import poa
-from p2pledger.engine.ledger.queries import check_conservation
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.engine.network import heaviest
 from p2pledger.engine.network.effects import (
@@ -26,6 +25,7 @@ from p2pledger.engine.network.effects import (
 )
 from p2pledger.engine.network.peer import Peer
 from p2pledger.engine.network.peer_scores import LIMIT_POINTS
+from p2pledger.market.features.accounts.conservation import check_conservation
 from p2pledger.primitives.chain.blocks import Block, sign_batch
 from p2pledger.primitives.chain.genesis import Genesis, Money
 from p2pledger.primitives.chain.messages import (

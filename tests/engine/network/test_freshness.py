@@ -4,8 +4,8 @@ import pytest
 
 from p2pledger.engine.network.effects import CLIENT, Identity, ProbeWanted, SessionOpened
 from p2pledger.engine.network.freshness import KEEP_MS, MAX_AGE_MS
-from p2pledger.engine.network.queries import KINDS
 from p2pledger.engine.network.reads import WAIT_MS
+from p2pledger.market.serving.queries import KINDS
 from p2pledger.primitives.chain.messages import Confirmation
 from p2pledger.primitives.responses.freshness import OF_THE_PRESENT
 from tests.engine.network.small_network import (

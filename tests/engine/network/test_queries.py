@@ -7,6 +7,7 @@ import pytest
 
 from p2pledger.engine.ledger.tables import KEY_WIDTHS, Table
 from p2pledger.engine.network.queries import answer, heavy_answer
+from p2pledger.market.application import MARKET
 from p2pledger.primitives.chain.activation import FIRST_RULES
 from p2pledger.primitives.chain.messages import Query
 from tests.market.market_world import founded
@@ -27,8 +28,8 @@ def test_a_view_costs_more_where_there_is_more_to_read(table: Table) -> None:
             final_block=SimpleNamespace(header=SimpleNamespace(time_ms=world.now_ms)),
             genesis=world.genesis,
             keypair=key("csdc"),
-            chain=SimpleNamespace(root=None),
-            rules=SimpleNamespace(after=lambda block: FIRST_RULES),
+            next_rules_version=FIRST_RULES,
+            application=MARKET,
         )
         _, cost = heavy_answer(Query(1, "view", ("tasks", (bytes(32),))), node, key("alice").public_key)
         return cost
@@ -53,6 +54,7 @@ def test_a_row_is_proved_while_the_next_block_is_final_and_not_executed_yet() ->
         final_version=world.version,
         genesis=world.genesis,
         keypair=key("csdc"),
+        application=MARKET,
     )
     [(place, row)] = world.version.scan(Table.REGISTERS, limit=1)
     query = Query(1, "row", (int(Table.REGISTERS), place))

@@ -11,11 +11,12 @@ from p2pledger.engine.consensus import chain as chain_module
 from p2pledger.engine.consensus.pow import search_prefix
 from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.elections import pow
+from p2pledger.engine.ledger.outcome import Outcome
 from p2pledger.engine.network.effects import Received, Send
 from p2pledger.engine.node.batches import BatchPool, HeldBatch, likely_digest
 from p2pledger.engine.node.effects import Compute
 from p2pledger.engine.node.proposals import Proposals
-from p2pledger.market.execution.transition import Outcome, execute_block
+from p2pledger.market.execution.transition import execute_block
 from p2pledger.primitives.chain.blocks import Block, sign_batch
 from p2pledger.primitives.chain.messages import BlockMessage, Branch, WantBatches
 from tests.engine.network.small_network import NODE_KEYS, SmallNetwork, chain_genesis

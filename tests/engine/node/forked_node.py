@@ -10,12 +10,12 @@ import pytest
 
 from p2pledger import core
 from p2pledger.engine.consensus import engine as consensus
-from p2pledger.engine.ledger.queries import check_conservation
 from p2pledger.engine.ledger.tables import Holding, Table, holding_key
 from p2pledger.engine.node import heaviest
 from p2pledger.engine.node.effects import Admitted, Compute, Effect, Halt, Log, Persist, Tell, TellFinal
 from p2pledger.engine.node.node import Node
 from p2pledger.engine.node.outbox import NodeEffect
+from p2pledger.market.features.accounts.conservation import check_conservation
 from p2pledger.primitives.chain.blocks import Block, Header
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.records import BlockRecord

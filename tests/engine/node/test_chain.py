@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from p2pledger import core
+from p2pledger.engine.ledger.outcome import Outcome
 from p2pledger.engine.node.chain import Chain
-from p2pledger.market.execution.transition import Outcome
 from p2pledger.primitives.chain.blocks import Block, Header
 
 ROOT_OUTCOME = Outcome(core.empty_state({0: 2}), b"", b"", bytes(32), bytes(32))

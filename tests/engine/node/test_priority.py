@@ -7,6 +7,7 @@ from p2pledger.engine.ledger.capacity import BlockLimits, block_limits
 from p2pledger.engine.node.batches import HeldBatch
 from p2pledger.engine.node.effects import Admitted, StreamBatch, TellFinal
 from p2pledger.engine.node.priority import FastLane, choose
+from p2pledger.market.application import MARKET
 from p2pledger.primitives.chain.activation import NEWEST_RULES
 from p2pledger.primitives.chain.blocks import sign_batch
 from p2pledger.primitives.chain.genesis import Member
@@ -42,7 +43,9 @@ def batches(*operations, makers=None):
 
 
 def chosen(waiting, size_bytes, work=0):
-    digests = choose(waiting, BlockLimits(1_024, size_bytes, work, work, False), size_bytes, NEWEST_RULES)
+    digests = choose(
+        waiting, BlockLimits(1_024, size_bytes, work, work, False), size_bytes, NEWEST_RULES, MARKET.urgent_operations
+    )
     return [[held.digest for held in waiting].index(digest) for digest in digests]
 
 
@@ -66,7 +69,7 @@ def test_a_vote_does_not_overtake_a_proposal_from_its_node():
 
 
 def test_the_fast_lane_takes_only_governance_and_only_so_much():
-    lane, vote = FastLane(FOUR.network_id, FOUR.parameters), signed(VOTE)
+    lane, vote = FastLane(FOUR.network_id, FOUR.parameters, MARKET.urgent_operations), signed(VOTE)
     for other in ([], [vote] * 5, [vote, signed(TRADE)], [signed(VOTE, TRADE)], [vote, b"junk"]):
         assert not lane.takes(1, other, 0)
     assert [sum(lane.takes(client, [vote], 0) for _ in range(40)) for client in (1, 2, 3)] == [32, 32, 0]

@@ -49,11 +49,13 @@ def make_directory(root: Path, genesis: Genesis, index: int, /, **settings: Any)
 
 
 @asynccontextmanager
-async def running(*configs: ServerConfig, patience_s: float = PATIENCE_S) -> AsyncIterator[list[RunningServer]]:
+async def running(
+    *configs: ServerConfig, patience_s: float = PATIENCE_S, **options: Any
+) -> AsyncIterator[list[RunningServer]]:
     """Nodes that know each other, stopped in good order at the end."""
     with trio.fail_after(patience_s):
         async with trio.open_nursery() as nursery:
-            servers = [await nursery.start(partial(serve, config)) for config in configs]
+            servers = [await nursery.start(partial(serve, config, **options)) for config in configs]
             ports = {
                 bytes.fromhex(_public_key(config)): ("127.0.0.1", server.port)
                 for config, server in zip(configs, servers, strict=True)

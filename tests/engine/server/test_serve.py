@@ -13,7 +13,6 @@ import trio
 
 from p2pledger.client.api.client import RequestFailed
 from p2pledger.engine.directory.config import load_keypair
-from p2pledger.engine.network import queries
 from p2pledger.engine.network.effects import Effect, Event, Halt, Identity, Started
 from p2pledger.engine.network.peer import Peer
 from p2pledger.engine.node.archive import Archive, Recovery
@@ -25,6 +24,7 @@ from p2pledger.engine.storage.errors import StorageFailed
 from p2pledger.engine.storage.final_blocks import Finals
 from p2pledger.engine.storage.tables import LOG_FILE
 from p2pledger.market.overview import views
+from p2pledger.market.serving import queries
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.transactions import Issue

@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from p2pledger import core
-from p2pledger.engine.ledger.genesis_state import genesis_state
 from p2pledger.engine.network.effects import Effect, Event, Identity, Received
 from p2pledger.engine.node.archive import Archive, Recovery
 from p2pledger.lab.sim.links import Delay, Weather
 from p2pledger.lab.sim.market import Market
 from p2pledger.lab.sim.random_streams import stream
 from p2pledger.lab.sim.world import Machine, World
+from p2pledger.market.execution.genesis_state import genesis_state
 from p2pledger.primitives.keys import Keypair
 
 

@@ -7,10 +7,10 @@ import random
 import pytest
 
 from p2pledger import core
-from p2pledger.engine.ledger.genesis_state import genesis_state
 from p2pledger.lab.sim.checkers.books import Books, isin_is_right, list_root, table_root
 from p2pledger.lab.sim.market import Market
 from p2pledger.lab.sim.random_streams import stream
+from p2pledger.market.execution.genesis_state import genesis_state
 from p2pledger.primitives.names import isin_is_valid
 
 

@@ -16,9 +16,10 @@ import pytest
 from p2pledger import core
 from p2pledger.engine.ledger import queries
 from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.outcome import Outcome
 from p2pledger.engine.ledger.tables import Holding, Table, holding_key
 from p2pledger.engine.storage.errors import DirectoryInUse, StorageFailed
-from p2pledger.market.execution.transition import Outcome, execute_block
+from p2pledger.market.execution.transition import execute_block
 from p2pledger.market.features.settlement.feature import SETTLEMENT
 from p2pledger.market.history.by_account import first_history, history_of
 from p2pledger.market.index.reader import RECENT, IndexReader

@@ -32,14 +32,15 @@ from typing import ClassVar
 from p2pledger import _reference, core
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.chainspec import Chainspec
-from p2pledger.engine.ledger.genesis_state import genesis_state
+from p2pledger.engine.ledger.outcome import Outcome
 from p2pledger.engine.ledger.queries import rows
 from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.tables import AssetFlag, Table
 from p2pledger.market.catalogue import check_invariants
 from p2pledger.market.conditions.money import Money as MoneyRow
 from p2pledger.market.conditions.orders import orders_over
-from p2pledger.market.execution.transition import Outcome, execute_block, simulate
+from p2pledger.market.execution.genesis_state import genesis_state
+from p2pledger.market.execution.transition import execute_block, simulate
 from p2pledger.market.features.settlement.rows import (
     InstructionRow,
     IsoReason,

@@ -16,10 +16,10 @@ import pytest
 from p2pledger import core
 from p2pledger.engine.directory.config import INDEX_FOLDER
 from p2pledger.engine.ledger.chainspec import Chainspec
+from p2pledger.engine.ledger.outcome import Outcome
 from p2pledger.engine.server import ServerConfig, write_node_directory
 from p2pledger.engine.storage.final_blocks import Finals
 from p2pledger.engine.storage.store import Store
-from p2pledger.market.execution.transition import Outcome
 from p2pledger.market.index.follower import Follower
 from p2pledger.market.index.store import Index
 from p2pledger.primitives.chain.activation import NEWEST_RULES, ActivateRules

@@ -18,7 +18,6 @@ from p2pledger.cluster.local import Cluster
 from p2pledger.cluster.proofs import fetch_holding_proof
 from p2pledger.engine.ledger import proofs
 from p2pledger.engine.ledger.finality import FinalityProof, check_finality
-from p2pledger.engine.ledger.genesis_state import genesis_state
 from p2pledger.engine.ledger.receipts import Receipt
 from p2pledger.engine.ledger.tables import Holding, Table, holding_key
 from p2pledger.engine.rpc.fetch import fetch_certified
@@ -39,6 +38,7 @@ from p2pledger.lab.bench.costs.findings import (
 )
 from p2pledger.lab.load.cluster_queries import holdings_of, supply_of
 from p2pledger.lab.sim.baseline import BONDS, CASH, REGISTERS
+from p2pledger.market.execution.genesis_state import genesis_state
 from p2pledger.market.proofs.holding_proof import HoldingProof, check_holding, rows_to_prove
 from p2pledger.primitives.chain.evidence import Culprit, check_evidence
 from p2pledger.primitives.chain.transactions import (

@@ -7,11 +7,11 @@ from datetime import date, timedelta
 from statistics import linear_regression
 from typing import Any, Final
 
-from p2pledger.engine.ledger.state_size import ROW_NAMES
 from p2pledger.lab.bench.plots import Line, plot
 from p2pledger.lab.bench.results import Results
 from p2pledger.lab.bench.year.plan import Plan
 from p2pledger.lab.bench.year.timing import Timed
+from p2pledger.market.application import ROW_NAMES
 
 _Day = Mapping[str, Any]
 _MIB: Final = 2**20

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import Final
 
-from p2pledger.engine.ledger.queries import check_conservation
 from p2pledger.engine.ledger.tables import Account, Asset, FinalityRow, Holding, Lock, Register, Table
 from p2pledger.market.feature import (
     Encumbrancer,
@@ -13,6 +12,7 @@ from p2pledger.market.feature import (
     NotApplicable,
 )
 from p2pledger.market.features.accounts.causes import CAUSES
+from p2pledger.market.features.accounts.conservation import check_conservation
 from p2pledger.market.features.accounts.rules import RULES
 from p2pledger.market.holdings.buckets import Encumbrance
 from p2pledger.market.reading.access import Reading

@@ -10,8 +10,8 @@ from contextlib import suppress
 from dataclasses import astuple
 from typing import Final
 
+from p2pledger.engine.ledger.approvals import EPOCHS_AHEAD
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.parameters_in_force import change_parameters
 from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.engine.ledger.rules_in_force import RulesRow, newest_and_earliest
 from p2pledger.engine.ledger.tables import NOBODY
@@ -20,6 +20,7 @@ from p2pledger.market.conditions.membership import require_unexpelled
 from p2pledger.market.conditions.parties import has_role, party_named, powers_need_votes
 from p2pledger.market.conditions.rulebook import ARTICLES, ArticleRow
 from p2pledger.market.features.governance import keepers, ledger_links, members
+from p2pledger.market.features.governance.parameters import change_parameters
 from p2pledger.market.features.governance.rows import (
     BylawRow,
     OperatorRow,
@@ -30,7 +31,6 @@ from p2pledger.market.features.governance.rows import (
 )
 from p2pledger.market.features.governance.seats import Seats
 from p2pledger.market.features.parties.registration import GRANTED_BY_DEPOSITORIES
-from p2pledger.market.features.validators.seats import EPOCHS_AHEAD
 from p2pledger.market.features.validators.staking import STAKED_ENGINES, issue_native
 from p2pledger.primitives.chain.versions import NEWEST_RULES, Gate
 from p2pledger.primitives.codec import U64_MAX

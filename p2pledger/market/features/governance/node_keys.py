@@ -10,6 +10,7 @@ from collections.abc import Mapping, Sequence
 from types import MappingProxyType
 from typing import Any, Final
 
+from p2pledger.engine.ledger.approvals import approving_keys
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused, Rule
 from p2pledger.engine.ledger.rules_in_force import ActivateRulesRule
@@ -21,7 +22,7 @@ from p2pledger.market.features.governance.progress import enact
 from p2pledger.market.features.governance.rows import ProposalRow, put_proposal
 from p2pledger.market.features.governance.rules import entered, require_room
 from p2pledger.market.features.governance.seats import voter_of, voters_of
-from p2pledger.market.features.validators.seats import SetValidatorsRule, approving_keys
+from p2pledger.market.features.validators.seats import SetValidatorsRule
 from p2pledger.primitives.chain.activation import ActivateRules, rules_message
 from p2pledger.primitives.chain.transactions import SetValidators, approval_message
 from p2pledger.primitives.frozen_records import replace

@@ -15,6 +15,7 @@ from contextlib import suppress
 from itertools import islice, takewhile
 from typing import Final
 
+from p2pledger.engine.ledger.approvals import EPOCHS_AHEAD
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.engine.ledger.tables import NOBODY, Table
@@ -33,7 +34,6 @@ from p2pledger.market.features.governance.rows import (
     operator_at,
     put_proposal,
 )
-from p2pledger.market.features.validators.seats import EPOCHS_AHEAD
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace

@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
+from p2pledger.engine.ledger.approvals import EPOCHS_AHEAD
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.engine.ledger.tables import Account, ValidatorsRow
 from p2pledger.market.conditions.membership import is_expelled, require_unexpelled
 from p2pledger.market.conditions.parties import party_named
-from p2pledger.market.features.validators.seats import EPOCHS_AHEAD
 from p2pledger.primitives.chain.validators import Validator, quorum_of
 from p2pledger.primitives.market.changes import SeatValidator
 from p2pledger.primitives.market.lookalikes import name_is_clean

@@ -15,9 +15,10 @@ from typing import Any, Final, TypeAlias
 from p2pledger import core
 from p2pledger.engine.ledger import queries
 from p2pledger.engine.ledger.books import Books, Readable, decoded_row
+from p2pledger.engine.ledger.outcome import Fault
 from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.tables import PART_KEY_WIDTH, Table
-from p2pledger.market.containment import Fault, contain
+from p2pledger.market.containment import contain
 from p2pledger.market.feature import Catalogue
 from p2pledger.market.features.settlement.indexes import CORE_TABLES
 from p2pledger.market.features.settlement.rows import InstructionRow

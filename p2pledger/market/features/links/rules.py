@@ -26,7 +26,7 @@ from types import MappingProxyType
 from typing import Annotated, Any, ClassVar, Final
 
 from p2pledger.engine.ledger.books import Books, Readable
-from p2pledger.engine.ledger.queries import Finding, assets, rows
+from p2pledger.engine.ledger.queries import assets, rows
 from p2pledger.engine.ledger.rule import BlockContext, Refused, Rule, require_amount, require_asset
 from p2pledger.engine.ledger.tables import Flow, Holding, PartRow, Table, TableRow, asset_of, register_of
 from p2pledger.market.conditions import permissions
@@ -35,6 +35,7 @@ from p2pledger.market.conditions.membership import require_unexpelled
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.conditions.reorganisations import changes_since
 from p2pledger.market.conditions.retired import require_not_retired
+from p2pledger.market.features.accounts.conservation import Finding
 from p2pledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.move import move

@@ -21,6 +21,7 @@ from enum import IntEnum
 from types import MappingProxyType
 from typing import Any, ClassVar, Final
 
+from p2pledger.engine.ledger.approvals import EPOCHS_AHEAD
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused, Rule, require_account
 from p2pledger.engine.ledger.tables import PartRow, Table
@@ -29,7 +30,6 @@ from p2pledger.market.conditions.membership import RecoveredRow
 from p2pledger.market.conditions.parties import has_role, holder_of, party_named
 from p2pledger.market.conditions.programs import require_no_program
 from p2pledger.market.features.governance.seats import voter_of
-from p2pledger.market.features.validators.seats import EPOCHS_AHEAD
 from p2pledger.market.holdings.due import DueKind, schedule, unschedule
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace

@@ -20,6 +20,7 @@ from itertools import accumulate
 from typing import ClassVar, Final
 
 from p2pledger import core
+from p2pledger.engine.ledger.attestations import PERIOD_MS, Attested, Period, period_of
 from p2pledger.engine.ledger.books import Books, Readable
 from p2pledger.engine.ledger.capacity import limits_under
 from p2pledger.engine.ledger.parameters_in_force import KEYS, CapacityTerms, in_force
@@ -45,7 +46,6 @@ __all__ = [
     "weighted_median",
 ]
 
-PERIOD_MS: Final = 600_000
 _FULL_PERCENT: Final = 80
 """How full a block must be to count as full, and how many blocks must be so."""
 _DECISIONS_KEPT: Final = 12
@@ -59,30 +59,6 @@ class Finding(IntEnum):
     FULL_AND_FAST = 2
     IN_DEAD_BAND = 3
     NOT_FULL = 4
-
-
-@dataclass(frozen=True, slots=True)
-class Period(PartRow):
-    """The block after which the present period began, and the blocks since. Absent unless capacity is elastic."""
-
-    table: ClassVar[Table] = Table.CAPACITY
-    kind: ClassVar[int] = 1
-
-    height: int = 0
-    time_ms: int = 0
-    blocks: int = 0
-    full_blocks: int = 0
-    percent_sum: int = 0
-
-
-@dataclass(frozen=True, slots=True)
-class Attested(PartRow):
-    """By node key: a validator's newest attestation in the present period."""
-
-    table: ClassVar[Table] = Table.CAPACITY
-    kind: ClassVar[int] = 2
-
-    latency_ms: int
 
 
 @dataclass(frozen=True, slots=True)
@@ -122,11 +98,6 @@ class AttestLatencyRule:
         row = Attested(operation.latency_ms)
         books.put(Attested, Attested.key(operation.validator), row)
         books.told.append(row)
-
-
-def period_of(books: Books) -> Period:
-    """The present period; all zeros unless capacity is elastic."""
-    return books.row(Period, Period.key()) or Period()
 
 
 def attestations(books: Books, place: BlockContext) -> list[tuple[Validator, int]]:

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from p2pledger import core
+from p2pledger.engine.ledger.approvals import EPOCHS_AHEAD, approving_weight
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.elections.ranking import rerank
 from p2pledger.engine.ledger.rule import BlockContext, Refused
@@ -23,8 +23,6 @@ from p2pledger.primitives.reasons import Reason
 
 __all__ = ["EPOCHS_AHEAD", "ReportRule", "SetValidatorsRule", "approving_weight"]
 
-EPOCHS_AHEAD: Final = 2
-"""The first epoch after the present one whose validators are not fixed yet."""
 _EVIDENCE_OF: Final = {
     "simplex": EvidenceKind.VOTES,
     "dpos": EvidenceKind.SEALS,
@@ -67,20 +65,6 @@ class SetValidatorsRule:
             account = account_of_key(seat.key)
             if books.account(account) is None:
                 books.put_account(account, Account(Policy.of(seat.key)))
-
-
-def approving_weight(approvals: tuple[tuple[bytes, bytes], ...], message: bytes, present: Validators) -> int:
-    """The weight of the present validators whose approval is valid; the approvals of others count nothing."""
-    signers = [present.signer_of(key) for key in approving_keys(approvals, message, present)]
-    return present.weight_of(signer for signer in signers if signer is not None)
-
-
-def approving_keys(approvals: tuple[tuple[bytes, bytes], ...], message: bytes, present: Validators) -> list[bytes]:
-    """Return the keys of the present validators whose approval is valid."""
-    known = [(key, signature) for key, signature in approvals if present.signer_of(key) is not None]
-    keys, signatures = b"".join(key for key, _ in known), b"".join(signature for _, signature in known)
-    flags = core.verify_batch(keys, signatures, [message] * len(known))
-    return [key for (key, _), valid in zip(known, flags, strict=True) if valid]
 
 
 class ReportRule:

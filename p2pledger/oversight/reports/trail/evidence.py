@@ -9,7 +9,6 @@ from p2pledger import core
 from p2pledger.engine.ledger.books import Books, Readable
 from p2pledger.engine.ledger.receipts import Receipt
 from p2pledger.engine.ledger.tables import Table
-from p2pledger.engine.network import contents
 from p2pledger.market.features.contracts.rows import ContractRow, MarginRow
 from p2pledger.market.features.exchange.rows import BookRow
 from p2pledger.market.features.settlement.fees import hidden_legs
@@ -18,6 +17,7 @@ from p2pledger.market.features.settlement.views import concerns
 from p2pledger.market.history.marks import OF_INSTRUCTIONS, is_bookkeeping
 from p2pledger.market.reading.access import Reading
 from p2pledger.market.reading.readers import TABLES, Tells
+from p2pledger.market.serving import contents
 from p2pledger.oversight.reports.trail.steps import Evidence, Executed, Witness
 from p2pledger.oversight.reports.trail.subject import Subject
 from p2pledger.oversight.reports.trail.trading import is_order, named_by, names_any, order_in

@@ -12,8 +12,9 @@ from dataclasses import dataclass
 from p2pledger import core
 from p2pledger.engine.ledger.books import Written
 from p2pledger.engine.ledger.chainspec import Chainspec
+from p2pledger.engine.ledger.outcome import Outcome
 from p2pledger.engine.storage.errors import DamagedStore
-from p2pledger.market.execution.transition import Outcome, execute_block
+from p2pledger.market.execution.transition import execute_block
 from p2pledger.market.history.marks import retired_places
 from p2pledger.market.history.report import changed_rows, told
 from p2pledger.market.holdings.movement import Movement

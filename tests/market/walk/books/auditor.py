@@ -17,6 +17,7 @@ from types import SimpleNamespace
 
 from p2pledger import core
 from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.outcome import Outcome
 from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.tables import AssetFlag
 from p2pledger.market import agenda
@@ -24,7 +25,6 @@ from p2pledger.market.catalogue import RULES
 from p2pledger.market.conditions.corporate_actions import ActionRow
 from p2pledger.market.conditions.reorganisations import Converting, must_wait
 from p2pledger.market.execution import transition
-from p2pledger.market.execution.transition import Outcome
 from p2pledger.market.feature import Handler
 from p2pledger.market.features.obligations.rows import Obligation
 from p2pledger.market.history import report

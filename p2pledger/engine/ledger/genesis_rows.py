@@ -1,4 +1,4 @@
-"""The first version of the state: parameters, members, registers, validators and native money of the genesis.
+"""The rows that a genesis defines: parameters, members, registers, validators and native money.
 
 There are no assets and no holdings yet; those come by transactions that somebody signs. Equal geneses give equal roots.
 Stake number i of the genesis (from 0) has i as its salt, in 16 bytes.
@@ -24,17 +24,13 @@ from p2pledger.engine.ledger.tables import (
     parameter_key,
     validators_key,
 )
-from p2pledger.market.conditions.lookalikes import Lookalike, NameKind
 from p2pledger.primitives.chain.genesis import Genesis
-from p2pledger.primitives.market.lookalikes import skeleton_key
 from p2pledger.primitives.names import account_named, register_code, stake_id
 from p2pledger.primitives.policies import Policy
 
-__all__ = ["genesis_state"]
 
-
-def genesis_state(genesis: Genesis) -> core.Version:
-    """The state after the block of height 0. BadConfiguration where the genesis contradicts itself."""
+def genesis_branch(genesis: Genesis) -> core.Branch:
+    """Return an open branch with these rows. BadConfiguration where the genesis contradicts itself."""
     genesis.check()
     branch = core.empty_state(KEY_WIDTHS).branch()
     for number, value in enumerate(genesis.parameters.values(), start=1):
@@ -44,10 +40,6 @@ def genesis_state(genesis: Genesis) -> core.Version:
     for member in genesis.members:
         branch.put(Table.ACCOUNTS, member.account, Account(member.policy).encode())
         branch.put(Table.PARTIES, member.account, Party(member.name, member.roles).encode())
-        # Nobody who comes later may bear a name that looks like a member's; members agreed on each other's.
-        if branch.get(Table.LOOKALIKES, skeleton_key(NameKind.PARTY, member.name)) is None:
-            taken = Lookalike(NameKind.PARTY, member.name, member.account)
-            branch.put(Table.LOOKALIKES, skeleton_key(NameKind.PARTY, member.name), taken.encode())
     for register in genesis.registers:
         row = Register(account_named(register.depository), register.title)
         branch.put(Table.REGISTERS, register_code(register.code), row.encode())
@@ -64,4 +56,4 @@ def genesis_state(genesis: Genesis) -> core.Version:
         branch.put(Table.STAKED, key, total.encode())
     branch.put(Table.ENGINE, engine_key(0), Issued(genesis.issued).encode())
     elections.found(branch, genesis)
-    return branch.commit()
+    return branch

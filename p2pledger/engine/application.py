@@ -1,0 +1,188 @@
+"""The interface between the engine and the application that it replicates.
+
+The engine orders batches, stores and gossips blocks, keeps the state tree and proves its rows. The application gives
+transactions their meaning. It owns no clock and no socket: except for its index, each call is a pure function of its
+arguments, and every node must get the same result from ``genesis_state``, ``execute`` and ``next_task_ms``.
+
+The application keeps the engine's rows too: validators, parameters and rules versions (``ledger/tables.py``), which
+the engine only reads.
+
+A node takes its application as an argument. The package root names the default, which is the securities market.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+from enum import Enum, auto
+from typing import TYPE_CHECKING, Any, Protocol, TypeAlias, TypeVar
+
+if TYPE_CHECKING:  # The package root imports this file, and must load nothing else.
+    from pathlib import Path
+
+    from p2pledger import core
+    from p2pledger.engine.ledger.books import Readable
+    from p2pledger.engine.ledger.chainspec import Chainspec
+    from p2pledger.engine.ledger.outcome import Outcome
+    from p2pledger.engine.ledger.tables import Table
+    from p2pledger.primitives.chain.blocks import Block, Header
+    from p2pledger.primitives.chain.genesis import Genesis
+    from p2pledger.primitives.chain.messages import Query
+    from p2pledger.primitives.responses.queries import Reply
+
+Log: TypeAlias = Callable[[str, str, tuple[tuple[str, str | int], ...]], None]
+"""Writes a line of the node's log: its level, its event and its fields."""
+
+
+class NoAnswer(Exception):
+    """A query has no answer: a code for programs, a sentence for people."""
+
+    def __init__(self, code: str, sentence: str) -> None:
+        super().__init__(sentence)
+        self.code, self.sentence = code, sentence
+
+
+class NotEntitled(Exception):
+    """A reader may not read something. The sentence says who, what, why, and who could change it."""
+
+
+class Effort(Enum):
+    """Where a node computes the answer to a query."""
+
+    LIGHT = auto()
+    """at once, in its main loop"""
+    HEAVY = auto()
+    """in a worker, one query at a time for each client"""
+    TRIAL = auto()
+    """in a worker, one query at a time for all clients, because it runs code that a client has chosen"""
+
+
+class FinalState(Protocol):
+    """A node's newest final block, and the state after it."""
+
+    @property
+    def genesis(self) -> Genesis: ...
+    @property
+    def final_block(self) -> Block: ...
+    @property
+    def final_height(self) -> int: ...
+    @property
+    def final_outcome(self) -> Outcome: ...
+    @property
+    def final_version(self) -> core.Version: ...
+    @property
+    def next_rules_version(self) -> int: ...
+
+
+class Gatekeeper(Protocol):
+    def __call__(self, state: Readable, key: bytes, name: str, *, is_client: bool) -> tuple[str, str] | None:
+        """Return None if a client or an observer may connect; else the code and the sentence of the refusal."""
+
+
+class Access(Protocol):
+    """The rights of one client to read blocks and rows."""
+
+    @property
+    def reads_all(self) -> bool:
+        """Whether it may have whole batches, receipts and snapshots."""
+
+    def refusal(self, what: str) -> NotEntitled:
+        """Return the error for something that only a reader of everything gets."""
+
+    def require_table(self, table: int) -> None:
+        """Raise NotEntitled if nobody gets single rows of this table."""
+
+    def require_proofs(self, proofs: Sequence[tuple[int, bytes, bytes]]) -> None:
+        """Raise NotEntitled unless it may have these proofs: (table, key, the key of the row that the proof shows)."""
+
+
+AccessT = TypeVar("AccessT", bound=Access)
+
+
+class Application(Protocol[AccessT]):
+    """The state machine that a network replicates. Workers call it too, so it must be safe in any thread."""
+
+    # Blocks
+
+    @property
+    def urgent_operations(self) -> frozenset[int]:
+        """The codes of its operations that may overtake a node's queues, such as votes."""
+
+    def genesis_state(self, genesis: Genesis) -> core.Version:
+        """Return the state at height 0, built on ``ledger/genesis_rows.py``."""
+
+    def execute(
+        self, parent: core.Version, batches: Sequence[core.Columns], header: Header, spec: Chainspec
+    ) -> Outcome:
+        """Execute a block's verified batches on the state after its parent. Raise PeerFault for an invalid header."""
+
+    def execution_us(self, batch: core.Columns) -> int:
+        """Estimate the time that a batch takes. A node executes a short block in its main loop."""
+
+    def next_task_ms(self, state: Readable) -> int | None:
+        """Return when this state needs a block even without transactions; None if never."""
+
+    def next_milestone_ms(self, state: Readable, time_ms: int) -> int | None:
+        """Return the time of the next block that a jump of a development cluster's clocks must not pass over."""
+
+    # Clients
+
+    @property
+    def query_kinds(self) -> Collection[str]:
+        """The queries that it answers, beside those of ``network/queries.py``."""
+
+    def gatekeeper(self, genesis: Genesis, *, serves_parties: bool) -> Gatekeeper:
+        """Return the test of callers in a network that is not public. ``serves_parties`` is the node's setting."""
+
+    def access_roots(self, state: core.Version) -> tuple[bytes, bytes]:
+        """Return hashes of the rows behind the gatekeeper, and behind ``access``. Either is empty if it cannot change.
+
+        A node checks its open sessions again when a block changes one.
+        """
+
+    def is_closed(self, state: Readable) -> bool:
+        """Return whether some clients may not read everything."""
+
+    def access(self, state: Readable, key: bytes, session: str, node_key: bytes) -> AccessT:
+        """Return the rights of a session's key and name at the node of ``node_key``."""
+
+    def may_read(self, access: AccessT, transaction: bytes) -> bool:
+        """Return whether a client may have a signed transaction of a final block."""
+
+    def effort(self, query: Query, state: FinalState) -> Effort:
+        """Classify a query of one of its kinds. The arguments are not validated yet."""
+
+    def prepare(self, query: Query, state: FinalState, access: AccessT) -> tuple[Callable[[], Reply], int]:
+        """Return the function that computes an answer, and its estimated time in microseconds.
+
+        Unless the query is light, that function runs after ``state`` has moved on, and must not read it. Both steps may
+        raise NoAnswer, NotEntitled, or PeerFault for malformed arguments.
+        """
+
+    # The server
+
+    @property
+    def row_names(self) -> Mapping[tuple[Table, int], str]:
+        """(table, kind of row) -> its label in the metrics."""
+
+    def has_parked_tasks(self, state: Readable) -> bool:
+        """Return whether a scheduled task has failed and waits for an operator. It is a metric."""
+
+    def keep_index(self, directory: Path, listens: Callable[[int], Awaitable[None]], log: Log) -> Awaitable[None]:
+        """Run the history index of a node that has one, until cancelled. ``listens`` gets its port, or 0."""
+
+    def indexed_height(self, directory: Path, network_id: bytes) -> int:
+        """Return the height that a node's index has reached. Pruning keeps the blocks above it."""
+
+
+_load_default: Callable[[], Application[Any]]
+
+
+def set_default(load: Callable[[], Application[Any]]) -> None:
+    """Name the application of nodes that are given none. ``load`` is not called until one needs it."""
+    global _load_default
+    _load_default = load
+
+
+def or_default(application: Application[Any] | None) -> Application[Any]:
+    """Return the given application, or else the default."""
+    return _load_default() if application is None else application

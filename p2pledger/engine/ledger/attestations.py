@@ -1,0 +1,40 @@
+"""The rows of elastic capacity that a validator reads to attest its latency (``node/attester.py``)."""
+
+from __future__ import annotations
+
+from typing import ClassVar, Final
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.tables import PartRow, Table
+from p2pledger.primitives.deferred import dataclass
+
+PERIOD_MS: Final = 600_000
+
+
+@dataclass(frozen=True, slots=True)
+class Period(PartRow):
+    """The block after which the present period began, and the blocks since. Absent unless capacity is elastic."""
+
+    table: ClassVar[Table] = Table.CAPACITY
+    kind: ClassVar[int] = 1
+
+    height: int = 0
+    time_ms: int = 0
+    blocks: int = 0
+    full_blocks: int = 0
+    percent_sum: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class Attested(PartRow):
+    """By node key: a validator's newest attestation in the present period."""
+
+    table: ClassVar[Table] = Table.CAPACITY
+    kind: ClassVar[int] = 2
+
+    latency_ms: int
+
+
+def period_of(books: Books) -> Period:
+    """The present period; all zeros unless capacity is elastic."""
+    return books.row(Period, Period.key()) or Period()

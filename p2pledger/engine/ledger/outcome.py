@@ -1,0 +1,130 @@
+"""The result of executing a block, as the application returns it to the node."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from dataclasses import field
+from enum import Enum
+from types import MappingProxyType
+from typing import Final, Protocol
+
+from p2pledger import core
+from p2pledger.engine.ledger.receipts import Receipt
+from p2pledger.primitives.deferred import dataclass
+
+NO_RULES: Final[Mapping[int, str]] = MappingProxyType({})
+_NOTHING_TOLD: Final[Mapping[int, tuple[object, ...]]] = MappingProxyType({})
+
+
+class Task(Protocol):
+    """A scheduled task, as the node's log names it."""
+
+    @property
+    def kind(self) -> Enum: ...
+    @property
+    def reference(self) -> bytes: ...
+
+
+@dataclass(frozen=True, slots=True)
+class Fault:
+    """A contained fault, for the node's log. It is not part of the state.
+
+    ``item`` is ``transaction``, ``proposal`` or the kind of a task, and ``reference`` identifies it.
+    """
+
+    item: str
+    reference: bytes
+    traceback: str
+
+
+@dataclass(frozen=True, slots=True)
+class Swept:
+    """A block's sweep: its cost, the sorted leaves of its retired rows, and the number of rows that Python read."""
+
+    cost: int = 0
+    retired: tuple[bytes, ...] = ()
+    faults: tuple[Fault, ...] = ()
+    in_python: int = 0
+
+
+NOT_SWEPT: Final = Swept()
+
+
+@dataclass(frozen=True, slots=True)
+class DueDone:
+    """The cost of a block's scheduled tasks, and the tasks that failed because of a bug.
+
+    ``dropped`` lists the tasks that refused before rules version 5, and ``faults`` the faults contained since.
+    """
+
+    cost: int
+    dropped: tuple[Task, ...] = ()
+    told: tuple[object, ...] = ()
+    """What handlers had to say beside the rows that they wrote."""
+    faults: tuple[Fault, ...] = ()
+    swept: Swept = NOT_SWEPT
+    defers_transactions: bool = False
+    """A record date is overdue, so no units may move in this block."""
+
+    @property
+    def has_worked(self) -> bool:
+        """Whether tasks or the sweep have changed the state."""
+        return bool(self.cost or self.swept.cost)
+
+
+NOTHING_DUE: Final = DueDone(0)
+
+
+@dataclass(frozen=True, slots=True)
+class Outcome:
+    """What a block did. Its roots stand in the header of the next block.
+
+    ``ids`` holds 32 bytes a transaction and ``codes`` 4 (code, then operation, two bytes each, big-endian), in the
+    order of execution over all batches. ``rules`` names what refused a transaction, by its index, where a rule of the
+    market did. ``due`` is the result of the scheduled tasks; if they had any cost, the block changed the state even if
+    it has no transaction.
+    """
+
+    version: core.Version
+    ids: bytes
+    codes: bytes
+    state_root: bytes
+    receipts_root: bytes
+    rules: Mapping[int, str] = field(default_factory=lambda: NO_RULES)
+    due: DueDone = NOTHING_DUE
+    told: Mapping[int, tuple[object, ...]] = field(default_factory=lambda: _NOTHING_TOLD)
+    """By index, for each transaction that was executed here and not in bulk, what its rules told beside the rows that
+    they wrote. ``report.py`` makes the report of a block from it."""
+    dealings: tuple[tuple[int, bytes, bytes], ...] = ()
+    """What the core told of instructions, offers and trades (``Branch.dealings_written`` and ``dealings_moved``),
+    each time behind the number of transactions before those that it counts."""
+    faults: tuple[Fault, ...] = ()
+    """The faults that were contained, in scheduled tasks and then in transactions. Each is a bug."""
+    calls: tuple[tuple[int, bytes], ...] = ()
+    """The core's records of calls of programs (``programs/bulk.py``), each time after a number as in ``dealings``."""
+
+    def __len__(self) -> int:
+        """The number of transactions."""
+        return len(self.ids) // 32
+
+    @property
+    def roots(self) -> tuple[bytes, bytes]:
+        """State root and receipts root, as they must stand in a child's header."""
+        return self.state_root, self.receipts_root
+
+    def receipt(self, index: int) -> Receipt:
+        if not 0 <= index < len(self):
+            raise IndexError(index)
+        code, operation = self.codes[4 * index : 4 * index + 2], self.codes[4 * index + 2 : 4 * index + 4]
+        return Receipt(
+            self.ids[32 * index : 32 * index + 32], int.from_bytes(code, "big"), int.from_bytes(operation, "big")
+        )
+
+    def rules_of(self, start: int, count: int) -> Mapping[int, str]:
+        """The rules that were named for ``count`` transactions from ``start`` on, counted from there."""
+        if not self.rules:
+            return NO_RULES
+        return {index - start: rule for index, rule in self.rules.items() if start <= index < start + count}
+
+    def receipts(self) -> Iterator[Receipt]:
+        return (self.receipt(index) for index in range(len(self)))

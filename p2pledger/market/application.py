@@ -1,0 +1,107 @@
+"""The securities market as the engine's application. ``engine/application.py`` documents each member."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from contextlib import closing
+from pathlib import Path
+from typing import Final
+
+from p2pledger import core
+from p2pledger.engine.application import Application, Gatekeeper
+from p2pledger.engine.directory.config import INDEX_FOLDER
+from p2pledger.engine.ledger.books import Books, Readable
+from p2pledger.engine.ledger.chainspec import Chainspec
+from p2pledger.engine.ledger.outcome import Outcome
+from p2pledger.engine.ledger.tables import PartRow, Table
+from p2pledger.market.catalogue import FEATURES
+from p2pledger.market.execution.genesis_state import genesis_state
+from p2pledger.market.execution.transition import execute_block
+from p2pledger.market.features.confidential.legs import count_legs
+from p2pledger.market.holdings.due import DueItem, DueKind, Parked
+from p2pledger.market.index.launcher import keep_index
+from p2pledger.market.index.reader import IndexReader
+from p2pledger.market.reading.readers import Reader, is_closed
+from p2pledger.market.serving import queries
+from p2pledger.market.serving.contents import concerns
+from p2pledger.market.serving.members import Members
+from p2pledger.market.sweep import next_work_ms
+from p2pledger.primitives.chain.blocks import Header
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.market.governance import CastVote, Decree, Propose, WithdrawProposal
+from p2pledger.primitives.text.dates import DAY_MS
+
+ROW_NAMES: Final = {
+    (row.table, row.kind): re.sub("(?<=.)(?=[A-Z])", "_", row.__name__.removesuffix("Row")).lower()
+    for feature in FEATURES
+    for row in feature.rows
+    if issubclass(row, PartRow)
+}
+"""The name of each kind of row in a shared table, such as ``retired_ids``."""
+
+_READING_RIGHTS: Final = (Table.CLAIMS, Table.PARTIES, Table.ACCOUNTS)
+"""The tables that close a network, and that hold the roles and keys of supervisors."""
+_TRANSACTION_US: Final = 8
+_CONFIDENTIAL_LEG_US: Final = 1_500
+_POLLING: Final = frozenset({DueKind.PAYMENT_RETRY, DueKind.COLLECT_DEBTS})
+"""Tasks that repeat while money is missing, and see no outages. They run with the next block."""
+_MAX_SCANNED: Final = 64
+
+
+class _Market:
+    urgent_operations = frozenset(kind.code for kind in (Propose, CastVote, WithdrawProposal, Decree))
+    query_kinds = queries.OWN_KINDS
+    row_names = ROW_NAMES
+
+    genesis_state = staticmethod(genesis_state)
+    next_task_ms = staticmethod(next_work_ms)
+    effort = staticmethod(queries.effort)
+    prepare = staticmethod(queries.prepare)
+    keep_index = staticmethod(keep_index)
+
+    def execute(
+        self, parent: core.Version, batches: Sequence[core.Columns], header: Header, spec: Chainspec
+    ) -> Outcome:
+        return execute_block(parent, batches, header=header, spec=spec)
+
+    def execution_us(self, batch: core.Columns) -> int:
+        return batch.count * _TRANSACTION_US + count_legs(batch) * _CONFIDENTIAL_LEG_US
+
+    def next_milestone_ms(self, state: Readable, time_ms: int) -> int | None:
+        tasks = [DueItem.of(key) for key, _ in state.scan(Table.DUE, limit=_MAX_SCANNED)]
+        stops = [
+            # Underfunded income is retried hourly, and a block a day is enough for it.
+            max(each.time_ms, time_ms + DAY_MS) if each.kind is DueKind.PAY_HOLDERS else each.time_ms
+            for each in tasks
+            if each.kind not in _POLLING
+        ]
+        if len(tasks) == _MAX_SCANNED:
+            stops.append(tasks[-1].time_ms)
+        return min(stops, default=None)
+
+    def gatekeeper(self, genesis: Genesis, *, serves_parties: bool) -> Gatekeeper:
+        return Members(genesis, serves_parties=serves_parties).refusal
+
+    def access_roots(self, state: core.Version) -> tuple[bytes, bytes]:
+        members = state.table_root(Table.GOVERNANCE) if state.count(Table.GOVERNANCE) else b""
+        return members, b"".join(map(state.table_root, _READING_RIGHTS)) if state.count(Table.CLAIMS) else b""
+
+    def is_closed(self, state: Readable) -> bool:
+        return is_closed(Books(state))
+
+    def access(self, state: Readable, key: bytes, session: str, node_key: bytes) -> Reader:
+        return Reader(state, key, session, node_key)
+
+    def may_read(self, access: Reader, transaction: bytes) -> bool:
+        return concerns(access, transaction)
+
+    def has_parked_tasks(self, state: Readable) -> bool:
+        return bool(state.scan(Parked.table, Parked.prefix(), limit=1))
+
+    def indexed_height(self, directory: Path, network_id: bytes) -> int:
+        with closing(IndexReader(directory / INDEX_FOLDER, network_id)) as index:
+            return index.height
+
+
+MARKET: Final[Application[Reader]] = _Market()

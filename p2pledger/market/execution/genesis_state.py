@@ -1,0 +1,23 @@
+"""The first state of a market: the rows of the genesis, and the reserved names of its members."""
+
+from __future__ import annotations
+
+from p2pledger import core
+from p2pledger.engine.ledger.genesis_rows import genesis_branch
+from p2pledger.engine.ledger.tables import Table
+from p2pledger.market.conditions.lookalikes import Lookalike, NameKind
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.market.lookalikes import skeleton_key
+
+__all__ = ["genesis_state"]
+
+
+def genesis_state(genesis: Genesis) -> core.Version:
+    """The state after the block of height 0. BadConfiguration where the genesis contradicts itself."""
+    branch = genesis_branch(genesis)
+    for member in genesis.members:
+        # Nobody who comes later may bear a name that looks like a member's; members agreed on each other's.
+        key = skeleton_key(NameKind.PARTY, member.name)
+        if branch.get(Table.LOOKALIKES, key) is None:
+            branch.put(Table.LOOKALIKES, key, Lookalike(NameKind.PARTY, member.name, member.account).encode())
+    return branch.commit()

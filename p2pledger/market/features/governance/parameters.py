@@ -1,0 +1,38 @@
+"""Changes the parameters of a network."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.parameters_in_force import KEYS, require_safe, settings
+from p2pledger.engine.ledger.rule import BlockContext, Refused
+from p2pledger.engine.ledger.tables import ParameterRow
+from p2pledger.market.features.governance.seats import voters_of
+from p2pledger.primitives.reasons import Reason
+
+_OPERATIONS_AFFORDED: Final = 100
+"""For so many operations voters must be able to pay a higher fee: they may want to take it back."""
+
+
+def change_parameters(books: Books, place: BlockContext, changes: Mapping[str, int]) -> None:
+    """Write new values, which govern the next block. They are validated together, and all are written or none.
+
+    Refuses ``bad_parameter`` for an unknown or fixed parameter, and for a value that could halt the chain or lock
+    everybody out.
+    """
+    require_safe(books, place, changes)
+    fee = changes.get("least_fee", 0)
+    if fee > settings(books)["least_fee"] and not _voters_can_pay(books, place, fee):
+        raise Refused(Reason.BAD_PARAMETER, f"least_fee: too few voters could pay it {_OPERATIONS_AFFORDED} times")
+    for name, value in changes.items():
+        books.put(ParameterRow, KEYS[name], ParameterRow(value))
+
+
+def _voters_can_pay(books: Books, place: BlockContext, fee: int) -> bool:
+    """Whether more than two thirds of the voters have the native money, by seats and by stake."""
+    voters = voters_of(books, place)
+    poor = [voter for voter in voters if books.native(voter.account) < _OPERATIONS_AFFORDED * fee]
+    by_seats = 3 * sum(voter.seats for voter in poor) < sum(voter.seats for voter in voters)
+    return by_seats and 3 * sum(voter.stake for voter in poor) < max(1, sum(voter.stake for voter in voters))

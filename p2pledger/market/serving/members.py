@@ -1,0 +1,73 @@
+"""Decides who may connect to a node of a private network or a consortium, beside its validators.
+
+Votes admit further members, and *readers*: nodes that only observe. A member comes with a key of its present policy, or
+with one that the genesis gives it, until its account is recovered. An expelled member is welcome as a client alone.
+
+The nodes of a development cluster also admit registered parties as clients. The session's name says which party.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from itertools import chain, islice
+from typing import Final
+
+from p2pledger.engine.ledger.books import Books, Readable
+from p2pledger.engine.network.admission import STRANGER
+from p2pledger.market.conditions.lookalikes import NameKind, owner_of
+from p2pledger.market.conditions.membership import MemberRow, RecoveredRow, is_expelled, is_reader
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.names import account_named
+
+_MOST_SEARCHED: Final = 1_024
+"""Members of the genesis whose present keys are looked at for a session that does not bear its member's name."""
+
+
+class Members:
+    """The members of one network."""
+
+    def __init__(self, genesis: Genesis, *, serves_parties: bool) -> None:
+        self._serves_parties = serves_parties
+        self._founders = {member.name: member.account for member in genesis.members}
+        self._first_keys: dict[bytes, list[bytes]] = {}
+        """Key -> the members to whom the genesis gives it."""
+        for member in genesis.members:
+            for key, _ in member.policy.keys:
+                self._first_keys.setdefault(key, []).append(self._founders[member.name])
+        producers = {stake.key: "" for stake in genesis.stakes} | {seat.key: seat.name for seat in genesis.validators}
+        self._producers = producers if genesis.profile == "private" else {}
+
+    def refusal(self, state: Readable, key: bytes, name: str, *, is_client: bool) -> tuple[str, str] | None:
+        """Return None if this caller is welcome, else the code and the sentence of a refusal."""
+        books = Books(state)
+        refusal: tuple[str, str] = STRANGER
+        if is_reader(books, key):
+            return None
+        for member in self._members_with(books, key, name):
+            if is_client or not is_expelled(books, member):
+                return None
+            refusal = "expelled", "an expelled member runs no node; it may connect as a client"
+        if self._serves_parties and is_client and _is_party_key(books, key, name):
+            return None
+        return refusal
+
+    def _members_with(self, books: Books, key: bytes, name: str) -> Iterator[bytes]:
+        """The members for whom this key opens a session, the likeliest first."""
+        if key in self._producers:
+            yield account_named(self._producers[key])
+        first = self._first_keys.get(key, [])
+        yield from (member for member in first if books.row(RecoveredRow, RecoveredRow.key(member)) is None)
+        named = [self._founders[name]] if name in self._founders else []
+        admitted = (place[1:33] for place, _ in books.rows(MemberRow))
+        for member in chain(first, named, admitted, islice(self._founders.values(), _MOST_SEARCHED)):
+            account = books.account(member)
+            if account is not None and any(key == held for held, _ in account.policy.keys):
+                yield member
+
+
+def _is_party_key(books: Books, key: bytes, name: str) -> bool:
+    """Return whether a key signs for the account that a session is named after, by its party's name or its digits."""
+    named = bytes.fromhex(name) if re.fullmatch("[0-9a-f]{64}", name) else owner_of(books, NameKind.PARTY, name)
+    account = None if named is None else books.account(named)
+    return account is not None and any(key == held for held, _ in account.policy.keys)

@@ -1,0 +1,272 @@
+"""Answers a client's queries about the market's state (docs/reference/protocol/queries.md)."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from functools import partial
+from typing import Final, Protocol
+
+from p2pledger.engine.application import Effort, FinalState, NoAnswer
+from p2pledger.engine.ledger import queries as ledger
+from p2pledger.engine.ledger.books import Readable
+from p2pledger.engine.ledger.chainspec import Chainspec
+from p2pledger.engine.ledger.rule import BlockContext
+from p2pledger.engine.ledger.tables import KEY_WIDTHS, Asset, Holding, Lock, Table, asset_of
+from p2pledger.engine.network.queries import CHECK, NODE_KINDS, answered
+from p2pledger.market.execution.transition import simulate
+from p2pledger.market.features.accounts.conservation import check_conservation
+from p2pledger.market.features.programs import trials
+from p2pledger.market.features.settlement.credit.views import check_trades
+from p2pledger.market.holdings.buckets import Encumbrance
+from p2pledger.market.holdings.due import next_due_ms
+from p2pledger.market.overview import views
+from p2pledger.market.reading.readers import Reader
+from p2pledger.primitives.chain.messages import Answer, Query
+from p2pledger.primitives.chain.transactions import SignedTransaction
+from p2pledger.primitives.codec import U64_MAX, Fields
+from p2pledger.primitives.errors import PeerFault
+from p2pledger.primitives.keys import verify
+from p2pledger.primitives.market.programs import gas_limit_of
+from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.responses import queries as answers
+
+__all__ = ["HEAVY", "KINDS", "OF_ANY_STATE", "OWN_KINDS", "State", "answer_about", "effort", "prepare"]
+
+_PAGE: Final = 1_000
+_MAX_VIEW_ARGUMENTS: Final = 16
+_ROW_US: Final = 15
+_VIEW_US: Final = 500
+_PROGRAM_US: Final = 30_000
+"""About the time of a transaction's gas in the slowest program."""
+_READ_BY_VIEWS: Final = (
+    Table.ASSETS,
+    Table.DUE,
+    Table.OWNERS,
+    Table.BENEFICIARIES,
+    Table.INSTRUCTIONS,
+    Table.CREDIT,
+    Table.ORDERS,
+    Table.STATEMENTS,
+    Table.ESCROWS,
+    Table.PAYMENTS,
+    Table.DRAFTS,
+    Table.CROSSINGS,
+    Table.SHARED,
+)
+"""Tables that some view reads from end to end: about a microsecond a row, so that a great one keeps no node from its
+work."""
+
+
+class State(Protocol):
+    """What some questions are about: the newest final state, as a node has it, or an earlier one."""
+
+    @property
+    def final_height(self) -> int: ...
+
+    @property
+    def final_version(self) -> Readable: ...
+
+
+def effort(query: Query, state: FinalState) -> Effort:
+    """Return where a node computes the answer. A full call of pre-trade checks costs less than a worker would."""
+    if _runs_programs(query, state):
+        return Effort.TRIAL
+    return Effort.HEAVY if query.kind in HEAVY else Effort.LIGHT
+
+
+def prepare(query: Query, state: FinalState, reader: Reader) -> tuple[Callable[[], answers.Reply], int]:
+    """Return the function that answers a query of ``OWN_KINDS``, and its cost in microseconds."""
+    if query.kind in _OF_STATES:
+        return partial(_about, state, query, reader), 1
+    height, version = state.final_height, state.final_version
+    if query.kind == CHECK:
+        fields = Fields(query.arguments, what="query check", count=4)
+        return partial(check_trades, version, height, state.final_block.header.time_ms + 1, fields, reader), 1
+    if query.kind == "simulate":
+        return _simulation(state, Fields(query.arguments, what="query simulate", count=1), reader), _PROGRAM_US
+    if query.kind == "view":
+        cost_us = _PROGRAM_US if _runs_programs(query, state) else _VIEW_US + sum(map(version.count, _READ_BY_VIEWS))
+        return _view(state, Fields(query.arguments, what="query view", count=2), reader), cost_us
+    if query.arguments:
+        raise NoAnswer("bad_arguments", f"query {query.kind} has no arguments")
+    rows = sum(map(version.count, (Table.HOLDINGS, Table.LOCKS, Table.ENCUMBRANCES, Table.ASSETS)))
+    return partial(_supply, height, version, state.final_outcome.state_root), _ROW_US * rows
+
+
+def answer_about(state: State, root: bytes, query: Query, reader: Reader) -> Answer:
+    """The answer to a query of ``OF_ANY_STATE`` about a state with this root."""
+    if query.kind == "supply":
+        return answered(query, lambda: _supply(state.final_height, state.final_version, root))
+    return answered(query, lambda: _about(state, query, reader))
+
+
+def _about(state: State, query: Query, reader: Reader) -> answers.Reply:
+    count, respond = _OF_STATES[query.kind]
+    return respond(state, Fields(query.arguments, what=f"query {query.kind}", count=count), reader)
+
+
+def _holdings(state: State, fields: Fields, reader: Reader) -> answers.HoldingsAnswer:
+    account = fields.binary("account", 32)
+    if ledger.account_of(state.final_version, account) is None:
+        raise NoAnswer("unknown_account", f"there is no account {account.hex()}")
+    found = [line for line in ledger.holdings_of(state.final_version, account) if reader.may_read(account, line.asset)]
+    if not found:
+        reader.require("the holdings of", [account])
+    lines = [answers.HoldingLine(line.asset, line.holding.free, line.holding.locked) for line in found]
+    return answers.HoldingsAnswer(state.final_height, tuple(lines))
+
+
+def _holders(state: State, fields: Fields, reader: Reader) -> answers.HoldersAnswer:
+    asset, after = fields.binary("asset", 16), _after(fields, 32)
+    limit = fields.integer("limit", most=_PAGE)
+    if not reader.may_read_asset(asset):
+        raise reader.refusal(f"who holds {asset_text(asset)}")
+    found = ledger.holders_of(state.final_version, asset, after=after, limit=limit)
+    lines = [answers.HolderLine(line.account, line.holding.free, line.holding.locked) for line in found]
+    return answers.HoldersAnswer(state.final_height, tuple(lines))
+
+
+def _assets(state: State, fields: Fields, reader: Reader) -> answers.AssetsAnswer:
+    after, limit = _after(fields, 16), fields.integer("limit", most=_PAGE)
+    lines = []
+    for key, data in state.final_version.scan(Table.ASSETS, after=after, limit=limit):
+        row = Asset.decode(data)
+        kind = int(row.kind)
+        lines.append(answers.AssetLine(key, kind, row.decimals, row.issuer, row.issued, row.redeemed, row.name))
+    return answers.AssetsAnswer(state.final_height, tuple(lines))
+
+
+def _party(state: State, fields: Fields, reader: Reader) -> answers.PartyAnswer:
+    account = fields.binary("account", 32)
+    row, party = ledger.account_of(state.final_version, account), ledger.party_of(state.final_version, account)
+    if row is None:
+        raise NoAnswer("unknown_account", f"there is no account {account.hex()}")
+    name, roles = ("", ()) if party is None else (party.name, party.roles)
+    return answers.PartyAnswer(state.final_height, name, tuple(roles), row.policy.values())
+
+
+def _rows(state: State, fields: Fields, reader: Reader) -> answers.RowsAnswer:
+    """Rows of a table of the final state, by key, without proof."""
+    table = fields.integer("table", most=63)
+    if table not in KEY_WIDTHS:
+        raise NoAnswer("bad_arguments", f"there is no table {table}")
+    reader.require_table(table)
+    if not reader.may_read_table(table):
+        raise reader.refusal(f"the whole table {Table(table).name}")
+    after, limit = _after(fields, KEY_WIDTHS[table]), fields.integer("limit", most=_PAGE)
+    found = state.final_version.scan(table, after=after, limit=limit)
+    return answers.RowsAnswer(state.final_height, tuple(found))
+
+
+def _after(fields: Fields, width: int) -> bytes | None:
+    """The key behind which a page begins: of this width, or empty for the first one."""
+    after = fields.binary("after", most=width)
+    if after and len(after) != width:
+        raise NoAnswer("bad_arguments", f"after has {len(after)} bytes, not {width} or none")
+    return after or None
+
+
+def _view(state: FinalState, fields: Fields, reader: Reader) -> Callable[[], answers.ViewAnswer]:
+    name, arguments = fields.text("name", most=64), fields.array("arguments", most=_MAX_VIEW_ARGUMENTS)
+    height, version, root = state.final_height, state.final_version, state.final_outcome.state_root
+    # Views predict what happens next, so they use the rules of the next block.
+    place = BlockContext(
+        height, state.final_block.header.time_ms, Chainspec.of(state.genesis), state.next_rules_version
+    )
+    return lambda: answers.ViewAnswer(height, root, views.view(version, place, reader.key, name, arguments, reader))
+
+
+def _runs_programs(query: Query, final: FinalState) -> bool:
+    """Whether the answer may run code that a client has chosen."""
+    first = query.arguments[0] if query.arguments else None
+    if query.kind == "view":
+        return first in trials.VIEWS
+    if query.kind != "simulate" or not isinstance(first, bytes):
+        return False
+    state = final.final_version
+    if state.count(Table.PROGRAMS) and (next_due_ms(state) or U64_MAX) <= final.final_block.header.time_ms + 1:
+        return True  # Wake-ups may run first.
+    try:
+        signed = SignedTransaction.decode(first, limit_bytes=final.genesis.parameters.max_transaction_bytes)
+    except PeerFault:
+        return False
+    return gas_limit_of(signed.transaction.operations) > 0
+
+
+def _simulation(final: FinalState, fields: Fields, reader: Reader) -> Callable[[], answers.SimulationAnswer]:
+    """As executed next: on the newest final state, at the next height, at the earliest block time.
+
+    A restricted reader must send valid signatures, or it could learn the balances of others by trying.
+    """
+    data = fields.binary("transaction")
+    if not (reader.reads_all or _is_signed(data, final)):
+        raise reader.refusal("the simulation of a transaction that others have not signed")
+    height, time_ms = final.final_height + 1, final.final_block.header.time_ms + 1
+    state, spec, rules = final.final_version, Chainspec.of(final.genesis), final.next_rules_version
+
+    def run() -> answers.SimulationAnswer:
+        result = simulate(state, data, height=height, time_ms=time_ms, spec=spec, rules_version=rules)
+        code, operation = result.receipt.code, result.receipt.operation
+        return answers.SimulationAnswer(code, operation, height, time_ms, height - 1, result.state_root, result.rule)
+
+    return run
+
+
+def _is_signed(data: bytes, final: FinalState) -> bool:
+    """Whether all signatures of a transaction hold. PeerFault where there are more than a block takes."""
+    parameters = final.genesis.parameters
+    signed = SignedTransaction.decode(data, limit_bytes=parameters.max_transaction_bytes)
+    if len(signed.signatures) > parameters.max_signatures:
+        raise PeerFault(f"a transaction has at most {parameters.max_signatures} signatures", code="malformed")
+    message = signed.transaction.message
+    return all(verify(key, signature, message) for key, signature in signed.signatures)
+
+
+def _supply(height: int, version: Readable, root: bytes) -> answers.SupplyAnswer:
+    """For each asset what was issued and redeemed, what the holdings, and the rows of what is locked or otherwise
+    encumbered, add up to; and what is wrong.
+    """
+    holdings = ((key, Holding.decode(row)) for key, row in ledger.rows(version, Table.HOLDINGS))
+    held = _sums((key, holding.free, holding.locked) for key, holding in holdings)
+    locks = _sums(
+        (
+            *((key, Lock.decode(row).amount, 0) for key, row in ledger.rows(version, Table.LOCKS)),
+            *((key, Encumbrance.decode(row).amount, 0) for key, row in ledger.rows(version, Table.ENCUMBRANCES)),
+        )
+    )
+    lines = []
+    for asset, row in ledger.assets(version):
+        free, locked = held.get(asset, (0, 0))
+        lines.append(answers.SupplyLine(asset, row.issued, row.redeemed, free, locked, locks.get(asset, (0, 0))[0]))
+    findings = tuple(
+        f"{asset_text(finding.asset)}: {finding.what} (expected {finding.expected}, found {finding.found})"
+        for finding in check_conservation(version)
+    )
+    return answers.SupplyAnswer(height, root, tuple(lines), findings)
+
+
+def _sums(rows: Iterable[tuple[bytes, int, int]]) -> dict[bytes, tuple[int, int]]:
+    totals: dict[bytes, tuple[int, int]] = {}
+    for key, first, second in rows:
+        asset = asset_of(key)
+        before = totals.get(asset, (0, 0))
+        totals[asset] = (before[0] + first, before[1] + second)
+    return totals
+
+
+_OF_STATES: Final[dict[str, tuple[int, Callable[[State, Fields, Reader], answers.Reply]]]] = {
+    "holdings": (1, _holdings),
+    "holders": (3, _holders),
+    "assets": (2, _assets),
+    "party": (1, _party),
+    "rows": (3, _rows),
+}
+
+OF_ANY_STATE: Final = (*_OF_STATES, "supply")
+"""The queries that ``answer_about`` answers for any state."""
+OWN_KINDS: Final = (*OF_ANY_STATE, "simulate", CHECK, "view")
+"""The queries that the market answers for a node."""
+KINDS: Final = (*NODE_KINDS, *OWN_KINDS)
+"""All queries of a market's node."""
+HEAVY: Final = ("supply", "view", "transactions", "snapshot")
+"""The queries whose answers may read the whole state, or a whole block."""
