@@ -35,7 +35,9 @@ def test_every_parameter_converts_as_typer_does(tmp_path: Path) -> None:
         convert_plain_values(command, context)
         hints = get_type_hints(command.callback) if command.callback else {}
         for parameter in (each for each in command.params if each.callback is None):
-            limits = (getattr(parameter, name, None) for name in ("metavar", "min", "max", "required", "default", "nargs"))
+            limits = (
+                getattr(parameter, name, None) for name in ("metavar", "min", "max", "required", "default", "nargs")
+            )
             if (declaration := repr((hints.get(parameter.name), *limits))) in compared:
                 continue
             compared.add(declaration)

@@ -10,8 +10,8 @@ import trio
 import p2pledger
 from p2pledger import StaleAnswer, aio, allow_stale, sync
 from p2pledger.client.api import index
+from p2pledger.cluster.index_folder import folder_of
 from p2pledger.engine.rpc import failover
-from p2pledger.services.web.launcher import folder_of
 from tests.cluster.institutions.market import p2pledger as command
 from tests.services.web.conftest import CNY, served
 from tests.services.web.test_live import reading

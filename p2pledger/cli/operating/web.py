@@ -53,7 +53,8 @@ def web(
     """
     if context.invoked_subcommand:
         return
-    from p2pledger.services.web.launcher import folder_of, listening_on, require_installed
+    from p2pledger.cluster.index_folder import folder_of
+    from p2pledger.services.web.launcher import listening_on, require_installed
 
     require_installed()
     import os
@@ -107,7 +108,7 @@ def token(
     import time
 
     from p2pledger.client.access.remote import load_consortium
-    from p2pledger.services.web.launcher import folder_of
+    from p2pledger.cluster.index_folder import folder_of
     from p2pledger.services.web.tokens import Token
 
     consortium = load_consortium(common.directory)

@@ -73,12 +73,12 @@ def selected(
     """
     from p2pledger.client.access.consortium import load_genesis
     from p2pledger.client.access.remote import load_consortium
+    from p2pledger.cluster.index_folder import folder_of
     from p2pledger.engine.ledger.books import Books
     from p2pledger.market.index.past import Past
     from p2pledger.oversight.data.source import Selection, Source
     from p2pledger.oversight.reports.names import find_party
     from p2pledger.primitives.responses.freshness import Staleness
-    from p2pledger.services.web.launcher import folder_of
 
     load_genesis(directory)  # It says best that there is no cluster.
     folder = folder_of(directory, node)

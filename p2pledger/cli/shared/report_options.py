@@ -79,10 +79,10 @@ def opened(directory: Path, node: str, member: str, first: str, last: str) -> It
     """The files of a node with an index, running or not, as a member may read them, or as the node's operator."""
     from p2pledger.client.access.consortium import load_genesis
     from p2pledger.client.access.remote import load_consortium
+    from p2pledger.cluster.index_folder import folder_of
     from p2pledger.engine.directory.config import load_keypair
     from p2pledger.market.index.past import Past
     from p2pledger.oversight.reports.period import period_of, reading_at
-    from p2pledger.services.web.launcher import folder_of
 
     load_genesis(directory)  # Its error says that there is no cluster.
     folder = folder_of(directory, node)

@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from p2pledger.client.access.consortium import load_genesis
+from p2pledger.cluster.index_folder import folder_of
 from p2pledger.market.index.past import Past
 from p2pledger.oversight.pfmi import organisation, settlement
 from p2pledger.oversight.pfmi.facts import Evidence, Facts, Statement, fact, listed, value_text
@@ -17,7 +18,6 @@ from p2pledger.oversight.pfmi.principles import PRINCIPLES, Role
 from p2pledger.oversight.reports.period import height_of
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.text.dates import time_text
-from p2pledger.services.web.launcher import folder_of
 
 _PATIENCE_S: Final = 10.0
 _STATEMENTS: Final[Mapping[int, Callable[[Facts], Iterator[Statement]]]] = {

@@ -12,16 +12,18 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from importlib.util import find_spec
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 import trio
 
-from p2pledger.client.access.directory import is_institution
-from p2pledger.engine.directory.config import CONFIG_FILE, load_config
+from p2pledger._moved import moved_names
 from p2pledger.engine.server.children import module_command
 from p2pledger.primitives.errors import InvalidInput
 
-__all__ = ["address_in", "explorer_beside", "folder_of", "is_installed", "listening_on", "require_installed"]
+__all__ = ["address_in", "explorer_beside", "is_installed", "listening_on", "require_installed"]
+
+if not TYPE_CHECKING:
+    __getattr__ = moved_names(__name__)
 
 _ADDRESS_FILE: Final = "explorer.address"
 _LOG_FILE: Final = "explorer.log"
@@ -39,24 +41,6 @@ def require_installed() -> None:
     if not is_installed():
         hint = "Install it in a clone with: pip install '.[api]'"
         raise InvalidInput("the explorer needs starlette", hint=hint, code="missing_extra")
-
-
-def folder_of(directory: Path, node: str = "") -> Path:
-    """Return the folder of a node with an index: the directory itself, or a cluster's node (``node``, if given).
-
-    InvalidInput ``no_index`` if there is none.
-    """
-    folders = [directory] if (directory / CONFIG_FILE).is_file() else sorted((directory / "nodes").glob("*"))
-    for folder in folders:
-        if node in ("", folder.name) and load_config(folder).index:
-            return folder
-    what = f"no node {f'called {node} ' if node else ''}keeps an index here"
-    hint = f"Start the cluster with one: p2pledger cluster up --index --directory {directory}"
-    if is_institution(directory):
-        hint = "Set index to true in the node's config.json, and start it again"
-        if not folders:
-            hint = "A client has no node, and this command reads a node's files. Run it on a node with an index"
-    raise InvalidInput(what, where=str(directory), hint=hint, code="no_index")
 
 
 def listening_on(host: str, port: int) -> socket.socket:

@@ -15,6 +15,7 @@ from p2pledger.client.api import retired
 from p2pledger.client.api.client import RequestFailed
 from p2pledger.client.api.index import Earlier
 from p2pledger.client.api.retired import past_identifiers
+from p2pledger.cluster.index_folder import folder_of
 from p2pledger.engine.directory.config import load_config, load_keypair, write_config
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.index.past import Past
@@ -26,7 +27,6 @@ from p2pledger.primitives.responses.storage import Pruned
 from p2pledger.primitives.responses.views import InstructionStatement
 from p2pledger.primitives.text.dates import time_text
 from p2pledger.services.iso20022.example import example
-from p2pledger.services.web.launcher import folder_of
 from p2pledger.sync import Cluster
 from tests.oversight.reports.conftest import BOND, CASH, Market, at_noon
 from tests.services.web.conftest import bearer, keypair, served

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from p2pledger.client.access.consortium import MemberPlan
-from p2pledger.services.web.launcher import folder_of
+from p2pledger.cluster.index_folder import folder_of
 from p2pledger.sync import Cluster
 from tests.oversight.reports.conftest import BOND, CASH, Market, at_noon
 from tests.oversight.reports.test_clearing import catch_up

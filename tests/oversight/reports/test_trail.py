@@ -10,6 +10,7 @@ from typing import Any
 
 import pytest
 
+from p2pledger.cluster.index_folder import folder_of
 from p2pledger.engine.directory.config import load_keypair
 from p2pledger.engine.ledger.receipts import Receipt
 from p2pledger.market.index.past import Past
@@ -27,7 +28,6 @@ from p2pledger.oversight.reports.trail.replay import trail
 from p2pledger.oversight.reports.trail.subject import find_subject
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.names import account_named
-from p2pledger.services.web.launcher import folder_of
 from tests.oversight.reports.conftest import BOND, JUDGMENT, SHARE, Market
 
 pytestmark = pytest.mark.slow

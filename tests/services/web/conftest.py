@@ -19,9 +19,10 @@ import pytest
 import trio
 
 from p2pledger.client.access.keyfiles import KeyFile
+from p2pledger.cluster.index_folder import folder_of
 from p2pledger.primitives.keys import Keypair
 from p2pledger.services.web.guard import Reach
-from p2pledger.services.web.launcher import folder_of, listening_on
+from p2pledger.services.web.launcher import listening_on
 from p2pledger.services.web.serving import serve
 from p2pledger.services.web.tokens import Token
 from p2pledger.sync import Cluster

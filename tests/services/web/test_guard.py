@@ -6,10 +6,10 @@ from urllib.parse import urlsplit
 
 import pytest
 
+from p2pledger.cluster.index_folder import folder_of
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.keys import Keypair
 from p2pledger.services.web.guard import MOST_BODY_BYTES, Reach
-from p2pledger.services.web.launcher import folder_of
 from p2pledger.sync import Cluster
 from tests.services.web.conftest import Web, bearer, keypair, served
 

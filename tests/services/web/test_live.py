@@ -13,9 +13,9 @@ from urllib.parse import urlsplit
 import pytest
 from starlette.datastructures import Headers
 
+from p2pledger.cluster.index_folder import folder_of
 from p2pledger.services.web import live
 from p2pledger.services.web.guard import Reach
-from p2pledger.services.web.launcher import folder_of
 from p2pledger.sync import Cluster
 from tests.services.web.conftest import CND, CNY, Web, served
 

@@ -8,11 +8,11 @@ import pytest
 from p2pledger.client.access.consortium import load_genesis
 from p2pledger.client.access.development import development_parameters
 from p2pledger.client.api.drafts import Draft
+from p2pledger.cluster.index_folder import folder_of
 from p2pledger.engine.ledger.finality import check_finality
 from p2pledger.market.proofs.holding_proof import check_holding
 from p2pledger.primitives.market.drafts import PostDraft, SignDraft, encoded
 from p2pledger.services.web import draft_store
-from p2pledger.services.web.launcher import folder_of
 from p2pledger.sync import Cluster
 from tests.services.web.conftest import CND, CNY, Web, bearer, keypair, served_apart
 

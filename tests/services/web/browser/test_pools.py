@@ -4,10 +4,10 @@ import pytest
 from selenium.webdriver import Chrome
 
 from p2pledger.client.access.consortium import MemberPlan
+from p2pledger.cluster.index_folder import folder_of
 from p2pledger.primitives.chain.transactions import Transaction
 from p2pledger.primitives.market.confidential import EnterPool
 from p2pledger.primitives.names import account_named, asset_id
-from p2pledger.services.web.launcher import folder_of
 from p2pledger.sync import Cluster
 from tests.client.confidential.cheap import cheap_leg
 from tests.market.confidential import notes

@@ -7,8 +7,8 @@ import pytest
 from selenium.webdriver import Chrome
 
 from p2pledger.client.access.consortium import Consortium
+from p2pledger.cluster.index_folder import folder_of
 from p2pledger.engine.ledger.tables import Table
-from p2pledger.services.web.launcher import folder_of
 from p2pledger.sync import Cluster
 from tests.oversight.reports.conftest import BOND, CASH, Market, at_noon
 from tests.services.web.browser.conftest import Page

@@ -3,8 +3,8 @@
 import pytest
 from selenium.webdriver import Chrome
 
+from p2pledger.cluster.index_folder import folder_of
 from p2pledger.lab.demo.rscoin import CENTRAL_BANK, MONEY
-from p2pledger.services.web.launcher import folder_of
 from p2pledger.sync import Cluster
 from tests.services.web.browser.conftest import Page
 from tests.services.web.conftest import served

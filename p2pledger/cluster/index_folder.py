@@ -1,0 +1,27 @@
+"""Finds the node whose files have the history index, for commands and reports that read them."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from p2pledger.client.access.directory import is_institution
+from p2pledger.engine.directory.config import CONFIG_FILE, load_config
+from p2pledger.primitives.errors import InvalidInput
+
+
+def folder_of(directory: Path, node: str = "") -> Path:
+    """Return the folder of a node with an index: the directory itself, or a cluster's node (``node``, if given).
+
+    InvalidInput ``no_index`` if there is none.
+    """
+    folders = [directory] if (directory / CONFIG_FILE).is_file() else sorted((directory / "nodes").glob("*"))
+    for folder in folders:
+        if node in ("", folder.name) and load_config(folder).index:
+            return folder
+    what = f"no node {f'called {node} ' if node else ''}keeps an index here"
+    hint = f"Start the cluster with one: p2pledger cluster up --index --directory {directory}"
+    if is_institution(directory):
+        hint = "Set index to true in the node's config.json, and start it again"
+        if not folders:
+            hint = "A client has no node, and this command reads a node's files. Run it on a node with an index"
+    raise InvalidInput(what, where=str(directory), hint=hint, code="no_index")
