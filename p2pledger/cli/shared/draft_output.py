@@ -66,9 +66,6 @@ def operations_plain(operations: Sequence[Operation], names: Names) -> list[dict
 
 def print_term_sheets(operations: Sequence[Operation], names: Names) -> None:
     """Print in words the terms of contracts, the changes of proposals, and the trade to which an earmark commits."""
-    from p2pledger.cli.governance.proposal_text import options_text
-    from p2pledger.cli.trading.contract_files import sheet_text
-    from p2pledger.market.contracts.terms import Terms
     from p2pledger.primitives.market.actions import ServiceBond
     from p2pledger.primitives.market.contracts import AgreeContract
     from p2pledger.primitives.market.cross_ledger import Earmark
@@ -76,8 +73,13 @@ def print_term_sheets(operations: Sequence[Operation], names: Names) -> None:
 
     for one in operations:
         if isinstance(one, AgreeContract | ServiceBond):
+            from p2pledger.cli.trading.contract_files import sheet_text
+            from p2pledger.market.contracts.terms import Terms
+
             print(f"\n{sheet_text(Terms.decode(one.terms))}\n")
         elif isinstance(one, Propose | Decree):
+            from p2pledger.cli.governance.proposal_text import options_text
+
             options = one.options if isinstance(one, Propose) else [Option("yes", one.changes)]
             print(f"\n{options_text(options, names)}\n")
         elif isinstance(one, Earmark):
