@@ -8,7 +8,7 @@
 #   make test-docs  the commands of every page of the documentation  PYTEST_ARGS='-k netting'
 #   make lint    ruff, ruff format, mypy --strict, stub check of the compiled core
 #   make bench   measurements of the core beside its peers          BENCH_ARGS='--only hashing'
-#   make forms   generates the schemas, numbers and reason codes for both cores, and builds
+#   make forms   generates the schemas, numbers and reason codes for both cores and the tables of methods, and builds
 #   make sanitize  the core's tests and its fuzzers under the address and undefined behaviour sanitizers
 #   make sanitize-programs  100,000 seeded programs in both interpreters, under the same sanitizers
 #   make walk    10,000 transactions of all kinds, and how often each was refused why   WALK_ARGS='--seed 7'

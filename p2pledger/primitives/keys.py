@@ -5,11 +5,12 @@ Checking many signatures is the core's work (``core.verify_batch``); ``verify`` 
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import field
 
 from nacl.bindings import crypto_sign, crypto_sign_seed_keypair
 
 from p2pledger import core
+from p2pledger.primitives.deferred import dataclass
 
 __all__ = ["Keypair", "verify"]
 

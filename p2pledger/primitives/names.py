@@ -5,7 +5,6 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection, Iterable, Sequence
-from difflib import get_close_matches
 from enum import IntEnum
 from typing import Final
 from unicodedata import normalize
@@ -131,6 +130,8 @@ def as_known(name: str, known: Collection[str]) -> str:
 
 def suggestion(name: str, known: Sequence[str]) -> str:
     """ "Did you mean ...?" where one of the known names is near, else the list of them."""
+    from difflib import get_close_matches
+
     folded, typed = {item.casefold(): item for item in known}, name.casefold()
     code = typed.partition("@")[0]  # Another register for the same instrument is nearer than another instrument.
     parts = [one for one in folded if len(code) > 1 and (code in one) and typed not in folded]

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass
 from typing import Final
 
 from p2pledger.primitives.codec import Fields, Value
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput, PeerFault
 
 __all__ = ["MAX_POLICY_KEYS", "SUSPENDED", "Policy"]

@@ -14,7 +14,7 @@ import os
 import time
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass, field
+from dataclasses import field
 from pathlib import Path
 from typing import Final
 
@@ -34,6 +34,7 @@ from p2pledger.primitives.chain.activation import NEWEST_RULES
 from p2pledger.primitives.chain.genesis import Genesis, Member, Register
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.validators import Validator
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput, PeerFault
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import account_named, account_of_key, as_known, suggestion

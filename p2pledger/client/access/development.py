@@ -23,9 +23,8 @@ from math import ceil
 from typing import Final
 
 from p2pledger import core
-from p2pledger.engine.ledger.elections.pos import SLOTS_PER_BLOCK
 from p2pledger.primitives.chain.genesis import ENGINES, PROFILES, Genesis, Money, Stake, default_engine
-from p2pledger.primitives.chain.parameters import Parameters
+from p2pledger.primitives.chain.parameters import SLOTS_PER_BLOCK, Parameters
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import account_named, account_of_key

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Callable
-from dataclasses import dataclass, field
+from dataclasses import field
 from hashlib import sha256
 from pathlib import Path
 from typing import Final
@@ -17,6 +17,7 @@ from p2pledger.engine.signers.encrypted import EncryptedKey
 from p2pledger.engine.signers.external import ExternalSigner
 from p2pledger.engine.signers.files import PROTECTED_SCHEMA, protected_fields, protected_key
 from p2pledger.engine.storage.files import read_bounded, write_durably
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.text.saved_text import json_of, text_value

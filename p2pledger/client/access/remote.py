@@ -10,26 +10,26 @@ from contextvars import copy_context
 from dataclasses import replace
 from functools import cache, cached_property
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import TYPE_CHECKING, Final, TypeVar
 
 import trio
 
 from p2pledger.client.access.consortium import DEPOSITORIES, Consortium, node_directory, suggestion
 from p2pledger.client.access.control import running_state
 from p2pledger.client.access.directory import ClusterState, NodeState, is_institution, trouble_of
-from p2pledger.client.access.institution import Institution
-from p2pledger.client.access.node_selection import other_places, reach
 from p2pledger.client.api.client import CannotConnect, Client, NodeRefused, Place
 from p2pledger.client.api.ledger import all_decimals, all_names
 from p2pledger.client.api.references import with_accounts
 from p2pledger.client.api.signing import policy_keys
 from p2pledger.client.api.wallets import Wallet
 from p2pledger.engine.directory.config import load_config, load_keypair
-from p2pledger.engine.ledger.tables import Register, Table
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput, P2PLedgerError
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import account_named, as_known, asset_text
 from p2pledger.primitives.notation.values import Names
+
+if TYPE_CHECKING:
+    from p2pledger.client.access.institution import Institution
 
 __all__ = [
     "Remote",
@@ -56,7 +56,7 @@ class Remote:
     def __init__(self, directory: Path) -> None:
         self.directory = directory
         self.consortium = replace(Consortium.load(directory), resolver=self.names_for, policy_keys=self._policy)
-        self.institution = Institution.load(directory) if is_institution(directory) else None
+        self.institution = _institution_in(directory)
         if self.institution is None:
             self.state: ClusterState = running_state(directory)
         elif self.institution.card.is_validator:
@@ -111,6 +111,8 @@ class Remote:
         if self.institution is None:
             names = [node.name for node in self.state.nodes]
         else:
+            from p2pledger.client.access.node_selection import other_places
+
             card = self.institution.card
             names = [name for name, _ in other_places(self.institution)] + [card.name] * card.has_node
         return next((name for name in names if account_named(name) == account), "")
@@ -163,6 +165,8 @@ class Remote:
     async def _session(self, member: str, node: str) -> AsyncIterator[Client]:
         consortium = self.consortium
         if self.institution is not None:
+            from p2pledger.client.access.node_selection import reach
+
             is_own = as_known(member, [self.institution.card.name]) in ("", self.institution.card.name)
             # To look up the institution's own name would need a session in turn.
             async with reach(
@@ -239,6 +243,15 @@ class Remote:
                 error.hint = f"Ask again with --node {' or --node '.join(keepers)}"
 
 
+def _institution_in(directory: Path) -> Institution | None:
+    """Return the institution of a directory, or None for a cluster, whose clients do not load its modules."""
+    if not is_institution(directory):
+        return None
+    from p2pledger.client.access.institution import Institution
+
+    return Institution.load(directory)
+
+
 def open_wallet(client: Client, account: bytes, keypairs: Sequence[Keypair]) -> Wallet:
     """Return an account's confidential wallet. Programs that use none do not load its modules."""
     from p2pledger.client.confidential import wallet
@@ -249,7 +262,7 @@ def open_wallet(client: Client, account: bytes, keypairs: Sequence[Keypair]) -> 
 def load_consortium(directory: Path) -> Consortium:
     """Return a directory's keys, for commands that work offline. Only a name that is not a founder's needs a node."""
     remote = cache(lambda: Remote(directory))
-    own = Institution.load(directory).card.name if is_institution(directory) else None
+    own = institution.card.name if (institution := _institution_in(directory)) else None
 
     def names(text: str) -> Names:
         try:
@@ -296,6 +309,8 @@ async def issuer_of(client: Client, asset: bytes) -> bytes | None:
 
 async def keeper_of(client: Client, asset: bytes) -> bytes:
     """Return the account that keeps an asset's register. InvalidInput ``unknown_register``."""
+    from p2pledger.engine.ledger.tables import Register, Table
+
     rows = (await table_rows(client, (Table.REGISTERS,)))[1][Table.REGISTERS]
     if asset[12:] not in rows:
         code, *known = (key.rstrip(b"\0").decode() for key in (asset[12:], *rows))

@@ -32,21 +32,17 @@ Under engines with slow finality, ``follow`` reports progress:
 from __future__ import annotations
 
 from contextlib import AbstractAsyncContextManager
-from typing import TypeVar
+from typing import TYPE_CHECKING, TypeVar
 
 from p2pledger.client.api.deliveries import Deliveries, NotFinalInTime
-from p2pledger.client.api.index import Earlier, earlier
 from p2pledger.client.api.outcomes import News, Outcome, Refused
 from p2pledger.client.api.queries import Viewed
-from p2pledger.client.api.retired import fetch_record_proof, history_of, retired_view, settled_at
 from p2pledger.client.api.submissions import MAX_SUBMITTED, Progressions, Settlements, Submission
 from p2pledger.engine.network.transport import CannotConnect
 from p2pledger.engine.rpc.arguments import checked
 from p2pledger.engine.rpc.connection import ConnectionLost, NodeRefused, Place, RequestFailed, TimedOut
 from p2pledger.primitives.chain.messages import ProgressStatus
 from p2pledger.primitives.codec import Value
-from p2pledger.primitives.responses.executions import BookBars, BookTrades
-from p2pledger.primitives.responses.history import INDEXED_RECORDS
 from p2pledger.primitives.responses.queries import (
     AssetLine,
     AssetsAnswer,
@@ -68,8 +64,12 @@ from p2pledger.primitives.responses.queries import (
     SupplyAnswer,
     SupplyLine,
 )
-from p2pledger.primitives.responses.views import Settled
 from p2pledger.primitives.schema.field_types import Reference
+
+if TYPE_CHECKING:  # The index and its responses are imported by the methods that need them.
+    from p2pledger.client.api.index import Earlier
+    from p2pledger.primitives.responses.executions import BookBars, BookTrades
+    from p2pledger.primitives.responses.views import Settled
 
 __all__ = [
     "MAX_SUBMITTED",
@@ -122,6 +122,8 @@ class Client(Deliveries):
         ``at`` is a height, a time (``2026-03-02T17:00+08:00``), or a date, which means its end. Raises RequestFailed
         ``no_index`` if no node has an index.
         """
+        from p2pledger.client.api.index import earlier
+
         return earlier(self, at)
 
     async def view(self, kind: type[_T], name: str, *arguments: Value) -> Viewed[_T]:
@@ -132,20 +134,28 @@ class Client(Deliveries):
         try:
             return await super().view(kind, name, *arguments)
         except RequestFailed as error:
+            from p2pledger.primitives.responses.history import INDEXED_RECORDS
+
             if error.code not in INDEXED_RECORDS:
                 raise
             refusal = error
+        from p2pledger.client.api.retired import retired_view
+
         return await retired_view(self, refusal, kind, name, arguments)
 
     @checked
     async def book_trades(self, book: Reference, *, limit: int = 100, after: bytes = b"") -> Viewed[BookTrades]:
         """Return a page of up to 1,000 anonymous trades of a book, the newest first. It needs an index."""
+        from p2pledger.client.api.retired import history_of
+
         async with history_of(self, await self.final_height()) as past:
             return await past.book_trades(book, limit=limit, after=after)
 
     @checked
     async def book_bars(self, book: Reference, *, interval_s: int = 0, limit: int = 100) -> Viewed[BookBars]:
         """Return the newest bars of a book's trades, as ``Earlier.book_bars`` does. It needs an index."""
+        from p2pledger.client.api.retired import history_of
+
         async with history_of(self, await self.final_height()) as past:
             return await past.book_bars(book, interval_s=interval_s, limit=limit)
 
@@ -155,6 +165,8 @@ class Client(Deliveries):
 
         If some of them may have retired an index answers. Without one, raises RequestFailed ``retired``.
         """
+        from p2pledger.client.api.retired import settled_at
+
         return await settled_at(self, await super().settled(height, skip=skip), skip)
 
     @checked
@@ -163,4 +175,6 @@ class Client(Deliveries):
 
         Raises RequestFailed ``unknown_record``, ``not_entitled``, ``no_index``, ``index_behind`` or ``wrong_engine``.
         """
+        from p2pledger.client.api.retired import fetch_record_proof
+
         return await fetch_record_proof(self, identifier)

@@ -170,7 +170,7 @@ class CompanyCalls(LedgerBase):
 
     @checked
     async def cap_table(self, company: str) -> Ownership:
-        """Return a company's classes, pools and holders with their certificates. ``services.ocf`` has past dates."""
+        """Return a company's classes, pools, holders and certificates. ``p2pledger.services.ocf`` has past dates."""
         account = await self._account(company, names := await self._names_again(fresh=True))
         answer = await self._answered(lambda: cap_table_of(self.client, account))
         return ownership_of(answer.statement, names)

@@ -21,7 +21,6 @@ from p2pledger.client.api.paging import all_pages
 from p2pledger.client.api.references import TYPED, completed, record_named, with_accounts
 from p2pledger.client.api.signing import keys_for
 from p2pledger.client.api.wallets import Deal, OpenWallet, Wallet, trade_sides
-from p2pledger.client.api.zones import with_offsets
 from p2pledger.engine.rpc.arguments import checked
 from p2pledger.engine.rpc.staleness import preparing
 from p2pledger.primitives.chain.transactions import Operation
@@ -30,7 +29,7 @@ from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import asset_id, asset_text
 from p2pledger.primitives.notation.operations import operation_of
-from p2pledger.primitives.notation.values import Names, field_value
+from p2pledger.primitives.notation.values import Names, field_value, is_core_operation
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.schema.fields import Account
 from p2pledger.primitives.text.amounts import IN_SMALLEST_UNITS, amount_of, units_of
@@ -209,9 +208,15 @@ class LedgerBase:
 
     async def operation(self, name: str, /, **fields: Written) -> Operation:
         """Build an operation for ``client.transact``. Raises InvalidInput, naming the wrong field."""
-        plain = {field: plain_value(field, value) for field, value in fields.items() if value is not None}
+        plain: Mapping[str, Any] = {
+            field: plain_value(field, value) for field, value in fields.items() if value is not None
+        }
         now_ms = self._now_ms
-        plain, _ = with_offsets(name, with_expiry(plain, now_ms), now_ms)
+        plain = with_expiry(plain, now_ms)
+        if not is_core_operation(name):
+            from p2pledger.client.api.zones import with_offsets
+
+            plain, _ = with_offsets(name, plain, now_ms)
         return await self._with_names(lambda names: self._operation(name, plain, names))
 
     async def signing(self, operations: Sequence[Operation], *, payer: str = "") -> tuple[bytes, list[Keypair]]:

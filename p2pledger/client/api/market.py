@@ -6,7 +6,6 @@ from collections.abc import Callable
 from inspect import Parameter, Signature, getdoc, signature
 from typing import Any, Generic, TypeVar
 
-from p2pledger.client.api.zones import ZONED
 from p2pledger.primitives.notation.descriptions import expected, meant
 from p2pledger.primitives.notation.operations import may_be_left_out
 from p2pledger.primitives.notation.values import NAMES
@@ -23,6 +22,8 @@ class Market(Generic[_T]):
         self._do = do
 
     def __getattr__(self, name: str) -> Callable[..., _T]:
+        from p2pledger.client.api.zones import ZONED
+
         kind = NAMES.get(name)
         if kind is None:
             raise AttributeError(f"the market has no operation {name!r}. {meant(name, NAMES)}".rstrip())

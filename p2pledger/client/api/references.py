@@ -167,17 +167,17 @@ async def completed(
     client: Questions, names: Names, operation: str, fields: Mapping[str, Any]
 ) -> tuple[dict[str, Any], Names]:
     """Return the fields of an operation with whole identifiers, and ``names`` for its accounts."""
-    from p2pledger.client.api.book_names import with_trading_fields
-    from p2pledger.client.api.subscribing import require_secret_due, with_quantities
-    from p2pledger.client.api.voters import with_voter
     from p2pledger.primitives.notation.operations import list_items
-    from p2pledger.primitives.notation.values import operation_kind
+    from p2pledger.primitives.notation.values import is_core_operation, operation_kind
     from p2pledger.primitives.schema.fields import PublicKey
     from p2pledger.primitives.schema.forms import ListOf, operation_name
 
     form, given = operation_kind(operation).form, dict(fields)
     names = await with_accounts(client, names, [given.get(field.name) for field in form if _has_account(field)])
-    given = await with_trading_fields(client, names, operation, given)
+    if not is_core_operation(operation):
+        from p2pledger.client.api.book_names import with_trading_fields
+
+        given = await with_trading_fields(client, names, operation, given)
     if isinstance(program := given.get("program"), str) and program and not is_whole(program):
         from p2pledger.client.api.program_files import program_named
 
@@ -197,11 +197,21 @@ async def completed(
             given["only"] = await _encumbrances_named(client, names, given, list_items(each, given["only"], names))
         if isinstance(each, PublicKey) and is_prefix(given.get(each.name)):
             given[each.name] = names.node_key(given[each.name]).hex()
-    given = await _with_share(client, operation_name(operation_kind(operation)), given)
-    if operation_name(operation_kind(operation)) == "reveal_secret":
-        await require_secret_due(client, names, given)
-    given = await with_quantities(client, operation, given)
-    return await with_voter(client, names, operation_name(operation_kind(operation)), given), names
+    if not is_core_operation(operation):
+        given = await _with_terms(client, names, operation_name(operation_kind(operation)), given)
+    return given, names
+
+
+async def _with_terms(client: Questions, names: Names, operation: str, fields: dict[str, Any]) -> dict[str, Any]:
+    """Return the fields of a market operation, completed from the terms of the records that it names."""
+    from p2pledger.client.api.subscribing import require_secret_due, with_quantities
+    from p2pledger.client.api.voters import with_voter
+
+    fields = await _with_share(client, operation, fields)
+    if operation == "reveal_secret":
+        await require_secret_due(client, names, fields)
+    fields = await with_voter(client, names, operation, fields)
+    return await with_quantities(client, operation, fields)
 
 
 async def _with_share(client: Questions, operation: str, fields: dict[str, Any]) -> dict[str, Any]:

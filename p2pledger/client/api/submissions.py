@@ -5,7 +5,6 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from collections import OrderedDict, deque
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
 from typing import Any, Final, Generic, Self, TypeVar
 
 import trio
@@ -28,6 +27,7 @@ from p2pledger.primitives.chain.messages import (
     Submitted,
 )
 from p2pledger.primitives.chain.parameters import limits_of
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.reasons import Reason
 

@@ -10,7 +10,6 @@ from typing import Final, TypeAlias
 import trio
 
 from p2pledger import core
-from p2pledger.client.api.index import index_of
 from p2pledger.client.api.outcomes import Outcome
 from p2pledger.client.api.queries import Questions
 from p2pledger.engine.network.transport import CannotConnect
@@ -71,6 +70,8 @@ async def from_index(client: Questions, wanted: Collection[bytes]) -> tuple[int,
 
     The height is 0 if there is no index, or it does not answer promptly.
     """
+    from p2pledger.client.api.index import index_of
+
     ids, found, height = tuple(wanted), dict[bytes, Outcome](), 0
     with trio.move_on_after(_INDEX_WITHIN_S), allow_stale():  # The caller reads the blocks above that height.
         try:

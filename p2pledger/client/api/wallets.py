@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
 from typing import Protocol, TypeAlias
 
 import trio
 
 from p2pledger.client.api.client import Client, Outcome
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.keys import Keypair
 

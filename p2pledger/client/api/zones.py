@@ -8,12 +8,12 @@ set again when a country changes its rules.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from difflib import get_close_matches
 from typing import Any, Final
 from zoneinfo import ZoneInfo, available_timezones
 
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.calendars import MOST_OFFSET_CHANGES, OffsetChange
 from p2pledger.primitives.text.dates import NO_OFFSET, day_text, offset_text, time_text

@@ -12,14 +12,12 @@ What the files cannot show, the peers may (``network/last_vote.py``). ``LATER_VO
 
 from __future__ import annotations
 
-import ctypes
 import os
 from pathlib import Path
 from typing import Final
 
 from p2pledger.engine.directory.config import KEY_FILE
-from p2pledger.engine.storage.files import sync_directory, write_durably
-from p2pledger.engine.storage.tables import VOTES_FILE
+from p2pledger.engine.storage.files import VOTES_FILE, sync_directory, write_durably
 from p2pledger.primitives.errors import BadConfiguration
 
 __all__ = [
@@ -47,6 +45,8 @@ _BTIME: Final = slice(80, 92)
 
 def _birth_time(path: Path) -> bytes:
     """Empty if the system does not know it."""
+    import ctypes  # Slow to import, and a client seldom needs it.
+
     statx, result = getattr(ctypes.CDLL(None), "statx", None), ctypes.create_string_buffer(_STATX_BYTES)
     if statx is None or statx(_AT_FDCWD, os.fsencode(path), 0, _STATX_BTIME, result):
         return b""

@@ -26,8 +26,10 @@ bandwidth, queues in routers, the receiver's own line. Times are integers of mic
 from __future__ import annotations
 
 from collections import deque
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Final, NamedTuple, Protocol
+
+from p2pledger.primitives.deferred import dataclass
 
 __all__ = ["INITIAL_WINDOW_BYTES", "SEGMENT_BYTES", "TURN_BYTES", "UNSHAPED", "Chance", "Link", "LinkShape", "Passage",
            "Uplink"]  # fmt: skip

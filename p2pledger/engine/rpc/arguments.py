@@ -7,7 +7,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Coroutine, Iterable, Mapping, Sequence
 from functools import cache, wraps
-from inspect import signature
+from inspect import Signature, signature, unwrap
+from types import SimpleNamespace
 from typing import Annotated, Any, Final, ParamSpec, TypeVar, get_args, get_origin, get_type_hints
 
 from p2pledger.engine.rpc.connection import RequestFailed
@@ -29,20 +30,23 @@ def checked(method: Callable[_P, Coroutine[Any, Any, _T]]) -> Callable[_P, Corou
 
     Schema types such as ``Account`` give the length in bytes. The method checks unions itself.
     """
-    known = signature(method)
 
     @cache
-    def hints() -> dict[str, Any]:
-        return get_type_hints(method, include_extras=True)
+    def declared() -> tuple[Signature, dict[str, Any]]:
+        """Read at the first call. The return type is left out, so that it need not be imported."""
+        parameters = {name: hint for name, hint in method.__annotations__.items() if name != "return"}
+        holder = SimpleNamespace(__annotations__=parameters)
+        return signature(method), get_type_hints(holder, unwrap(method).__globals__, include_extras=True)
 
     @wraps(method)
     async def call(*given: _P.args, **named: _P.kwargs) -> _T:
+        known, hints = declared()
         try:
             arguments = known.bind(*given, **named).arguments
         except TypeError:
             return await method(*given, **named)  # Python says it better.
         for name, value in arguments.items():
-            wanted = _lacking(hints().get(name), value)
+            wanted = _lacking(hints.get(name), value)
             if wanted and value != known.parameters[name].default:
                 hint = "p2pledger.Ledger takes names" if wanted.endswith("bytes") and isinstance(value, str) else ""
                 what = f"{name} is {repr(value)[:_SHOWN]}"

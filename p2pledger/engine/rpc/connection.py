@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from itertools import count
 from typing import Any, Final, Self, TypeVar
 
@@ -24,6 +24,7 @@ from p2pledger.engine.network.transport import (
 )
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.messages import Answer, MarkedAnswer, Message, Query, Submit, Submitted, decode_message
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError, PeerFault
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import account_named

@@ -10,7 +10,6 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from dataclasses import dataclass
 from math import inf
 from typing import Any, Final, TypeAlias
 
@@ -23,6 +22,7 @@ from p2pledger.engine.rpc.staleness import accept, is_allowed
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.messages import Answer, MarkedAnswer, Query, Submitted
 from p2pledger.primitives.codec import Value
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.responses.freshness import OF_THE_PRESENT, Staleness
 

@@ -13,7 +13,6 @@ from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.engine.rpc.failover import Failover
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.codec import Fields, Value
-from p2pledger.primitives.responses.history import IndexAnswer
 from p2pledger.primitives.responses.queries import (
     AssetsAnswer,
     BatchAnswer,
@@ -23,6 +22,7 @@ from p2pledger.primitives.responses.queries import (
     HeadAnswer,
     HoldersAnswer,
     HoldingsAnswer,
+    IndexAnswer,
     LookupAnswer,
     NodeStatus,
     PartyAnswer,

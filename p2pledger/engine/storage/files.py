@@ -11,12 +11,15 @@ import os
 from contextlib import suppress
 from io import BufferedIOBase, BytesIO
 from pathlib import Path
-from typing import IO
+from typing import IO, Final
 
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.text.parsers import MAX_DOCUMENT_BYTES
 
 __all__ = ["remove_durably", "sync_directory", "write_durably"]
+
+VOTES_FILE: Final = "votes.db"
+"""A node's database of votes. Clients need the name to mark a directory as the original."""
 
 
 def read_bounded(path: Path, max_bytes: int = MAX_DOCUMENT_BYTES) -> bytes:

@@ -22,6 +22,7 @@ from hashlib import sha256
 from typing import Any, Final
 
 from p2pledger.engine.storage.errors import DamagedStore
+from p2pledger.engine.storage.files import VOTES_FILE
 
 __all__ = [
     "BATCHES",
@@ -53,7 +54,6 @@ Column = Any
 _TYPES: Final = frozenset((int, str, bytes))
 
 CHAIN_FILE: Final = "chain.db"
-VOTES_FILE: Final = "votes.db"
 LOG_FILE: Final = "votes.db-records"
 """The record log. It holds the newest votes, so it is named to be copied and moved with ``votes.db*``."""
 PROVED_NAME: Final = "proved"

@@ -12,11 +12,11 @@ the operation ``ActivateRules``.
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass
 from typing import Annotated, ClassVar, Final
 
 from p2pledger.primitives.chain.versions import FIRST_RULES, NEWEST_RULES, RULES_VERSIONS
 from p2pledger.primitives.codec import encode
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.hashing import RULES_TAG
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.schema.field_types import Approval

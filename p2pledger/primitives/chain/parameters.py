@@ -6,11 +6,12 @@ Each has an identifier in table PARAMETERS. The limits nest: a transaction fits 
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from dataclasses import asdict, dataclass, fields, replace
+from dataclasses import asdict, fields, replace
 from functools import lru_cache
 from typing import Annotated, Final
 
 from p2pledger import core
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput
 from p2pledger.primitives.names import suggestion
 from p2pledger.primitives.schema.forms import since
@@ -23,6 +24,8 @@ WAKE_UP_GAS: Final = 1_000_000
 """The gas limit of a program's scheduled run."""
 CALL_WORK: Final = 1_500
 """The work of a call of a program, apart from its gas."""
+SLOTS_PER_BLOCK: Final = 4
+"""Under pos, one of so many slots is won on average."""
 BATCH_OVERHEAD_BYTES: Final = 160
 """What a signed batch holds at most beside its transactions."""
 FORK_HORIZON: Final = 8_192

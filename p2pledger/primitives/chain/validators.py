@@ -8,10 +8,11 @@ alone can form one. Both hold for every W >= 1 in exact integers (tests/primitiv
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Annotated
 
 from p2pledger.primitives.codec import encode
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import BadConfiguration
 from p2pledger.primitives.hashing import VALIDATORS_TAG, tagged_hash
 from p2pledger.primitives.schema.field_types import PublicKey

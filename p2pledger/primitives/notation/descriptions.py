@@ -5,7 +5,6 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
-from difflib import get_close_matches
 from typing import Any, Final, TypeAlias
 
 from p2pledger.primitives.errors import InvalidInput
@@ -139,6 +138,8 @@ def expected(field: Field) -> str:
 
 def meant(name: str, known: Sequence[str] | Mapping[str, Any]) -> str:
     """Suggest the closest known name as a question, or return an empty string."""
+    from difflib import get_close_matches
+
     folded = {one.casefold(): one for one in known}
     near = get_close_matches(name.casefold(), folded, 1)
     return f"Did you mean {folded[near[0]]}?" if near else ""

@@ -5,11 +5,11 @@ from __future__ import annotations
 import dataclasses
 import re
 from collections.abc import Callable, Collection, Iterator, Mapping
-from dataclasses import dataclass
 from functools import cached_property
 from typing import Any, Final
 
 from p2pledger.primitives.chain.transactions import CORE_OPERATIONS, all_operations, operation_with_code
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.names import (
     account_named,
@@ -75,19 +75,18 @@ from p2pledger.primitives.text.typed_times import (
 
 __all__ = ["NAMES", "Names", "field_text", "field_value", "operation_kind", "written"]
 
+_CORE_NAMES: Final = {operation_name(kind): kind for kind in CORE_OPERATIONS}
+
 
 class _OperationsByName(Mapping[str, type[Operation]]):
     """Imports the market's operations only for a name that is not a core operation's."""
-
-    def __init__(self) -> None:
-        self._core = {operation_name(kind): kind for kind in CORE_OPERATIONS}
 
     @cached_property
     def _all(self) -> dict[str, type[Operation]]:
         return {operation_name(kind): kind for kind in all_operations().values()}
 
     def __getitem__(self, name: str) -> type[Operation]:
-        return self._core.get(name) or self._all[name]
+        return _CORE_NAMES.get(name) or self._all[name]
 
     def __iter__(self) -> Iterator[str]:
         return iter(self._all)
@@ -223,6 +222,11 @@ def _spelled(text: str, known: Mapping[str, bytes]) -> str | None:
     spellings = dict.fromkeys((text, unquoted(text.strip())))
     exact = next((name for name in spellings if name in known), None)
     return exact or next((name for each in spellings if (name := as_known(each, known)) in known), None)
+
+
+def is_core_operation(name: str) -> bool:
+    """Return whether a ledger has this operation without the market. A dash is as good as an underscore."""
+    return name.replace("-", "_") in _CORE_NAMES
 
 
 def operation_kind(name: str) -> type[Operation]:

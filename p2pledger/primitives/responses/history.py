@@ -15,7 +15,7 @@ from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.codec import Value, decode, encode
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.reasons import MOST_RULE_BYTES
-from p2pledger.primitives.responses.queries import Reply
+from p2pledger.primitives.responses.queries import IndexAnswer, Reply
 from p2pledger.primitives.schema.field_types import AssetName, Digest
 from p2pledger.primitives.schema.forms import within
 
@@ -166,13 +166,6 @@ class History:
     stands for the movement's reference as the subject, and for its other account as the counterparty."""
     executions: Mapping[bytes, Sequence[Value]] = field(default_factory=dict)
     """By stream (``history/execution_streams.py``, ``program_streams.py``). An entry begins with its transaction."""
-
-
-@dataclass(frozen=True, slots=True)
-class IndexAnswer(Reply):
-    """Where the index of a node listens, on the node's own host. Its certificate proves the node's key."""
-
-    port: int
 
 
 @dataclass(frozen=True, slots=True)

@@ -330,3 +330,10 @@ class ViewAnswer(Reply):
     height: int
     state_root: Digest
     statement: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class IndexAnswer(Reply):
+    """Where the index of a node listens, on the node's own host. Its certificate proves the node's key."""
+
+    port: int

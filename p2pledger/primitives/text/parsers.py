@@ -9,7 +9,6 @@ from __future__ import annotations
 import csv
 import json
 import re
-import tomllib
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from itertools import accumulate
@@ -77,6 +76,8 @@ def _check_json_structure(text: str) -> None:
 
 def parse_toml(text: str) -> dict[str, Any]:
     """Return the tables of a TOML text."""
+    import tomllib
+
     _check_size(len(text))
     depth = dots = 0
     for count, found in enumerate(_TOML_TOKEN.finditer(_without_escapes(text)), start=1):

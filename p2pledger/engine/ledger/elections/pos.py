@@ -44,7 +44,7 @@ from p2pledger.engine.ledger.elections.stake_total import MAX_SLOWDOWN, advance_
 from p2pledger.engine.ledger.tables import Stake, Staked, Table, engine_key
 from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.chain.genesis import Genesis
-from p2pledger.primitives.chain.parameters import Parameters
+from p2pledger.primitives.chain.parameters import SLOTS_PER_BLOCK, Parameters
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.errors import PeerFault
@@ -63,7 +63,6 @@ __all__ = [
     "wins",
 ]
 
-SLOTS_PER_BLOCK: Final = 4
 _MAX_SLOTS: Final = MAX_SLOWDOWN * SLOTS_PER_BLOCK
 _WINDOW: Final = engine_key(1)
 _MODIFIERS: Final = engine_key(2)

@@ -24,7 +24,6 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
 from functools import partial
 from math import inf
 from typing import Final
@@ -40,6 +39,7 @@ from p2pledger.engine.network.transport import tls
 from p2pledger.engine.network.transport.liveness import LOOK_EVERY_S, silent_ms
 from p2pledger.engine.network.transport.poller import Poller
 from p2pledger.engine.network.transport.tls import GONE, TlsStream
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import PeerFault
 
 __all__ = ["CLOSE_TIMEOUT_S", "QUEUE_LIMIT_BYTES", "Counters", "Ending", "Session", "reason_of"]
