@@ -505,9 +505,6 @@ NAMES: Final[Mapping[str, Mapping[str, str]]] = MappingProxyType(
             "State": "p2pledger.market.serving.queries:State",
             "answer_about": "p2pledger.market.serving.queries:answer_about",
         },
-        "p2pledger.services.web.launcher": {
-            "folder_of": "p2pledger.cluster.index_folder:folder_of",
-        },
         # What a compiled core asks for that was built when the reference was one file.
         "p2pledger._reference": {
             f"_{name}": f"p2pledger._reference.arguments:{name}"

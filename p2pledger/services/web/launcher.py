@@ -12,18 +12,15 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from importlib.util import find_spec
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import trio
 
-from p2pledger._moved import moved_names
+from p2pledger.cluster.index_folder import folder_of
 from p2pledger.engine.server.children import module_command
 from p2pledger.primitives.errors import InvalidInput
 
-__all__ = ["address_in", "explorer_beside", "is_installed", "listening_on", "require_installed"]
-
-if not TYPE_CHECKING:
-    __getattr__ = moved_names(__name__)
+__all__ = ["address_in", "explorer_beside", "folder_of", "is_installed", "listening_on", "require_installed"]
 
 _ADDRESS_FILE: Final = "explorer.address"
 _LOG_FILE: Final = "explorer.log"
