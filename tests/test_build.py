@@ -27,7 +27,8 @@ def copy_sources(target: Path, *, for_compiler: bool = True) -> Path:
     Where the C compiler is going to fail, Cython gets an empty module: translating the real one takes many seconds.
     """
     built = shutil.ignore_patterns("*.so", "_core.c", "__pycache__")
-    shutil.copytree(REPOSITORY / "p2pledger", target / "p2pledger", ignore=built)
+    for name in ("p2pledger", "p2pledger-stubs"):
+        shutil.copytree(REPOSITORY / name, target / name, ignore=built)
     for name in ("pyproject.toml", "setup.py", "LICENSE"):
         shutil.copy(REPOSITORY / name, target)
     if not for_compiler:
@@ -59,11 +60,11 @@ def test_a_required_core_that_cannot_be_built_is_an_error(tmp_path: Path) -> Non
     assert "/bin/false" in done.stderr.splitlines()[-1]
 
 
-def test_scenarios_and_the_explorer_are_installed_with_the_package(tmp_path: Path) -> None:
+def test_data_files_and_stubs_are_installed_with_the_package(tmp_path: Path) -> None:
     """Beside it, they are lost by an installation for one user."""
     source = copy_sources(tmp_path)
     subprocess.run([sys.executable, "setup.py", "-q", "build_py", "--build-lib", "lib"], cwd=source, check=True)
-    for folder in ("lab/scenarios", "services/web/static", "client/programs/templates"):
+    for folder in ("lab/scenarios", "services/web/static", "client/programs/templates", "../p2pledger-stubs"):
         there, installed = REPOSITORY / "p2pledger" / folder, source / "lib" / "p2pledger" / folder
         expected = sorted(path.relative_to(there) for path in there.rglob("*") if path.is_file())
         assert expected

@@ -12,7 +12,6 @@ import pytest
 
 TESTS = Path(__file__).parent
 ALLOWED = {
-    "cli/test_market.py": 1,
     "forking.py": 3,  # os._exit, and the one method of Popen that starts the process.
     "market/test_version_differences.py": 1,
     "engine/network/test_hostile.py": 2,

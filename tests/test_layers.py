@@ -1,48 +1,7 @@
-"""Checks the package's imports against its layers.
+"""Checks the package's imports against its layers (docs/internals/architecture.md).
 
-Imports point down, and layers on the same line never import each other. Imports inside functions and under
-TYPE_CHECKING count too, since they are dependencies as well.
-
-    cli
-    bench   demo           (bench runs the simulator for its predictions)
-    sim                    (drives the same peers as the server, without server, cluster or api)
-    pytest_plugin          (a market for tests)
-    aio, sync              (the ledger for programs that do not run Trio)
-    verification           (offline checks of stores, exports and the machine)
-    pfmi                   (the disclosure for supervisors)
-    relay                  (trades across linked ledgers, and the relayer)
-    venues                 (venues from a file, and their conformance tests)
-    load                   (load generation for bench and demo)
-    fix                    (the FIX session layer and gateway)
-    web                    (the explorer and the HTTP API)
-    rscoin                 (mintettes, the central bank's audit, and wallets)
-    ocf                    (cap tables in the Open Cap Table Format, and at past dates)
-    importing              (a market from CSV files or workbooks)
-    data                   (the index as tables: export, SQL, audit rules)
-    reports   iso20022     (reports and audit trails from a node's files; messages and their exceptions queue)
-    cluster
-    server
-    confidential           (confidential settlement for its parties: provers, wallet, keeper, openings)
-    light                  (the light client)
-    api                    (the client; from network it imports only transport/ and certificates.py,
-                            and from storage only files.py)
-    programs               (for authors and callers of programs: compiler, ABI coding, templates)
-    signers                (encrypted keys and external signers)
-    storage                (imports neither node nor network)
-    network
-    node
-    ledger   consensus     (an engine orders digests, a ledger executes blocks)
-    contracts              (standard contracts: payment schedules)
-    primitives
-    core
-    _core                  (C; imports the shared errors and value types from the reference)
-    _reference
-    _moved                 (old import paths; any module may import it)
-
-The market has layers of its own (``MARKET``), and the package has no import cycles.
-
-The layers from primitives to network are pure: they use no clock, randomness or I/O, so the simulator and the server
-drive the same objects. The exceptions are transport/ and certificates.py.
+Imports inside functions and under TYPE_CHECKING count too, since they are dependencies as well. The tests of what a
+running engine and a running client load are in engine/test_application.py and client/test_imports.py.
 """
 
 import ast
@@ -60,81 +19,34 @@ REPOSITORY = Path(__file__).resolve().parent.parent
 PACKAGE = REPOSITORY / "p2pledger"
 ARCHITECTURE = REPOSITORY / "docs/internals/architecture.md"
 
-# Layer -> what it may import of this package, besides itself. A dotted name opens one module of a layer.
-MAP: dict[str, frozenset[str]] = {
-    "_moved": frozenset(),
-    "_core": frozenset({"_reference"}),
-    "_reference": frozenset(),
-    "core": frozenset({"_core", "_reference"}),
-    "primitives": frozenset({"core"}),
-    "contracts": frozenset({"core", "primitives"}),
-    "ledger": frozenset({"core", "primitives", "contracts"}),
-    "consensus": frozenset({"core", "primitives"}),
-    "node": frozenset({"core", "primitives", "ledger", "consensus"}),
-    "network": frozenset({"core", "primitives", "ledger", "consensus", "node"}),
-    "storage": frozenset({"core", "primitives"}),
-    "api": frozenset({"core", "primitives", "network.transport", "network.certificates", "storage.files"}),
-    "server": frozenset({"core", "primitives", "ledger", "consensus", "node", "network", "storage", "api"}),
-    "cluster": frozenset({"core", "primitives", "ledger", "consensus", "node", "network", "storage", "api", "server"}),
-    "web": frozenset({"core", "primitives", "contracts", "ledger", "network", "storage", "api", "server", "cluster"}),
-    "data": frozenset({"core", "primitives", "ledger", "network", "storage", "server", "reports"}),
-    "load": frozenset({"core", "primitives", "network.transport", "storage.files", "api", "cluster"}),
-    "sim": frozenset({"core", "primitives", "ledger", "consensus", "node", "network", "storage"}),
+LAYERS = {
+    "": "_moved _reference < _core < core < primitives < engine < market < client _released < cluster < oversight"
+    " < services < lab _wrapped < sync < aio pytest_plugin < cli < __main__",
+    "engine": "ledger consensus storage signers < application < node < network < directory rpc < server",
+    "market": "holdings contracts < conditions containment < move reading < feature < features < catalogue"
+    " < sweep overview < agenda < execution history < serving proofs < index < application",
+    "client": "programs < api < light < confidential < access",
+    "oversight": "reports < data pfmi < verification",
+    "services": "importing fix iso20022 relay rscoin keeper < ocf venues < web",
+    "lab": "load sim < demo bench < book_replay",
 }
-MAP["light"] = frozenset({"core", "primitives", "ledger", "api", "storage.files"})
-MAP["server"] |= {"light"}
-MAP["cluster"] |= {"light"}
-MAP["reports"] = frozenset({"core", "primitives", "contracts", "ledger", "network.contents", "storage", "server"})
-MAP["signers"] = frozenset({"primitives"})
-MAP["programs"] = frozenset({"core", "primitives", "storage.files"})
-MAP["api"] |= {"programs"}
-MAP["web"] |= {"programs"}
-MAP["confidential"] = frozenset({"core", "primitives", "ledger", "network", "storage", "api", "light"})
-MAP["cluster"] |= {"confidential"}
-MAP["server"] |= {"signers"}
-MAP["cluster"] |= {"signers"}
-MAP["iso20022"] = frozenset({"primitives", "ledger", "storage", "api", "cluster"})
-MAP["importing"] = frozenset({"primitives", "ledger", "api", "cluster"})
-MAP["ocf"] = frozenset({"primitives", "ledger", "storage.files", "api", "cluster", "importing"})
-MAP["fix"] = frozenset({"primitives", "ledger", "storage", "signers", "api", "cluster"})
-MAP["venues"] = frozenset({"primitives", "ledger", "storage", "api", "cluster", "importing", "fix"})
-MAP["rscoin"] = frozenset({"core", "primitives", "network", "storage", "api", "server.children"})
-MAP["web"] |= {"reports", "iso20022", "ocf"}
-MAP["load"] |= {"fix"}
-MAP["relay"] = frozenset({"primitives", "ledger", "storage.files", "api", "light", "cluster"})
-MAP["pfmi"] = frozenset({"primitives", "ledger", "storage.files", "server", "reports", "cluster", "web.launcher"})
-MAP["verification"] = MAP["cluster"] | {"cluster", "data"}
-# On top of everything; the command line also starts measurements, demonstrations and simulations.
-MAP["bench"] = MAP["demo"] = frozenset(MAP) - {"sim", "_core", "_reference"}
-MAP["bench"] |= {"sim"}
-MAP["book_replay"] = frozenset({"core", "primitives", "ledger", "api", "cluster", "load", "demo"})
-MAP["cli"] = frozenset(MAP) - {"_core", "_reference"}
-MAP["__main__"] = frozenset({"cli"})
-MAP["sync"] = frozenset({"primitives", "api", "cluster", "relay"})
-MAP["aio"] = MAP["sync"] | {"sync"}
-MAP["pytest_plugin"] = frozenset({"cluster", "sync"})
+"""Package -> its parts, the lowest first. A part imports only from those before the ``<`` to its left."""
 
-MARKET = (
-    "holdings",
-    "conditions",
-    "move",
-    "reading",
-    "feature",
-    "lookup",
-    "features",
-    "catalogue",
-    "sweep",
-    "agenda",
-    "overview",
-)
-"""The layers inside ledger/market/, the lowest first: each imports only from itself and from those before it."""
+FORBIDDEN = {
+    "engine": "primitives.market",
+    "engine.node": "engine.storage",
+    "engine.network": "engine.storage",
+    "client": "engine.consensus engine.node engine.network.peer engine.server",
+    "client.api": "market",
+    "client.access": "market",
+    "lab.sim": "engine.server client cluster",
+}
+"""Package -> what it must not import, although it is below."""
 
-UPWARD = ("p2pledger.ledger.market.lookup", "p2pledger.ledger.market.catalogue")
-"""The one import that points up, made at run time. market/lookup.py gives the reason."""
-
-PURE_LAYERS = frozenset({"primitives", "contracts", "ledger", "consensus", "node", "network"})
-SHELL = frozenset({"network/transport", "network/certificates.py"})
-"""Folders and files of the pure layers that may do I/O."""
+PURE = "primitives engine.ledger engine.consensus engine.node engine.network market"
+"""These use no clock, randomness or I/O, so the simulator and the server drive the same objects."""
+IMPURE = "engine.network.transport engine.network.certificates market.index market.application"
+"""The exceptions within them."""
 IMPURE_MODULES = frozenset(
     {
         # clocks, randomness and I/O
@@ -171,9 +83,23 @@ def parsed(path: Path) -> ast.Module:
     return _tree(path.read_text(encoding="utf-8"), str(path))
 
 
-def layer_of(path: Path, package: Path) -> str:
-    """The layer of a file: the first part of its path below the package, without suffix."""
-    return path.relative_to(package).parts[0].split(".")[0]
+def name_of(path: Path, package: Path) -> str:
+    """The module of a file, without the name of the package."""
+    return ".".join(path.relative_to(package).with_suffix("").parts).removesuffix(".__init__")
+
+
+def is_within(module: str, packages: str) -> bool:
+    return any(f"{module}.".startswith(f"{each}.") for each in packages.split())
+
+
+def part_of(module: str, package: str) -> str:
+    """The part of a package in which a module lies; empty if it is elsewhere, or the package itself."""
+    prefix = f"{package}." if package else ""
+    return module.removeprefix(prefix).partition(".")[0] if module.startswith(prefix) else ""
+
+
+def ranks(package: str) -> dict[str, int]:
+    return {part: rank for rank, parts in enumerate(LAYERS[package].split("<")) for part in parts.split()}
 
 
 def imports(tree: ast.AST, package: Path) -> Iterator[Import]:
@@ -196,47 +122,27 @@ def imports(tree: ast.AST, package: Path) -> Iterator[Import]:
 
 def layer_faults(path: Path, package: Path = PACKAGE) -> list[str]:
     """The imports of one file that violate the layers, one sentence each, with file and line."""
-    place = path.relative_to(package.parent).as_posix()
-    layer = layer_of(path, package)
-    if layer not in MAP:
-        return [f"{place}:1: the layer {layer!r} is not on the map; give it a place in tests/test_layers.py"]
+    place, own = path.relative_to(package.parent).as_posix(), name_of(path, package)
+    parts = {outer: part for outer in LAYERS if (part := part_of(own, outer))}
+    if unknown := [part for outer, part in parts.items() if part not in ranks(outer)]:
+        return [f"{place}:1: {unknown[0]!r} is in no layer; give it a place in tests/test_layers.py"]
+    forbidden = " ".join(below for above, below in FORBIDDEN.items() if is_within(own, above))
     faults = []
     for found in imports(parsed(path), package):
-        where = f"{place}:{found.line}"
-        parts = found.module.split(".")
-        if not parts[0]:
+        where, (root, _, module) = f"{place}:{found.line}", found.module.partition(".")
+        if not root:
             faults.append(f"{where}: relative import; say the full name, so that layers are seen")
-        elif parts == [package.name]:
-            faults.append(f"{where}: imports from the package root, which knows all layers; name the module itself")
-        elif parts[0] == package.name and parts[1] != layer:
-            allowed = MAP[layer] | {"_moved"}
-            if parts[1] not in allowed and ".".join(parts[1:3]) not in allowed:
-                faults.append(
-                    f"{where}: {layer} imports {found.module}, but may import only "
-                    f"{', '.join(sorted(allowed)) or 'nothing of this package'}"
-                )
-    return list(dict.fromkeys(faults))
-
-
-def market_faults(path: Path, package: Path = PACKAGE) -> list[str]:
-    """The imports of one file that violate the layers inside the market, one sentence each."""
-    market = package / "ledger" / "market"
-    if market not in path.parents or path == market / "__init__.py":
-        return []
-    place, layer = path.relative_to(package.parent).as_posix(), path.relative_to(market).parts[0].split(".")[0]
-    if layer not in MARKET:
-        return [f"{place}:1: the layer {layer!r} is not one of the market's; give it a place in tests/test_layers.py"]
-    allowed = MARKET[: MARKET.index(layer) + 1]
-    faults = []
-    for found in imports(parsed(path), package):
-        parts = found.module.split(".")
-        if (f"p2pledger.ledger.market.{layer}", found.module) == UPWARD:
+        elif root != package.name:
             continue
-        if parts[1:3] == ["ledger", "market"] and "".join(parts[3:4]) not in allowed:
-            faults.append(
-                f"{place}:{found.line}: {layer} imports {found.module}, but only {', '.join(allowed)} are below"
-            )
-    return faults
+        elif not module:
+            faults.append(f"{where}: imports from the package root, which knows all layers; name the module itself")
+        elif is_within(module, forbidden):
+            faults.append(f"{where}: {own} must not import {module}")
+        for outer, part in parts.items() if root else ():
+            other, rank = part_of(module, outer), ranks(outer)
+            if other not in ("", part, "_moved") and rank.get(other, len(rank)) >= rank[part]:
+                faults.append(f"{where}: {part} imports {module}, which is not below it")
+    return list(dict.fromkeys(faults))
 
 
 def cycle(package: Path = PACKAGE) -> list[str]:
@@ -245,7 +151,7 @@ def cycle(package: Path = PACKAGE) -> list[str]:
     for path in modules(package):
         name = ".".join(path.relative_to(package.parent).with_suffix("").parts).removesuffix(".__init__")
         found = imports(parsed(path), package)
-        wanted = {each.module for each in found if each.module != name and (name, each.module) != UPWARD}
+        wanted = {each.module for each in found if each.module != name}
         needs.setdefault(name, set()).update(wanted)
     try:
         TopologicalSorter(needs).prepare()
@@ -272,9 +178,8 @@ def _folders(root: Path) -> list[Path]:
 def purity_faults(path: Path, package: Path = PACKAGE) -> list[str]:
     """Uses of clocks, randomness or I/O in one file of a pure layer, each with file and line."""
     place = path.relative_to(package.parent).as_posix()
-    layer = layer_of(path, package)
-    inside = path.relative_to(package)
-    if layer not in PURE_LAYERS or SHELL & {inside.as_posix(), inside.parent.as_posix()}:
+    layer = name_of(path, package)
+    if not is_within(layer, PURE) or is_within(layer, IMPURE):
         return []
     tree = parsed(path)
     faults = []
@@ -298,9 +203,18 @@ def test_imports_point_down() -> None:
     assert not faults, "\n" + "\n".join(faults)
 
 
-def test_the_market_imports_point_down_too() -> None:
-    faults = [fault for path in modules(PACKAGE) for fault in market_faults(path)]
-    assert not faults, "\n" + "\n".join(faults)
+def test_the_package_has_at_most_twelve_folders_and_the_architecture_page_shows_each() -> None:
+    folders = [path.name for path in PACKAGE.iterdir() if path.is_dir() and path.name != "__pycache__"]
+    assert len(folders) <= 12
+    picture = ARCHITECTURE.read_text(encoding="utf-8").split("```")[1]
+    assert [name for name in folders if f"{name}/" not in picture] == []
+
+
+def test_the_layers_name_only_what_exists() -> None:
+    known = {name_of(path, PACKAGE) for path in modules(PACKAGE)}
+    named = [f"{outer}.{part}".lstrip(".") for outer in LAYERS for part in ranks(outer)]
+    named += " ".join([*FORBIDDEN, *FORBIDDEN.values(), PURE, IMPURE]).split()
+    assert set(named) - known == set()
 
 
 @pytest.mark.slow
@@ -321,27 +235,14 @@ def test_pure_layers_use_no_clock_randomness_or_io() -> None:
     assert not faults, "\n" + "\n".join(faults)
 
 
-def test_the_map_has_no_cycle() -> None:
-    """No cycle: every layer can be put above all that it imports."""
-    placed: set[str] = set()
-    while len(placed) < len(MAP):
-        ready = {
-            layer
-            for layer, allowed in MAP.items()
-            if layer not in placed and {name.split(".")[0] for name in allowed} <= placed
-        }
-        assert ready, f"a cycle among {sorted(set(MAP) - placed)}"
-        placed |= ready
-
-
 # A small sample package shows that the checks can fail, and that they fail for the right reason.
 
 
 @pytest.fixture
 def package(tmp_path: Path) -> Path:
     package = tmp_path / "p2pledger"
-    for file in ("__init__.py", "core.py", "node/__init__.py", "node/pool.py", "network/__init__.py",
-                 "network/transport/__init__.py", "network/peer.py"):  # fmt: skip
+    for file in ("__init__.py", "core.py", "engine/node/pool.py", "engine/network/transport/__init__.py",
+                 "engine/network/peer.py", "market/move.py", "market/features/b.py"):  # fmt: skip
         (package / file).parent.mkdir(parents=True, exist_ok=True)
         (package / file).touch()
     return package
@@ -350,24 +251,29 @@ def package(tmp_path: Path) -> Path:
 @pytest.mark.parametrize(
     ("file", "source", "fault"),
     [
-        ("node/a.py", "import p2pledger.network.peer", "node/a.py:1: node imports p2pledger.network.peer"),
-        ("node/a.py", "def f():\n    import p2pledger.network.peer", "a.py:2: node imports p2pledger.network.peer"),
-        ("node/a.py", "if TYPE_CHECKING:\n    from p2pledger import network", "a.py:2: node imports"),
-        ("ledger/a.py", "from p2pledger.consensus.votes import f", "ledger imports p2pledger.consensus"),
-        ("consensus/a.py", "import p2pledger.ledger.state", "consensus imports p2pledger.ledger.state"),
-        ("network/a.py", "import p2pledger.storage", "network imports p2pledger.storage"),
-        ("storage/a.py", "import p2pledger.node.pool", "storage imports p2pledger.node.pool"),
-        ("api/a.py", "from p2pledger.network import peer", "api imports p2pledger.network.peer"),
-        ("sim/a.py", "import p2pledger.server", "sim imports p2pledger.server"),
+        ("engine/node/a.py", "import p2pledger.engine.network.peer", "a.py:1: node imports engine.network.peer"),
+        ("engine/node/a.py", "def f():\n    import p2pledger.market.move", "a.py:2: engine imports market.move"),
+        ("engine/node/a.py", "if TYPE_CHECKING:\n    from p2pledger import market", "a.py:2: engine imports market"),
+        ("engine/ledger/a.py", "from p2pledger.engine.consensus.votes import f", "ledger imports engine.consensus"),
+        ("engine/ledger/a.py", "import p2pledger.primitives.market.offers", "must not import primitives.market"),
+        ("engine/network/a.py", "import p2pledger.engine.storage", "must not import engine.storage"),
+        ("engine/server/a.py", "import p2pledger.client.api", "engine imports client.api"),
+        ("market/conditions/a.py", "from p2pledger.market import move", "conditions imports market.move"),
+        ("market/features/a.py", "def f():\n    import p2pledger.market.catalogue", "imports market.catalogue"),
+        ("market/stalls/a.py", "", "'stalls' is in no layer"),
+        ("client/api/a.py", "from p2pledger.engine.network import peer", "must not import engine.network.peer"),
+        ("client/api/a.py", "from p2pledger.market.move import move", "must not import market.move"),
+        ("client/access/a.py", "import p2pledger.cluster.local", "client imports cluster.local"),
+        ("lab/sim/a.py", "import p2pledger.engine.server", "must not import engine.server"),
         ("cli/a.py", "from p2pledger import Cluster", "package root"),
-        ("node/a.py", "from . import pool", "relative import"),
-        ("bazaar/a.py", "", "'bazaar' is not on the map"),
-        ("core.pyi", "import p2pledger.node", "core.pyi:1: core imports p2pledger.node"),
+        ("engine/node/a.py", "from . import pool", "relative import"),
+        ("bazaar/a.py", "", "'bazaar' is in no layer"),
+        ("core.pyi", "import p2pledger.engine.node", "core.pyi:1: core imports engine.node"),
     ],
 )  # fmt: skip
 def test_an_import_upwards_or_sideways_is_named(package: Path, file: str, source: str, fault: str) -> None:
     path = package / file
-    path.parent.mkdir(exist_ok=True)
+    path.parent.mkdir(parents=True, exist_ok=True)
     path.write_text(source)
     [sentence] = layer_faults(path, package)
     assert fault in sentence
@@ -376,17 +282,15 @@ def test_an_import_upwards_or_sideways_is_named(package: Path, file: str, source
 @pytest.mark.parametrize(
     ("file", "source"),
     [
-        ("node/a.py", "from p2pledger import core\nfrom p2pledger.node import pool\nimport msgpack"),
-        (
-            "api/a.py",
-            "from p2pledger.network import transport\nfrom p2pledger.network.transport import Stream",
-        ),
-        ("cli/a.py", "from p2pledger import __version__\nimport p2pledger.sim.world"),
+        ("engine/node/a.py", "from p2pledger import core\nfrom p2pledger.engine.node import pool\nimport msgpack"),
+        ("market/features/a.py", "from p2pledger.market.features.b import f\nfrom p2pledger.market.move import move"),
+        ("client/api/a.py", "from p2pledger.engine.network import transport"),
+        ("cli/a.py", "from p2pledger import __version__\nimport p2pledger.lab.sim.world"),
     ],
 )
 def test_an_import_downwards_is_allowed(package: Path, file: str, source: str) -> None:
     path = package / file
-    path.parent.mkdir(exist_ok=True)
+    path.parent.mkdir(parents=True, exist_ok=True)
     path.write_text(source)
     assert layer_faults(path, package) == []
 
@@ -402,65 +306,36 @@ def test_an_import_downwards_is_allowed(package: Path, file: str, source: str) -
     ],
 )
 def test_impurity_is_named(package: Path, source: str, fault: str) -> None:
-    path = package / "node" / "a.py"
+    path = package / "engine/node" / "a.py"
     path.write_text(source)
     [sentence] = purity_faults(path, package)
     assert fault in sentence
 
 
 def test_the_shell_files_may_wait(package: Path) -> None:
-    path = package / "network" / "transport" / "session.py"
+    path = package / "engine/network" / "transport" / "session.py"
     path.write_text("import trio\nasync def f(): ...")
     assert purity_faults(path, package) == []
 
 
 @pytest.mark.parametrize(
-    ("file", "source", "fault"),
-    [
-        ("conditions/a.py", "from p2pledger.ledger.market.move import move", "conditions imports p2pledger."),
-        ("conditions/a.py", "from p2pledger.ledger.market import move", "imports p2pledger.ledger.market.move"),
-        ("holdings/a.py", "def f():\n    import p2pledger.ledger.market.conditions.b", "a.py:2: holdings imports"),
-        ("move.py", "if TYPE_CHECKING:\n    from p2pledger.ledger.market.features import b", "move.py:2: move imports"),
-        ("features/a.py", "from p2pledger.ledger.market.overview.b import f", "features imports p2pledger."),
-        ("features/a.py", "import p2pledger.ledger.market", "features imports p2pledger.ledger.market,"),
-        ("stalls/a.py", "", "'stalls' is not one of the market's"),
-    ],
-)
-def test_an_import_upwards_inside_the_market_is_named(package: Path, file: str, source: str, fault: str) -> None:
-    market = package / "ledger" / "market"
-    for each in ("move.py", file):
-        (market / each).parent.mkdir(parents=True, exist_ok=True)
-        (market / each).touch()
-    (market / file).write_text(source)
-    [sentence] = market_faults(market / file, package)
-    assert fault in sentence
-
-
-def test_inside_the_market_one_may_import_down_and_within_a_layer(package: Path) -> None:
-    path = package / "ledger" / "market" / "features" / "a.py"
-    path.parent.mkdir(parents=True)
-    path.write_text("from p2pledger.ledger.market.features.b import f\nfrom p2pledger.ledger.market.move import move")
-    assert market_faults(path, package) == []
-
-
-@pytest.mark.parametrize(
     "back",
     [
-        "import p2pledger.node.a",
-        "def f():\n    from p2pledger.node.a import g",
-        "if TYPE_CHECKING:\n    from p2pledger.node import a",
+        "import p2pledger.engine.node.a",
+        "def f():\n    from p2pledger.engine.node.a import g",
+        "if TYPE_CHECKING:\n    from p2pledger.engine.node import a",
     ],
 )
 def test_a_cycle_is_named(package: Path, back: str) -> None:
-    (package / "node" / "a.py").write_text("from p2pledger.node import pool")
-    (package / "node" / "pool.py").write_text("from p2pledger.node.b import f")
+    (package / "engine/node" / "a.py").write_text("from p2pledger.engine.node import pool")
+    (package / "engine/node" / "pool.py").write_text("from p2pledger.engine.node.b import f")
     assert cycle(package) == []
-    (package / "node" / "b.py").write_text(back)
+    (package / "engine/node" / "b.py").write_text(back)
     found = [name.split(".")[-1] for name in cycle(package)]
     assert set(pairwise(found)) == {("a", "pool"), ("pool", "b"), ("b", "a")}
 
 
 def test_a_file_that_is_named_and_gone_is_reported(package: Path) -> None:
-    path = package / "node" / "a.py"
+    path = package / "engine/node" / "a.py"
     path.write_text("""``pool.py`` and ``node/pool.py`` are there.\n``network/pool.py`` is not.""")
-    assert lost_names(path, package.parent) == ["p2pledger/node/a.py:2: there is no network/pool.py"]
+    assert lost_names(path, package.parent) == ["p2pledger/engine/node/a.py:2: there is no network/pool.py"]

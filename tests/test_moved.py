@@ -1,6 +1,7 @@
 """Old import paths give the same objects as the present ones, in every form, and the package does not use them."""
 
 import ast
+import os
 import pickle
 import subprocess
 import sys
@@ -8,9 +9,14 @@ from importlib import import_module
 
 import pytest
 
-from p2pledger._moved import MODULES, NAMES
+from p2pledger._moved import MODULES, NAMES, present_path
 from p2pledger.primitives.chain.blocks import Block
+from tests.released.surface import RELEASED_MODULES
 from tests.test_layers import PACKAGE, imports, modules
+
+
+def is_old(module: str) -> bool:
+    return present_path(module) != module
 
 
 @pytest.mark.parametrize("old", sorted(MODULES))
@@ -22,6 +28,36 @@ def test_a_module_that_moved_is_the_module_itself(old: str) -> None:
 def test_a_name_that_moved_is_the_thing_itself(module: str, name: str) -> None:
     home, _, now_called = NAMES[module][name].partition(":")
     assert getattr(import_module(module), name) is getattr(import_module(home), now_called)
+
+
+def test_a_package_takes_its_modules_along() -> None:
+    for old in sorted(filter(is_old, RELEASED_MODULES)):
+        if old != "p2pledger.ledger.market.dealings":  # Its modules went to several packages.
+            assert import_module(old) is sys.modules[present_path(old)]
+
+
+def test_an_old_path_hides_no_module_of_its_package() -> None:
+    """Importing an old path sets an attribute of its package, which is the present package."""
+    for old, home in MODULES.items():
+        package, _, name = old.rpartition(".")
+        beside = f"{present_path(package)}.{name}"
+        path = PACKAGE.parent.joinpath(*beside.split("."))
+        assert beside == home or not (path.with_suffix(".py").exists() or (path / "__init__.py").exists()), old
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("new_interpreters")
+@pytest.mark.parametrize(
+    "old",
+    ["server", "server.index", "signers.example", "web", "rscoin", "bench.worker", "bench.links", "data.sql_worker"],
+)
+def test_an_old_entry_point_runs_the_present_module(old: str) -> None:
+    def run(module: str) -> tuple[int, str, str]:
+        done = subprocess.run([sys.executable, "-m", module, "--help"], input="", capture_output=True, text=True)
+        return done.returncode, done.stdout, done.stderr
+
+    assert "No module named" not in (result := run(f"p2pledger.{old}"))[2]
+    assert result == run(present_path(f"p2pledger.{old}"))
 
 
 def test_an_old_path_works_first() -> None:
@@ -58,10 +94,48 @@ def test_the_package_itself_uses_the_new_paths() -> None:
     used = []
     for path in modules(PACKAGE):
         tree = ast.parse(path.read_text(encoding="utf-8"))
-        used += [f"{path}:{found.line}: {found.module}" for found in imports(tree, PACKAGE) if found.module in MODULES]
+        used += [f"{path}:{found.line}: {found.module}" for found in imports(tree, PACKAGE) if is_old(found.module)]
     assert not used, "\n" + "\n".join(used)
 
 
 def test_what_never_was_there_is_missed_as_before() -> None:
     with pytest.raises(ModuleNotFoundError):
         import_module("p2pledger.ledger.market.bazaar")
+    with pytest.raises(AttributeError, match="bazaar"):
+        import_module("p2pledger.ledger").bazaar  # noqa: B018
+
+
+DOCUMENTED = {
+    "api.program_results": "Failure Program ProgramFailed ProgramOutcome Run Simulation TracedLine Verification",
+    "bench.predict.placement": "in_regions",
+    "bench.predict.prediction": "predict",
+    "bench.tune": "Settings tune",
+    "data.follow": "Reached Waiting Written follow",
+    "fix.initiator": "connect",
+    "fix.message": "Message",
+    "fix.settings": "Settings",
+    "importing": "Break Counts Format Problem Report import_market import_market_sync read_rows write_sample",
+    "load.trades": "Trade",
+    "network.topology": "Topology",
+    "network.tracing": "Timelines",
+    "ocf": "Exported Report cap_table_at export_package import_package import_package_sync",
+    "pfmi": "Answer Disclosure Evidence RoleInUse Statement disclose page_of",
+    "rscoin.party": "Party",
+    "rscoin.wallet": "Wallet",
+    "server.tracing": "read_trace",
+}
+"""The old paths that the manual of a release showed."""
+
+
+@pytest.mark.slow
+def test_type_checkers_see_the_old_paths_that_the_manual_showed(tmp_path) -> None:
+    """Each name has its real type: an ignore for a value of type Any would be reported as unused."""
+    lines = ["from p2pledger import sync", "_: int = sync.connect  # type: ignore[assignment]"]
+    for number, (module, names) in enumerate(DOCUMENTED.items()):
+        lines.append(f"import p2pledger.{module} as module_{number}")
+        lines += [f"_ = module_{number}.{name}  # type: ignore[assignment]" for name in names.split()]
+    (program := tmp_path / "program.py").write_text("\n".join(lines))
+    command = [sys.executable, "-m", "mypy", "--strict", program]
+    installed = {**os.environ, "PYTHONPATH": str(PACKAGE.parent)}
+    done = subprocess.run(command, cwd=tmp_path, env=installed, capture_output=True, text=True)
+    assert done.returncode == 0, done.stdout

@@ -1,0 +1,1 @@
+from p2pledger.engine.server.tracing import *
