@@ -30,7 +30,7 @@ const STAGES = {
   plain: ["cancelled", "expired", "withdrawn"],
 };
 
-/** The status of an offering, a milestone, a sale, a holders' vote or a reorganisation. */
+/** The status of a record of the issuer's services, such as an offering or a sale. */
 export const stage = (status) => mark(Object.keys(STAGES).find((kind) => STAGES[kind].includes(status)) ?? "wait", said("stage", status));
 
 export const outcome = (code) => (code === "ok" ? mark("good", t("outcome.ok")) : mark("bad", said("reason", code)));
