@@ -29,7 +29,7 @@ from p2pledger.market.serving.members import Members
 from p2pledger.market.sweep import next_work_ms
 from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.chain.genesis import Genesis
-from p2pledger.primitives.market.governance import CastVote, Decree, Propose, WithdrawProposal
+from p2pledger.primitives.market.operations import MARKET_OPERATIONS
 from p2pledger.primitives.text.dates import DAY_MS
 
 ROW_NAMES: Final = {
@@ -50,7 +50,7 @@ _MAX_SCANNED: Final = 64
 
 
 class _Market:
-    urgent_operations = frozenset(kind.code for kind in (Propose, CastVote, WithdrawProposal, Decree))
+    urgent_operations = frozenset(kind.code for kind in MARKET_OPERATIONS if kind.is_urgent)
     query_kinds = queries.OWN_KINDS
     row_names = ROW_NAMES
 

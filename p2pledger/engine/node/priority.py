@@ -16,12 +16,10 @@ from typing import Final
 from p2pledger import core
 from p2pledger.engine.ledger.capacity import BlockLimits
 from p2pledger.engine.node.batches import HeldBatch
-from p2pledger.primitives.chain.activation import ActivateRules
-from p2pledger.primitives.chain.capacity import AttestLatency
 from p2pledger.primitives.chain.parameters import BATCH_OVERHEAD_BYTES, Parameters, limits_of
-from p2pledger.primitives.chain.transactions import Report
+from p2pledger.primitives.chain.transactions import CORE_OPERATIONS
 
-_OWN_URGENT: Final = frozenset({0, ActivateRules.code, AttestLatency.code, Report.code})
+_OWN_URGENT: Final = frozenset({0, *(kind.code for kind in CORE_OPERATIONS if kind.is_urgent)})
 _MAX_TRANSACTIONS: Final = 4
 _PER_SECOND: Final = 64
 """Submissions that may skip a node's queues. One client may use half."""

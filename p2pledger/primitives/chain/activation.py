@@ -53,6 +53,7 @@ class ActivateRules(Operation):
     article = VALIDATION
     command = Command("tx raw activate-rules", "See 'network rules submit'.")
     runs_in_stop = True
+    is_urgent = True
 
     version: Annotated[int, within(1, 2**32 - 1)]
     """The rules version to activate."""

@@ -26,6 +26,7 @@ class AttestLatency(Operation):
     command = Command("network validators attest-latency", "Report a validator's block latency.")
     work = Work(400)
     runs_in_stop = True
+    is_urgent = True
 
     validator: PublicKey
     """The validator's node key."""

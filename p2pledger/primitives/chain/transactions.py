@@ -339,6 +339,7 @@ class Report(Operation):
     article = VALIDATION
     command = Command("network validators report", "Submit evidence that a validator signed twice.")
     runs_in_stop = True
+    is_urgent = True
 
     first: Annotated[bytes, within(1, _MAX_STATEMENT)]
     """One of the two signed statements."""

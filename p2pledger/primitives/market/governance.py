@@ -69,6 +69,7 @@ class Propose(Operation):
     command = Command("tx raw propose", "See 'network proposal make'.", after="cancel-recovery")
     work = Work(50_000, per_byte=3)
     runs_in_stop = True
+    is_urgent = True
 
     by: Account
     """The voter who makes the proposal."""
@@ -97,6 +98,7 @@ class CastVote(Operation):
     article = _GOVERNING
     command = Command("tx raw cast-vote", "See 'network proposal vote'.")
     runs_in_stop = True
+    is_urgent = True
 
     by: Account
     """The voter."""
@@ -116,6 +118,7 @@ class WithdrawProposal(Operation):
     article = _GOVERNING
     command = Command("tx raw withdraw-proposal", "See 'network proposal withdraw'.", after="cast-vote")
     runs_in_stop = True
+    is_urgent = True
 
     by: Account
     """The proposer."""
@@ -135,6 +138,7 @@ class Decree(Operation):
     command = Command("tx raw decree", "See 'network proposal decree'.", after="withdraw-proposal")
     work = Work(50_000, per_byte=3)
     runs_in_stop = True
+    is_urgent = True
 
     by: Account
     """The designated operator."""

@@ -642,8 +642,8 @@ class Operation(Formed):
     present schema. Each operation of the ledger states its own ``rules_version``, or ``OPERATIONS`` refuses it; the
     inherited value only serves subclasses in users' programs.
 
-    An operation assigns its further properties in its class. Only ``article`` and ``command`` have no default. All but
-    the command and the identifiers are part of the rules, so a released operation never changes them.
+    An operation assigns its further properties in its class. Only ``article`` and ``command`` have no default. Its
+    article, its work and the effects of a stop and an expulsion are part of the rules, and fixed once released.
     """
 
     code: ClassVar[int]
@@ -661,6 +661,8 @@ class Operation(Formed):
     """Whether it is accepted during a market-wide stop (``features/orders/stop.py`` says which may be)."""
     winds_down: ClassVar[bool] = False
     """Whether it only serves or ends earlier business, so that an expelled member may still sign it."""
+    is_urgent: ClassVar[bool] = False
+    """Whether nodes let it overtake queued trades (``engine/node/priority.py``). It is for governance."""
     refers_to: ClassVar[Mapping[str, str]] = {}
     """The kind of record that a ``Reference`` field identifies, where that is not the field's name. Clients complete
     prefixes by it. An empty kind must be given in full."""
