@@ -25,8 +25,14 @@ def main() -> None:
         import signal
         import sys
 
-        # Most objects of a command are imported ones, which stay. Look for garbage less often, and not at the exit.
-        gc.set_threshold(20_000)
+        # Most objects of a command are imported ones, which stay. A short command ends before the first collection,
+        # a long one collects less often than usual, and none collects at the exit.
+        def after_first_collection(phase: str, info: object) -> None:
+            gc.set_threshold(20_000)
+            gc.callbacks.remove(after_first_collection)
+
+        gc.set_threshold(150_000)
+        gc.callbacks.append(after_first_collection)
         atexit.register(gc.freeze)
         # While modules are loaded, an interruption could come up anywhere, and as anything: leave at once.
         is_heard = signal.getsignal(signal.SIGINT) is signal.default_int_handler
