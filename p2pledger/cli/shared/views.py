@@ -25,6 +25,7 @@ if TYPE_CHECKING:
     from p2pledger.client.api.client import Client
     from p2pledger.client.api.queries import Questions, Viewed
     from p2pledger.primitives.notation.operations import Names
+    from p2pledger.primitives.responses.history import Moment
     from p2pledger.primitives.responses.identifiers import IdentifierLine
 
 __all__ = [
@@ -114,10 +115,20 @@ async def asked_at(client: Client, at: str, asset: bytes = b"") -> AsyncIterator
 
 def time_of(asked: Questions) -> dict[str, str]:
     """For JSON, the time of the earlier state that is asked about; nothing for the newest one."""
-    from p2pledger.client.api.index import Earlier
     from p2pledger.primitives.text.dates import time_text
 
-    return {"time": time_text(asked.of.time_ms)} if isinstance(asked, Earlier) else {}
+    return {"time": time_text(moment.time_ms)} if (moment := _moment_of(asked)) else {}
+
+
+def _moment_of(asked: Questions) -> Moment | None:
+    """Return the earlier state about which an index answers. A query of the node does not load the index's client."""
+    from p2pledger.client.api.client import Client
+
+    if isinstance(asked, Client):
+        return None
+    from p2pledger.client.api.index import Earlier
+
+    return asked.of if isinstance(asked, Earlier) else None
 
 
 def read_view(
@@ -137,9 +148,7 @@ def read_view(
     import trio
 
     from p2pledger.client.access.remote import Remote
-    from p2pledger.client.api.index import Earlier
     from p2pledger.client.api.queries import Viewed
-    from p2pledger.client.api.retired import retirement_of
 
     remote = Remote(directory)
 
@@ -152,22 +161,29 @@ def read_view(
                 if (
                     isinstance(answer, Viewed)
                     and answer.time_ms
-                    and not (isinstance(asked, Earlier) and answer.height == asked.of.height)
+                    and not ((moment := _moment_of(asked)) and answer.height == moment.height)
                 ):
                     say(
                         f"This record has retired. The index shows it as it was at height {answer.height}, "
                         f"{time_text(answer.time_ms)}."
                     )
-                if lists and (last := await retirement_of(asked)).height:
-                    say(
-                        f"Finished {lists} retire after {counted(last.days, 'business day')}, and are then not listed. "
-                        "An index still has them: give --at with an earlier day, or ask for one by its identifier."
-                        if last.days
-                        else f"Finished {lists} have retired up to height {last.height}. An index lists them with --at."
-                    )
+                if lists:
+                    await _say_retirement(asked, lists)
                 return answer, names
 
     return trio.run(run)
+
+
+async def _say_retirement(asked: Questions, lists: str) -> None:
+    from p2pledger.client.api.retired import retirement_of
+
+    if (last := await retirement_of(asked)).height:
+        say(
+            f"Finished {lists} retire after {counted(last.days, 'business day')}, and are then not listed. "
+            "An index still has them: give --at with an earlier day, or ask for one by its identifier."
+            if last.days
+            else f"Finished {lists} have retired up to height {last.height}. An index lists them with --at."
+        )
 
 
 def line_of(directory: Path, node: str, kind: str, text: str, reader: str = "") -> IdentifierLine:
