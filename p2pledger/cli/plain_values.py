@@ -22,7 +22,8 @@ def convert_plain_values(command: Any, ctx: Any) -> None:
     """Make a command convert its plain values here."""
     hints = get_type_hints(command.callback, include_extras=True) if command.callback else {}
     for parameter in command.get_params(ctx):
-        parameter.process_value = partial(_process, parameter, hints.get(parameter.name))
+        if hasattr(parameter, "get_runtime_param"):  # Earlier versions of Typer convert with Click, which is fast.
+            parameter.process_value = partial(_process, parameter, hints.get(parameter.name))
 
 
 def _process(parameter: Any, hint: Any, ctx: Any, value: Any) -> Any:
