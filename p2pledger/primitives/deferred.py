@@ -1,9 +1,9 @@
 """Dataclasses whose methods are compiled when they are first used.
 
 ``dataclasses.dataclass`` compiles six methods for each frozen class at import. A node imports 600 such classes and uses
-few of those methods, so that was half of its start. The ``dataclass`` of this file leaves fields and slots to the
-standard one and defers the methods. The result is an ordinary dataclass, and the two kinds can inherit from each other.
-Type checkers take it for the standard one.
+few of those methods, so that was half of its start. The ``dataclass`` of this file leaves the fields to the standard
+one, adds the slots and defers the methods. The result is an ordinary dataclass, and the two kinds can inherit from each
+other. Type checkers take it for the standard one.
 
 Two threads may compile one method at the same time. Both get the same result, so there is no lock.
 """
@@ -16,6 +16,8 @@ import reprlib
 import sys
 from collections.abc import Callable, Iterable
 from dataclasses import MISSING, FrozenInstanceError, fields
+from functools import cache
+from types import CodeType
 from typing import TYPE_CHECKING, Any, Final
 
 __all__ = ["dataclass", "defer"]
@@ -57,17 +59,40 @@ def _record(given: type[Any]) -> type[Any]:
     if not _is_plain(given):
         return dataclasses.dataclass(frozen=True, slots=True)(given)
     is_documented = bool(given.__doc__)
-    if not is_documented:
-        given.__doc__ = given.__name__  # Otherwise the standard one makes a text from the constructor.
-    inherits = dataclasses.is_dataclass(given)  # Then it has to be as frozen as its bases.
-    kind = dataclasses.dataclass(init=False, repr=False, eq=False, frozen=inherits, slots=True)(given)
-    for name, shared in _SHARED.items():
-        setattr(kind, name, shared)
+    declared = _fields_of(given)
+    names = [one.name for one in fields(declared)]
+    inherited = {slot for base in given.__mro__[1:] for slot in _slots_of(base)}
+    members = {name: value for name, value in vars(given).items() if name not in (*names, *_DROPPED)}
+    members.setdefault("__match_args__", tuple([one.name for one in fields(declared) if not one.kw_only]))
+    members["__dataclass_fields__"] = declared.__dataclass_fields__
+    members["__slots__"] = tuple([name for name in names if name not in inherited])
+    members["__qualname__"] = given.__qualname__
+    metaclass: Any = type(given)
+    kind: type[Any] = metaclass(given.__name__, given.__bases__, members | _SHARED)
     for name, make in _MAKERS.items():
         defer(kind, name, make)
     if not is_documented:
         defer(kind, "__doc__", _doc)
     return kind
+
+
+def _fields_of(given: type[Any]) -> type[Any]:
+    """Return a bare dataclass with the fields of a class, inherited ones first.
+
+    The standard decorator reads them from a copy without bases, since it would compile methods for a frozen subclass.
+    """
+    annotations = inspect.get_annotations(given)
+    defaults = {name: getattr(given, name) for name in annotations if hasattr(given, name)}
+    members = {**defaults, "__annotations__": annotations, "__module__": given.__module__, "__doc__": given.__name__}
+    copy: type[Any] = dataclasses.dataclass(init=False, repr=False, eq=False)(type(given.__name__, (), members))
+    found = [getattr(base, "__dataclass_fields__", {}) for base in (*given.__mro__[:0:-1], copy)]
+    copy.__dataclass_fields__ = {name: one for each in found for name, one in each.items()}
+    return copy
+
+
+def _slots_of(kind: type[Any]) -> Iterable[str]:
+    slots: str | Iterable[str] = vars(kind).get("__slots__", ())
+    return (slots,) if isinstance(slots, str) else slots
 
 
 def _is_plain(given: type[Any]) -> bool:
@@ -77,7 +102,8 @@ def _is_plain(given: type[Any]) -> bool:
     declared = [field for field in own.values() if isinstance(field, dataclasses.Field)]
     hints = str([*inspect.get_annotations(given).values(), *[field.type for field in inherited]])
     return (
-        own.keys().isdisjoint([*_SHARED, *_MAKERS])
+        own.keys().isdisjoint([*_SHARED, *_MAKERS, "__slots__"])
+        and all(base.__dataclass_params__.frozen for base in given.__mro__[1:] if hasattr(base, "__dataclass_params__"))
         and "InitVar" not in hints
         and all(one.init and one.default_factory is MISSING for one in inherited + declared)
     )
@@ -88,10 +114,16 @@ def _compiled(kind: type[Any], name: str, parameters: str, lines: list[str], **n
     body = "\n  ".join(lines or ["pass"])
     source = f"def outer({', '.join(names)}):\n def {name}({parameters}):\n  {body}\n return {name}"
     made: dict[str, Any] = {}
-    exec(source, getattr(sys.modules.get(kind.__module__), "__dict__", {}), made)
+    exec(_code(source), getattr(sys.modules.get(kind.__module__), "__dict__", {}), made)
     method = made["outer"](**names)
     method.__qualname__ = f"{kind.__qualname__}.{name}"
     return method
+
+
+@cache
+def _code(source: str) -> CodeType:
+    """Many classes have the same fields, and so the same methods."""
+    return compile(source, "<string>", "exec", dont_inherit=True)
 
 
 def _init(kind: type[Any]) -> Any:
@@ -148,6 +180,8 @@ def _refuse_to_delete(self: object, name: str) -> None:
     raise FrozenInstanceError(f"cannot delete field {name!r}")
 
 
+_DROPPED: Final = {"__dict__", "__weakref__"} - vars(_Model).keys()
+"""The attributes that the standard decorator of this Python version leaves out of a slotted class."""
 _MAKERS: Final = {"__init__": _init, "__eq__": _eq, "__hash__": _hash, "__repr__": _repr}
 _SHARED: Final = {
     "__setattr__": _refuse_to_set,
