@@ -68,7 +68,6 @@ def _key_id(public_key: bytes) -> bytes:
     return sha1(public_key, usedforsecurity=False).digest()
 
 
-@cache
 def _authority_key() -> Keypair:
     return Keypair.from_seed(OPEN_AUTHORITY_SEED)
 
@@ -89,7 +88,6 @@ def _certificate(subject: bytes, public_key: bytes, serial: int, *extensions: by
     return _der(_SEQUENCE, body, _ED25519, _der(_BITS, b"\0", _authority_key().sign(body)))
 
 
-@cache
 def _authority_certificate() -> bytes:
     key = _authority_key().public_key
     return _certificate(

@@ -75,20 +75,15 @@ def test_older_tls_is_refused() -> None:
         shake_hands(old, bob.server_context)
 
 
-def forget_the_authority() -> None:
-    certificates._authority_key.cache_clear()
-    certificates._authority_certificate.cache_clear()
-
-
 def test_a_certificate_of_another_authority_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
     honest = NodeCertificate.fresh()
     monkeypatch.setattr(certificates, "OPEN_AUTHORITY_SEED", bytes(32))
-    forget_the_authority()
+    open_authority.cache_clear()
     try:
         stranger = NodeCertificate.fresh()
     finally:
         monkeypatch.undo()
-        forget_the_authority()
+        open_authority.cache_clear()
     with pytest.raises(ssl.SSLCertVerificationError):
         shake_hands(stranger.client_context, honest.server_context)
 
