@@ -26,7 +26,7 @@ ALLOWED = (
     "engine.rpc",
     "engine.signers",
     *(f"engine.network.{name}" for name in ("transport", "certificates", "events", "frames", "handshake")),
-    *(f"engine.network.{name}" for name in ("regions", "shaping", "topology")),
+    "engine.network.shaping",
     *(f"engine.storage.{name}" for name in ("errors", "files", "lock")),
 )
 PACKAGES = ("", "engine", "engine.ledger", "engine.network", "engine.storage")

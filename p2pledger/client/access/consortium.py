@@ -18,14 +18,6 @@ from dataclasses import field
 from pathlib import Path
 from typing import Final
 
-from p2pledger.client.access.development import (
-    chosen,
-    development_parameters,
-    measured_difficulty,
-    money_of,
-    stakes_of,
-    with_overrides,
-)
 from p2pledger.client.access.directory import is_institution
 from p2pledger.client.access.keyfiles import KeyFile, development_keypair, key_path, load_keys
 from p2pledger.engine.directory.config import GENESIS_FILE, ServerConfig, load_keypair, write_node_directory
@@ -118,6 +110,15 @@ class Consortium:
         Without ``profile`` a consortium, without ``engine`` the profile's own; ``parameters`` for this machine if none
         are given. ``rules``: the rules version with which the network begins. ``overrides``: single parameters.
         """
+        from p2pledger.client.access.development import (
+            chosen,
+            development_parameters,
+            measured_difficulty,
+            money_of,
+            stakes_of,
+            with_overrides,
+        )
+
         profile, engine = chosen(profile, engine)
         names = validator_names(validators) if isinstance(validators, int) else tuple(validators)
         for validator in names:

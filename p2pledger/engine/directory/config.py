@@ -24,10 +24,9 @@ from collections.abc import Mapping
 from dataclasses import replace
 from functools import lru_cache
 from pathlib import Path
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from p2pledger.engine.directory.contacts import host_and_port
-from p2pledger.engine.network.topology import Topology
 from p2pledger.engine.signers.files import PROTECTED_SCHEMA, protected_key
 from p2pledger.engine.storage.files import read_bounded, write_durably
 from p2pledger.primitives.chain.genesis import Genesis
@@ -35,6 +34,9 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import BadConfiguration, PeerFault
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.text.saved_text import json_of, text_of, whole_number
+
+if TYPE_CHECKING:
+    from p2pledger.engine.network.topology import Topology
 
 __all__ = [
     "CONFIG_FILE",
@@ -325,6 +327,8 @@ def load_network(config: ServerConfig) -> Topology | None:
 
 def load_manifest(path: Path) -> Topology:
     """A network manifest. BadConfiguration if it cannot be read or makes no sense."""
+    from p2pledger.engine.network.topology import Topology
+
     return Topology.parse(manifest_text(path), where=str(path))
 
 

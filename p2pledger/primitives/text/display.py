@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import fields, is_dataclass
-from html import escape
 from typing import Any, Final
 
 from p2pledger.primitives.names import asset_text
@@ -86,6 +85,8 @@ def _table(lines: Iterable[str]) -> str:
 
 
 def _text(text: str) -> str:
+    from html import escape  # Only notebooks and reports need it.
+
     return escape(visible(text))
 
 
