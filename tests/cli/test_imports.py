@@ -9,7 +9,12 @@ from tests.cli.commands import environment
 
 SCRIPT = "import atexit, sys; atexit.register(lambda: print(*sys.modules)); from p2pledger.cli import main; main()"
 LAYERS = ("market", "engine.server", "engine.node", "engine.consensus", "cluster", "oversight", "services", "lab")
-UNNEEDED = (*(f"p2pledger.{layer}." for layer in LAYERS), "pydantic.", "rich.console.")
+UNNEEDED = (
+    *(f"p2pledger.{layer}." for layer in LAYERS),
+    "pydantic.",
+    "rich.console.",
+    "p2pledger.engine.signers.external.",
+)
 
 
 @pytest.mark.slow

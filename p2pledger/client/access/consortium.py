@@ -13,7 +13,6 @@ from __future__ import annotations
 import os
 import time
 from collections.abc import Callable, Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from dataclasses import field
 from pathlib import Path
 from typing import Final
@@ -234,6 +233,8 @@ class Consortium:
 
     def save(self, directory: Path) -> None:
         """Writes keys/ (members), nodes/ (one directory for each validator) and genesis.bin into a new directory."""
+        from concurrent.futures import ThreadPoolExecutor
+
         (directory / "keys").mkdir(mode=0o700, parents=True, exist_ok=True)
 
         def save_member(name: str) -> None:

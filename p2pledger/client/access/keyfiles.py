@@ -13,8 +13,6 @@ from urllib.parse import quote
 
 from p2pledger.engine.directory.config import KEY_FILE, load_keypair
 from p2pledger.engine.directory.restore_detection import is_marked_original, mark_original
-from p2pledger.engine.signers.encrypted import EncryptedKey
-from p2pledger.engine.signers.external import ExternalSigner
 from p2pledger.engine.signers.files import PROTECTED_SCHEMA, protected_fields, protected_key
 from p2pledger.engine.storage.files import read_bounded, write_durably
 from p2pledger.primitives.deferred import dataclass
@@ -50,6 +48,9 @@ class KeyFile:
         return cls.load(path)
 
     def _write(self, path: Path, passphrase: str | None, *, fresh: bool) -> None:
+        from p2pledger.engine.signers.encrypted import EncryptedKey
+        from p2pledger.engine.signers.external import ExternalSigner
+
         if passphrase is not None or isinstance(self.keypair, EncryptedKey | ExternalSigner):
             values = protected_fields(self.name, self.keypair, passphrase)
         else:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from contextvars import copy_context
 from dataclasses import replace
@@ -80,6 +79,8 @@ class Remote:
         return self._ask(lambda client: policy_keys(client, account))
 
     def _ask(self, question: Callable[[Client], Awaitable[_T]]) -> _T:
+        from concurrent.futures import ThreadPoolExecutor
+
         async def ask() -> _T:
             async with self.connect() as client:
                 return await question(client)

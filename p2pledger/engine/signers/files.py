@@ -8,8 +8,6 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, Final
 
-from p2pledger.engine.signers.encrypted import EncryptedKey, encrypt
-from p2pledger.engine.signers.external import ExternalSigner
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput
 from p2pledger.primitives.keys import Keypair
 
@@ -20,6 +18,9 @@ PROTECTED_SCHEMA: Final = "p2pledger.key/2"
 
 def protected_fields(name: str, keypair: Keypair, passphrase: str | None) -> dict[str, Any]:
     """Return the file's content: a signer's command if there is no passphrase, otherwise the encrypted key."""
+    from p2pledger.engine.signers.encrypted import encrypt
+    from p2pledger.engine.signers.external import ExternalSigner
+
     head = {"schema": PROTECTED_SCHEMA, "name": name, "public_key": keypair.public_key.hex()}
     if isinstance(keypair, ExternalSigner) and passphrase is None:
         signer = {"command": keypair.command, "directory": str(keypair.directory), "timeout_s": keypair.timeout_s}
@@ -31,6 +32,9 @@ def protected_fields(name: str, keypair: Keypair, passphrase: str | None) -> dic
 
 def protected_key(values: Mapping[str, Any], path: Path, passphrase: str | None = None) -> Keypair:
     """Return the file's key, without prompting or starting a program. Raises BadConfiguration ``bad_key_file``."""
+    from p2pledger.engine.signers.encrypted import EncryptedKey
+    from p2pledger.engine.signers.external import ExternalSigner
+
     try:
         public_key = bytes.fromhex(values["public_key"])
         if len(public_key) != 32:
