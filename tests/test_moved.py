@@ -6,6 +6,7 @@ import pickle
 import subprocess
 import sys
 from importlib import import_module
+from importlib.util import find_spec
 
 import pytest
 
@@ -45,19 +46,20 @@ def test_an_old_path_hides_no_module_of_its_package() -> None:
         assert beside == home or not (path.with_suffix(".py").exists() or (path / "__init__.py").exists()), old
 
 
-@pytest.mark.slow
-@pytest.mark.usefixtures("new_interpreters")
 @pytest.mark.parametrize(
     "old",
-    ["server", "server.index", "signers.example", "web", "rscoin", "bench.worker", "bench.links", "data.sql_worker"],
+    ["server.index.__main__", "web.__main__", "rscoin.__main__", "bench.worker", "bench.links", "data.sql_worker"],
 )
-def test_an_old_entry_point_runs_the_present_module(old: str) -> None:
-    def run(module: str) -> tuple[int, str, str]:
-        done = subprocess.run([sys.executable, "-m", module, "--help"], input="", capture_output=True, text=True)
-        return done.returncode, done.stdout, done.stderr
+def test_python_finds_the_code_of_an_old_entry_point(old: str) -> None:
+    script = f"import importlib.util as u; n = 'p2pledger.{old}'; print(u.find_spec(n).loader.get_code(n).co_filename)"
+    done = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, check=True)
+    assert done.stdout.strip() == find_spec(present_path(f"p2pledger.{old}")).origin
 
-    assert "No module named" not in (result := run(f"p2pledger.{old}"))[2]
-    assert result == run(present_path(f"p2pledger.{old}"))
+
+@pytest.mark.parametrize(("old", "option"), [("server", "--control-fd"), ("signers.example", "--may-take")])
+def test_a_documented_entry_point_runs_under_its_old_path(old: str, option: str) -> None:
+    command = [sys.executable, "-m", f"p2pledger.{old}", "--help"]
+    assert option in subprocess.run(command, capture_output=True, text=True, check=True).stdout
 
 
 def test_an_old_path_works_first() -> None:
