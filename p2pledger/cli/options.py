@@ -13,12 +13,14 @@ from __future__ import annotations
 
 import inspect
 from collections.abc import Callable
-from dataclasses import dataclass, fields
+from dataclasses import fields
 from functools import cache, wraps
 from pathlib import Path
 from typing import Annotated, Any, TypeVar, get_args, get_origin, get_type_hints
 
 import typer
+
+from p2pledger.primitives.deferred import dataclass
 
 __all__ = ["DirectoryOption", "InstitutionOption", "JsonOption", "NodeOption"]
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass
 from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
@@ -13,6 +12,7 @@ from p2pledger.cli.output import emit, lacks_text, say, say_refusal
 from p2pledger.cli.shared.draft_output import DraftOption, tell_draft, write_draft
 from p2pledger.cli.shared.names import known_names
 from p2pledger.cli.shared.views import plain_of
+from p2pledger.primitives.deferred import dataclass
 
 if TYPE_CHECKING:
     from pathlib import Path

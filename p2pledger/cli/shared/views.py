@@ -9,7 +9,6 @@ from __future__ import annotations
 import re
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
-from dataclasses import dataclass
 from typing import TYPE_CHECKING, Annotated, Any, TypeVar
 
 import typer
@@ -18,6 +17,7 @@ from p2pledger._moved import moved_names
 from p2pledger.cli.options import Common, Only
 from p2pledger.cli.output import counted, emit, say, short_id, wants_csv
 from p2pledger.cli.shared.names import known_names
+from p2pledger.primitives.deferred import dataclass
 
 if TYPE_CHECKING:
     from pathlib import Path

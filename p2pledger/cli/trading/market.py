@@ -12,7 +12,7 @@ from __future__ import annotations
 import inspect
 import re
 from collections.abc import Mapping, Sequence
-from dataclasses import asdict, dataclass
+from dataclasses import asdict
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, Final
 
@@ -26,6 +26,7 @@ from p2pledger.cli.shared.draft_output import tell_draft, write_draft
 from p2pledger.cli.shared.names import account_named_by, known_names
 from p2pledger.cli.shared.sending import Sending, finish
 from p2pledger.client.api.references import INSTRUCTION, completed, record_kinds
+from p2pledger.primitives.deferred import dataclass
 
 if TYPE_CHECKING:
     from p2pledger.cli.shared.sending import Ending
