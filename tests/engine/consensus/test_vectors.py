@@ -20,7 +20,7 @@ from tests.engine.consensus.vector_scripts import SCRIPTS, Recorder, name_of, te
 from tests.golden import check_golden
 
 FOLDER = Path(__file__).parent / "vectors"
-REPOSITORY = FOLDER.parent.parent.parent
+REPOSITORY = Path(__file__).parents[3]
 
 
 def vectors() -> list[Json]:
@@ -74,7 +74,7 @@ def test_the_vectors_cover_every_input_effect_and_reason() -> None:
         "persist", "send", "set_timer", "want_block", "want_certificates",
     }  # fmt: skip
     # What the code can say, bad_certificate apart: its three cases are refused by the decoder already.
-    floor = REPOSITORY / "p2pledger" / "consensus"
+    floor = REPOSITORY / "p2pledger" / "engine" / "consensus"
     files = [floor / "tally.py", *floor.glob("simplex/*.py")]
     code = "".join(path.read_text(encoding="utf-8") for path in files)
     reasons = set(re.findall(r'Offence\([^\n]*, "(\w+)"\)', code)) | set(re.findall(r'return "(\w+)"\n', code))
