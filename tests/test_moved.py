@@ -141,3 +141,61 @@ def test_type_checkers_see_the_old_paths_that_the_manual_showed(tmp_path) -> Non
     installed = {**os.environ, "PYTHONPATH": str(PACKAGE.parent)}
     done = subprocess.run(command, cwd=tmp_path, env=installed, capture_output=True, text=True)
     assert done.returncode == 0, done.stdout
+
+
+def output_of(script: str) -> str:
+    done = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True)
+    assert done.returncode == 0, done.stderr
+    return done.stdout.strip()
+
+
+def test_two_threads_import_one_old_path() -> None:
+    """The second thread starts while the first is loading the present module."""
+    script = """
+import sys, threading, p2pledger
+errors = []
+
+def use():
+    try:
+        from p2pledger.api.ledger import Ledger
+    except ImportError as error:
+        errors.append(error)
+
+class StartSecond:
+    def find_spec(self, name, path=None, target=None):
+        if name == "p2pledger.client.api.ledger_base":
+            second.start()
+            second.join(0.5)  # It waits for this thread's import.
+
+second = threading.Thread(target=use)
+sys.meta_path.insert(0, StartSecond())
+use()
+second.join()
+print(errors)
+"""
+    assert output_of(script) == "[]"
+
+
+def test_an_old_package_gives_its_data_files() -> None:
+    script = "import pkgutil; print(pkgutil.get_data('p2pledger.data', 'rules.toml') is not None)"
+    assert output_of(script) == "True"
+
+
+@pytest.mark.parametrize(
+    ("module", "name"),
+    [
+        ("primitives.market", "MARKET_OPERATIONS"),
+        ("primitives.responses.views", "Record"),
+        ("network.queries", "KINDS"),
+        ("ledger.queries", "check_conservation"),
+    ],
+)
+def test_a_star_import_gives_a_released_name_that_moved(module: str, name: str) -> None:
+    found: dict[str, object] = {}
+    exec(f"from p2pledger.{module} import *", found)
+    assert name in found
+
+
+@pytest.mark.parametrize("path", ["cluster.local.Cluster", "relay.linked.LinkedLedgers", "primitives.market.orders"])
+def test_a_module_that_came_with_the_client_is_still_an_attribute(path: str) -> None:
+    output_of(f"import p2pledger.sync; p2pledger.{path}")
