@@ -1,7 +1,10 @@
 """The generated tables of methods are fresh, and the classes that use them have every method."""
 
 import inspect
+import subprocess
+import sys
 from collections import Counter
+from typing import get_type_hints
 
 import pytest
 
@@ -36,3 +39,31 @@ def test_a_wrapper_has_each_method_with_its_signature_and_docstring(wrapper):
         own, wrapped = getattr(wrapper, key), getattr(inner, key)
         assert (inspect.signature(own), own.__doc__) == (inspect.signature(wrapped), wrapped.__doc__)
         assert inspect.iscoroutinefunction(own) == (wrapper.__module__ == aio.__name__ and key != "__init__")
+
+
+def output_of(script):
+    """Run it in a fresh interpreter, where no method has been used yet."""
+    start = "import inspect, p2pledger; from unittest import mock; from p2pledger import aio, sync\n"
+    return subprocess.run([sys.executable, "-c", start + script], capture_output=True, text=True, check=True).stdout
+
+
+@pytest.mark.parametrize("wrapper", ["sync", "aio"])
+def test_a_wrapper_does_not_keep_a_patch_that_has_ended(wrapper):
+    script = (
+        f"with mock.patch.object(p2pledger.Ledger, 'holdings'): {wrapper}.Ledger.holdings\n"
+        f"print(inspect.unwrap({wrapper}.Ledger.holdings) is inspect.unwrap(p2pledger.Ledger.holdings))"
+    )
+    assert output_of(script) == "True\n"
+
+
+@pytest.mark.skipif(sys.version_info < (3, 12), reason="earlier versions of mock read each attribute of a spec")
+@pytest.mark.parametrize(("kind", "method"), [("aio.Ledger", "transfer"), ("p2pledger.Client", "repos")])
+def test_a_mock_of_an_asynchronous_method_can_be_awaited(kind, method):
+    assert output_of(f"print(type(mock.AsyncMock(spec={kind}).{method}).__name__)") == "AsyncMock\n"
+
+
+@pytest.mark.parametrize("kind", [p2pledger.Client, sync.Ledger, aio.Ledger], ids=str)
+def test_the_annotations_of_public_methods_can_be_evaluated(kind):
+    for name, method in inspect.getmembers(kind, inspect.isfunction):
+        if name in ("at", "book_bars", "book_trades", "settled", "events", "executions"):
+            assert "return" in get_type_hints(method)
