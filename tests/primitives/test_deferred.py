@@ -99,6 +99,11 @@ def test_they_behave_as_standard_dataclasses(child: Any, base: Any) -> None:
         assert behaviour(ours) == behaviour(theirs)
 
 
+@pytest.mark.skipif(not hasattr(copy, "replace"), reason="copy.replace is new in Python 3.13")
+def test_they_are_copied_with_changes() -> None:
+    assert copy.replace(Lot(3), units=4) == Lot(4)
+
+
 def test_they_are_pickled() -> None:
     assert pickle.loads(pickle.dumps(Lot(3))) == Lot(3)
 
