@@ -294,8 +294,7 @@ async def test_a_chain_without_certificates_is_pruned_and_goes_on(tmp_path: Path
 def test_a_released_program_reads_an_archive_and_refuses_a_pruned_store(tmp_path: Path) -> None:
     config = grown(tmp_path)
     script = (
-        "import sys, pathlib, p2pledger.engine.storage.store as s; "
-        "print(*s.verify_directory(pathlib.Path('.'), name='x'))"
+        "import sys, pathlib, p2pledger.storage.store as s; print(*s.verify_directory(pathlib.Path('.'), name='x'))"
     )
 
     old = {**os.environ, **environment_of(source_of(RELEASED[0], tmp_path / "old")), "P2PLEDGER_CORE": "reference"}
