@@ -17,10 +17,11 @@ old paths that the manual has used.
 
 from __future__ import annotations
 
+import os
 import sys
 from collections.abc import Callable, Mapping, Sequence
 from importlib import import_module
-from importlib.machinery import ModuleSpec
+from importlib.machinery import ModuleSpec, PathFinder
 from types import CodeType, MappingProxyType, ModuleType
 from typing import Final
 
@@ -541,31 +542,43 @@ class _MovedModules:
     ) -> ModuleSpec | None:
         if fullname in _DISSOLVED:
             return ModuleSpec(fullname, self, is_package=True)  # type: ignore[arg-type]
-        if present_path(fullname) == fullname or (present := _present_spec(fullname)) is None:
+        if present_path(fullname) == fullname or (present := _spec_of(present_path(fullname))) is None:
             return None
-        is_package = present.submodule_search_locations is not None
-        return ModuleSpec(fullname, self, origin=present.origin, is_package=is_package)  # type: ignore[arg-type]
+        spec = ModuleSpec(fullname, self, origin=present.origin)  # type: ignore[arg-type]
+        spec.submodule_search_locations = present.submodule_search_locations
+        return spec
 
-    def create_module(self, spec: ModuleSpec) -> None:
-        """Asks for an ordinary empty module."""
+    def create_module(self, spec: ModuleSpec) -> ModuleType:
+        """Return a placeholder. It forwards every name, since another thread may get it before it is replaced."""
+        placeholder = ModuleType(spec.name)
+        if spec.name in _DISSOLVED:
+            vars(placeholder)["__getattr__"] = moved_names(spec.name)
+            return placeholder
+        present = import_module(present_path(spec.name))
+        if spec.submodule_search_locations is not None and "__getattr__" not in vars(present):
+            vars(present)["__getattr__"] = moved_names(present.__name__)
+        vars(placeholder)["__getattr__"] = lambda name: getattr(present, name)
+        return placeholder
 
     def exec_module(self, module: ModuleType) -> None:
-        name = module.__name__
-        if name in _DISSOLVED:
-            vars(module)["__getattr__"] = moved_names(name)
-        else:
-            # The import returns this entry, so both paths give one module, and the empty one is dropped.
-            sys.modules[name] = import_module(present_path(name))
+        if module.__name__ not in _DISSOLVED:  # The import returns this entry, so both paths give one module.
+            sys.modules[module.__name__] = sys.modules[present_path(module.__name__)]
 
     def get_code(self, fullname: str) -> CodeType | None:
         """Return the code that ``python -m`` runs."""
-        return _present_spec(fullname).loader.get_code(present_path(fullname))  # type: ignore[union-attr,no-any-return]
+        present = present_path(fullname)
+        return _spec_of(present).loader.get_code(present)  # type: ignore[union-attr,no-any-return]
+
+    def get_data(self, path: str) -> bytes:
+        """Return a file of a package, for ``pkgutil.get_data``."""
+        with open(path, "rb") as file:
+            return file.read()
 
 
-def _present_spec(module: str) -> ModuleSpec | None:
-    from importlib.util import find_spec  # Slow to import, and most programs use no old path.
-
-    return find_spec(present_path(module))
+def _spec_of(module: str) -> ModuleSpec | None:
+    """Find a module of this package without importing its parents. A finder holds the lock of all imports."""
+    folder = os.path.join(os.path.dirname(__file__), *module.split(".")[1:-1])
+    return PathFinder.find_spec(module, [folder])
 
 
 def install() -> None:
@@ -576,8 +589,13 @@ def install() -> None:
 
 
 def moved_names(module: str) -> Callable[[str], object]:
-    """Returns the ``__getattr__`` of a module that has lost names, or of a package that has lost modules."""
+    """Returns the ``__getattr__`` of a module that has lost names, or of a package that has lost modules.
+
+    A package's own modules are imported on first access too: earlier releases loaded most of them at once.
+    """
     homes = NAMES.get(module, {})
+    if module in sys.modules and (exported := vars(sys.modules[module]).get("__all__")) is not None:
+        exported += [name for name in homes if name not in exported and not name.startswith("_")]
 
     def find(name: str) -> object:
         if name in homes:
@@ -587,6 +605,8 @@ def moved_names(module: str) -> Callable[[str], object]:
             old = f"{package}.{name}"
             if (old in MODULES or old in _DISSOLVED) and module in (package, present_path(package)):
                 return import_module(old)
+        if name.isidentifier() and not name.startswith("_") and _spec_of(f"{module}.{name}") is not None:
+            return import_module(f"{module}.{name}")
         raise AttributeError(f"module {module!r} has no attribute {name!r}")
 
     return find

@@ -23,6 +23,7 @@ from typing import TYPE_CHECKING, Any, Generic, ParamSpec, Self, TypeVar
 
 from anyio.from_thread import BlockingPortal
 
+import p2pledger.client.api
 from p2pledger import sync
 from p2pledger._wrapped import CLUSTER, LEDGER
 from p2pledger.client.api import ledger as api
@@ -33,8 +34,8 @@ from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.errors import InvalidInput
 
 if TYPE_CHECKING:  # These are imported on first use, so that a client loads no node.
-    from p2pledger.client.api.events import Event
-    from p2pledger.client.api.executions import Execution
+    import p2pledger.client.api.events
+    import p2pledger.client.api.executions
     from p2pledger.cluster import local
 
 __all__ = ["Cluster", "Ledger", "connect"]
@@ -106,7 +107,7 @@ class Ledger(AwaitedLedger, _Awaited[api.Ledger]):
 
     async def events(
         self, account: str, *, asset: str = "", after: str | int = "", until: str | int | None = None
-    ) -> AsyncIterator[Event]:
+    ) -> AsyncIterator[p2pledger.client.api.events.Event]:
         """``Ledger.events`` for ``async for`` in asyncio."""
         events = self.blocking.inner.events(account, asset=asset, after=after, until=until)
         while page := await _result(self.blocking.portal, events.page):
@@ -115,7 +116,7 @@ class Ledger(AwaitedLedger, _Awaited[api.Ledger]):
 
     async def executions(
         self, account: str, *, after: str | int = "", until: str | int | None = None
-    ) -> AsyncIterator[Execution]:
+    ) -> AsyncIterator[p2pledger.client.api.executions.Execution]:
         """``Ledger.executions`` for ``async for`` in asyncio."""
         executions = self.blocking.inner.executions(account, after=after, until=until)
         while page := await _result(self.blocking.portal, executions.page):

@@ -26,6 +26,7 @@ from typing import TYPE_CHECKING, Any, Concatenate, Generic, ParamSpec, Self, Ty
 
 from anyio.from_thread import BlockingPortal, start_blocking_portal
 
+import p2pledger.client.api
 from p2pledger._wrapped import CLUSTER, LEDGER, LINKED_LEDGERS
 from p2pledger.client.access import connecting
 from p2pledger.client.api import ledger as api
@@ -37,8 +38,8 @@ from p2pledger.primitives.deferred import defer
 from p2pledger.primitives.errors import InvalidInput
 
 if TYPE_CHECKING:  # These are imported on first use, so that a client loads no node.
-    from p2pledger.client.api.events import Event
-    from p2pledger.client.api.executions import Execution
+    import p2pledger.client.api.events
+    import p2pledger.client.api.executions
     from p2pledger.cluster import local
     from p2pledger.services.relay import clusters, linked
 
@@ -156,13 +157,15 @@ class Ledger(BlockingLedger, Blocking[api.Ledger]):
 
     def events(
         self, account: str, *, asset: str = "", after: str | int = "", until: str | int | None = None
-    ) -> Iterator[Event]:
+    ) -> Iterator[p2pledger.client.api.events.Event]:
         """Like ``p2pledger.Ledger.events``, as an iterator that blocks until the next event."""
         events = self.inner.events(account, asset=asset, after=after, until=until)
         while page := started(self.portal, events.page).result():
             yield from page
 
-    def executions(self, account: str, *, after: str | int = "", until: str | int | None = None) -> Iterator[Execution]:
+    def executions(
+        self, account: str, *, after: str | int = "", until: str | int | None = None
+    ) -> Iterator[p2pledger.client.api.executions.Execution]:
         """Like ``p2pledger.Ledger.executions``, as an iterator that blocks until the next execution."""
         executions = self.inner.executions(account, after=after, until=until)
         while page := started(self.portal, executions.page).result():

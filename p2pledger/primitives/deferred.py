@@ -187,4 +187,5 @@ _SHARED: Final = {
     "__setattr__": _refuse_to_set,
     "__delattr__": _refuse_to_delete,
     **{name: vars(_Model)[name] for name in ("__dataclass_params__", "__getstate__", "__setstate__")},
+    **{name: vars(_Model)[name] for name in vars(_Model).keys() & {"__replace__"}},  # From Python 3.13 on.
 }

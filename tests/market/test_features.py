@@ -57,8 +57,9 @@ def test_an_empty_answer_is_found(question, evasion):
     assert unanswered(replace(FEATURES[-1], **{question: evasion})) == [question]
 
 
-def test_no_field_can_be_left_out():
-    assert all(field.default is MISSING and field.default_factory is MISSING for field in fields(Feature))
+def test_no_report_can_be_left_out():
+    optional = {each.name for each in fields(Feature) if (each.default, each.default_factory) != (MISSING, MISSING)}
+    assert optional == {"identifiers", "runs_in_stop", "explorer"}
 
 
 def test_the_catalogue_lists_every_folder_once():

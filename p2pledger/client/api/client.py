@@ -34,6 +34,7 @@ from __future__ import annotations
 from contextlib import AbstractAsyncContextManager
 from typing import TYPE_CHECKING, TypeVar
 
+import p2pledger.client.api
 from p2pledger.client.api.deliveries import Deliveries, NotFinalInTime
 from p2pledger.client.api.outcomes import News, Outcome, Refused
 from p2pledger.client.api.queries import Viewed
@@ -67,9 +68,9 @@ from p2pledger.primitives.responses.queries import (
 from p2pledger.primitives.schema.field_types import Reference
 
 if TYPE_CHECKING:  # The index and its responses are imported by the methods that need them.
-    from p2pledger.client.api.index import Earlier
-    from p2pledger.primitives.responses.executions import BookBars, BookTrades
-    from p2pledger.primitives.responses.views import Settled
+    import p2pledger.client.api.index
+    import p2pledger.primitives.responses.executions
+    import p2pledger.primitives.responses.views
 
 __all__ = [
     "MAX_SUBMITTED",
@@ -116,7 +117,7 @@ _T = TypeVar("_T")
 class Client(Deliveries):
     """A session with a node. Any number of tasks of one Trio run may use it at the same time."""
 
-    def at(self, at: str | int) -> AbstractAsyncContextManager[Earlier]:
+    def at(self, at: str | int) -> AbstractAsyncContextManager[p2pledger.client.api.index.Earlier]:
         """Query an earlier state: ``async with client.at("2026-03-02") as past``.
 
         ``at`` is a height, a time (``2026-03-02T17:00+08:00``), or a date, which means its end. Raises RequestFailed
@@ -144,7 +145,9 @@ class Client(Deliveries):
         return await retired_view(self, refusal, kind, name, arguments)
 
     @checked
-    async def book_trades(self, book: Reference, *, limit: int = 100, after: bytes = b"") -> Viewed[BookTrades]:
+    async def book_trades(
+        self, book: Reference, *, limit: int = 100, after: bytes = b""
+    ) -> Viewed[p2pledger.primitives.responses.executions.BookTrades]:
         """Return a page of up to 1,000 anonymous trades of a book, the newest first. It needs an index."""
         from p2pledger.client.api.retired import history_of
 
@@ -152,7 +155,9 @@ class Client(Deliveries):
             return await past.book_trades(book, limit=limit, after=after)
 
     @checked
-    async def book_bars(self, book: Reference, *, interval_s: int = 0, limit: int = 100) -> Viewed[BookBars]:
+    async def book_bars(
+        self, book: Reference, *, interval_s: int = 0, limit: int = 100
+    ) -> Viewed[p2pledger.primitives.responses.executions.BookBars]:
         """Return the newest bars of a book's trades, as ``Earlier.book_bars`` does. It needs an index."""
         from p2pledger.client.api.retired import history_of
 
@@ -160,7 +165,7 @@ class Client(Deliveries):
             return await past.book_bars(book, interval_s=interval_s, limit=limit)
 
     @checked
-    async def settled(self, height: int, *, skip: int = 0) -> Viewed[Settled]:
+    async def settled(self, height: int, *, skip: int = 0) -> Viewed[p2pledger.primitives.responses.views.Settled]:
         """Return a page of up to 1,000 movements by instructions, escrows, payments and crossings in a block.
 
         If some of them may have retired an index answers. Without one, raises RequestFailed ``retired``.

@@ -4,11 +4,9 @@ A program that only trades thus pays nothing for repos, programs or order books.
 """
 
 from collections.abc import Callable, Mapping
-from functools import partial
 from importlib import import_module
+from types import FunctionType
 from typing import Any
-
-from p2pledger.primitives.deferred import defer
 
 
 def lazy_methods(name: str, table: Mapping[str, str], wrap: Callable[[Any], Any] = lambda method: method) -> type[Any]:
@@ -16,13 +14,33 @@ def lazy_methods(name: str, table: Mapping[str, str], wrap: Callable[[Any], Any]
 
     The table maps ``module:Class`` to the names of its methods, separated by spaces.
     """
-
-    def load(source: str, method: str, base: type[Any]) -> Any:
-        module, _, owner = source.partition(":")
-        return wrap(getattr(getattr(import_module(module), owner), method))
-
     base = type(name, (), {})
     for source, methods in table.items():
         for method in methods.split():
-            defer(base, method, partial(load, source, method))
+            setattr(base, method, _LazyMethod(base, source, method, wrap))
     return base
+
+
+class _LazyMethod:
+    """Replaces itself at its first use. Until then it stands for the method, also to ``inspect`` and ``mock``."""
+
+    def __init__(self, base: type[Any], source: str, name: str, wrap: Callable[[Any], Any]) -> None:
+        self._base, self._source, self._name, self._wrap = base, source, name, wrap
+
+    def _load(self) -> Any:
+        module, _, owner = self._source.partition(":")
+        found = getattr(getattr(import_module(module), owner), self._name)
+        method = self._wrap(found)
+        if isinstance(found, FunctionType) and found.__globals__["__name__"].startswith("p2pledger."):  # Not a patch.
+            setattr(self._base, self._name, method)
+        return method
+
+    def __get__(self, instance: object, owner: type[Any] | None = None) -> Any:
+        method = self._load()
+        return method.__get__(instance, owner) if hasattr(method, "__get__") else method
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._load(), name)
+
+    def __call__(self, *arguments: Any, **named: Any) -> Any:
+        return self._load()(*arguments, **named)

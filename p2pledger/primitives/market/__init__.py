@@ -4,5 +4,7 @@ from typing import TYPE_CHECKING
 
 from p2pledger._moved import moved_names
 
+__all__: list[str] = []  # ``moved_names`` adds the released name.
+
 if not TYPE_CHECKING:
     __getattr__ = moved_names(__name__)
