@@ -445,7 +445,8 @@ def test_the_page_of_python_is_what_the_docstrings_say(rewrite: bool) -> None:
 
 
 def test_a_new_module_is_internal_unless_the_reference_documents_it() -> None:
-    assert sorted(surface.added_exports()) == sorted(PUBLIC_MODULES), "remove its __all__, or add it to PUBLIC_MODULES"
+    unreleased = set(PUBLIC_MODULES) - surface.RELEASED_MODULES
+    assert set(surface.added_exports()) == unreleased, "remove its __all__, or add it to PUBLIC_MODULES"
 
 
 def test_a_public_module_is_documented_with_all_its_names() -> None:

@@ -17,9 +17,10 @@ from p2pledger.market.execution.genesis_state import genesis_state
 from p2pledger.market.execution.transition import execute_block, execute_block_in_python
 from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.versions import Gate
 from tests.market.small_market import copy_into
 from tests.released.history import RECORDED
-from tests.released.recorder.chain_file import Block, Recording, height, operation_codes, rules_version
+from tests.released.recorder.chain_file import Block, Recording, height, operation_codes, rules_version, with_rows
 
 RELEASES = sorted(path.parent.name for path in RECORDED.glob("*/quick.xz"))
 LIMITS = core.Limits(100_000, 65_535, 65_535, 2**24, 2**24)
@@ -29,10 +30,19 @@ EXECUTORS = {
     "python": (core, execute_block_in_python),
 }
 """Both cores with their bulk paths; and the rules in Python alone, since a bulk path hides them for plain cases."""
-RELEASED_COUNTS = {"e67925b": ((1, 3, 4), 113, 25)}
+RELEASED_COUNTS = {"e67925b": ((1, 3, 4), 113, 25), "8f7fdf91": ((1, 3, 4, 5), 194, 59)}
 """Release -> its rules versions, and the numbers of its operations and of its kinds of scheduled tasks."""
-UNREACHABLE_REASONS = {"restricted"}
-"""No rule gives it any more."""
+UNRECORDED_REASONS = {
+    "restricted": "no rule gives it any more",
+    "internal_fault": "it takes a bug",
+    "allowance_exceeded": "a program sees it as a revert, so receipts have it as their rule",
+    "too_many_refusals": "it takes over a thousand refusals of one party",
+}
+UNRECORDED_GATES = {
+    "FAULTS_ARE_CONTAINED": "it takes a bug",
+    "PAGED_EXPIRY": "it takes over 65,536 transactions",
+    "RETENTION": "it only admits a parameter of the genesis, which some chains set",
+}
 
 
 @cache
@@ -72,7 +82,7 @@ def replay(recording: Recording, executor: str) -> list[str]:
                 try:
                     header = Header.of(msgpack.unpackb(block.header, use_list=False))
                     batches = [implementation.scan_batch(batch, spec.network_id, LIMITS) for batch in block.batches]
-                    outcome = execute(state, batches, header=header, spec=spec)
+                    outcome = execute(with_rows(state, block.parked_rows), batches, header=header, spec=spec)
                 except Exception as error:
                     error.add_note(f"in {where}")
                     raise
@@ -121,10 +131,18 @@ def test_the_quick_chains_use_every_operation_task_and_reason(release: str) -> N
     reasons = {reason for block in blocks for reason, _, _ in block.receipts}
     assert [name for code, name in recording.operations.items() if code not in succeeded] == []
     assert [name for kind, name in recording.tasks.items() if kind not in tasks] == []
-    assert {name for code, name in recording.reasons.items() if code not in reasons} <= UNREACHABLE_REASONS
+    assert {name for code, name in recording.reasons.items() if code not in reasons} <= {*UNRECORDED_REASONS}
     assert any(block.backlog and len(block.receipts) > 1 for block in blocks)
     assert any(len(block.batches) > 1 for block in blocks)
     assert any({*map(rules_version, chain.blocks)} == {*recording.rules_versions} for chain in recording.chains)
+
+
+def test_a_recorded_result_depends_on_every_gate_of_rules_version_5() -> None:
+    recordings = [recording_of("8f7fdf91", size) for size in ("quick", "long")]
+    gates = {gate.name for gate in Gate if gate.since == 5}
+    assert gates == {*recordings[0].gates}, "a new gate belongs to the newest rules version"
+    chains = [chain for recording in recordings for chain in recording.chains]
+    assert gates - {name for chain in chains for block in chain.blocks for name in block.gates} == {*UNRECORDED_GATES}
 
 
 @pytest.mark.parametrize("executor", EXECUTORS)

@@ -1,7 +1,6 @@
 """Everything that users of a release have stored still opens. ``recorder/samples.py`` describes the samples."""
 
 import json
-import subprocess
 from contextlib import closing
 from pathlib import Path
 
@@ -20,6 +19,7 @@ from p2pledger.primitives.keys import verify
 from p2pledger.services.iso20022.inbox import Inbox
 from p2pledger.services.web.tokens import read_token
 from tests.released.history import RECORDED
+from tests.released.stored import enter_samples
 from tests.released.surface import answer_faults
 
 BOND = "CND100000017@CSDC"
@@ -28,34 +28,7 @@ OPENING_BONDS = 1_000_000
 
 @pytest.fixture(params=sorted(RECORDED.glob("*/samples.tar.xz")), ids=lambda path: path.parent.name)
 def facts(request, tmp_path, monkeypatch):
-    """Unpack the samples of a release into the working directory; return what the release reported about them."""
-    subprocess.run(["tar", "-xJf", request.param, "--no-same-owner", "-C", tmp_path], check=True)
-    monkeypatch.chdir(tmp_path)
-    return json.loads(Path("facts.json").read_text(encoding="utf-8"))
-
-
-@pytest.fixture
-def run(p2pledger):
-    def run(words, directory="cluster", code=0):
-        done = p2pledger(*words.split(), "--json", P2PLEDGER_DIRECTORY=directory)
-        assert done.code == code, done
-        return done.values
-
-    return run
-
-
-@pytest.fixture
-def start(run):
-    """Start a stored cluster, which runs until the test ends."""
-    started = []
-
-    def start(directory):
-        started.append(directory)
-        run("cluster up --detach --no-explorer", directory)
-
-    yield start
-    for directory in started:
-        run("cluster down", directory)
+    return enter_samples(request.param, tmp_path, monkeypatch)
 
 
 def bonds(run, who, directory="cluster", options=""):

@@ -25,8 +25,12 @@ GROWING = frozenset({"height", "state_root"})
 """What differs where a chain goes on without trades."""
 PATIENCE = 500
 """How often a node is asked for a trade that another one has told to be final."""
-ONLY_AT_FULL_SIZE = {("8b1b3a8", "dpos"), ("e67925b", "pow")}
-"""The other cases run each engine, and for each release one that can fork. All six chains are always replayed."""
+ONLY_AT_FULL_SIZE = {("8b1b3a8", "dpos"), ("e67925b", "pow"), ("8f7fdf91", "pow")}
+"""The other cases run each engine, and for each release one that can fork. All chains are always replayed."""
+MARKETS = {
+    "e67925b": ("governance", "repo", "contracts", "netting", "credit", "fails"),
+    "8f7fdf91": ("repos", "exchange", "corporate-actions", "offerings", "confidential", "your-company"),
+}
 
 
 @pytest.fixture(params=RELEASED)
@@ -114,8 +118,7 @@ def test_a_stored_cluster_replays(engine: str, release: Path, tmp_path: Path, p2
         }
 
 
-@pytest.mark.parametrize("market", ["governance", "repo", "contracts", "netting", "credit", "fails"])
-@pytest.mark.parametrize("commit", RELEASED[1:])
+@pytest.mark.parametrize(("commit", "market"), [(commit, each) for commit in RELEASED[1:] for each in MARKETS[commit]])
 def test_a_stored_market_replays_to_its_roots(
     commit: str, market: str, shared_data: Path, tmp_path: Path, p2pledger: Command
 ) -> None:

@@ -222,7 +222,7 @@ def test_pruning_does_not_hide_the_log_from_older_programs(crashed: Path, store:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("release", RELEASED)
+@pytest.mark.parametrize("release", RELEASED[:2])  # Later ones have the record log.
 def test_a_released_program_refuses_a_crashed_directory_and_opens_a_stopped_one(
     crashed: Path, store: Store, tmp_path: Path, release: str
 ) -> None:

@@ -6,7 +6,8 @@ The release is built from the Git history. The results go to ``tests/released/re
 COMMIT to ``RELEASED`` in ``history.py``, and never record it again to make a test pass.
 
 The other files of this folder run under the release, not under today's code. So they import the release's module
-paths and test helpers, and must not follow when these move.
+paths and test helpers, and must not follow when these move. They are written for the newest release, 8f7fdf91, and
+are adapted to the next one when that is recorded. The recorder of e67925b is this folder as of 8f7fdf91.
 """
 
 import argparse
@@ -20,19 +21,18 @@ from tests.released.history import RECORDED, environment_of, program_of
 
 HERE = Path(__file__).resolve().parent
 STORIES = (
-    "tests/ledger/market",
-    "tests/ledger/elections",
-    *(
-        f"tests/ledger/test_{name}.py"
-        for name in ("capacity", "native_rules", "operations", "rewards", "rules_in_force", "seat_rules", "transition")
-    ),
+    "tests/ledger",
+    "tests/programs/test_templates.py",
     "--ignore=tests/ledger/market/walk",
     "--ignore-glob=*_walk.py",
     "--ignore-glob=*busy*",
+    "--deselect=tests/ledger/market/test_version_differences.py::test_an_operation_of_the_highest_code_runs_end_to_end",
     "-m",
     "not slow and not reference_core",
 )
-"""The release's tests whose blocks are candidates. ``scenarios.py`` has shorter walks."""
+"""The release's tests whose blocks are candidates. ``scenarios.py`` has shorter walks.
+
+A few fail, because ``block_log.py`` replaces helpers on which they rely. Their blocks up to the failure are valid."""
 
 
 def run(program: Path, *arguments: object, check: bool = True, **variables: str) -> None:
@@ -74,7 +74,8 @@ def main() -> None:
     if options.only != "samples":
         record_chains(program, folder, options.cases)
     if options.only != "chains":
-        run(program, HERE / "samples.py", folder / "samples.tar.xz")
+        for name in ("samples", "service_samples"):
+            run(program, HERE / f"{name}.py", folder / f"{name}.tar.xz")
 
 
 if __name__ == "__main__":

@@ -4,6 +4,7 @@ The log is a stream of MessagePack arrays in the file that ``RECORDER_LOG`` name
 
     [genesis]
     [test, network id, state root before, header, batches, state root after]
+    [state root before, rows, state root after]     an injected fault, which ``scenarios.py`` logs
 
 A block that raises has no result and is not logged. Neither is one under a chainspec that no genesis gives.
 """
@@ -21,7 +22,9 @@ import msgpack
 
 from p2pledger.ledger import genesis_state, transition
 from p2pledger.ledger.chainspec import Chainspec
-from p2pledger.primitives.validators import Validator
+from p2pledger.primitives.chain.validators import Validator
+from p2pledger.primitives.chain.versions import NEWEST_RULES
+from p2pledger.primitives.market.changes import SetParameter
 
 _genesis_state, _execute_block = genesis_state.genesis_state, transition.execute_block
 _specs = {}
@@ -53,7 +56,7 @@ genesis_state.genesis_state, transition.execute_block = logged_genesis_state, lo
 
 
 def pytest_sessionstart():
-    """Adapt two test helpers of the release. They are imported only now, so that they find the logging functions."""
+    """Adapt three test helpers of the release. They are imported only now, so that they find the logging functions."""
     from tests.ledger.market import market_world
     from tests.ledger.market.governance import council
 
@@ -66,11 +69,16 @@ def pytest_sessionstart():
     @cache
     def seated(seats):
         with patch.object(market_world, "genesis", lambda **given: replace(genesis(**given), validators=seats)):
-            return market_world._founded.__wrapped__(4, market_world.START_MS, epoch_blocks=10)
+            return market_world._founded.__wrapped__(NEWEST_RULES, market_world.START_MS, epoch_blocks=10)
 
     def seated_by_genesis(voters=council.VOTERS, **weights):
         """The original writes the validators into the state by hand, and no chain leads to such a state."""
         seats = (Validator(council.key(f"node {name}").public_key, weights.get(name, 1), name) for name in voters)
         return copy(seated(tuple(sorted(seats))))
 
+    def set_by_vote(world, **parameters):
+        """The original writes them into the state, too."""
+        council.enact(world, *(SetParameter(name, value) for name, value in parameters.items()))
+
+    market_world.World.set_parameters = set_by_vote
     market_world.World.__post_init__, council.council = unchecked, seated_by_genesis

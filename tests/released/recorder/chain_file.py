@@ -4,8 +4,9 @@ Chains are stored whole. Many begin with the same blocks, which cost almost noth
 """
 
 import lzma
+from itertools import starmap
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import msgpack
 
@@ -24,6 +25,10 @@ class Block(NamedTuple):
     """The kinds of scheduled tasks that were due before the block and gone after it."""
     backlog: bool
     """Whether due tasks were left for the next block."""
+    gates: tuple[str, ...] = ()
+    """The release's newest gates without which the result would differ."""
+    parked_rows: tuple[tuple[int, bytes, bytes | None], ...] = ()
+    """Table, key and value of the rows to write first. An injected fault left them, and no block can cause one."""
 
 
 class Chain(NamedTuple):
@@ -41,15 +46,30 @@ class Recording(NamedTuple):
     tasks: dict[int, str]
     reasons: dict[int, str]
     chains: tuple[Chain, ...]
+    gates: tuple[str, ...] = ()
+    """Those of the release's newest rules version."""
 
     def save(self, path: Path) -> None:
         path.write_bytes(lzma.compress(msgpack.packb(self), preset=9 | lzma.PRESET_EXTREME))
 
     @classmethod
     def load(cls, path: Path) -> "Recording":
-        *lists, chains = msgpack.unpackb(lzma.decompress(path.read_bytes()), use_list=False, strict_map_key=False)
-        chains = (Chain(name, genesis, tuple(map(Block._make, blocks))) for name, genesis, blocks in chains)
-        return cls(*lists, tuple(chains))
+        read = cls(*msgpack.unpackb(lzma.decompress(path.read_bytes()), use_list=False, strict_map_key=False))
+        chains = (Chain(name, genesis, tuple(starmap(Block, blocks))) for name, genesis, blocks in read.chains)
+        return read._replace(chains=tuple(chains))
+
+
+def with_rows(state: Any, rows: tuple[tuple[int, bytes, bytes | None], ...]) -> Any:
+    """Return the state with these rows. A value of None deletes its row."""
+    if not rows:
+        return state
+    with state.branch() as branch:
+        for table, key, value in rows:
+            if value is None:
+                branch.delete(table, key)
+            else:
+                branch.put(table, key, value)
+        return branch.commit()
 
 
 def operation_codes(block: Block) -> list[list[int]]:

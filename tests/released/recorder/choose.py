@@ -1,13 +1,16 @@
 """Choose the chains to keep from logs of executed blocks: ``python choose.py FOLDER LOG...``, under a release.
 
 The logged blocks form trees, each rooted in a genesis. Every block is executed again with a tracer, which gives its
-*features*: the branches that it takes in ``ledger/`` and ``contracts/``, its operations with their receipts, and its
-scheduled tasks. Chains under the first rules are also executed under the newest, so that both are covered.
+*features*: the branches that it takes in ``ledger/`` and ``contracts/``, its operations with their receipts, its
+scheduled tasks, and the newest gates without which its result would differ. Chains under the first rules are also
+executed under the newest.
 
 A greedy set cover then keeps the paths with the most new features for their cost:
 
     quick.xz    the chains that ``QUICK`` names; every operation, task and reason; branches within a budget
-    long.xz     the chains that ``LONG`` names; all other features; and, within a budget, features under older rules
+    long.xz     the chains that ``LONG`` names; every gate; more branches, within a second budget
+
+Only features under the newest rules count, because the recordings of earlier releases pin the older ones.
 
 Cost counts executed lines and bytes, not seconds, so equal logs give equal files.
 """
@@ -19,11 +22,14 @@ import heapq
 import math
 import re
 import sys
+from collections import Counter
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
+from unittest.mock import patch
 
 import msgpack
-from chain_file import Block, Chain, Recording, operation_codes
+from chain_file import Block, Chain, Recording, operation_codes, rules_version, with_rows
 
 import p2pledger
 from p2pledger import core
@@ -31,29 +37,33 @@ from p2pledger.ledger.chainspec import Chainspec
 from p2pledger.ledger.genesis_state import genesis_state
 from p2pledger.ledger.market.holdings.due import DueKind
 from p2pledger.ledger.queries import rows
+from p2pledger.ledger.rule import BlockContext
 from p2pledger.ledger.tables import Table
 from p2pledger.ledger.transition import execute_block, execute_block_in_python
-from p2pledger.primitives.blocks import Header
-from p2pledger.primitives.forms import operation_name
-from p2pledger.primitives.genesis import Genesis
+from p2pledger.primitives.chain.blocks import Header
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.transactions import OPERATIONS
+from p2pledger.primitives.chain.versions import FIRST_RULES, NEWEST_RULES, RULES_VERSIONS, Gate
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.rules import FIRST_RULES, NEWEST_RULES, RULES_VERSIONS
-from p2pledger.primitives.transactions import OPERATIONS
+from p2pledger.primitives.schema.forms import operation_name
 
 QUICK = re.compile(r"^scenarios: test_quick|^cases: ")
 LONG = re.compile(r"^scenarios: test_long|^cases: ")
 MAX_QUICK_CHAIN_COST = 700_000
 """A named chain that costs more goes into the long set."""
-QUICK_BUDGET, OLDER_RULES_BUDGET = 5_000_000, 5_000_000
-"""What the greedy cover may add to the quick set, and to the long set for the rules versions before the newest."""
+QUICK_BUDGET, LONG_BUDGET = 5_000_000, 50_000_000
+"""What the greedy cover of branches may add to each set."""
 MAX_BLOCK_BYTES = 60_000
 """Larger blocks are load tests. They are dropped, unless ``LONG`` names their test."""
+MAX_BLOCKS_PER_GATE = 20
+"""The search for the blocks that depend on a gate ends after so many."""
 BLOCK_COST, BYTE_COST = 1_000, 2
 LIMITS = core.Limits(100_000, 65_535, 65_535, 2**24, 2**24)
 PACKAGE = Path(p2pledger.__file__).parent
 TRACED = (f"{PACKAGE}/ledger/", f"{PACKAGE}/contracts/")
 UNTRACED = (f"{PACKAGE}/ledger/books.py", f"{PACKAGE}/ledger/tables.py")
 """Row access: every block runs through it, and tracing it would take most of the time."""
+NEWEST_GATES = [gate for gate in Gate if gate.since == NEWEST_RULES]
 BITS: dict[object, int] = {}
 
 
@@ -118,31 +128,33 @@ def due_keys(state, time_ms):
     return {key for key, _ in rows(state, Table.DUE) if int.from_bytes(key[:8], "big") <= time_ms}
 
 
-def extend(parent, name, header, batches):
+def bits_of(features):
+    return sum(1 << BITS.setdefault(feature, len(BITS)) for feature in features)
+
+
+def extend(parent, name, header, batches, parked_rows=()):
     """Return the node of a block, which is executed unless it is known."""
-    if (header, batches) in parent.children:
-        return parent.children[header, batches]
-    spec = Chainspec.of(parent.genesis)
+    if (header, batches, parked_rows) in parent.children:
+        return parent.children[header, batches, parked_rows]
+    spec, state = Chainspec.of(parent.genesis), with_rows(parent.state, parked_rows)
     columns = [core.scan_batch(batch, spec.network_id, LIMITS) for batch in batches]
-    outcome = execute_block(parent.state, columns, header=header, spec=spec)
-    plain, found, lines = traced(lambda: execute_block_in_python(parent.state, columns, header=header, spec=spec))
+    outcome = execute_block(state, columns, header=header, spec=spec)
+    plain, found, lines = traced(lambda: execute_block_in_python(state, columns, header=header, spec=spec))
     assert (plain.roots, plain.rules) == (outcome.roots, outcome.rules), f"the bulk path differs in {name}"
     receipts = tuple((one.code, one.operation, outcome.rules.get(at, "")) for at, one in enumerate(outcome.receipts()))
-    before, after = due_keys(parent.state, header.time_ms), due_keys(outcome.version, header.time_ms)
+    before, after = due_keys(state, header.time_ms), due_keys(outcome.version, header.time_ms)
     tasks = tuple(sorted({key[8] for key in before - after}))
-    block = Block(header.encode(), batches, *outcome.roots, receipts, tasks, bool(before & after))
+    block = Block(header.encode(), batches, *outcome.roots, receipts, tasks, bool(before & after), (), parked_rows)
 
     found |= {("task", kind) for kind in tasks} | {("engine", spec.engine)}
     for index, (codes, (reason, _, _)) in enumerate(zip(operation_codes(block), receipts, strict=True)):
         found.add(("reason", reason))
         if not reason:
             found |= {("operation", code, index in outcome.told) for code in codes}
-    features = parent.features
-    for feature in found:
-        for version in (None, header.protocol_version):
-            features |= 1 << BITS.setdefault((feature, version), len(BITS))
+    features = parent.features | bits_of(found if header.protocol_version == NEWEST_RULES else ())
     cost = BLOCK_COST + lines + BYTE_COST * sum(map(len, batches))
-    node = parent.children[header, batches] = Node(name, parent.genesis, outcome.version, parent, block, cost, features)
+    node = Node(name, parent.genesis, outcome.version, parent, block, cost, features)
+    parent.children[header, batches, parked_rows] = node
     return node
 
 
@@ -150,11 +162,44 @@ def header_of(encoded):
     return Header.of(msgpack.unpackb(encoded, use_list=False))
 
 
+def note_gates(nodes):
+    """Find the gates without which a block's result differs. This comes last, since it may spoil the rules' caches."""
+    found = Counter()
+    for node in nodes:
+        node.features |= node.parent.features
+        wanted = [gate for gate in NEWEST_GATES if found[gate] < MAX_BLOCKS_PER_GATE]
+        if rules_version(node.block) == NEWEST_RULES and differs_without(node, wanted, asked := set()):
+            gates = [gate for gate in wanted if gate in asked and differs_without(node, [gate], set())]
+            found.update(gates)
+            node.block = node.block._replace(gates=tuple(gate.name for gate in gates))
+            node.features |= bits_of(("gate", gate.name) for gate in gates)
+
+
+def differs_without(node, closed, asked):
+    """Execute a block as if these gates did not apply, and add those that it asks for to ``asked``."""
+
+    def applies(gate, version):
+        asked.add(gate)
+        return version >= gate.since and gate not in closed
+
+    block, spec = node.block, Chainspec.of(node.genesis)
+    columns = [core.scan_batch(batch, spec.network_id, LIMITS) for batch in block.batches]
+    state = with_rows(node.parent.state, block.parked_rows)
+    with (
+        patch.object(Gate, "applies", applies),
+        patch.object(BlockContext, "has", lambda place, gate: applies(gate, place.rules_version)),
+        suppress(Exception),
+    ):
+        outcome = execute_block_in_python(state, columns, header=header_of(block.header), spec=spec)
+        return outcome.roots != (block.state_root, block.receipts_root)
+    return True
+
+
 def read_logs(paths):
     """Return all nodes, parents first, and the last node of each test."""
     nodes, ends = {}, {}
     for path in paths:
-        known, promoted = {}, {}
+        known, promoted, faults = {}, {}, {}
         with path.open("rb") as file:
             for entry in msgpack.Unpacker(file):
                 if len(entry) == 1:
@@ -162,7 +207,11 @@ def read_logs(paths):
                     root = nodes.setdefault(genesis.network_id, Node("genesis", genesis, genesis_state(genesis)))
                     known[genesis.network_id, root.state.root(), 0, FIRST_RULES] = promoted[root] = root
                     continue
+                if len(entry) == 3:
+                    faults[entry[2]] = entry[0], tuple(map(tuple, entry[1]))
+                    continue
                 name, network_id, before, encoded, signed, after = entry
+                before, parked_rows = faults.get(before, (before, ()))
                 name = f"{path.stem}: {name.removeprefix('::')}"
                 header = header_of(encoded)
                 # Equal states arise under several rules versions. Prefer the parent with the block's own.
@@ -173,7 +222,7 @@ def read_logs(paths):
                 if parent.block is not None and header.time_ms < header_of(parent.block.header).time_ms:
                     continue
                 batches = tuple(map(without_signatures, signed))
-                node = extend(parent, name, header, batches)
+                node = extend(parent, name, header, batches, parked_rows)
                 if node.block.state_root != after:
                     continue  # The test had patched a rule.
                 known[network_id, after, header.height, header.protocol_version] = node
@@ -214,8 +263,8 @@ def cover(nodes, wanted, kept, budget=math.inf):
             wanted &= ~nodes[at].features
 
 
-def features_of(*versions):
-    return sum(1 << bit for (_, version), bit in BITS.items() if version in versions)
+def features_of(*kinds):
+    return bits_of([feature for feature in BITS if feature[0] in kinds])
 
 
 def save(path, nodes, kept):
@@ -228,29 +277,34 @@ def save(path, nodes, kept):
         {int(kind): kind.name.lower() for kind in DueKind},
         {int(reason): reason.title for reason in Reason if reason.is_of_receipts},
         tuple(chains),
+        tuple(gate.name for gate in NEWEST_GATES),
     ).save(path)
     covered = 0
     for leaf in leaves:
         covered |= leaf.features
     print(
         f"{path.name}: {len(leaves):,} chains, {len(kept):,} blocks, {path.stat().st_size:,} bytes, cost "
-        f"{sum(node.cost for node in kept):,}; {(covered & features_of(None)).bit_count():,} of "
-        f"{features_of(None).bit_count():,} features"
+        f"{sum(node.cost for node in kept):,}; {covered.bit_count():,} of {len(BITS):,} features"
     )
 
 
 def choose(folder, nodes, ends):
     print(f"{len(nodes):,} blocks of {len(ends):,} tests")
+    note_gates(nodes)
     quick = set()
     for name, end in ends.items():
         if QUICK.search(name) and sum(node.cost for node in end.path()) <= MAX_QUICK_CHAIN_COST:
             quick.update(end.path())
-    basics = sum(1 << bit for (feature, _), bit in BITS.items() if isinstance(feature[0], str))
-    cover(nodes, features_of(NEWEST_RULES), quick, QUICK_BUDGET)
-    cover(nodes, basics & features_of(None, NEWEST_RULES), quick)
+    everything = bits_of(list(BITS))
+    cover(nodes, features_of("operation", "task", "reason", "engine"), quick)
+    cover(nodes, everything, quick, QUICK_BUDGET)
     both = quick | {node for name, end in ends.items() if LONG.search(name) for node in end.path()}
-    cover(nodes, features_of(None, NEWEST_RULES), both)
-    cover(nodes, features_of(*RULES_VERSIONS), both, OLDER_RULES_BUDGET)
+    cover(nodes, features_of("gate"), both)
+    cover(nodes, everything, both, LONG_BUDGET)
+    missed = everything
+    for node in both:
+        missed &= ~node.features
+    print(f"{missed.bit_count():,} features are in neither set")
     save(folder / "quick.xz", nodes, quick)
     save(folder / "long.xz", nodes, {each for node in both - quick for each in node.path()})
 

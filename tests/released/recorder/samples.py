@@ -1,4 +1,4 @@
-"""Write a sample of everything that users store: ``python samples.py FILE.tar.xz``, under a release.
+"""Write samples of the files that users store: ``python samples.py FILE.tar.xz``, under a release.
 
     cluster/      one validator with its index, a named cluster snapshot, the message inbox and the exceptions list
     pruned/       the same network with a pruned store and its anchor snapshot
@@ -6,7 +6,7 @@
     facts.json    identifiers and roots, as the release reported them
 
 Drafts, an outbox, key files, proofs, exports and a token lie beside them. All keys are for tests only. The samples
-hold real times and fresh keys, so no two runs give the same bytes.
+hold real times and fresh keys, so no two runs give the same bytes. ``service_samples.py`` writes the other formats.
 """
 
 # These are the module paths of the release: do not update them when modules move.
@@ -14,6 +14,7 @@ hold real times and fresh keys, so no two runs give the same bytes.
 
 import json
 import os
+import shlex
 import shutil
 import socket
 import subprocess
@@ -21,6 +22,7 @@ import sys
 import tarfile
 import tempfile
 import time
+from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
 
@@ -42,7 +44,7 @@ LEFT_OUT = ("*.log", "lock", "*-shm", "timings.bin")
 
 
 def run(words, directory="cluster", code=0):
-    done = CliRunner().invoke(app, [*words.split(), "--json"], env={"P2PLEDGER_DIRECTORY": directory})
+    done = CliRunner().invoke(app, [*shlex.split(words), "--json"], env={"P2PLEDGER_DIRECTORY": directory})
     assert done.exit_code == code, (words, done.output, done.exception)
     return json.loads(done.stdout)
 
@@ -63,7 +65,7 @@ def write_keys(facts):
     facts |= {"public_key": keypair.public_key.hex(), "passphrase": PASSPHRASE}
 
 
-def write_address_book():
+def write_address_book(facts):
     book = AddressBook(bytes(32))
     book.hear(Endpoint.of("127.0.0.2", 7400), Endpoint.of("127.0.0.1", 7400), 1_000)
     book.met(Endpoint.of("127.0.0.3", 7401), bytes(range(32)), 2_000)
@@ -130,24 +132,33 @@ def write_cluster(facts):
     assert facts["pruned"]["first_height"] > 1
 
 
-def write_institution(facts):
+def free_address():
     with socket.create_server(("127.0.0.1", 0)) as probe:
-        address = f"127.0.0.1:{probe.getsockname()[1]}"
-    run(f"node init Alpha --address {address} --region frankfurt --role depository --register CSD", "alpha")
+        return f"127.0.0.1:{probe.getsockname()[1]}"
+
+
+@contextmanager
+def running_node(directory):
+    with subprocess.Popen([sys.executable, "-m", "p2pledger", "node", "run", "-d", directory]) as node:
+        try:
+            run("node status --wait 120", directory)
+            yield
+        finally:
+            node.terminate()
+
+
+def write_institution(facts):
+    run(f"node init Alpha --address {free_address()} --region frankfurt --role depository --register CSD", "alpha")
     run("genesis draft founding.toml alpha/card.toml --name bonds --set epoch_blocks=100")
     run("genesis sign founding.toml", "alpha")
     run("genesis assemble founding.toml Alpha.signature --out network.json")
     run("node join network.json", "alpha")
     snapshot_often("alpha/nodes/Alpha")
-    with subprocess.Popen([sys.executable, "-m", "p2pledger", "node", "run", "-d", "alpha"]) as node:
-        try:
-            run("node status --wait 120", "alpha")
-            asset = "--asset DE0005140008@CSD"
-            run(f"market define {asset} --kind security --decimals 0 --issuer Alpha --name Bond", "alpha")
-            for _ in range(5):
-                run(f"market issue {asset} --target Alpha --amount 100", "alpha")
-        finally:
-            node.terminate()
+    with running_node("alpha"):
+        asset = "--asset DE0005140008@CSD"
+        run(f"market define {asset} --kind security --decimals 0 --issuer Alpha --name Bond", "alpha")
+        for _ in range(5):
+            run(f"market issue {asset} --target Alpha --amount 100", "alpha")
     run("node backup alpha.backup", "alpha")
     [facts["alpha"]] = run("verify", "alpha")["nodes"]
 
@@ -160,15 +171,13 @@ def anonymous(entry):
     return entry
 
 
-def main(target):
+def write_archive(target, *writers):
     with tempfile.TemporaryDirectory() as scratch:
         os.chdir(scratch)
         facts = {}
-        write_keys(facts)
-        write_address_book()
-        write_cluster(facts)
-        write_institution(facts)
-        for state in Path().glob("*/cluster.json"):
+        for write in writers:
+            write(facts)
+        for state in (*Path().glob("**/cluster.json"), *Path().glob("**/hold.json")):
             state.write_text(state.read_text().replace(f"{Path.cwd()}/", ""))
         Path("facts.json").write_text(json.dumps(facts, indent=2))
         with tarfile.open(target, "w:xz") as archive:
@@ -178,4 +187,4 @@ def main(target):
 
 
 if __name__ == "__main__":
-    main(Path(sys.argv[1]).resolve())
+    write_archive(Path(sys.argv[1]).resolve(), write_keys, write_address_book, write_cluster, write_institution)

@@ -10,24 +10,37 @@ kept whole, because they pin arithmetic, which branch coverage does not measure.
 import random
 from dataclasses import replace
 from itertools import product
+from unittest.mock import patch
 
 import pytest
+from block_log import log
 
 from p2pledger import core
 from p2pledger.contracts.day_counts import CONVENTIONS
 from p2pledger.contracts.terms import KINDS, Terms
-from p2pledger.ledger.elastic import PERIOD_MS, period_of
-from p2pledger.ledger.market.holdings.due import next_due_ms
+from p2pledger.ledger.market import agenda
+from p2pledger.ledger.market.features.obligations.rows import Obligation, obligation_id
+from p2pledger.ledger.market.features.orders.sums import ENCUMBRANCE_PAGE
+from p2pledger.ledger.market.features.validators.elastic import PERIOD_MS, period_of
+from p2pledger.ledger.market.holdings.due import DueKind, next_due_ms
+from p2pledger.ledger.queries import rows
+from p2pledger.ledger.report import changed_rows
 from p2pledger.ledger.rules_in_force import rules_after
+from p2pledger.ledger.tables import Table
 from p2pledger.load.trades import isin_of
-from p2pledger.primitives import changes
-from p2pledger.primitives.capacity import AttestLatency
-from p2pledger.primitives.forms import operation_name
-from p2pledger.primitives.genesis import Money
+from p2pledger.primitives.chain.activation import NEWEST_RULES, ActivateRules
+from p2pledger.primitives.chain.capacity import AttestLatency
+from p2pledger.primitives.chain.genesis import Member, Money
+from p2pledger.primitives.chain.transactions import OPERATIONS, Define, Issue, Transaction, Transfer
+from p2pledger.primitives.chain.work import COSTS, LEAST_BLOCK_WORK
+from p2pledger.primitives.market import changes
 from p2pledger.primitives.market.actions import ServiceBond
 from p2pledger.primitives.market.calendars import CloseDay
 from p2pledger.primitives.market.contracts import ExerciseContract, PublishValue, SecureContract
 from p2pledger.primitives.market.credit import LimitKind, SetLimit
+from p2pledger.primitives.market.drafts import SignDraft
+from p2pledger.primitives.market.escrow import OpenEscrow
+from p2pledger.primitives.market.faults import CancelTask, RetryTask
 from p2pledger.primitives.market.instructions import Affirm, Instruct, Leg, Origin
 from p2pledger.primitives.market.instruments import (
     Accredit,
@@ -38,7 +51,8 @@ from p2pledger.primitives.market.instruments import (
     SetStatus,
 )
 from p2pledger.primitives.market.money import Quarantine
-from p2pledger.primitives.market.netting import DeclareDefault, NettingMode
+from p2pledger.primitives.market.netting import DeclareDefault, NettingMode, SetNetting
+from p2pledger.primitives.market.obligations import SetOffObligations
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import (
     AccountKind,
@@ -51,12 +65,11 @@ from p2pledger.primitives.market.parties import (
     Tier,
 )
 from p2pledger.primitives.names import AssetKind, account_of_key, asset_id, asset_text
-from p2pledger.primitives.rules import NEWEST_RULES, RULES_VERSIONS, ActivateRules
-from p2pledger.primitives.transactions import OPERATIONS, Define, Issue, Transaction, Transfer
-from p2pledger.primitives.work import COSTS, LEAST_BLOCK_WORK
+from p2pledger.primitives.policies import Policy
+from p2pledger.primitives.schema.forms import operation_name
 from tests.core import form_values
 from tests.ledger.market.authority import by_authority, release
-from tests.ledger.market.governance.council import enact
+from tests.ledger.market.governance.council import accept, enact, propose
 from tests.ledger.market.market_world import (
     BOND,
     CASH,
@@ -70,18 +83,21 @@ from tests.ledger.market.market_world import (
     with_money,
 )
 from tests.ledger.market.netting import house
+from tests.ledger.market.test_bounded import with_pool
 from tests.ledger.market.test_contracts import agreed, forward, loan, option
+from tests.ledger.market.test_drafts import TRADE, posted
+from tests.ledger.market.test_parked_tasks import escrow, parked
 from tests.ledger.market.test_redemption import called
-from tests.ledger.market.test_servicing import market
+from tests.ledger.market.test_servicing import announced, fund, market
 from tests.ledger.market.trading import TODAY, at, calendar, dvp, matched
 from tests.ledger.market.walk import stage
-from tests.ledger.market.walk.room import KINDS as ALL_OPERATIONS
 from tests.ledger.market.walk.room import SeededDice
 from tests.ledger.market.walk.tally import Tally
 from tests.ledger.market.walk.walker import Walker
 from tests.ledger.small_market import key
 
 ALICE, BOB, ISSUER, AUDITOR = map(account, ("alice", "bob", "issuer", "auditor"))
+REGULATORS = "regulator", "court"
 PAYMENT = Transfer(ALICE, BOB, BOND, 1)
 TYPES = ("PAM", "LAM", "NAM", "ANN", "LAX", "CLM", "SWPPV", "SWAPS", "CAPFL", "FXOUT", "OPTNS", "FUTUR")
 DATES = ("2026-03-31", "2026-04-30", "2026-05-15", "2026-05-30", "2026-08-30", "2026-08-31", "2026-10-03")
@@ -331,9 +347,8 @@ def test_quick_large_operations_share_the_budget_of_a_backlog():
         world.block(world.signed(SetHolderRules(account("csdc"), BOND, most_holders=8), "csdc"))
 
 
-@pytest.mark.parametrize("rules_version", RULES_VERSIONS)
-def test_quick_a_backlog_of_settlements(rules_version):
-    world = founded(rules_version=rules_version, due_per_block=4)
+def test_quick_a_backlog_of_settlements():
+    world = founded(due_per_block=4)
     world.do(calendar(), "operator")
     for quantity in (10, 2_000, 30, 40, 900, 60, 70):
         matched(world, dvp(quantity=quantity), calendar="TARGET")
@@ -363,9 +378,12 @@ def test_quick_a_voted_fee_and_elastic_capacity():
             world.block(full, at_ms=period.time_ms + PERIOD_MS - left_ms)
 
 
-def test_quick_trades_stay_open_across_both_activations():
-    world = founded(epoch_blocks=4)
+def test_quick_trades_stay_open_across_all_activations():
+    world = founded(rules_version=1, epoch_blocks=4)
     world.do(calendar(), "operator")
+
+    def next_rules():
+        return rules_after(world._header(), world.version, world.spec)
 
     def trade_until(condition):
         while not condition():
@@ -376,10 +394,14 @@ def test_quick_trades_stay_open_across_both_activations():
     world.rules_version = 3  # Version 1 ends by a signed file, which leaves no trace in the state.
     epoch = world.spec.epoch_of(world.height + 1) + 2
     world.do(ActivateRules.approved(world.spec.network_id, 4, epoch, [key("csdc")]), "alice")
-    trade_until(lambda: rules_after(world._header(), world.version, world.spec) == 4)
+    trade_until(lambda: next_rules() == 4)
     world.rules_version = 4
     world.do(agreed(**loan(maturityDate="2026-09-03")), "alice", "bob")
+    enact(world, changes.ActivateRules(5))
+    trade_until(lambda: next_rules() == 5)
+    world.rules_version = 5
     run(world, TODAY + 3, 0)
+    run(world, TODAY + 200, 30)
 
 
 # Netting
@@ -410,10 +432,9 @@ def test_quick_cover_pays_two_creditors_at_an_uneven_price(mode, central, price)
 # The order of guards
 
 
-@pytest.mark.parametrize("rules_version", [RULES_VERSIONS[0], NEWEST_RULES])
-def test_quick_the_first_guard_names_the_refusal(rules_version):
+def test_quick_the_first_guard_names_the_refusal():
     """All guards stand in the way of a transfer. They are lifted one by one, in their order."""
-    world = with_money(founded(rules_version=rules_version))
+    world = with_money(founded())
     csdc, broker, operator = map(account, ("csdc", "broker", "operator"))
     pool, everybody = world.open("broker", "pool"), ("csdc", "broker", "pool", "issuer", "operator", "pboc", "bob")
 
@@ -434,7 +455,7 @@ def test_quick_the_first_guard_names_the_refusal(rules_version):
         RegisterAccount(pool, broker, csdc, Tier.BROKER, AccountKind.OMNIBUS),
         *(Transfer(ALICE, pool, asset, 500) for asset in (BOND, CASH)),
         *(Allocate(pool, b"", ALICE, asset, 450) for asset in (BOND, CASH)),
-        *(SetLimit(BOB, BOB, LimitKind.TRUST, asset, 1) for asset in (BOND, CASH) if rules_version == NEWEST_RULES),
+        *(SetLimit(BOB, BOB, LimitKind.TRUST, asset, 1) for asset in (BOND, CASH)),
         SetHolderRules(csdc, BOND, ("qualified",)),
         SetHolderRules(account("icbc"), CASH, ("qualified",)),
         *freezes,
@@ -469,31 +490,189 @@ def test_quick_an_inactive_bond_has_matured():
     world.refuse("inactive", Issue(BOND, BOB, 1), "issuer")
 
 
+# Parked tasks
+
+
+def fault(world, kind, time_ms):
+    """Park the tasks of a kind that are due then, by a block whose handler fails. The chain gets only its rows."""
+
+    def fail(*_):
+        raise KeyError
+
+    before, world.may_fault = world.version, True
+    with (
+        patch.object(agenda, "HANDLERS", {**agenda.HANDLERS, kind: fail}),
+        patch.object(agenda, "end_record_dates", fail),
+    ):
+        world.wait_until(time_ms)
+    world.height -= 1
+    changed = [(int(row.table), row.key, row.after) for row in changed_rows(before, world.version)]
+    log(before.root(), changed, world.version.root())
+    return [line.task for line in parked(world)]
+
+
+def test_quick_parked_tasks_are_retried_and_cancelled():
+    world = founded()
+    for _ in range(2):
+        escrow(world)
+    first, second = fault(world, DueKind.ESCROW_EXPIRY, at(TODAY, 2))
+    world.refuse("not_permitted", RetryTask(account("carol"), first), "carol")
+    world.refuse("unauthorised", CancelTask(BOB, second), "bob")
+    world.do(CancelTask(BOB, second), "bob", "alice")
+    world.do(RetryTask(account("operator"), first), "operator")
+    world.refuse("unknown_task", RetryTask(BOB, first), "bob")
+    assert world.holding("alice", BOND).locked == 10
+
+
+def test_quick_a_parked_record_date_is_retried():
+    world = market()
+    fund(world, announced(world))
+    [task] = fault(world, DueKind.RECORD_DATE, at(TODAY + 1))
+    world.do(RetryTask(ISSUER, task), "issuer")
+    run(world, TODAY + 5, 0)
+    assert world.free("alice", CASH) > 50_000
+
+
+# Obligations and drafts, whose own tests write rows or heights by hand
+
+
+def test_quick_mutual_debts_are_set_off():
+    world = founded()
+    for lender, borrower, principal in (("alice", "bob", "400"), ("bob", "alice", "300")):
+        terms = loan(notionalPrincipal=principal, maturityDate="2026-04-03", cycleAnchorDateOfInterestPayment=None)
+        world.do(agreed(lender, borrower, **terms), lender, borrower)
+    run(world, TODAY + 10, 0)
+    world.do(
+        [Transfer(account(name), ISSUER, CASH, world.free(name, CASH)) for name in ("alice", "bob")], "alice", "bob"
+    )
+    run(world, TODAY + 40, 0)
+    debts = {
+        row.debtor: obligation_id(row.debtor, row.creditor, CASH, row.cause, row.reference)
+        for _, row in world.books.rows(Obligation)
+    }
+    world.refuse("unknown_obligation", SetOffObligations(ISSUER, debts[ALICE], debts[BOB]), "issuer")
+    world.refuse("bad_obligation", SetOffObligations(ALICE, debts[ALICE], debts[ALICE]), "alice")
+    world.do(SetOffObligations(ALICE, debts[ALICE], debts[BOB]), "alice")
+    assert len(list(world.books.rows(Obligation))) == 1
+
+
+def test_quick_the_last_signature_of_a_draft_executes_it():
+    world = founded()
+    world.refuse("last_signature", SignDraft(posted(world, *TRADE), BOB), "bob")
+
+
+# Work of several pages. The release's tests shorten the pages instead.
+
+
+def do_all(world, operations, *signers):
+    for start in range(0, len(operations), 100):
+        world.do(operations[start : start + 100], *signers)
+
+
+def test_quick_holders_are_counted_and_their_shares_seized_in_pages():
+    crowd = [Member(f"customer-{number}", Policy.of(key("alice").public_key), ("investor",)) for number in range(260)]
+    world = World(replace(genesis(due_per_block=4), members=(*genesis().members, *crowd)))
+    for asset in (BOND, SHARE):
+        world.do(Define(asset, AssetKind.SECURITY, 0, ISSUER, "B"), "csdc", "issuer")
+        world.do(Issue(asset, ALICE, 1_000), "issuer")
+    customers, pool = [account(each.name) for each in crowd], with_pool(world)
+    do_all(world, [Transfer(ALICE, each, SHARE, 1) for each in customers[:130]], "alice")
+    world.do(SetHolderRules(account("csdc"), SHARE, most_holders=131), "csdc")
+    house.run(world, 0)
+    world.refuse("holder_limit", Transfer(ALICE, BOB, SHARE, 1), "alice")
+    world.do(Issue(BOND, pool, 1_000), "issuer")
+    do_all(world, [Allocate(pool, b"", each, BOND, 3 + number % 2) for number, each in enumerate(customers)], "broker")
+    world.do(by_authority(power=Power.CLAWBACK, account=pool, asset=BOND, target=ISSUER, quantity=999), *REGULATORS)
+    house.run(world, 0)
+    assert world.free("issuer", BOND) == 999
+
+
+def test_quick_assets_are_flagged_and_sums_merged_in_pages():
+    world, csdc = founded(due_per_block=4), account("csdc")
+    other, assets = (
+        world.open("alice", "other"),
+        [asset_id(isin_of(f"DE{number:09}") + "@CSDC") for number in range(130)],
+    )
+    do_all(world, [Define(each, AssetKind.SECURITY, 0, ISSUER, "B") for each in assets], "csdc", "issuer")
+    do_all(world, [SetHolderRules(csdc, each, most_holders=9) for each in assets], "csdc")
+    do_all(world, [Issue(each, other, 1) for each in assets], "issuer")
+    world.do(RegisterAccount(other, BOB, csdc, Tier.INVESTOR, AccountKind.OWN), "bob", "other", "csdc")
+    house.run(world, 0)
+    world.do(SetPermission(account("operator"), "rule", Effect.DENY, RoleNumber.ANYBODY, ALICE, (1,)), "operator")
+    world.refuse("not_permitted", PAYMENT, "alice")
+    house.run(world, 0)
+
+
+def test_quick_encumbrances_are_summed_in_pages_after_the_upgrade():
+    """Some escrows expire first, so that the second page waits in the queue."""
+    world = founded(rules_version=4, due_per_block=4)
+    expiries = [at(TODAY, 1)] * 12 + [at(TODAY + 9)] * ENCUMBRANCE_PAGE
+    escrows = [
+        OpenEscrow(ALICE, number.to_bytes(16), CASH, 1, BOB, after_height=10**6, expires_ms=expiry_ms)
+        for number, expiry_ms in enumerate(expiries)
+    ]
+    do_all(world, escrows, "alice")
+    world.do(by_authority(power=Power.FREEZE, account=BOB), *REGULATORS)
+    world.rules_version = 5
+    world.wait_until(at(TODAY, 2))
+    assert DueKind.SUM_BUCKETS in {key[8] for key, _ in rows(world.version, Table.DUE)}
+    house.run(world, 0)
+    seizure = by_authority(power=Power.CLAWBACK, account=ALICE, asset=CASH, target=ISSUER)
+    world.refuse("order_too_wide", seizure, *REGULATORS)
+
+
+def test_quick_a_cycle_gathers_its_trades_in_steps():
+    world = house.house(due_per_block=12, alice={BOND: 200}, bob={CASH: 20_000})
+    world.do([house.traded(dvp("alice", "bob", 10, 1_000)) for _ in range(20)], "sse")
+    house.run(world)
+    assert world.free("bob", BOND) == 200
+
+
+def test_quick_costly_proposals_are_enacted_in_turn():
+    world = founded()
+    height = world.height + 8
+    for name in ("carol", "dave"):
+        accept(world, propose(world, changes.ExpelMember(account(name)), height=height))
+    while world.height < height + 3:
+        world.block()
+
+
+def test_long_the_number_of_markets_is_limited():
+    world = house.house()
+    markets = [
+        (calendar(f"M{number}", by="sse"), SetNetting(house.SSE, f"M{number}", NettingMode.BOTH, (600,)))
+        for number in range(256)
+    ]
+    do_all(world, [each for pair in markets[1:] for each in pair], "sse")
+    world.refuse("bad_netting", markets[0], "sse")
+
+
 # Seeded walks
 
 
-def walk(monkeypatch, engine, rules_version, seed, steps, kinds=ALL_OPERATIONS):
-    monkeypatch.setitem(stage.RULES_VERSIONS, engine, rules_version)
+def walk(monkeypatch, engine, seed, steps, earlier_rules=0, retains=""):
+    """The stage lacks its hand-written debts and links, and its checks."""
+    monkeypatch.setitem(stage.RULES_VERSIONS, engine, NEWEST_RULES)
+    for name in ("with_debts", "with_links"):
+        monkeypatch.setattr(stage, name, lambda version, place: version)
     stage.founded.cache_clear()
-    walker = Walker.on(engine, SeededDice.of(seed), Tally())
+    walker = Walker.on(engine, SeededDice.of(seed), tally := Tally(), earlier_rules, retains=retains)
     walker.stage.checked = False
-    kinds = [kind for kind in kinds if kind.rules_version <= rules_version]
-    for step in range(steps):
-        if step % 15 == 14:
-            walker.be_careless()
-        elif step % 15 == 7:
-            walker.wait()
-        else:
-            drawn = [walker.room.transaction(walker.draw(kinds)) for _ in range(1 + step % 3)]
-            usable = [each for each in drawn if all(one.needed_rules() <= rules_version for one in each[1])]
-            walker.send(usable, walker.room.moment_of_next_block())
+    for _ in walker.steps(steps):
+        if tally.steps >= steps // 2:
+            walker.upgrade()
+        if tally.steps >= steps:
+            break
+    for days in (70, 30, 35) if retains else ():
+        walker.pause(days)
+        walker.fill()
 
 
 @pytest.mark.parametrize("seed", range(6))
 def test_a_walk(monkeypatch, seed):
-    walk(monkeypatch, stage.ENGINES[seed % 2], NEWEST_RULES, seed, 200)
+    walk(monkeypatch, stage.ENGINES[seed % 2], seed, 400)
 
 
-@pytest.mark.parametrize("seed", range(100, 102))
-def test_long_walk(monkeypatch, seed):
-    walk(monkeypatch, stage.ENGINES[seed % 2], NEWEST_RULES, seed, 200)
+@pytest.mark.parametrize(("seed", "earlier_rules", "retains"), [(100, 4, "vote"), (101, 0, "genesis")])
+def test_long_walk(monkeypatch, seed, earlier_rules, retains):
+    walk(monkeypatch, stage.ENGINES[seed % 2], seed, 400, earlier_rules, retains)

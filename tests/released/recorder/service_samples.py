@@ -1,0 +1,242 @@
+"""Write samples of the formats that came after e67925b: ``python service_samples.py FILE.tar.xz``, under a release.
+
+    crashed/      one validator after SIGKILL, whose newest blocks and votes are only in its record log
+    market/       one validator with its index, on which all the following services ran; it holds their keys
+      keepers/    a keeper's register, with notes and lodged tickets
+    gateway/      a FIX gateway with a resting order, and a fill that its client has not received
+    fix-client/   that client's store
+    rscoin/       a bank, four mintettes and two wallets in the middle of a period, with a receipt
+    lake/         a followed export, whose hold is in the node's directory
+    linked/       two linked networks with a half-earmarked trade
+    survivor/     an institution that has signed a restart, but not accepted it; the restart's files lie beside it
+    facts.json    identifiers and roots, as the release reported them
+
+An opening, a cap table and a safety stop lie beside them. All keys are for tests only.
+"""
+
+# These are the module paths of the release: do not update them when modules move.
+# isort: skip_file
+
+import signal
+import subprocess
+import sys
+import time
+from contextlib import contextmanager
+from dataclasses import replace
+from datetime import UTC, datetime
+from pathlib import Path
+
+import trio
+from samples import BOND, CASH, free_address, run, running_node, write_archive
+from typer.testing import CliRunner
+
+import p2pledger
+from p2pledger import sync
+from p2pledger.cli.app import app
+from p2pledger.cluster.consortium import MemberPlan
+from p2pledger.cluster.keyfiles import KeyFile
+from p2pledger.fix.gateway.config import load_config
+from p2pledger.fix.gateway.server import serve
+from p2pledger.fix.initiator import connect
+from p2pledger.fix.message import Message
+from p2pledger.fix.settings import Settings
+from p2pledger.fix.store import Store
+from p2pledger.rscoin.bank import Bank
+from p2pledger.rscoin.local import local_mintettes
+from p2pledger.rscoin.party import Party
+from p2pledger.rscoin.protocol import RscoinFailed
+from p2pledger.rscoin.wallet import Wallet
+from p2pledger.server.safety_stop import record_stop
+from p2pledger.server.scrubbing import FIRST_PASS_S
+
+SHARE, BASE_MONEY, COMPANY_SHARE = "CNE100000007@CSDC", "CNY@PBOC", "US0378331005@CSDC"
+CRASH = f"""
+import os, signal
+from p2pledger import sync
+from p2pledger.storage.writer import Writer
+
+Writer.transfer = lambda writer: None
+with sync.Cluster(directory="crashed", processes=False) as cluster:
+    for amount in (1, 20, 300):
+        outcome = cluster.ledger().transfer("broker-1", "broker-2", "{BOND}", amount).check()
+    print(outcome.height, flush=True)
+    os.kill(os.getpid(), signal.SIGKILL)
+"""
+"""A node whose transfers from the record log to the databases never get their turn."""
+
+
+def market(words, code=0):
+    return run(words, "market", code)
+
+
+def plainly(words, directory="market"):
+    """Run a command that has no ``--json``."""
+    done = CliRunner().invoke(app, words.split(), env={"P2PLEDGER_DIRECTORY": directory})
+    assert done.exit_code == 0, (words, done.output, done.exception)
+
+
+def write_crashed_node(facts):
+    run("cluster up --detach --no-explorer -n 1 --seed 7", "crashed")
+    run("cluster down", "crashed")
+    [before] = run("verify", "crashed")["nodes"]
+    done = subprocess.run([sys.executable, "-c", CRASH], stdout=subprocess.PIPE, check=False)
+    assert done.returncode == -signal.SIGKILL
+    [facts["crashed"]] = run("verify", "crashed")["nodes"]
+    facts["height_before_crash"] = before["height"]
+    assert facts["crashed"]["height"] >= int(done.stdout) > before["height"]
+
+
+async def trade_by_fix(facts):
+    config = replace(load_config(Path("gateway/gateway.toml")), tls=None)
+    password = await trio.Path("gateway/client.password").read_text()
+    settings = Settings("FIX.4.4", "BROKER1", "SSE", password=password.strip())
+    order = {11: "ORDER-1", 55: "SMPL", 54: 1, 38: 100, 40: 2, 44: "19.95", 59: 1, 60: datetime.now(UTC)}
+    async with trio.open_nursery() as nursery:
+        port = await nursery.start(serve, config)
+        with Store(Path("fix-client")) as store:
+            async with connect("127.0.0.1", port, settings, store=store) as client:
+                client.send(Message("D", order))
+                facts["fix_order"] = (await client.receive()).get(37)
+        await trio.to_thread.run_sync(market, "book sell broker-2 SMPL 30 --price 19.95")
+        await trio.sleep(3)  # The gateway stores the fill.
+        nursery.cancel_scope.cancel()
+
+
+def write_gateway(facts):
+    market(f"market venue enable --by CSDC --asset {SHARE} --venue SSE --on on")
+    market("market venue authorise --account broker-1 --venue SSE --on on")
+    market(f"book set --venue SSE --symbol SMPL --security {SHARE} --money {CASH} --tick 0.01 --lot 1")
+    plainly("fix init gateway --as SSE --client BROKER1 --account broker-1 --port 0")
+    file = Path("gateway/gateway.toml")
+    file.write_text(file.read_text().replace(str(Path.cwd()), ".."))  # It has to work wherever it is unpacked.
+    trio.run(trade_by_fix, facts)
+
+
+@contextmanager
+def keeper(name):
+    command = [sys.executable, "-m", "p2pledger", "confidential", "serve", name, "-d", "market"]
+    with subprocess.Popen(command, stdout=subprocess.PIPE) as process:
+        try:
+            assert b"service" in process.stdout.readline()
+            yield
+        finally:
+            process.terminate()
+
+
+def write_keeper(facts):
+    market(f"confidential enable {BOND} CSRC")
+    with keeper("CSDC"):
+        market(f"confidential enter broker-1 {BOND} 500")
+        for receiver in ("broker-2", "broker-3"):
+            plainly(f"confidential lodge {receiver} {BOND}")
+        paid = market(f"tx transfer broker-1 broker-2 {BOND} 20 --confidential --once C-1")
+        facts["confidential"] = paid["transactions"][-1]["id"]
+        market(f"confidential open {facts['confidential']} --as CSRC --out transfer.opening")
+
+
+async def pay_with_notes(facts):
+    async with p2pledger.connect("market") as ledger:
+        names = ("PBOC", "broker-1", "broker-2")
+        keys = {who: KeyFile.load(f"market/keys/{who}.json").keypair for who in names}
+        central, *holders = [await Party.of(ledger, who, BASE_MONEY, keys[who]) for who in names]
+        bank = Bank(central, "rscoin/bank")
+        payer, payee = (
+            Wallet(each, f"rscoin/{who}", timeout_s=2) for who, each in zip(names[1:], holders, strict=True)
+        )
+        with local_mintettes(Path("rscoin"), central.scheme_id, central.keypair.public_key) as mintettes:
+            assert not await bank.open(await mintettes.start(0, 1, 2, 3))
+            await payer.issue("500")
+            await bank.close()
+            await payer.redeem("40")
+            await bank.close()
+            paid = await payer.pay("broker-2", "12.50", once="invoice-1")
+            await trio.Path("rscoin/invoice-1.receipt").write_bytes(paid.receipt)
+            await payee.receive(paid.receipt)
+            mintettes.kill(2)
+            mintettes.kill(3)
+            try:
+                await payer.pay("broker-2", "7", once="invoice-2")
+            except RscoinFailed as error:
+                facts["rscoin"] = {"invoice-1": paid.id, "invoice-2": error.code}
+
+
+def write_rscoin(facts):
+    market(f"asset define --asset {BASE_MONEY} --kind money --decimals 2 --issuer PBOC --name Yuan")
+    market(f"money authorise --central-bank PBOC --asset {BASE_MONEY} --kind base")
+    market(f"asset issue --asset {BASE_MONEY} --target broker-1 --amount 1000")
+    Path("rscoin").mkdir()
+    trio.run(pay_with_notes, facts)
+
+
+def write_cap_table(facts):
+    market(f"asset define --asset {COMPANY_SHARE} --kind security --decimals 0 --issuer broker-3 --name Acme")
+    market(f"captable class --asset {COMPANY_SHARE} --name Common --prefix CS --authorised 10000")
+    market(f"asset issue --asset {COMPANY_SHARE} --target broker-1 --amount 700")
+    market("captable export broker-3 cap-table.zip")
+
+
+def write_market(facts):
+    members = (
+        MemberPlan("PBOC", ("central_bank",), "PBOC"),
+        MemberPlan("SSE", ("venue",)),
+        MemberPlan("CSRC", ("regulator",)),
+    )
+    with sync.Cluster(["CSDC"], seed=7, brokers=3, members=members, directory="market", index=True):
+        pass
+    market("cluster up --detach --no-explorer")
+    began_s = time.monotonic()
+    try:
+        for write in (write_gateway, write_keeper, write_rscoin, write_cap_table):
+            write(facts)
+        plainly("report export all --follow --once --out lake")
+        while not list(Path("market/nodes").glob("*/scrub.json")):
+            assert time.monotonic() < began_s + 10 * FIRST_PASS_S
+            time.sleep(1)
+    finally:
+        market("cluster down")
+    [facts["market"]] = market("verify")["nodes"]
+
+
+def write_linked_networks(facts):
+    run("link up -d linked --detach --no-explorer -n 1 --seed 7", "linked")
+    try:
+        legs = f"'securities: broker-1 -> broker-2 50 {BOND}' 'cash: broker-2 -> broker-1 5012.50 {CASH}'"
+        facts["trade"] = run(f"link terms bond.terms {legs}", "linked")["trade"]
+        run("link earmark bond.terms --by broker-1", "linked")
+        facts["cash_hash"] = run("link describe cash.description", "linked/cash")["genesis_hash"]
+    finally:
+        plainly("link down -d linked", "linked")
+    for name in ("securities", "cash"):
+        [facts[f"linked/{name}"]] = run("verify", f"linked/{name}")["nodes"]
+
+
+def write_restart(facts):
+    def survivor(words):
+        return run(words, "survivor")
+
+    survivor(f"node init Alpha --address {free_address()} --role depository --register CSD")
+    survivor("genesis draft founding.toml survivor/card.toml --name bonds")
+    survivor("genesis sign founding.toml")
+    survivor("genesis assemble founding.toml Alpha.signature --out network.json")
+    survivor("node join network.json")
+    with running_node("survivor"):
+        survivor("asset define --asset DE0005140008@CSD --kind security --decimals 0 --issuer Alpha --name Bond")
+    survivor("network restart report Alpha.report --yes")
+    proposed = survivor("network restart propose draft.restart Alpha.report --validator survivor/card.toml")
+    facts["restart_hash"] = proposed["genesis_hash"]
+    survivor(f"network restart sign draft.restart --genesis-hash {facts['restart_hash']}")
+    survivor("network restart assemble draft.restart Alpha.approval --out signed.restart")
+    Path("restarted.genesis").write_bytes(Path("survivor/genesis.bin").read_bytes())
+    survivor(
+        f"network restart accept signed.restart --genesis-hash {facts['restart_hash']} --genesis restarted.genesis"
+    )
+
+
+def write_safety_stop(facts):
+    Path("stopped").mkdir()
+    record_stop(Path("stopped"), "finality_violated", "two final blocks at height 7")
+
+
+if __name__ == "__main__":
+    writers = write_crashed_node, write_market, write_linked_networks, write_restart, write_safety_stop
+    write_archive(Path(sys.argv[1]).resolve(), *writers)
