@@ -118,14 +118,15 @@ async def test_a_halted_network_continues_with_this_release_and_upgrades_its_rul
         assert (await ledger.holdings("broker-1"))[CASH] == 10_000_000 - 1_000
         assert (await rules_standing(Remote(folder))).in_force == 4
 
-        (tmp_path / "rules.toml").write_text(
-            f'title = "New rules"\n[[change]]\ndo = "activate_rules"\nversion = {NEWEST_RULES}\n'
-        )
-        await run("proposal", "make", tmp_path / "rules.toml", "--by", "CCDC")
-        for member in cluster.nodes[:3]:
-            await run("proposal", "vote", 1, "yes", "--by", member)
-        await run("proposal", "show", 1, "--wait")
-        assert json.loads(await run("rules", "show", "--json"))["in_force"] == NEWEST_RULES
+        for number, version in enumerate(range(5, NEWEST_RULES + 1), 1):  # A vote activates only the next version.
+            (tmp_path / "rules.toml").write_text(
+                f'title = "New rules"\n[[change]]\ndo = "activate_rules"\nversion = {version}\n'
+            )
+            await run("proposal", "make", tmp_path / "rules.toml", "--by", "CCDC")
+            for member in cluster.nodes[:3]:
+                await run("proposal", "vote", number, "yes", "--by", member)
+            await run("proposal", "show", number, "--wait")
+            assert json.loads(await run("rules", "show", "--json"))["in_force"] == version
 
         [task] = (await ledger.client.tasks(cluster.consortium.account("broker-1"))).statement.lines
         assert task.what == "end_contract"

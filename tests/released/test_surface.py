@@ -43,7 +43,7 @@ def test_what_a_release_says_of_itself_is_true_here(commit: str) -> None:
     )
     # These defaults mean "the newest rules version", whichever that is.
     newest = f"was {NEWEST_RULES_OF[commit]} where it is left out, and is {NEWEST_RULES}"
-    moving = (f"Consortium.make(): rules {newest}", f"check_transactions(): rules_version {newest}")
+    moving = (f"Consortium.make(): rules {newest}", f"(): rules_version {newest}")
     found = [fault for fault in surface.faults(json.loads(told.stdout)) if not fault.endswith(moving)]
     # This default means "all later tables". One that a release did not have counts only while it has rows.
     found = [fault for fault in found if "securities_root(): later was" not in fault]

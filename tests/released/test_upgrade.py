@@ -135,7 +135,7 @@ class Gateway:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("commit", [commit for commit in RELEASED if NEWEST_RULES_OF[commit] < NEWEST_RULES])
+@pytest.mark.parametrize("commit", RELEASED)
 async def test_a_network_is_upgraded_node_by_node_while_trades_settle(
     commit: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -33,13 +33,15 @@ def rules_check(directory: Path | None) -> dict[str, Any] | None:
     advice = ""
     if missing:
         how = (
-            "have the members accept a proposal with the change activate_rules ('p2pledger network proposal')"
+            "have the members accept a proposal with the change activate_rules for each later version "
+            "('p2pledger network proposal')"
             if Gate.VOTED_PARAMETERS.applies(version)
             else "activate each later version with 'p2pledger network rules propose'"
         )
+        risk = "" if Gate.FAULTS_ARE_CONTAINED.applies(version) else "a fault in one rule can stop every node, and "
         advice = "\n".join(
             [
-                f"Under version {version} a fault in one rule can stop every node, and known wrong results remain.",
+                f"Under version {version} {risk}known wrong results remain.",
                 f"    Version {NEWEST_RULES} corrects or adds:",
                 *(f"    - {sentence}" for sentence in missing),
                 "    Install this release on every node before the activated version begins."

@@ -8,6 +8,7 @@ import pytest
 from p2pledger import sync
 from p2pledger.client.api.names import node_names
 from p2pledger.engine.directory.config import ServerConfig
+from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import account_named, account_of_key
 from p2pledger.primitives.notation.operations import Names, operation_of
@@ -75,7 +76,7 @@ def test_a_card_is_applied_or_refused(market: Market, network, options, changes,
 def test_a_register_does_not_spoil_the_admission_under_older_rules(market: Market) -> None:
     market.init("A", "--role", "depository")
     market.draft(["A"], "--set", "voted_powers=0")
-    market.founding.write_text(market.founding.read_text().replace("rules = 5", "rules = 4"))
+    market.founding.write_text(market.founding.read_text().replace(f"rules = {NEWEST_RULES}", "rules = 4"))
     assert p2pledger("genesis", "assemble", market.founding, market.sign("A"), "--out", market.network).code == 0
     assert "needs rules version 5" in joined(market, "--kind", "client", "--role", "bank", "--register", "LATE").talk
     assert (asked(market), asked(market, "registers.toml")) == (["admit_member"], ["open_register"])
