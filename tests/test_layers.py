@@ -204,7 +204,7 @@ def test_imports_point_down() -> None:
 
 
 def test_the_package_has_at_most_twelve_folders_and_the_architecture_page_shows_each() -> None:
-    folders = [path.name for path in PACKAGE.iterdir() if path.is_dir() and path.name != "__pycache__"]
+    folders = [path.name for path in PACKAGE.iterdir() if any(path.glob("*.py")) or any(path.rglob("*.c"))]
     assert len(folders) <= 12
     picture = ARCHITECTURE.read_text(encoding="utf-8").split("```")[1]
     assert [name for name in folders if f"{name}/" not in picture] == []

@@ -108,14 +108,20 @@ def test_what_never_was_there_is_missed_as_before() -> None:
 
 
 DOCUMENTED = {
+    "api.client": "Client",
+    "api.drafts": "Draft",
+    "api.events": "Event",
+    "api.ledger": "Ledger",
     "api.program_results": "Failure Program ProgramFailed ProgramOutcome Run Simulation TracedLine Verification",
     "bench.predict.placement": "in_regions",
     "bench.predict.prediction": "predict",
+    "bench.results": "Results",
     "bench.tune": "Settings tune",
     "data.follow": "Reached Waiting Written follow",
     "fix.initiator": "connect",
     "fix.message": "Message",
     "fix.settings": "Settings",
+    "fix.store": "Store",
     "importing": "Break Counts Format Problem Report import_market import_market_sync read_rows write_sample",
     "load.trades": "Trade",
     "network.topology": "Topology",
@@ -126,7 +132,7 @@ DOCUMENTED = {
     "rscoin.wallet": "Wallet",
     "server.tracing": "read_trace",
 }
-"""The old paths that the manual of a release showed."""
+"""The old paths that the manual of a release showed, and those of the main types in their signatures."""
 
 
 @pytest.mark.slow

@@ -21,6 +21,7 @@ import pytest
 import typer
 
 import p2pledger
+from p2pledger._moved import present_path
 from p2pledger.cli.app import app
 from p2pledger.cli.layout import entries_below, former_spellings
 from p2pledger.cli.output import ExitCode
@@ -252,7 +253,8 @@ trio.run(main)
 
 ## Public API
 
-Every name that a release has exported, from any module, stays importable under the same path. A module that is added
+Every name that a release has exported, from any module, stays importable under the same path. If the module has
+moved, its present path is public too. A module that is added
 later is internal unless this page documents it: it has no `__all__`, and any release may change or remove it.
 
 `from p2pledger import NAME` gives each of these names:
@@ -445,7 +447,7 @@ def test_the_page_of_python_is_what_the_docstrings_say(rewrite: bool) -> None:
 
 
 def test_a_new_module_is_internal_unless_the_reference_documents_it() -> None:
-    unreleased = set(PUBLIC_MODULES) - surface.RELEASED_MODULES
+    unreleased = set(PUBLIC_MODULES) - set(map(present_path, surface.RELEASED_MODULES))
     assert set(surface.added_exports()) == unreleased, "remove its __all__, or add it to PUBLIC_MODULES"
 
 

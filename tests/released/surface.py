@@ -63,8 +63,13 @@ def present_modules() -> list[str]:
 
 
 def moved_modules() -> Mapping[str, str]:
-    """Old path -> present path. The first release has no such table."""
-    return getattr(getattr(import_module(PACKAGE), "_moved", None), "MODULES", {})
+    """Old path -> present path. The first release has no such table, and the next two list each module."""
+    moved = getattr(import_module(PACKAGE), "_moved", None)
+    if not hasattr(moved, "present_path"):
+        return getattr(moved, "MODULES", {})
+    present = set(present_modules())
+    homes = {old: moved.present_path(old) for old in {*RELEASED_MODULES, *moved.MODULES}}
+    return {old: home for old, home in homes.items() if home != old and home in present}
 
 
 def promised(record: Description) -> Description:

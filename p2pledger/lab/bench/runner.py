@@ -18,7 +18,7 @@ from p2pledger.primitives.errors import P2PLedgerError
 __all__ = ["fresh_run"]
 
 _END_WITHIN_S: Final = 30.0
-_WORKER: Final = (sys.executable, "-m", "p2pledger.lab.bench.worker")
+_WORKER: Final = (sys.executable, "-m", "p2pledger.bench.worker")
 
 
 def fresh_run(
@@ -36,7 +36,7 @@ def fresh_run(
     ``stop_within_s`` later. ``command`` is the program that is given the plan on its input.
     """
     if command is _WORKER:  # Its options depend on the working folder of this moment.
-        command = module_command(_WORKER[-1])
+        command = module_command("p2pledger.lab.bench.worker")
     process = subprocess.Popen(
         list(command), stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, start_new_session=True
     )

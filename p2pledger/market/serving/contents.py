@@ -13,8 +13,6 @@ from p2pledger.primitives.chain.transactions import SignedTransaction
 from p2pledger.primitives.market.escrow import FulfilEscrow
 from p2pledger.primitives.schema.forms import Account, AssetName, Form, ListOf, Operation, Record
 
-__all__ = ["concerns", "named_together"]
-
 
 def concerns(reader: Reader, data: bytes) -> bool:
     """Whether one has signed a transaction, needs its secret, or may read some operation of it and all its fees."""

@@ -30,8 +30,6 @@ from p2pledger.primitives.market.programs import gas_limit_of
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.responses import queries as answers
 
-__all__ = ["HEAVY", "KINDS", "OF_ANY_STATE", "OWN_KINDS", "State", "answer_about", "effort", "prepare"]
-
 _PAGE: Final = 1_000
 _MAX_VIEW_ARGUMENTS: Final = 16
 _ROW_US: Final = 15

@@ -37,8 +37,6 @@ from p2pledger.primitives.market.rscoin import RSCOIN_OPERATIONS
 from p2pledger.primitives.market.trading import TRADING_OPERATIONS
 from p2pledger.primitives.schema.forms import Operation
 
-__all__ = ["MARKET_OPERATIONS"]
-
 MARKET_OPERATIONS: Final[tuple[type[Operation], ...]] = (
     # Governance, from 18.
     *GOVERNANCE_OPERATIONS,

@@ -1,0 +1,1 @@
+from p2pledger.client.api.client import *

@@ -1,0 +1,1 @@
+from p2pledger.lab.bench.results import *

@@ -1,0 +1,1 @@
+from p2pledger.services.fix.store import *
