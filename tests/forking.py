@@ -28,7 +28,7 @@ REPOSITORY = Path(__file__).resolve().parent.parent
 POPEN = subprocess.Popen
 _MODULES = [
     f"p2pledger{each}"
-    for each in ("", ".engine.server", ".market.index", ".services.web", ".services.rscoin", ".lab.bench.worker")
+    for each in ("", ".server", ".market.index", ".services.web", ".services.rscoin", ".lab.bench.worker")
 ]
 _PRELOADED = (
     "p2pledger.cli.operating.node",

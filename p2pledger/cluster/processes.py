@@ -36,7 +36,7 @@ class NodeProcess(Node):
         return self._process is not None and not self.is_running
 
     async def _launch(self, reports: int, orders: int) -> None:
-        command = module_command("p2pledger.engine.server", str(self.directory))
+        command = module_command("p2pledger.server", str(self.directory))  # The same command in every release.
         with self.output.open("ab") as output:
             self._process = await trio.lowlevel.open_process(
                 [*command, "--ready-fd", str(reports), "--control-fd", str(orders)],

@@ -15,8 +15,8 @@ CASH = "CNY@ICBC"
 INJECTION = """
 import os, sys
 
-if "p2pledger.engine.server" in sys.orig_argv:
-    directory = sys.orig_argv[sys.orig_argv.index("p2pledger.engine.server") + 1]
+if "p2pledger.server" in sys.orig_argv:
+    directory = sys.orig_argv[sys.orig_argv.index("p2pledger.server") + 1]
     os.environ["P2PLEDGER_CORE"] = os.path.basename(directory).split("-")[0]
 
     from p2pledger.market import agenda

@@ -56,7 +56,7 @@ def test_the_next_release_promises_released_paths_and_no_internal_modules() -> N
     public = set(surface.public_modules())
     assert public == surface.RELEASED_MODULES | set(surface.added_exports())
     assert {"p2pledger.cli.walk", "p2pledger.verification.walk", "p2pledger.ocf"} <= public
-    assert not public & {"p2pledger.ocf.package", "p2pledger.rscoin.purse"}
+    assert not public & {"p2pledger.services.ocf.package", "p2pledger.services.rscoin.purse"}
     record = {"modules": {"p2pledger.cli": {}, "p2pledger.verification": {}, "p2pledger.books": {"Book": {}}}}
     assert list(surface.promised(record)["modules"]) == ["p2pledger.cli", "p2pledger.books"]
 

@@ -1,4 +1,4 @@
-"""``python -m p2pledger.engine.server DIRECTORY``: one node as a process (``process.py``)."""
+"""``python -m p2pledger.server DIRECTORY``: one node as a process (``process.py``)."""
 
 import gc
 import sys

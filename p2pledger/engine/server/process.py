@@ -1,4 +1,4 @@
-"""``python -m p2pledger.engine.server DIRECTORY [--ready-fd N] [--control-fd M] [--index]``: one node as a process.
+"""``python -m p2pledger.server DIRECTORY [--ready-fd N] [--control-fd M] [--index]``: one node as a process.
 
 What it tells on the ready descriptor, and takes on the control descriptor: ``control_pipe.py``.
 
@@ -85,7 +85,7 @@ def _ask_for_death_signal() -> None:
 
 def main(arguments: Sequence[str] | None = None) -> int:
     """Run a node; its exit code."""
-    parser = argparse.ArgumentParser(prog="python -m p2pledger.engine.server", description="Run one node.")
+    parser = argparse.ArgumentParser(prog="python -m p2pledger.server", description="Run one node.")
     parser.add_argument("directory", type=Path, help="the node's directory")
     parser.add_argument("--ready-fd", type=int, help="a descriptor to report to, one JSON object a line")
     parser.add_argument("--control-fd", type=int, help="a descriptor to read commands from; closing it stops the node")

@@ -9,9 +9,7 @@ from p2pledger.engine.server.children import module_command
 def test_a_child_does_not_import_from_the_working_folder(tmp_path, monkeypatch, new_interpreters):
     (tmp_path / "argparse.py").write_text("raise SystemExit('the file of the user ran')")
     monkeypatch.chdir(tmp_path)
-    done = subprocess.run(
-        module_command("p2pledger.engine.server", "--help"), capture_output=True, text=True, check=False
-    )
+    done = subprocess.run(module_command("p2pledger.server", "--help"), capture_output=True, text=True, check=False)
     assert (done.returncode, done.stderr) == (0, "")
 
 

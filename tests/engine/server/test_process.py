@@ -34,7 +34,7 @@ from tests.engine.server.small_node import (
 
 pytestmark = pytest.mark.slow
 
-COMMAND = [sys.executable, "-W", "error", "-m", "p2pledger.engine.server"]
+COMMAND = [sys.executable, "-W", "error", "-m", "p2pledger.server"]
 
 
 class Process:

@@ -229,7 +229,7 @@ def test_a_released_program_refuses_a_crashed_directory_and_opens_a_stopped_one(
     store.close()
     script = f"""
 import pathlib
-from p2pledger.engine.storage.store import Store
+from p2pledger.storage.store import Store
 for name in ("node", "crashed"):
     with Store.open(pathlib.Path(name), network_id={NETWORK}, node_key={NODE}, name="old", fresh=False) as store:
         print(store.load().vote_count, store.may_vote, list(store.verify()))

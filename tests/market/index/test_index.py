@@ -145,7 +145,7 @@ async def test_an_index_that_is_killed_or_damaged_is_there_again(tmp_path: Path)
 def indexes_of(directory: Path) -> list[int]:
     """The processes that this one has started for a node, and that have not ended."""
     found = [int(pid) for path in Path("/proc/self/task").glob("*/children") for pid in path.read_text().split()]
-    return [pid for pid in found if f"server.index\0{directory}" in Path(f"/proc/{pid}/cmdline").read_text()]
+    return [pid for pid in found if f"market.index\0{directory}" in Path(f"/proc/{pid}/cmdline").read_text()]
 
 
 async def test_a_node_without_one_says_what_to_do(tmp_path: Path) -> None:
