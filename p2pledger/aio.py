@@ -128,7 +128,8 @@ class Ledger(AwaitedLedger, _Awaited[api.Ledger]):
 class Cluster(AwaitedCluster, _Awaited["local.Cluster"]):
     """``p2pledger.Cluster`` for ``async with`` in asyncio, with the same arguments."""
 
-    blocking: sync.Blocking[local.Cluster]
+    if TYPE_CHECKING:
+        blocking: sync.Blocking[local.Cluster]
     _whole: sync.Cluster
 
     if not TYPE_CHECKING:  # Type checkers see the precise signature in the base class.

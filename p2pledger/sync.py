@@ -196,9 +196,10 @@ def like_cluster(kind: type[_T]) -> type[_T]:
 class Cluster(BlockingCluster, Blocking["local.Cluster"]):
     """``p2pledger.Cluster`` for ``with``, with the same arguments; any thread may use it."""
 
-    _wanted: Callable[[], local.Cluster]
+    if TYPE_CHECKING:
+        _wanted: Callable[[], local.Cluster]
 
-    if not TYPE_CHECKING:  # Type checkers see the precise signature in the base class.
+    else:  # Type checkers see the precise signature in the base class.
 
         def __init__(self, *arguments: Any, **named: Any) -> None:
             from p2pledger.cluster import local
@@ -263,7 +264,8 @@ connect = _opens(connecting.connect)
 class LinkedLedgers(BlockingLinkedLedgers, Blocking["linked.LinkedLedgers"]):
     """``p2pledger.LinkedLedgers`` for any thread."""
 
-    inner: linked.LinkedLedgers
+    if TYPE_CHECKING:
+        inner: linked.LinkedLedgers
 
     def __getitem__(self, name: str) -> Ledger:
         return Ledger(self.portal, self.inner[name])
@@ -282,7 +284,8 @@ class LinkedClusters(Blocking["clusters.LinkedClusters"]):
     ``ledgers`` are the connections, and ``clusters`` has both networks by name.
     """
 
-    inner: clusters.LinkedClusters
+    if TYPE_CHECKING:
+        inner: clusters.LinkedClusters
 
     def __init__(self, **options: Any) -> None:
         from p2pledger.services.relay import clusters

@@ -182,8 +182,9 @@ print(errors)
     assert output_of(script) == "[]"
 
 
-def test_an_old_package_gives_its_data_files() -> None:
-    script = "import pkgutil; print(pkgutil.get_data('p2pledger.data', 'rules.toml') is not None)"
+@pytest.mark.parametrize(("package", "file"), [("data", "rules.toml"), ("scenarios", "exchange_day.toml")])
+def test_an_old_package_gives_its_data_files(package: str, file: str) -> None:
+    script = f"import pkgutil; print(pkgutil.get_data('p2pledger.{package}', '{file}') is not None)"
     assert output_of(script) == "True"
 
 

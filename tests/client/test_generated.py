@@ -67,3 +67,8 @@ def test_the_annotations_of_public_methods_can_be_evaluated(kind):
     for name, method in inspect.getmembers(kind, inspect.isfunction):
         if name in ("at", "book_bars", "book_trades", "settled", "events", "executions"):
             assert "return" in get_type_hints(method)
+
+
+@pytest.mark.parametrize("kind", [sync.Cluster, sync.LinkedClusters, sync.LinkedLedgers, aio.Cluster], ids=str)
+def test_the_annotations_of_wrappers_can_be_evaluated(kind):
+    assert get_type_hints(kind)

@@ -8,6 +8,7 @@ import pytest
 from p2pledger import Cluster
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.node.skipped_time import MAX_BLOCKS, SkippedTime
+from p2pledger.market.application import MARKET
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.primitives.text.dates import DAY_MS, day_text
 from tests.market.market_world import founded
@@ -22,7 +23,7 @@ def stop_ms(tasks, height=7):
     for time_ms, kind in tasks:
         schedule(books, time_ms, kind, bytes(32))
     books.post(branch)
-    return SkippedTime(1_000, 2 * DAY_MS, height=7).block_time_ms(branch, height, 0)
+    return SkippedTime(1_000, 2 * DAY_MS, height=7).block_time_ms(MARKET, branch, height, 0)
 
 
 def test_blocks_are_dated_within_the_period_and_their_number_is_bounded():

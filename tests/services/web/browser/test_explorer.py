@@ -5,6 +5,7 @@ import re
 import pytest
 from selenium.webdriver.common.keys import Keys
 
+from p2pledger.market.catalogue import FEATURES
 from p2pledger.services.web.app import STATIC
 from p2pledger.sync import Cluster
 from tests.services.web.browser.conftest import Page
@@ -197,6 +198,7 @@ def test_every_page_shows_and_fits(
     queries = [*PAGES, *(f"?{kind}={identifier}" for kind, identifier in objects.items())]
     names = [re.split("[=&]", query[1:])[0] or "overview" for query in queries]
     pages = set(re.findall(r'^  (\w+): "\w+",$', (STATIC / "app.js").read_text(), re.MULTILINE))
+    pages.update(name for feature in FEATURES if feature.explorer for name in feature.explorer.pages)
     # This market retires nothing, and has no company or program: other files test those pages.
     assert {*names, "record", "company", "offering", "reorganisation", "sale", "vote", "program", "programs"} == pages
     page.resize(width, 700)
