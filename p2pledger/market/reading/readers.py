@@ -321,6 +321,7 @@ QUERIES: Final[Mapping[str, Tells]] = MappingProxyType(
         "turns": Tells.PUBLIC,
         "snapshot": Tells.ALL,
         "view": Tells.OWN,  # as each view declares
+        "several": Tells.OWN,  # as each of its queries
     }
 )
 """Kind of a query -> to whom it is answered."""

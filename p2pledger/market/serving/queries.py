@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from functools import partial
-from typing import Final, Protocol
+from typing import Final, NamedTuple, Protocol
 
 from p2pledger.engine.application import Effort, FinalState, NoAnswer
 from p2pledger.engine.ledger import queries as ledger
@@ -23,7 +23,7 @@ from p2pledger.market.overview import views
 from p2pledger.market.reading.readers import Reader
 from p2pledger.primitives.chain.messages import Answer, Query
 from p2pledger.primitives.chain.transactions import SignedTransaction
-from p2pledger.primitives.codec import U64_MAX, Fields
+from p2pledger.primitives.codec import U64_MAX, Fields, encode
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.keys import verify
 from p2pledger.primitives.market.programs import gas_limit_of
@@ -32,7 +32,9 @@ from p2pledger.primitives.responses import queries as answers
 
 _PAGE: Final = 1_000
 _MAX_VIEW_ARGUMENTS: Final = 16
+_MAX_SEVERAL_BYTES: Final = 262_144
 _ROW_US: Final = 15
+_SMALL_QUERY_US: Final = 50
 _VIEW_US: Final = 500
 _PROGRAM_US: Final = 30_000
 """About the time of a transaction's gas in the slowest program."""
@@ -65,6 +67,13 @@ class State(Protocol):
     def final_version(self) -> Readable: ...
 
 
+class _Fixed(NamedTuple):
+    """A state that stays the same while a worker reads it."""
+
+    final_height: int
+    final_version: Readable
+
+
 def effort(query: Query, state: FinalState) -> Effort:
     """Return where a node computes the answer. A full call of pre-trade checks costs less than a worker would."""
     if _runs_programs(query, state):
@@ -85,6 +94,8 @@ def prepare(query: Query, state: FinalState, reader: Reader) -> tuple[Callable[[
     if query.kind == "view":
         cost_us = _PROGRAM_US if _runs_programs(query, state) else _VIEW_US + sum(map(version.count, _READ_BY_VIEWS))
         return _view(state, Fields(query.arguments, what="query view", count=2), reader), cost_us
+    if query.kind == "several":
+        return _several(state, query, reader)
     if query.arguments:
         raise NoAnswer("bad_arguments", f"query {query.kind} has no arguments")
     rows = sum(map(version.count, (Table.HOLDINGS, Table.LOCKS, Table.ENCUMBRANCES, Table.ASSETS)))
@@ -172,6 +183,39 @@ def _view(state: FinalState, fields: Fields, reader: Reader) -> Callable[[], ans
         height, state.final_block.header.time_ms, Chainspec.of(state.genesis), state.next_rules_version
     )
     return lambda: answers.ViewAnswer(height, root, views.view(version, place, reader.key, name, arguments, reader))
+
+
+def _several(state: FinalState, query: Query, reader: Reader) -> tuple[Callable[[], answers.SeveralAnswer], int]:
+    """Only small queries may share a request, so that it costs no more than one view can."""
+    if len(query.arguments) > answers.MAX_SEVERAL or len(encode(query.arguments)) > _MAX_SEVERAL_BYTES:
+        raise NoAnswer("bad_arguments", f"several takes {answers.MAX_SEVERAL} queries of {_MAX_SEVERAL_BYTES} bytes")
+    height, cost_us = state.final_height, 0
+    fixed = _Fixed(height, state.final_version)
+    parts: list[Callable[[], answers.Reply]] = []
+    for asked in query.arguments:
+        match asked:
+            case ("party", (_,) as arguments) | ("rows", (_, _, 1) as arguments):
+                parts.append(partial(_about, fixed, Query(0, str(asked[0]), tuple(arguments)), reader))
+                cost_us += _SMALL_QUERY_US
+            case ("view", (name, _) as arguments) if name in answers.SMALL_VIEWS:
+                parts.append(_view(state, Fields(arguments, what="query view", count=2), reader))
+                cost_us += _VIEW_US + len(encode(arguments))
+            case _:
+                known = ", ".join(answers.SMALL_VIEWS)
+                raise NoAnswer("bad_arguments", f"several takes party, rows with a limit of 1, and the views {known}")
+
+    def run() -> answers.SeveralAnswer:
+        found: list[bytes] = []
+        size_bytes = 0
+        for part in parts:
+            answer = answered(query, part)
+            data = encode((answer.code, answer.result))
+            if (size_bytes := size_bytes + len(data)) > _MAX_SEVERAL_BYTES:
+                break
+            found.append(data)
+        return answers.SeveralAnswer(height, tuple(found))
+
+    return run, cost_us
 
 
 def _runs_programs(query: Query, final: FinalState) -> bool:
@@ -262,9 +306,9 @@ _OF_STATES: Final[dict[str, tuple[int, Callable[[State, Fields, Reader], answers
 
 OF_ANY_STATE: Final = (*_OF_STATES, "supply")
 """The queries that ``answer_about`` answers for any state."""
-OWN_KINDS: Final = (*OF_ANY_STATE, "simulate", CHECK, "view")
+OWN_KINDS: Final = (*OF_ANY_STATE, "simulate", CHECK, "view", "several")
 """The queries that the market answers for a node."""
 KINDS: Final = (*NODE_KINDS, *OWN_KINDS)
 """All queries of a market's node."""
-HEAVY: Final = ("supply", "view", "transactions", "snapshot")
+HEAVY: Final = ("supply", "view", "several", "transactions", "snapshot")
 """The queries whose answers may read the whole state, or a whole block."""

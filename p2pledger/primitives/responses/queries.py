@@ -7,7 +7,7 @@ array on the wire. Views have versioned responses of their own, in ``views.py``.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Annotated, Any, Self, TypeAlias
+from typing import Annotated, Any, Final, Self, TypeAlias
 
 from p2pledger.primitives.codec import Fields, Value
 from p2pledger.primitives.deferred import dataclass
@@ -37,6 +37,7 @@ __all__ = [
     "Reply",
     "RowAnswer",
     "RowsAnswer",
+    "SeveralAnswer",
     "SimulationAnswer",
     "SupplyAnswer",
     "SupplyLine",
@@ -44,6 +45,11 @@ __all__ = [
     "TransactionsAnswer",
     "ViewAnswer",
 ]
+
+MAX_SEVERAL: Final = 256
+"""Queries in one query ``several``."""
+SMALL_VIEWS: Final = ("signers", "book_terms", "trading_order")
+"""The views that it may ask for. Each reads a few rows by key."""
 
 _Name: TypeAlias = Annotated[str, within(0, 64)]
 _Word: TypeAlias = Annotated[str, within(0, 32)]
@@ -330,6 +336,14 @@ class ViewAnswer(Reply):
     height: int
     state_root: Digest
     statement: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class SeveralAnswer(Reply):
+    """The encoded ``[code, result]`` of each query, all of one state. It ends early if the answers are large."""
+
+    height: int
+    answers: tuple[bytes, ...]
 
 
 @dataclass(frozen=True, slots=True)
