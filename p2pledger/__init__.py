@@ -14,6 +14,7 @@ if TYPE_CHECKING:
     import p2pledger.core as core
     from p2pledger.client.access.connecting import connect
     from p2pledger.client.access.keyfiles import KeyFile
+    from p2pledger.client.api.bulk import PartlyDone
     from p2pledger.client.api.client import Client, Outcome, Refused
     from p2pledger.client.api.drafts import Draft
     from p2pledger.client.api.events import Changed, Event, Moved
@@ -72,6 +73,7 @@ __all__ = [
     "Moved",
     "Open",
     "Outcome",
+    "PartlyDone",
     "PostedDraft",
     "Reason",
     "Redeem",
@@ -109,6 +111,7 @@ _HOMES = {
     "KeyFile": "p2pledger.client.access.keyfiles",
     "SignerFailed": "p2pledger.primitives.errors",
     "ExternalSigner": "p2pledger.engine.signers.external",
+    "PartlyDone": "p2pledger.client.api.bulk",
     "PostedDraft": "p2pledger.client.api.posted",
     "Event": "p2pledger.client.api.events",
     "Execution": "p2pledger.client.api.executions",

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, TypeAlias, TypeVa
 LEDGER = {
     "p2pledger.client.api.ledger:Ledger":
         "transfer trade enter_pool leave_pool lodge_tickets withdraw_notes do all_of operation signing "
-        "clock_ms holdings record_proof names vote votes ballots board negotiations cap_table "
+        "clock_ms holdings record_proof names vote votes ballots board negotiations each_of cap_table "
         "certificate_chain vesting offerings offering campaign subscriptions check_draw post drafts posted "
         "sign_posted decline deploy_program call_program draft_program_call read_program trace_program "
         "trace_program_run program programs program_runs program_events verify_program publish_price "
@@ -61,6 +61,7 @@ if TYPE_CHECKING:
         ballots = _waits(Ledger.ballots)
         board = _waits(Ledger.board)
         negotiations = _waits(Ledger.negotiations)
+        each_of = _waits(Ledger.each_of)
         cap_table = _waits(Ledger.cap_table)
         certificate_chain = _waits(Ledger.certificate_chain)
         vesting = _waits(Ledger.vesting)
@@ -126,6 +127,7 @@ if TYPE_CHECKING:
         ballots = _awaits(Ledger.ballots)
         board = _awaits(Ledger.board)
         negotiations = _awaits(Ledger.negotiations)
+        each_of = _awaits(Ledger.each_of)
         cap_table = _awaits(Ledger.cap_table)
         certificate_chain = _awaits(Ledger.certificate_chain)
         vesting = _awaits(Ledger.vesting)

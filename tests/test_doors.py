@@ -13,6 +13,8 @@ import pytest
 TESTS = Path(__file__).parent
 ALLOWED = {
     "forking.py": 3,  # os._exit, and the one method of Popen that starts the process.
+    "client/api/market_calls.py": 1,
+    "client/api/test_batching.py": 1,
     "market/test_version_differences.py": 1,
     "engine/network/test_hostile.py": 2,
     "engine/network/test_tls.py": 13,

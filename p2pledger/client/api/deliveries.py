@@ -1,7 +1,7 @@
 """Signs a transaction once, and resubmits it until its outcome is known.
 
 The ledger executes a transaction once, however many copies it gets. After a lost session the client therefore submits
-*the same bytes* to another node. It never signs again, since both transactions could settle. Nodes can lose pending
+*the same bytes* to another node. It never makes a second transaction, since both could settle. Nodes can lose pending
 transactions, so one without an outcome is also resubmitted after some seconds. The client leaves a node that hangs, is
 not current or has lost its seat (``failover.py``).
 
@@ -9,12 +9,19 @@ The ledger forgets a transaction after its last valid height. The client then lo
 
 With an idempotency key, ``once="T-17"``, a program can repeat a call safely and gets the same outcome. With an outbox,
 that also holds after a crash.
+
+Concurrent calls share submissions (``engine/rpc/batching.py``), and each follows its own transaction from there.
+
+An everyday transaction of ``Ledger`` is signed without asking the node, so its keys or its height may be outdated.
+After ``unauthorised`` the same body is signed with the present keys; it keeps its id, and so executes at most once.
+After ``expired`` it can never execute, and is replaced. A fee limit that is too low has no such remedy, because the
+refused bytes would become valid again if the fee fell. Such a transaction therefore accepts the fee in force.
 """
 
 from __future__ import annotations
 
 import os
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from functools import partial
 from pathlib import Path
 from types import MappingProxyType
@@ -23,27 +30,31 @@ from typing import Final
 import trio
 
 from p2pledger.client.api.outbox import Kept, Outbox, digest_of
-from p2pledger.client.api.outcomes import Outcome, object_of
-from p2pledger.client.api.submissions import Submissions, groups_of
+from p2pledger.client.api.outcomes import Outcome
+from p2pledger.client.api.submissions import Submission, Submissions, groups_of
 from p2pledger.client.api.transaction_lookup import from_blocks, judged
 from p2pledger.engine.network.transport import Session
 from p2pledger.engine.rpc.arguments import checked, readable, signers
+from p2pledger.engine.rpc.batching import Batcher
 from p2pledger.engine.rpc.connection import ConnectionLost, TimedOut
 from p2pledger.engine.rpc.failover import PATIENCE_S
 from p2pledger.engine.rpc.staleness import allow_stale, preparing
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.transactions import Operation, SignedTransaction, Transaction
-from p2pledger.primitives.codec import Fields, decode
+from p2pledger.primitives.codec import U64_MAX, Fields, decode
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason
+from p2pledger.primitives.responses.queries import RowsAnswer
 from p2pledger.primitives.schema.field_types import Account
 
 __all__ = ["Deliveries", "NotFinalInTime", "WentBack"]
 
 _VALID_HEIGHTS: Final = 1_000
 """Heights for which a new transaction is valid, where the network remembers as many."""
+_MAX_VOTED_FEE: Final = 2**40
 _RETRY_MS: Final = 20
 """Shortest pause before a busy node is asked again."""
 _TOLD_WITHIN_S: Final = 10.0
@@ -82,13 +93,34 @@ class WentBack(P2PLedgerError):
     code = "went_back"
 
 
+@dataclass(slots=True)
+class Intent:
+    """A transaction that is yet to be signed, unless ``once`` names one that was."""
+
+    operations: Sequence[Operation]
+    payer: bytes
+    keypairs: Sequence[Keypair]
+    once: str = ""
+    digest: bytes = b""
+    """``digest_of`` its operations, if it has ``once``."""
+    present_keys: Callable[[Transaction], Awaitable[Sequence[Keypair]]] | None = None
+    """Reads the keys anew, and with them the height. With it, ``keypairs`` may come from a cache."""
+    outcome: Outcome | None = None
+    key_error: InvalidInput | None = None
+    """Why the present keys cannot replace the refused ones."""
+
+
 class Deliveries(Submissions):
     """The part of the client that resubmits transactions until their outcomes are known."""
 
     def __init__(self, session: Session, genesis: Genesis) -> None:
         super().__init__(session, genesis)
         self._outbox = Outbox()
-        self._signing = trio.Lock()
+        self._claimed: dict[str, trio.Event] = {}
+        """The idempotency keys of the running calls. Another call with such a key waits for the event."""
+        self._sent_once: set[bytes] = set()
+        """The ids of transactions that were just signed, and that no node has accepted before the present attempt."""
+        self._submissions = Batcher(self, self._submit_together, max_items=64, max_in_flight=8)
         self.submitted_at_once = 64
         """The most transactions that ``submit_and_wait`` puts into one message, whose order a node keeps."""
 
@@ -114,7 +146,7 @@ class Deliveries(Submissions):
     @checked
     async def finish(self, *, timeout_s: float = 60.0) -> dict[bytes, Outcome]:
         """Wait until all unfinished transactions are final, and return their outcomes by id."""
-        return await self._deliver([Kept.of(signed) for signed in self.unfinished.values()], timeout_s)
+        return await self._deliver_within([Kept.of(signed) for signed in self.unfinished.values()], timeout_s)
 
     async def go_back(self, height: int) -> None:
         await super().go_back(height)
@@ -126,7 +158,7 @@ class Deliveries(Submissions):
 
     async def least_fee(self) -> int:
         """Return the current fee for one operation, in native money."""
-        for _, row in (await self.rows(_PARAMETERS, after=_BEFORE_FEE, limit=1)).lines:
+        for _, row in (await self._shared_reply(RowsAnswer, "rows", _PARAMETERS, _BEFORE_FEE, 1)).lines:
             values = decode(row, limit_bytes=len(row), what="parameter")
             return Fields(values, what="parameter", count=2, version=1).integer("least_fee")
         raise self._broken("the node did not report the fee")
@@ -148,10 +180,13 @@ class Deliveries(Submissions):
         """
         readable(operations)
         with preparing():
-            height = await self._best_height()
-            fee = await self.least_fee() * len(operations) if max_fee is None else max_fee
-        valid_until = height + min(valid_heights, self._genesis.parameters.replay_window)
-        return Transaction(self._genesis.network_id, valid_until, salt or os.urandom(16), payer, tuple(operations), fee)
+            if max_fee is None:
+                height, max_fee = 0, await self.least_fee() * len(operations)
+            else:
+                height = await self._best_height()
+        valid_until = max(height, self.seen_height) + min(valid_heights, self._genesis.parameters.replay_window)
+        salt = salt or os.urandom(16)
+        return Transaction(self._genesis.network_id, valid_until, salt, payer, tuple(operations), max_fee)
 
     async def _best_height(self) -> int:
         """The final height. The search for a current node leaves half of the caller's time for the transaction."""
@@ -179,66 +214,122 @@ class Deliveries(Submissions):
         """
         self.check_loop()
         signing = signers(keypairs)
-        for keypair in signing:
+        readable(operations)
+        intent = Intent(operations, payer, signing, once, digest_of(operations) if once else b"")
+        await self.carry_out([intent], timeout_s)
+        assert intent.outcome is not None
+        return intent.outcome
+
+    async def carry_out(self, intents: Sequence[Intent], timeout_s: float) -> None:
+        """Sign and submit independent transactions, and set their outcomes. An error leaves the unknown ones unset."""
+        keypairs = {keypair.public_key: keypair for intent in intents for keypair in intent.keypairs}.values()
+        for keypair in keypairs:
             if not keypair.is_external:  # The time at a prompt does not count against the timeout.
                 keypair.unlock()
-        ends_s = trio.current_time() + timeout_s
-        kept: Kept | None = None
-        with trio.move_on_at(ends_s):
-            while kept is None:
-                try:
-                    kept = await self._signed(operations, payer, signing, once)
-                except ConnectionLost:
-                    await self.reconnect()
-        if kept is None:
-            who = "the signer or the node" if any(keypair.is_external for keypair in signing) else "the node"
+        keys, released = {intent.once for intent in intents if intent.once}, trio.Event()
+        signed: dict[int, Kept] = {}
+        with trio.move_on_after(timeout_s):
+            while busy := keys & self._claimed.keys():
+                await self._claimed[busy.pop()].wait()
+            self._claimed.update(dict.fromkeys(keys, released))
+            try:
+                await self._carry_out(intents, signed)
+                return
+            finally:
+                for key in keys:
+                    del self._claimed[key]
+                released.set()
+                for at, kept in signed.items():
+                    intents[at].outcome = intents[at].outcome or kept.outcome
+                    self._sent_once.discard(kept.id)
+        for at, intent in enumerate(intents):
+            if at not in signed and self.has_signed(intent.once) and (named := self._outbox.named(intent.once)):
+                self.require_unused(intent.once, intent.digest)
+                signed[at], intent.outcome = named, named.outcome  # Another call has signed it.
+        if unfinished := {kept.id: kept.signed for kept in signed.values() if kept.outcome is None}:
+            late = self._late(unfinished, len(intents), timeout_s)
+            late.where = f"transaction {late.transaction_id.hex()}, valid until height {_body(late.signed).valid_until}"
+            raise late
+        if any(intent.outcome is None for intent in intents):
+            who = "the signer or the node" if any(keypair.is_external for keypair in keypairs) else "the node"
             why = self.why_late or f"{who} does not answer"
             raise TimedOut(f"nothing was signed or sent within {timeout_s:g} s", why=why, hint="Try again")
-        if kept.outcome is not None:
-            return kept.outcome
-        try:
-            found = await self._deliver([kept], ends_s - trio.current_time(), of_s=timeout_s)
-        except NotFinalInTime as error:
-            valid_until = SignedTransaction.decode(error.signed, limit_bytes=len(error.signed)).transaction.valid_until
-            error.where = f"transaction {kept.id.hex()}, valid until height {valid_until}"
-            raise
-        return found[kept.id]
 
-    async def _signed(
-        self, operations: Sequence[Operation], payer: bytes, keypairs: Sequence[Keypair], once: str
-    ) -> Kept:
-        """What was signed under this name; a new transaction where that is none, or one that can never settle."""
-        if not once:
-            return await self._newly_signed(operations, payer, keypairs)
-        digest = digest_of(operations)
-        async with self._signing:
-            kept = self._outbox.named(once)
-            if kept is not None and kept.digest != digest:
-                hint = "Give each transaction its own idempotency key"
-                raise InvalidInput(f"{once!r} was signed for something else", hint=hint, code="name_reused")
-            if kept is None or not self.has_signed(once):
-                kept = await self._newly_signed(operations, payer, keypairs, once, digest)
-                await self._outbox.keep([kept])
-            return kept
+    async def _carry_out(self, intents: Sequence[Intent], signed: dict[int, Kept]) -> None:
+        """``signed`` gets the transaction of each intent, by position, as soon as the outbox has it."""
+        new = await self._sign(dict(enumerate(intents)), signed)
+        times_restored, pending = self.times_restored, {at: kept for at, kept in signed.items() if kept.outcome is None}
+        hasty = {at: kept for at, kept in pending.items() if intents[at].present_keys is not None}
+        bodies = {at: kept.signed for at, kept in hasty.items()}
+        found = await self._deliver(list(pending.values()), provisional={kept.id for kept in hasty.values()})
+        expired: dict[int, Intent] = {}
+        signatures: dict[bytes, bytes] = {}
+        for at, kept in hasty.items():
+            intent, code = intents[at], found[kept.id].code
+            if code == Reason.UNAUTHORISED or (code == Reason.EXPIRED and kept.id in new):
+                assert intent.present_keys is not None
+                try:
+                    intent.keypairs = await intent.present_keys(body := _body(bodies[at]))
+                except InvalidInput as error:
+                    intent.key_error = error
+                    if not intent.once:  # With a key it stays unfinished, so that a later call can sign it.
+                        await self._outbox.settle([found[kept.id]])
+                    continue
+                if code == Reason.EXPIRED:
+                    expired[at] = intent
+                else:
+                    signatures[kept.id] = kept.signed = await _signed_by(body, intent.keypairs)
+        if expired or signatures:
+            self._require_unrestored(times_restored)
+            await self._outbox.replace_signatures(signatures)
+            for at in expired:
+                del signed[at]
+            await self._sign(expired, signed)
+            found |= await self._deliver([signed[at] for at in hasty if at in expired or signed[at].id in signatures])
+        for at in pending:
+            intents[at].outcome = found[signed[at].id]
 
-    async def _newly_signed(
-        self,
-        operations: Sequence[Operation],
-        payer: bytes,
-        keypairs: Sequence[Keypair],
-        once: str = "",
-        digest: bytes = b"",
-    ) -> Kept:
-        if not keypairs:
-            raise InvalidInput(
-                "the transaction has no signer", hint="Pass the keys of the required signers", code="no_key"
-            )
-        transaction = await self.draft(operations, payer)
-        if any(keypair.is_external for keypair in keypairs):  # Other tasks go on meanwhile.
-            signed = await trio.to_thread.run_sync(transaction.sign, keypairs, abandon_on_cancel=True)
-        else:
-            signed = transaction.sign(keypairs)
-        return Kept(transaction.id, signed, once, digest, objects=tuple(map(object_of, operations)))
+    async def _sign(self, intents: Mapping[int, Intent], signed: dict[int, Kept]) -> set[bytes]:
+        """Sign and keep the intents that have no transaction that may settle. Return the ids of the new ones."""
+        named: dict[str, Kept] = {}
+        found: dict[int, Kept] = {}
+        new: list[Kept] = []
+        fee: int | None = None
+        for at, intent in intents.items():
+            once = intent.once
+            self.require_unused(once, intent.digest)
+            if kept := named.get(once) or (self._outbox.named(once) if self.has_signed(once) else None):
+                found[at] = kept
+                continue
+            if not intent.keypairs:
+                hint = "Pass the keys of the required signers"
+                raise InvalidInput("the transaction has no signer", hint=hint, code="no_key")
+            is_hasty = intent.present_keys is not None and not any(each.is_external for each in intent.keypairs)
+            while fee is None and not is_hasty:
+                try:
+                    with preparing():
+                        fee = await self.least_fee()  # The answer also updates the height.
+                except ConnectionLost:
+                    await self.reconnect()
+            limit = max(_MAX_VOTED_FEE, self._genesis.parameters.least_fee) if is_hasty else fee or 0
+            operations, valid_until = tuple(intent.operations), self.seen_height + self._valid_heights
+            max_fee = min(limit * len(operations), U64_MAX)
+            body = Transaction(self._genesis.network_id, valid_until, os.urandom(16), intent.payer, operations, max_fee)
+            found[at] = Kept.made(body.id, await _signed_by(body, intent.keypairs), operations, once, intent.digest)
+            new.append(found[at])
+            if once:
+                named[once] = found[at]
+        groups_of([kept.signed for kept in new])  # What fits no message is refused before it is kept.
+        await trio.lowlevel.checkpoint_if_cancelled()
+        await self._outbox.keep(new)
+        signed.update(found)
+        self._sent_once.update(ids := {kept.id for kept in new})
+        return ids
+
+    def require_unused(self, once: str, digest: bytes) -> None:
+        """Raise InvalidInput ``name_reused`` if this idempotency key was signed for other operations."""
+        if once and (kept := self._outbox.named(once)) is not None and kept.digest != digest:
+            raise name_reused(once)
 
     def has_signed(self, once: str) -> bool:
         """Return whether a transaction with this idempotency key was signed and may have settled."""
@@ -253,48 +344,62 @@ class Deliveries(Submissions):
         NotFinalInTime, which holds the transactions that may still become final.
         """
         given = [Kept.of(data) for data in transactions]
-        found = await self._deliver(given, timeout_s)
+        found = await self._deliver_within(given, timeout_s)
         return [found[kept.id] for kept in given]
 
-    async def _deliver(
-        self, given: Sequence[Kept], timeout_s: float, *, of_s: float | None = None
-    ) -> dict[bytes, Outcome]:
-        """What became of signed transactions, by id."""
+    async def _deliver_within(self, given: Sequence[Kept], timeout_s: float) -> dict[bytes, Outcome]:
         self.check_loop()
         groups_of([kept.signed for kept in given])  # What fits no message is refused before it is kept.
-        times_restored = self.times_restored
+        self._sent_once.difference_update(kept.id for kept in given)
         await self._outbox.keep(given)
-        transactions = {kept.id: kept.signed for kept in given}
         found: dict[bytes, Outcome] = {}
-        is_first = True
+        with trio.move_on_after(timeout_s):
+            return await self._deliver(given, found)
+        raise self._late({kept.id: kept.signed for kept in given if kept.id not in found}, len(given), timeout_s)
+
+    def _late(self, unfinished: Mapping[bytes, bytes], count: int, timeout_s: float) -> NotFinalInTime:
+        subject = "the transaction was not" if count == 1 else f"not all {count:,} transactions were"
+        hint = "They may still become final: look before sending them again"
+        late = NotFinalInTime(f"{subject} final within {timeout_s:g} s", why=self.why_late, hint=hint)
+        late.unfinished = unfinished
+        return late
+
+    async def _deliver(
+        self, given: Sequence[Kept], found: dict[bytes, Outcome] | None = None, *, provisional: Collection[bytes] = ()
+    ) -> dict[bytes, Outcome]:
+        """Return the outcomes of kept transactions, by id. ``found`` gets them as they arrive.
+
+        The outbox does not record ``unauthorised`` for the ids in ``provisional``.
+        """
+        times_restored, found = self.times_restored, {} if found is None else found
+        transactions = {kept.id: kept.signed for kept in given if kept.outcome is None}
+        found.update({kept.id: kept.outcome for kept in given if kept.outcome is not None})
+        is_first, is_shared = True, len(transactions) == 1 and not given[0].is_urgent
         try:
-            with trio.move_on_after(timeout_s):
-                while len(found) < len(transactions):
-                    if self.times_restored != times_restored:
-                        raise WentBack("a snapshot was restored while the transaction was pending")
-                    left = {identifier: data for identifier, data in transactions.items() if identifier not in found}
-                    try:
-                        with allow_stale():  # An outcome is final, however old the state that shows it.
-                            await self._hand_in(left, found, is_first=is_first)
-                    except ConnectionLost:
-                        await self.reconnect()
-                    is_first = False
-                return {kept.id: kept.completed(found[kept.id]) for kept in given}
+            while left := {key: data for key, data in transactions.items() if key not in found}:
+                self._require_unrestored(times_restored)
+                try:
+                    with allow_stale():  # An outcome is final, however old the state that shows it.
+                        await self._hand_in(left, found, is_first=is_first, is_shared=is_shared)
+                except ConnectionLost:
+                    await self.reconnect()
+                self._sent_once.difference_update(left)
+                is_first = False
         finally:
-            await self._outbox.settle(found.values())
-        subject = (
-            "the transaction was not" if len(transactions) == 1 else f"not all {len(transactions):,} transactions were"
-        )
-        late = NotFinalInTime(
-            f"{subject} final within {of_s or timeout_s:g} s",
-            why=self.why_late,
-            hint="They may still become final: look before sending them again",
-        )
-        late.unfinished = {key: data for key, data in transactions.items() if key not in found}
-        raise late
+            final = [each for each in found.values() if each.code != Reason.UNAUTHORISED or each.id not in provisional]
+            await self._outbox.settle(final)
+        return {kept.id: kept.outcome or kept.completed(found[kept.id]) for kept in given}
+
+    def _require_unrestored(self, times_restored: int) -> None:
+        if self.times_restored != times_restored:
+            raise WentBack("a snapshot was restored while the transaction was pending")
+
+    async def _submit_together(self, transactions: list[bytes]) -> list[Submission]:
+        submission = await self.submit(transactions)
+        return [Submission((code,), submission.retry_after_ms) for code in submission.codes]
 
     async def _hand_in(
-        self, transactions: Mapping[bytes, bytes], found: dict[bytes, Outcome], *, is_first: bool
+        self, transactions: Mapping[bytes, bytes], found: dict[bytes, Outcome], *, is_first: bool, is_shared: bool
     ) -> None:
         """Hand these in and wait until the node has told them all, or for some seconds. Fills ``found``."""
         waiting, told_later = list(transactions), set[bytes]()
@@ -306,7 +411,8 @@ class Deliveries(Submissions):
         while waiting:
             moves = self._moves
             part, waiting = waiting[: self.submitted_at_once], waiting[self.submitted_at_once :]
-            submission = await self.submit([transactions[identifier] for identifier in part])
+            data = [transactions[identifier] for identifier in part]
+            submission = (await self._submissions.run(data, len(data[0])))[0] if is_shared else await self.submit(data)
             again = []
             is_lagging = not is_first
             if Reason.TOO_FAR_AHEAD in submission.codes and is_first:
@@ -318,7 +424,7 @@ class Deliveries(Submissions):
                     again.append(identifier)
                 elif code in _ON_ITS_WAY:
                     told_later.add(identifier)
-                elif code == Reason.EXPIRED:  # It may have been executed before, whoever handed it in.
+                elif code == Reason.EXPIRED and identifier not in self._sent_once:  # It may have been executed.
                     found[identifier] = await from_blocks(self, identifier, transactions[identifier])
                 else:
                     found[identifier] = Outcome(identifier, 0, 0, code, WHOLE_TRANSACTION)
@@ -337,3 +443,18 @@ class Deliveries(Submissions):
                     self._outcomes.pop(identifier, None)
                 else:
                     found[identifier] = await judged(self, outcome, transactions[identifier])
+
+
+def name_reused(once: str) -> InvalidInput:
+    hint = "Give each transaction its own idempotency key"
+    return InvalidInput(f"{once!r} was signed for something else", hint=hint, code="name_reused")
+
+
+def _body(signed: bytes) -> Transaction:
+    return SignedTransaction.decode(signed, limit_bytes=len(signed)).transaction
+
+
+async def _signed_by(body: Transaction, keypairs: Sequence[Keypair]) -> bytes:
+    if any(keypair.is_external for keypair in keypairs):  # Other tasks go on meanwhile.
+        return await trio.to_thread.run_sync(body.sign, keypairs, abandon_on_cancel=True)
+    return body.sign(keypairs)

@@ -18,13 +18,13 @@ from p2pledger.client.api.ledger_base import (
     Holdings,
     LedgerBase,
     Written,
-    all_decimals,
     all_names,
     drafted,
     named_accounts,
     no_signers,
     signed_by,
 )
+from p2pledger.client.api.names import all_decimals
 
 __all__ = [
     "Holdings",

@@ -8,28 +8,34 @@ import time
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping, Sequence
 from dataclasses import replace
 from decimal import Decimal
-from functools import partial
+from functools import cache, lru_cache, partial
+from hashlib import sha256
+from math import inf
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 import trio
 
 from p2pledger.client.api.client import Client, ConnectionLost, Outcome, TimedOut
+from p2pledger.client.api.deliveries import Intent
 from p2pledger.client.api.expiry import with_expiry
 from p2pledger.client.api.market import Market
-from p2pledger.client.api.names import imitated_accounts, named_nodes
+from p2pledger.client.api.names import all_decimals, imitated_accounts, named_nodes
+from p2pledger.client.api.outbox import digest_of
 from p2pledger.client.api.paging import all_pages
+from p2pledger.client.api.prefixes import is_prefix
 from p2pledger.client.api.references import TYPED, completed, record_named, with_accounts
-from p2pledger.client.api.signing import keys_for
+from p2pledger.client.api.resolver import Resolver
+from p2pledger.client.api.signing import keys_for, named_signers
 from p2pledger.client.api.wallets import Deal, OpenWallet, Wallet, trade_sides
 from p2pledger.engine.rpc.arguments import checked
-from p2pledger.engine.rpc.staleness import preparing
-from p2pledger.primitives.chain.transactions import Operation
-from p2pledger.primitives.codec import encode
+from p2pledger.engine.rpc.staleness import allow_stale, preparing
+from p2pledger.primitives.chain.transactions import Operation, Transaction, Transfer
+from p2pledger.primitives.codec import U64_MAX, encode
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import asset_id, asset_text
 from p2pledger.primitives.notation.operations import operation_of
-from p2pledger.primitives.notation.values import Names, field_value, is_core_operation
+from p2pledger.primitives.notation.values import Names, field_value, is_core_operation, operation_kind
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.schema.fields import Account
 from p2pledger.primitives.text.amounts import IN_SMALLEST_UNITS, amount_of, units_of
@@ -39,10 +45,11 @@ if TYPE_CHECKING:
     from p2pledger.client.api.drafts import Draft
 
 _T = TypeVar("_T")
-_PAGE: Final = 1_000
 _TRADE: Final = "trade"
 """Two transfers in one transaction, beside the operations of the ledger."""
 _OF_A_TRADE: Final = ("seller", "buyer", "security", "quantity", "price")
+_asset_id: Final = lru_cache(1_024)(asset_id)
+_OF_A_TRANSFER: Final = {"source", "target", "asset", "amount"}
 _UNKNOWN: Final = ("unknown_account", "unknown_asset", "bad_field", "no_key")
 """Errors that newer names or key files may resolve. An unknown name in a list or policy makes a ``bad_field``."""
 
@@ -70,12 +77,15 @@ class LedgerBase:
         open_wallet: OpenWallet | None = None,
     ) -> None:
         self._open_wallet = open_wallet
-        self._key_files = key_files
         self._ahead_ms = ahead_ms or (lambda: 0)
         self.client = client
-        self._keypairs = tuple(keypairs)
-        self._names: Names | None = None
-        self._names_since = 0
+        self._resolver = Resolver(client, keypairs, key_files, partial(self.names, fresh=True))
+        self._requests: dict[str, tuple[bytes, bytes]] = {}
+        """By idempotency key, the digests of a call as written and of its operations, which a renaming would change."""
+
+    @property
+    def _keypairs(self) -> tuple[Keypair, ...]:
+        return tuple(self._resolver.keypairs.values())
 
     @property
     def market(self) -> Market[Coroutine[Any, Any, Outcome]]:
@@ -102,7 +112,7 @@ class LedgerBase:
             wallet, (named, units) = await self._wallet(source), await self._units(asset, amount)
             return await wallet.transfer(await self._party(target), named, units, once=once, timeout_s=timeout_s)
         given = {"source": source, "target": target, "asset": asset, "amount": amount}
-        return await self.all_of([("transfer", given)], once=once, timeout_s=timeout_s)
+        return await self._execute([("transfer", given)], once, timeout_s)
 
     @checked
     async def trade(
@@ -126,7 +136,7 @@ class LedgerBase:
             legs = [await self._units(str(leg["asset"]), leg["amount"]) for _, leg in _legs(given)]
             deal = Deal(await self._party(seller), await self._party(buyer), *legs[0], *legs[1])
             return await trade_sides([await self._wallet(seller), await self._wallet(buyer)], deal, once, timeout_s)
-        return await self.all_of([(_TRADE, given)], once=once, timeout_s=timeout_s)
+        return await self._execute([(_TRADE, given)], once, timeout_s)
 
     @checked
     async def enter_pool(
@@ -155,7 +165,7 @@ class LedgerBase:
         return await (await self._wallet(who)).withdraw(asset_id(asset), timeout_s=timeout_s)
 
     async def _party(self, who: str) -> bytes:
-        return await self._answered(lambda: self._with_names(partial(self._account, who)))
+        return await self._answered(lambda: self._resolver.run(partial(self._account, who)))
 
     async def _wallet(self, who: str) -> Wallet:
         if self._open_wallet is None:
@@ -164,31 +174,78 @@ class LedgerBase:
 
     async def _units(self, asset: str, amount: Written) -> tuple[bytes, int]:
         """Convert an amount without asking the node about its asset."""
-        named, names = asset_id(asset), await self._names_again(fresh=False)
-        if named not in names.decimals and named not in (names := await self._names_again(fresh=True)).decimals:
-            raise InvalidInput(f"there is no asset {asset}", code="unknown_asset")
-        return named, units_of(str(plain_value("amount", amount)), names.decimals[named], asset)
+
+        async def convert(names: Names) -> tuple[bytes, int]:
+            if named not in names.decimals:
+                raise InvalidInput(f"there is no asset {asset}", code="unknown_asset")
+            return named, units_of(str(plain_value("amount", amount)), names.decimals[named], asset)
+
+        named = asset_id(asset)
+        return await self._answered(lambda: self._resolver.run(convert))
 
     @checked
     async def do(self, operation: str, /, *, once: str = "", timeout_s: float = 60.0, **fields: Written) -> Outcome:
         """Execute one operation by its name and fields. ``trade`` is accepted too, with that method's arguments."""
-        return await self.all_of([(operation, fields)], once=once, timeout_s=timeout_s)
+        return await self._execute([(operation, fields)], once, timeout_s)
 
     @checked
     async def all_of(
         self, operations: Sequence[tuple[str, Mapping[str, Written]]], *, once: str = "", timeout_s: float = 60.0
     ) -> Outcome:
         """Execute several operations atomically. ``once`` is an idempotency key, as in ``Client.transact``."""
+        return await self._execute(operations, once, timeout_s)
 
-        async def prepare() -> tuple[list[Operation], bytes, list[Keypair]]:
-            made = await self._made(operations)
-            if self.client.has_signed(once):
-                return made, bytes(32), []  # What it refers to may be gone since: nobody can say who signs it now.
-            return made, *await self._with_names(lambda names: signed_by(self.client, made, self._keypairs, names))
+    async def _execute(
+        self, operations: Sequence[tuple[str, Mapping[str, Written]]], once: str, timeout_s: float
+    ) -> Outcome:
+        intent = await self._intent(operations, once, timeout_s)
+        await self._carry_out([intent], timeout_s)
+        assert intent.outcome is not None
+        if intent.key_error is not None:
+            if height := intent.outcome.open_until:
+                intent.key_error.why = f"the former keys were refused, but could settle it until height {height}"
+            raise intent.key_error
+        return intent.outcome
+
+    async def _carry_out(self, intents: Sequence[Intent], timeout_s: float) -> None:
+        try:
+            await self.client.carry_out(intents, timeout_s)
+        finally:
+            if any(intent.present_keys is None for intent in intents):  # It may have changed a policy.
+                self._resolver.forget_keys()
+
+    async def _intent(
+        self, operations: Sequence[tuple[str, Mapping[str, Written]]], once: str, timeout_s: float
+    ) -> Intent:
+        """Resolve the names of a call, and find its payer and its keys."""
+        plain = self._plain(operations)
+        request = sha256(repr(plain).encode(errors="replace")).digest() if once else b""
+        if (known := self._requests.get(once)) and known[0] == request and self.client.has_signed(once):
+            return Intent((), bytes(32), (), once, known[1], self._present_keys)
+
+        async def prepare(names: Names) -> Intent:
+            made = [await self._operation(name, fields, names) for name, fields in plain]
+            named, digest = named_signers(made), digest_of(made) if once else b""
+            present_keys = self._present_keys if named else None
+            if self.client.has_signed(once):  # What it refers to may be gone since: nobody can say who signs it now.
+                return Intent(made, bytes(32), (), once, digest, present_keys)
+            accounts = named or await _signers(self.client, made)
+            keypairs = await self._resolver.keys(accounts, names, fresh=not named)
+            if once:
+                self._requests[once] = request, digest
+            return Intent(made, accounts[0], keypairs, once, digest, present_keys)
 
         with preparing():
-            made, payer, keypairs = await self._answered(prepare, timeout_s)
-        return await self.client.transact(made, payer, keypairs, timeout_s=timeout_s, once=once)
+            resolve = partial(self._resolver.run, prepare, _account_texts(plain), to_sign=True)
+            return await self._answered(resolve, timeout_s)
+
+    async def _present_keys(self, transaction: Transaction) -> list[Keypair]:
+        async def ask(names: Names) -> list[Keypair]:
+            accounts = named_signers(transaction.operations) or await _signers(self.client, transaction.operations)
+            return await self._resolver.keys([transaction.fee_payer, *accounts], names, fresh=True)
+
+        with allow_stale():
+            return await self._answered(lambda: self._resolver.run(ask), inf)
 
     async def _account(self, who: str, names: Names) -> bytes:
         names = await self._answered(lambda: with_accounts(self.client, names, who))
@@ -198,26 +255,40 @@ class LedgerBase:
     def _now_ms(self) -> int:
         return time.time_ns() // 1_000_000 + self._ahead_ms()
 
-    async def _made(self, operations: Sequence[tuple[str, Mapping[str, Written]]]) -> list[Operation]:
-        spoken: list[tuple[str, Mapping[str, Written]]] = []
+    def _plain(self, operations: Sequence[tuple[str, Mapping[str, Written]]]) -> list[tuple[str, Mapping[str, Any]]]:
+        """Return operations as ``operation_of`` takes them, with two transfers for a trade."""
         if not operations:
             raise InvalidInput("there is no operation", hint="Name one, such as ('transfer', {...})", code="usage")
+        spoken: list[tuple[str, Mapping[str, Written]]] = []
         for name, fields in operations:
             spoken += _legs(fields) if name == _TRADE else [(name, fields)]
-        return [await self.operation(name, **fields) for name, fields in spoken]
+        return [(name, self._plain_fields(name, fields)) for name, fields in spoken]
 
-    async def operation(self, name: str, /, **fields: Written) -> Operation:
-        """Build an operation for ``client.transact``. Raises InvalidInput, naming the wrong field."""
+    def _plain_fields(self, name: str, fields: Mapping[str, Written]) -> Mapping[str, Any]:
         plain: Mapping[str, Any] = {
-            field: plain_value(field, value) for field, value in fields.items() if value is not None
+            field: value if type(value) is str else plain_value(field, value)
+            for field, value in fields.items()
+            if value is not None
         }
+        if name == "transfer":
+            return plain
         now_ms = self._now_ms
         plain = with_expiry(plain, now_ms)
         if not is_core_operation(name):
             from p2pledger.client.api.zones import with_offsets
 
             plain, _ = with_offsets(name, plain, now_ms)
-        return await self._with_names(lambda names: self._operation(name, plain, names))
+        return plain
+
+    async def _made(self, plain: Sequence[tuple[str, Mapping[str, Any]]]) -> list[Operation]:
+        async def make(names: Names) -> list[Operation]:
+            return [await self._operation(name, fields, names) for name, fields in plain]
+
+        return await self._resolver.run(make, _account_texts(plain))
+
+    async def operation(self, name: str, /, **fields: Written) -> Operation:
+        """Build an operation for ``client.transact``. Raises InvalidInput, naming the wrong field."""
+        return (await self._made([(name, self._plain_fields(name, fields))]))[0]
 
     async def signing(self, operations: Sequence[Operation], *, payer: str = "") -> tuple[bytes, list[Keypair]]:
         """Return the fee payer and the local keys for ``client.transact``. Raises InvalidInput ``no_key``.
@@ -229,9 +300,9 @@ class LedgerBase:
             accounts: tuple[bytes, ...] = (await self._account(payer, names),) if payer else ()
             if operations or not payer:
                 accounts += await _signers(self.client, operations, may_be_none=bool(payer))
-            return accounts[0], await keys_for(self.client, accounts, self._keypairs, names)
+            return accounts[0], await self._resolver.keys(accounts, names, fresh=True)
 
-        return await self._answered(lambda: self._with_names(ask))
+        return await self._answered(lambda: self._resolver.run(ask))
 
     async def clock_ms(self) -> int:
         """Return this machine's Unix time, plus the time by which a development cluster's clocks were advanced."""
@@ -247,6 +318,8 @@ class LedgerBase:
         return await work(await self.names(fresh=True))
 
     async def _operation(self, name: str, plain: Mapping[str, Any], names: Names) -> Operation:
+        if name == "transfer" and (transfer := _plain_transfer(plain, names)):
+            return transfer
         plain, names = await completed(self.client, names, name, plain)
         return operation_of(name, plain, replace(names, say=_warn_of_amounts), os.urandom(16))
 
@@ -271,11 +344,11 @@ class LedgerBase:
                 async with self.client.at(at) as past:
                     found = (await past.holdings(account)).lines
             if any(line.asset not in names.decimals for line in found):
-                names = await self.names(fresh=True)
+                names = await self._resolver.load()
             free = {line.asset: Decimal(line.free).scaleb(-names.decimals[line.asset]) for line in found}
             return Holdings({asset_text(asset): amount for asset, amount in free.items()})
 
-        return await self._answered(lambda: self._with_names(ask))
+        return await self._answered(lambda: self._resolver.run(ask, [who]))
 
     async def record_proof(self, name: str | bytes) -> bytes:
         """Return the file that proves a retired record. ``p2pledger.check_record`` verifies it and returns its rows.
@@ -309,19 +382,43 @@ class LedgerBase:
 
     async def names(self, *, fresh: bool = False) -> Names:
         """Return the resolver for parties, nodes, keys and decimals. It is cached unless ``fresh``."""
-        if self._names is None or fresh or self._names_since != self.client.times_restored:
-            self._names_since = self.client.times_restored
-            files = self._key_files()
-            known = {keypair.public_key: keypair for keypair in (*files.values(), *self._keypairs)}
-            self._keypairs = tuple(known.values())  # A key that is known already may have been unlocked.
-            keys = {name: keypair.public_key for name, keypair in files.items()}
-            self._names = replace(await all_names(self.client), keys=keys)
-        return self._names
+        resolver = self._resolver
+        resolver.drop_outdated()
+        if resolver.all_names is None or fresh:
+            keys = resolver.read_key_files()
+            resolver.all_names = replace(await all_names(self.client), keys=keys)
+        return resolver.all_names
+
+
+def _account_texts(plain: Sequence[tuple[str, Mapping[str, Any]]]) -> list[str]:
+    """Return the texts in the account fields of operations, except those inside lists and records."""
+    given = [fields.get(field) for name, fields in plain for field in _account_fields(name)]
+    return [text for text in given if isinstance(text, str) and text]
+
+
+@cache
+def _account_fields(operation: str) -> list[str]:
+    return [field.name for field in operation_kind(operation).form if isinstance(field, Account)]
+
+
+def _plain_transfer(plain: Mapping[str, Any], names: Names) -> Transfer | None:
+    """A shortcut for the commonest operation. None leaves prefixes, and all errors, to ``operation_of``."""
+    if plain.keys() != _OF_A_TRANSFER or not all(type(text) is str and text for text in plain.values()):
+        return None
+    if is_prefix(plain["source"].strip()) or is_prefix(plain["target"].strip()):
+        return None
+    try:
+        source, target = names.find_account(plain["source"]), names.find_account(plain["target"])
+        asset = _asset_id(plain["asset"])
+        amount = units_of(plain["amount"], names.decimals[asset], plain["asset"])
+    except (InvalidInput, KeyError):
+        return None
+    return Transfer(source, target, asset, amount) if source and target and 0 <= amount <= U64_MAX else None
 
 
 def _legs(fields: Mapping[str, Written]) -> list[tuple[str, Mapping[str, Written]]]:
     """The two transfers of a trade."""
-    for name in [*fields, *_OF_A_TRADE]:
+    for name in () if tuple(fields) == _OF_A_TRADE else [*fields, *_OF_A_TRADE]:
         if name in fields and name in _OF_A_TRADE:
             continue
         what = f"there is no field {name!r}" if name in fields else f"field {name} is missing"
@@ -394,18 +491,6 @@ async def named_accounts(client: Client) -> dict[str, bytes]:
         if line.name:
             accounts.setdefault(line.name, line.account)
     return accounts
-
-
-async def all_decimals(client: Client) -> dict[bytes, int]:
-    """Return the decimals of every asset."""
-    known: dict[bytes, int] = {}
-    after = b""
-    while True:
-        lines = (await client.assets(after=after, limit=_PAGE)).lines
-        known.update({line.asset: line.decimals for line in lines})
-        if len(lines) < _PAGE:
-            return known
-        after = lines[-1].asset
 
 
 async def signed_by(

@@ -1,4 +1,4 @@
-"""Fetches the node names and look-alike accounts that ``Names`` needs besides the names of parties.
+"""Fetches the decimals, node names and look-alike accounts that ``Names`` needs besides the names of parties.
 
 A node has the name of its seat, or the one under which a vote admitted it as a reader. That is also how a block
 producer joins under pos and dpos, where seats never change.
@@ -19,6 +19,19 @@ _GOVERNANCE: Final = 53
 _READERS: Final = b"\x01"
 """Two tables of the state, and the first byte of a reader's key. Unlike a view, nodes of all versions have rows."""
 _PAGE: Final = 64
+_ASSETS_PAGE: Final = 1_000
+
+
+async def all_decimals(client: Client) -> dict[bytes, int]:
+    """Return the decimals of every asset."""
+    known: dict[bytes, int] = {}
+    after = b""
+    while True:
+        lines = (await client.assets(after=after, limit=_ASSETS_PAGE)).lines
+        known.update({line.asset: line.decimals for line in lines})
+        if len(lines) < _ASSETS_PAGE:
+            return known
+        after = lines[-1].asset
 
 
 async def named_nodes(client: Client) -> dict[bytes, str]:

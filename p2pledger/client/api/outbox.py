@@ -18,9 +18,10 @@ from __future__ import annotations
 
 import fcntl
 import os
-from collections.abc import Iterable, Mapping
-from dataclasses import astuple, dataclass, replace
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from hashlib import sha256
+from operator import attrgetter
 from pathlib import Path
 from typing import Final
 
@@ -41,6 +42,7 @@ _COUNTS: Final = {4: 4, 3: 3}
 """Fields of an entry where they are not those of an outcome."""
 _HEADER_BYTES: Final = 4
 _ENTRY_LIMIT_BYTES: Final = 1_048_576
+_outcome_fields: Final = attrgetter("id", "height", "time_ms", "code", "operation", "rule", "open_until")
 
 
 @dataclass(slots=True)
@@ -54,6 +56,8 @@ class Kept:
     outcome: Outcome | None = None
     objects: tuple[str, ...] = ()
     """The identifiers that its operations create."""
+    is_urgent: bool = False
+    """Whether a node lets it overtake queued trades, which it does only for a submission without others."""
 
     @classmethod
     def of(cls, signed: bytes, name: str = "") -> Kept:
@@ -61,11 +65,27 @@ class Kept:
         known = SignedTransaction.decode(signed, limit_bytes=len(signed))
         operations = known.transaction.operations
         digest = digest_of(operations) if name else b""
-        return cls(known.id, signed, name, digest, objects=tuple(map(object_of, operations)))
+        return cls.made(known.id, signed, operations, name, digest)
+
+    @classmethod
+    def made(cls, identifier: bytes, signed: bytes, operations: Sequence[Operation], name: str, digest: bytes) -> Kept:
+        """The same for a transaction whose operations are at hand."""
+        is_urgent = all(operation.is_urgent for operation in operations)
+        return cls(identifier, signed, name, digest, None, tuple(map(object_of, operations)), is_urgent)
 
     def completed(self, outcome: Outcome) -> Outcome:
         """Add the created identifiers, which a node does not report, to a successful outcome."""
         return replace(outcome, objects=self.objects) if outcome.ok else outcome
+
+
+@dataclass(slots=True)
+class _Write:
+    """The entries of concurrent calls, which share one write and one sync."""
+
+    entries: list[bytes] = field(default_factory=list)
+    is_durable: bool = False
+    done: trio.Event = field(default_factory=trio.Event)
+    error: OSError | None = None
 
 
 class Outbox:
@@ -78,6 +98,9 @@ class Outbox:
         self._end = 0
         """Bytes of the file."""
         self._writing = trio.Lock()
+        self._next_write: _Write | None = None
+        self._keeping = 0
+        """Calls of ``keep`` whose transactions may be in the file, but are not in ``_kept`` yet."""
         self._file = -1 if path is None else self._opened(path)
 
     def _opened(self, path: Path) -> int:
@@ -150,22 +173,36 @@ class Outbox:
     async def keep(self, transactions: Iterable[Kept]) -> None:
         """Store transactions before they are sent. With a file, they are durable when this returns."""
         new = [kept for kept in transactions if kept.id not in self._kept]
-        await self._write([(_KEPT, kept.name, kept.digest, kept.signed) for kept in new], durable=True)
+        self._keeping += 1
+        try:
+            await self._write([(_KEPT, kept.name, kept.digest, kept.signed) for kept in new], durable=True)
+        finally:
+            self._keeping -= 1
         for kept in new:
             self._add(kept)
+
+    async def replace_signatures(self, signed: Mapping[bytes, bytes]) -> None:
+        """Store other signatures of unfinished transactions, which are given by id."""
+        known = [self._kept[identifier] for identifier in signed if identifier in self._kept]
+        for kept in known:
+            kept.signed = signed[kept.id]
+        await self._write([(_KEPT, kept.name, kept.digest, kept.signed) for kept in known], durable=True)
 
     async def settle(self, outcomes: Iterable[Outcome]) -> None:
         """Record outcomes. They can be learnt again, so this does not wait for the disk."""
         known = [outcome for outcome in outcomes if outcome.id in self._kept]
         for outcome in known:
             self._settle(outcome)
-        if self._kept or self._named:
-            await self._write([(_KNOWN, *astuple(outcome)[:7]) for outcome in known], durable=False)
-        elif known and self._file >= 0:
-            async with self._writing:
-                if not self._kept:
-                    os.ftruncate(self._file, 0)
-                    self._end = 0
+        if self._file < 0 or not known:
+            return
+        if self._kept or self._named or self._keeping:
+            await self._write([(_KNOWN, *_outcome_fields(outcome)) for outcome in known], durable=False)
+        else:
+            with trio.CancelScope(shield=True):  # A timeout must not hide an outcome that is known.
+                async with self._writing:
+                    if self._file >= 0 and not (self._kept or self._named or self._keeping):
+                        os.ftruncate(self._file, 0)
+                        self._end = 0
 
     async def go_back(self, height: int, valid_until: int) -> None:
         """Forget everything after this height, to which the network was restored.
@@ -187,32 +224,40 @@ class Outbox:
         self._kept = {kept.id: kept for kept in self._named.values() if kept.outcome is None}
 
     async def _write(self, entries: list[tuple[Value, ...]], *, durable: bool) -> None:
+        """It cannot be cancelled: the file must not get a transaction that the caller takes for unsigned."""
         if self._file < 0 or not entries:
             return
-        encoded = [encode(entry) for entry in entries]
-        data = b"".join([len(entry).to_bytes(_HEADER_BYTES, "big") + entry for entry in encoded])
+        encoded, is_first = [encode(entry) for entry in entries], self._next_write is None
+        shared = self._next_write = self._next_write or _Write()
+        shared.entries += encoded
+        shared.is_durable |= durable
+        with trio.CancelScope(shield=True):
+            if is_first:
+                async with self._writing:
+                    self._next_write = None
+                    try:
+                        await trio.to_thread.run_sync(self._append, shared)
+                    except OSError as error:
+                        shared.error = error
+                    shared.done.set()
+            await shared.done.wait()
+        if shared.error is not None:
+            why, where = os.strerror(shared.error.errno or 0), str(self._path)
+            hint = "Nothing was sent"
+            raise P2PLedgerError("the outbox cannot be written", where=where, why=why, hint=hint, code="outbox_failed")
 
-        def write() -> None:
-            done = 0
+    def _append(self, shared: _Write) -> None:
+        data = b"".join([len(entry).to_bytes(_HEADER_BYTES, "big") + entry for entry in shared.entries])
+        done = 0
+        try:
             while done < len(data):
                 done += os.pwrite(self._file, data[done:], self._end + done)
-            if durable:
+            if shared.is_durable:
                 os.fsync(self._file)
-
-        async with self._writing:
-            try:
-                await trio.to_thread.run_sync(write)
-            except OSError as error:
-                os.ftruncate(self._file, self._end)
-                why = os.strerror(error.errno or 0)
-                raise P2PLedgerError(
-                    "the outbox cannot be written",
-                    where=str(self._path),
-                    why=why,
-                    hint="Nothing was sent",
-                    code="outbox_failed",
-                ) from None
-            self._end += len(data)
+        except OSError:
+            os.ftruncate(self._file, self._end)
+            raise
+        self._end += len(data)
 
     def close(self) -> None:
         if self._file >= 0:
@@ -229,4 +274,4 @@ def _unsalted(operation: Operation) -> tuple[Value, ...]:
     """What an operation does: a salt is drawn anew whenever somebody asks for the same thing."""
     code, *values = operation.values()
     named = zip(operation.form, values, strict=False)  # Fields of later rules are left out where they are empty.
-    return code, *[b"" if isinstance(field, Salt) else value for field, value in named]
+    return code, *[b"" if isinstance(part, Salt) else value for part, value in named]

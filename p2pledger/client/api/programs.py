@@ -16,6 +16,7 @@ from p2pledger.client.api.ledger_base import LedgerBase, drafted, plain_value, s
 from p2pledger.client.api.program_files import OpenedProgram, open_program, program_named, programs_of
 from p2pledger.client.api.program_results import Program, ProgramOutcome, Run, Simulation, Verification
 from p2pledger.client.api.references import with_accounts
+from p2pledger.client.api.resolver import for_display
 from p2pledger.client.programs.values import Arguments
 from p2pledger.client.programs.values import Event as ProgramEvent
 from p2pledger.engine.rpc.arguments import checked
@@ -179,11 +180,12 @@ class ProgramCalls(LedgerBase):
         gas: int,
         is_repeated: bool = False,
     ) -> program_calls.Prepared:
-        async def prepare(names: Names) -> program_calls.Prepared:
+        async def prepare(present: Names) -> program_calls.Prepared:
+            names = for_display(present, await self.names())
             names, terms = await with_accounts(self.client, names, who), (program, function, arguments, allow, gas)
             return await program_calls.prepare_call(self.client, names, self._now_ms, who, *terms, is_repeated)
 
-        return await self._answered(lambda: self._with_names(prepare))
+        return await self._answered(lambda: self._resolver.run(prepare))
 
     async def _run(self, prepared: program_calls.Prepared, once: str, timeout_s: float) -> ProgramOutcome:
         first, *later = prepared.transactions(self.client.genesis.parameters.max_transaction_bytes)

@@ -25,7 +25,7 @@ class SignatureCalls(LedgerBase):
         """Like ``all_of``, but return an unsigned draft."""
 
         async def make() -> Draft:
-            return await drafted(self.client, await self._made(operations), await self.names())
+            return await drafted(self.client, await self._made(self._plain(operations)), await self.names())
 
         return await self._answered(make)
 

@@ -2,16 +2,29 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
+from typing import Final
 
 from p2pledger.client.api.client import Client, RequestFailed
 from p2pledger.engine.rpc.staleness import preparing
+from p2pledger.primitives.chain.transactions import Operation
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.policies import SUSPENDED
+from p2pledger.primitives.responses.queries import PartyAnswer
 
 __all__ = ["keys_for", "policy_keys"]
+
+SIGNER_FIELDS: Final = {
+    **dict.fromkeys(("Transfer", "Pay"), "source"),
+    **dict.fromkeys(("Lock", "Affirm"), "account"),
+    **dict.fromkeys(("Instruct", "AddLegs", "Cancel", "Settle", "PlaceOffer", "TakeOffer", "WithdrawOffer"), "by"),
+    **dict.fromkeys(("EnterTradingOrder", "CancelTradingOrder"), "by"),
+    "SetHold": "party",
+    "PayAcross": "payer",
+}
+"""The field that holds the only signer of an operation in any state, by the name of its class."""
 
 
 async def policy_keys(client: Client, account: bytes) -> list[bytes]:
@@ -32,17 +45,27 @@ async def keys_for(
     by_public = {keypair.public_key: keypair for keypair in keypairs}
     signing: dict[bytes, Keypair] = {}
     for account in accounts:
-        threshold, policy, _ = (await client.party(account)).policy
-        held = {key: weight for key, weight in policy if key in by_public}
-        if sum(held.values()) < threshold:
-            name = names.name_of(account) or account.hex()
-            if policy == SUSPENDED.keys:
-                hint = f"See: p2pledger account recovery show {name}"
-                raise InvalidInput(f"the guardians of {name} have suspended its keys", hint=hint, code="suspended")
-            raise InvalidInput(
-                f"{name} has to sign, and its keys are not here",
-                hint="Add its keys, or make a draft for it to sign",
-                code="no_key",
-            )
-        signing.update({key: by_public[key] for key in held})
+        held = held_keys(await client.party(account), by_public, names.name_of(account) or account.hex())
+        signing.update({keypair.public_key: keypair for keypair in held})
     return list(signing.values())
+
+
+def held_keys(party: PartyAnswer, by_public: Mapping[bytes, Keypair], name: str) -> list[Keypair]:
+    """Return the local keys in an account's policy, if they satisfy it. ``name`` is the account's, for errors."""
+    threshold, policy, _ = party.policy
+    held = {key: weight for key, weight in policy if key in by_public}
+    if sum(held.values()) >= threshold:
+        return [by_public[key] for key in held]
+    if policy == SUSPENDED.keys:
+        hint = f"See: p2pledger account recovery show {name}"
+        raise InvalidInput(f"the guardians of {name} have suspended its keys", hint=hint, code="suspended")
+    hint = "Add its keys, or make a draft for it to sign"
+    raise InvalidInput(f"{name} has to sign, and its keys are not here", hint=hint, code="no_key")
+
+
+def named_signers(operations: Iterable[Operation]) -> list[bytes]:
+    """Return the signers of everyday operations, which name them. Empty if the ledger has to be asked for any."""
+    try:
+        return [getattr(operation, SIGNER_FIELDS[type(operation).__name__]) for operation in operations]
+    except KeyError:
+        return []

@@ -5,13 +5,14 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from collections import OrderedDict, deque
 from collections.abc import Iterable, Mapping, Sequence
+from math import inf
 from typing import Any, Final, Generic, Self, TypeVar
 
 import trio
 
 from p2pledger import core
 from p2pledger.client.api.outcomes import News, Outcome, outcomes_of
-from p2pledger.client.api.queries import Questions
+from p2pledger.client.api.shared_reads import SharedReads
 from p2pledger.client.api.transaction_lookup import from_index, outcomes_in
 from p2pledger.engine.network.transport import Session
 from p2pledger.engine.rpc.arguments import checked
@@ -129,7 +130,7 @@ class Progressions(_Stream[News]):
         return tuple(News(None, outcome) for outcome in outcomes_of(message))
 
 
-class Submissions(Questions):
+class Submissions(SharedReads):
     """The part of the client that submits transactions and receives their outcomes."""
 
     def __init__(self, session: Session, genesis: Genesis) -> None:
@@ -145,6 +146,8 @@ class Submissions(Questions):
         self._deferred: OrderedDict[bytes, None] = OrderedDict()
         """The ids that were told ``block_full`` and have not been handed in again."""
         self._news = trio.Event()
+        self.told_s = -inf
+        """When the node last reported a final outcome, by Trio's clock."""
         self._listeners: list[Settlements] = []
         self._followers: list[Progressions] = []
 
@@ -305,7 +308,7 @@ class Submissions(Questions):
         return True
 
     def _tell_final(self, message: Settled) -> None:
-        self.seen_height = max(self.seen_height, message.height)
+        self.seen_height, self.told_s = max(self.seen_height, message.height), trio.current_time()
         if Reason.BLOCK_FULL in message.codes[1::4]:
             self._deferred.update((each.id, None) for each in outcomes_of(message) if each.code == Reason.BLOCK_FULL)
             while len(self._deferred) > self.remembered:

@@ -15,6 +15,7 @@ from p2pledger.client.api.ledger_base import LedgerBase, Written
 from p2pledger.client.api.outcomes import Outcome
 from p2pledger.client.api.queries import Questions
 from p2pledger.engine.rpc.arguments import checked
+from p2pledger.engine.rpc.failover import SILENCE_S
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.notation.values import Names
@@ -316,7 +317,7 @@ class TradingCalls(LedgerBase):
         async def ask(names: Names) -> bytes:
             return await trading_order_named(self.client, names, order, await self._account(by, names) if by else b"")
 
-        identifier = await self._answered(lambda: self._with_names(ask), timeout_s)
+        identifier = await self._answered(lambda: self._resolver.run(ask), timeout_s)
         fields: dict[str, Written] = {"order": identifier.hex(), **({"by": by} if by else {})}
         outcome = await self.all_of([("cancel_trading_order", fields)], once=once, timeout_s=timeout_s)
         return await self._with_order(outcome, identifier)
@@ -327,5 +328,9 @@ class TradingCalls(LedgerBase):
 
     async def _with_order(self, outcome: Outcome, identifier: bytes) -> OrderOutcome:
         line = await order_after(self.client, identifier) if outcome.ok else None
-        order = None if line is None else order_of(line, self._names or Names())
+        names = self._resolver.all_names or Names()
+        with trio.move_on_after(SILENCE_S), suppress(P2PLedgerError):
+            if line is not None and not names.accounts:
+                names = await self._resolver.names_of([line.account, line.venue])
+        order = None if line is None else order_of(line, names)
         return replace(OrderOutcome(*astuple(outcome)), order=order)

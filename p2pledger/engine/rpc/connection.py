@@ -116,6 +116,9 @@ class Connection:
         self._is_resting = False
         self.times_restored = 0
         """How often the network was put back to an earlier state: what a program knew of it may be void since."""
+        self.times_lost = 0
+        """How many sessions have ended."""
+        self._task_scopes: set[trio.CancelScope] = set()
         self.seen_height = 0
         """The greatest final height that any node has shown this client."""
         self._preferred: Place | None = None
@@ -186,6 +189,8 @@ class Connection:
             client.hang_up()
             for beside in client._beside:
                 beside.hang_up()
+            for scope in client._task_scopes:
+                scope.cancel()
             client._close()
         if failure is not None:
             raise failure
@@ -246,6 +251,20 @@ class Connection:
         if not is_own:
             hint = "Connect in this loop, or use p2pledger.aio for asyncio and p2pledger.sync for threads"
             raise InvalidInput("this client belongs to another event loop", hint=hint, code="wrong_loop")
+
+    def start_task(self, work: Callable[[], Awaitable[None]]) -> bool:
+        """Start a task that ends with this client at the latest. False if the client is closed or has no nursery."""
+        if self._nursery is None or self.is_closed:
+            return False
+
+        async def run() -> None:
+            with scope:
+                await work()
+            self._task_scopes.remove(scope)
+
+        self._task_scopes.add(scope := trio.CancelScope())
+        self._nursery.start_soon(run)
+        return True
 
     def hang_up(self) -> None:
         """End the session. ``reconnect`` opens a new one."""
@@ -339,6 +358,7 @@ class Connection:
     def _end(self) -> None:
         """The session is over: nobody may go on waiting."""
         self._is_lost = True
+        self.times_lost += 1
         for question in self._questions.values():
             question.done.set()
         self._questions.clear()

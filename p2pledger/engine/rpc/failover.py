@@ -128,7 +128,7 @@ class Failover(Connection):
             answer: _Answer = Answer(0, "", (height, True))
         else:
             answer = self._checked(await self._watched(self._ask(Query, kind, arguments)))
-        if not is_present:
+        if not is_present or answer.code == "unknown_query":  # An earlier release marks only the queries that it has.
             return answer, None
         mark = None
         if isinstance(answer, MarkedAnswer):

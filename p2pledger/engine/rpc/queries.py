@@ -56,13 +56,12 @@ class NodeQueries(Failover):
         self.check_loop()
         answer = await self._read(kind, arguments)
         if answer.code:
-            sentence = answer.result[0] if answer.result and type(answer.result[0]) is str else f"query {kind} failed"
-            raise RequestFailed(sentence, code=answer.code)
+            raise failure_of(kind, answer.code, answer.result)
         return answer.result
 
     async def _reply(self, kind: type[_ReplyT], name: str, *arguments: Value) -> _ReplyT:
         """The answer of this kind to the question of this name."""
-        return _read(kind, name, await self.query(name, *arguments))
+        return reply_of(kind, name, await self.query(name, *arguments))
 
     async def status(self) -> NodeStatus:
         """The node's own status, whether or not it is current."""
@@ -161,7 +160,7 @@ class NodeQueries(Failover):
 
     async def forks(self) -> tuple[ForkLine, ...]:
         """The last reorganisations of the node, newest last."""
-        return tuple([_read(ForkLine, "forks", line) for line in await self.query("forks")])
+        return tuple([reply_of(ForkLine, "forks", line) for line in await self.query("forks")])
 
     async def storage(self) -> StorageAnswer:
         """The lowest height of the node's blocks, and the snapshots that it offers."""
@@ -190,5 +189,9 @@ class NodeQueries(Failover):
             return await self._reply(SupplyAnswer, "supply")
 
 
-def _read(kind: type[_ReplyT], name: str, values: Value) -> _ReplyT:
+def failure_of(kind: str, code: str, result: tuple[Value, ...]) -> RequestFailed:
+    return RequestFailed(result[0] if result and type(result[0]) is str else f"query {kind} failed", code=code)
+
+
+def reply_of(kind: type[_ReplyT], name: str, values: Value) -> _ReplyT:
     return kind.read(Fields(values, what=f"answer to {name}", count=len(kind.form)))

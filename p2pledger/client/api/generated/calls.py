@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from p2pledger.client.api.ballots import BallotCalls
     from p2pledger.client.api.board import BoardCalls
+    from p2pledger.client.api.bulk import BulkCalls
     from p2pledger.client.api.companies import CompanyCalls
     from p2pledger.client.api.events import EventCalls
     from p2pledger.client.api.executions import ExecutionCalls
@@ -20,6 +21,7 @@ if TYPE_CHECKING:
     class FeatureCalls(
         BallotCalls,
         BoardCalls,
+        BulkCalls,
         CompanyCalls,
         EventCalls,
         ExecutionCalls,
@@ -39,6 +41,8 @@ else:
             "vote votes ballots",
         "p2pledger.client.api.board:BoardCalls":
             "board negotiations",
+        "p2pledger.client.api.bulk:BulkCalls":
+            "each_of",
         "p2pledger.client.api.companies:CompanyCalls":
             "cap_table certificate_chain vesting",
         "p2pledger.client.api.events:EventCalls":

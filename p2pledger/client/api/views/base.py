@@ -41,6 +41,9 @@ class Views(NodeQueries):
         A node computes one view at a time for each client, so concurrent calls wait for each other.
         """
         self.check_loop()
-        async with self._viewing:
-            answer = await self._reply(ViewAnswer, "view", name, arguments)
+        answer = await self._view_answer(name, arguments)
         return Viewed(answer.height, answer.state_root, unpack(kind, answer.statement))
+
+    async def _view_answer(self, name: str, arguments: tuple[Value, ...]) -> ViewAnswer:
+        async with self._viewing:
+            return await self._reply(ViewAnswer, "view", name, arguments)

@@ -1,0 +1,103 @@
+"""The method of ``Ledger`` that sends many independent transactions in one call."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from typing import Final
+
+import trio
+
+from p2pledger.client.api.deliveries import Intent, name_reused
+from p2pledger.client.api.ledger_base import LedgerBase, Written
+from p2pledger.client.api.outcomes import Outcome
+from p2pledger.engine.rpc.arguments import checked
+from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
+
+_PREPARING: Final = 256
+"""Items whose names are resolved at a time, so that their reads share requests."""
+_GROUP: Final = 256
+_GROUPS_IN_FLIGHT: Final = 4
+
+
+class PartlyDone(P2PLedgerError):
+    """``each_of`` stopped after it had begun to send. ``code`` is that of the cause, such as ``timeout``.
+
+    ``outcomes`` has an entry for each item. None means that the item was not sent, or is in ``client.unfinished``.
+    """
+
+    outcomes: Sequence[Outcome | None] = ()
+
+
+class BulkCalls(LedgerBase):
+    @checked
+    async def each_of(
+        self, items: Iterable[tuple[str, Mapping[str, Written]]], *, timeout_s: float = 60.0
+    ) -> list[Outcome]:
+        """Execute each operation as a transaction of its own, and return their outcomes in the same order.
+
+        An item is the name and the fields that ``do`` takes, which may include ``once``. A refusal does not affect the
+        other items, and they may execute in any order. ``timeout_s`` applies to each item from the time it is signed.
+
+        Raises InvalidInput, naming the item, before anything is sent. Any later error is a ``PartlyDone``.
+        """
+        self.client.check_loop()
+        if isinstance(items, str | Mapping) or not hasattr(items, "__iter__"):
+            raise InvalidInput("items is not a list", hint="Give a list of (operation, fields)", code="bad_arguments")
+        given, prepared, digests = list(items), dict[int, Intent](), dict[str, bytes]()
+
+        async def prepare(at: int) -> None:
+            try:
+                name, fields, once = _parts(given[at])
+                intent = prepared[at] = await self._intent([(name, fields)], once, timeout_s)
+                self.client.require_unused(once, intent.digest)
+                if once and digests.setdefault(once, intent.digest) != intent.digest:
+                    raise name_reused(once)
+            except InvalidInput as error:
+                error.where = f"item {at + 1}" + (f", {error.where}" if error.where else "")
+                raise
+
+        async def send(start: int) -> None:
+            await self._carry_out(intents[start : start + _GROUP], timeout_s)
+
+        if failure := await _for_each(prepare, range(min(1, len(given))), 1):  # It fills the caches for the others.
+            raise failure
+        if failure := await _for_each(prepare, range(1, len(given)), _PREPARING):
+            raise failure
+        intents = [prepared[at] for at in range(len(given))]
+        if failure := await _for_each(send, range(0, len(intents), _GROUP), _GROUPS_IN_FLIGHT):
+            outcomes = [intent.outcome for intent in intents]
+            what = f"{outcomes.count(None):,} of {len(outcomes):,} items have no outcome"
+            hint = "Only items with 'once' can be repeated safely. client.finish() waits for those that were sent"
+            error = PartlyDone(what, why=str(failure), hint=hint, code=failure.code)
+            error.outcomes, error.exit_code = outcomes, failure.exit_code
+            raise error from failure
+        return [intent.outcome for intent in intents if intent.outcome is not None]
+
+
+def _parts(item: object) -> tuple[str, dict[str, Written], str]:
+    """Return the operation, the fields and the idempotency key of an item."""
+    match item:
+        case (str(name), Mapping() as given) if all(isinstance(field, str) for field in given):
+            fields = dict(given)
+            if isinstance(once := fields.pop("once", ""), str):
+                return name, fields, once
+    hint = "Write ('transfer', {'source': ..., 'once': 'T-17'}), where 'once' is an optional text"
+    raise InvalidInput(f"{repr(item)[:60]} is not an operation with its fields", hint=hint, code="bad_arguments")
+
+
+async def _for_each(work: Callable[[int], Awaitable[None]], numbers: range, tasks: int) -> P2PLedgerError | None:
+    """Run ``work`` in several tasks. After an error, finish what has begun, and return that of the lowest number."""
+    waiting, failures = iter(numbers), dict[int, P2PLedgerError]()
+
+    async def take_turns() -> None:
+        while not failures and (number := next(waiting, None)) is not None:
+            try:
+                await work(number)
+            except P2PLedgerError as error:
+                failures[number] = error
+            await trio.lowlevel.checkpoint()
+
+    async with trio.open_nursery() as nursery:
+        for _ in numbers[:tasks]:
+            nursery.start_soon(take_turns)
+    return failures[min(failures)] if failures else None

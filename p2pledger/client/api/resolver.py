@@ -1,0 +1,253 @@
+"""Resolves the names and keys that one call needs, without reading the whole directory.
+
+    what                              is read                 because
+    a founder's name                  never                   the genesis fixes it
+    the digits of an existing account once                    they mean that account, whatever a party calls itself
+    any other party's name            by every call           the party may be renamed, and another may take its name
+    the decimals of assets            once, and after errors  they never change
+    the keys of an account            once, see ``keys``      the ledger refuses outdated ones, and the call signs again
+
+A name is found by its skeleton in the table of look-alikes, which nodes of all releases serve. Everything is forgotten
+when a session ends or a snapshot is restored.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
+from dataclasses import field, replace
+from math import inf
+from typing import Final, TypeVar
+
+import trio
+
+from p2pledger.client.api.client import Client, RequestFailed
+from p2pledger.client.api.names import all_decimals
+from p2pledger.client.api.prefixes import is_prefix, is_whole
+from p2pledger.client.api.signing import held_keys
+from p2pledger.engine.rpc.staleness import allow_stale
+from p2pledger.primitives.codec import Fields, decode
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.keys import Keypair
+from p2pledger.primitives.notation.values import Names
+from p2pledger.primitives.responses.queries import PartyAnswer, RowsAnswer
+
+_T = TypeVar("_T")
+_LOOKALIKES: Final = 22
+_PARTY_NAME: Final = 2
+"""The table of registered names, and the kind of a party's."""
+_MAX_CACHED: Final = 65_536
+_MAX_SILENCE_S: Final = 5.0
+"""Time without a read or an outcome after which the client's height is too old to sign with."""
+_STALE_PAUSE_S: Final = 0.25
+_NEED_DIRECTORY: Final = ("unknown_account", "unknown_node", "bad_field")
+"""Errors that the names of all parties and nodes may resolve or explain."""
+
+
+class _NotLookedUp(Exception):
+    """The text in ``args`` has to be looked up first."""
+
+
+class _NeedsDirectory(Exception):
+    """Only the whole directory can say what a text means, or suggest a name."""
+
+
+@dataclass(frozen=True, slots=True)
+class _SomeNames(Names):
+    """Resolves the texts in ``fixed`` and ``asked`` as the whole directory would, and raises for any other."""
+
+    fixed: Mapping[str, bytes] = field(kw_only=True)
+    """The founders, except those whose names look like identifiers or nodes."""
+    asked: Collection[str] = field(default=(), kw_only=True)
+
+    def find_account(self, text: str) -> bytes | None:
+        if text in self.fixed:
+            return self.fixed[text]
+        if text not in self.asked:
+            raise _NotLookedUp(text)
+        if (account := Names.find_account(self, text)) is None:
+            raise _NeedsDirectory
+        return account
+
+
+@dataclass(frozen=True, slots=True)
+class _Displaying(Names):
+    present: Names = field(kw_only=True)
+
+    def find_account(self, text: str) -> bytes | None:
+        return replace(self.present, prefixes=self.prefixes).find_account(text)
+
+
+def for_display(present: Names, directory: Names) -> Names:
+    """Return names that read accounts by ``present``, and display them by a directory that may be older."""
+    return _Displaying(
+        directory.accounts, directory.decimals, nodes=directory.nodes, keys=present.keys, present=present
+    )
+
+
+class Resolver:
+    """The caches of one ``Ledger``. ``directory`` reads the names of all parties anew."""
+
+    def __init__(
+        self,
+        client: Client,
+        keypairs: Iterable[Keypair],
+        key_files: Callable[[], Mapping[str, Keypair]],
+        directory: Callable[[], Awaitable[Names]],
+    ) -> None:
+        self._client, self._key_files, self._directory = client, key_files, directory
+        self.keypairs = {keypair.public_key: keypair for keypair in keypairs}
+        self.all_names: Names | None = None
+        """The whole directory, if it was read and no lookup has contradicted it since."""
+        self._founders = {member.name: member.account for member in client.genesis.members}
+        self._base: _SomeNames | None = None
+        self._loading = trio.Lock()
+        self._existing: set[bytes] = set()
+        self._keys: dict[bytes, list[Keypair]] = {}
+        self._keys_read_s = -inf
+        self._since = client.times_restored, client.times_lost
+
+    def read_key_files(self) -> dict[str, bytes]:
+        """Add the keys in the key files to ``keypairs``, and return their public keys by name."""
+        files = self._key_files()
+        for keypair in files.values():
+            self.keypairs.setdefault(keypair.public_key, keypair)  # A known key may have been unlocked.
+        return {name: keypair.public_key for name, keypair in files.items()}
+
+    def drop_outdated(self) -> None:
+        """Forget everything if a session has ended or a snapshot was restored."""
+        if self._since != (since := (self._client.times_restored, self._client.times_lost)):
+            self._since, self._base, self.all_names, self._existing, self._keys = since, None, None, set(), {}
+
+    async def run(
+        self, work: Callable[[Names], Awaitable[_T]], texts: Iterable[str] = (), *, to_sign: bool = False
+    ) -> _T:
+        """Run ``work`` with the names that it needs, perhaps more than once. ``texts`` are looked up in advance.
+
+        With ``to_sign`` it waits for a current node rather than take a party's name from a stale one.
+        """
+        self.drop_outdated()
+        base, wanted = self._base, set(texts)
+        is_fresh = base is None
+        names = base = base or await self._first_load()
+        try:
+            while True:
+                if missing := [text for text in wanted if text not in names.fixed and text not in names.asked]:
+                    names = await self._with_texts(names, missing, to_sign)
+                try:
+                    return await work(names)
+                except _NotLookedUp as lacking:
+                    wanted.update(lacking.args)
+                except InvalidInput as error:
+                    if not is_fresh:  # An asset or a key file may be new.
+                        names, is_fresh = await self.load(), True
+                    elif error.code in _NEED_DIRECTORY:
+                        break
+                    else:
+                        raise
+        except _NeedsDirectory:
+            pass
+        return await work(await self._directory())
+
+    async def _first_load(self) -> _SomeNames:
+        async with self._loading:  # One read serves all the calls that wait for it.
+            return self._base or await self.load()
+
+    async def load(self) -> _SomeNames:
+        """Read the key files and the decimals anew, and return the names that need no lookup."""
+        keys, decimals = self.read_key_files(), await all_decimals(self._client)
+        founders = self._founders
+        fixed = {name: account for name, account in founders.items() if not (_is_node(name) or _is_digits(name))}
+        self._base = _SomeNames(founders, decimals, keys=keys, fixed=fixed)
+        if self.all_names is not None:
+            self.all_names = replace(self.all_names, decimals=decimals, keys=keys)
+        return self._base
+
+    async def _with_texts(self, names: _SomeNames, texts: Sequence[str], to_sign: bool) -> _SomeNames:
+        if any(map(_is_node, texts)):
+            raise _NeedsDirectory
+        digits = {text: bytes.fromhex(text.strip()) for text in texts if is_whole(text.strip())}
+        existing = self._existing.intersection(digits.values())
+        if unknown := [account for account in digits.values() if account not in existing]:
+            replies = await self._parties(unknown)
+            existing.update(account for account, reply in replies.items() if isinstance(reply, PartyAnswer))
+        spelled = [text for text in texts if digits.get(text) not in existing]
+        found = await (self._registered_now if to_sign else self._registered)(spelled)
+        accounts = {**found, **names.accounts}
+        if self.all_names and any(self.all_names.accounts.get(name) != accounts[name] for name in found):
+            self.all_names = None
+        return replace(names, accounts=accounts, imitated={*names.imitated, *existing}, asked={*names.asked, *texts})
+
+    async def _registered_now(self, texts: Sequence[str]) -> dict[str, bytes]:
+        """Like ``_registered``, but wait until a current node answers."""
+        while True:
+            with allow_stale() as marks:
+                found = await self._registered(texts)
+            if not (marks and found):
+                return found
+            await trio.sleep(_STALE_PAUSE_S)
+
+    async def _registered(self, texts: Sequence[str]) -> dict[str, bytes]:
+        """Return the accounts of the parties whose names look like these texts, by their exact names."""
+        if not texts:
+            return {}
+        from p2pledger.primitives.market.lookalikes import skeleton_key
+
+        keys = [skeleton_key(_PARTY_NAME, text) for text in texts]
+        queries = [("rows", (_LOOKALIKES, (int.from_bytes(key) - 1).to_bytes(32), 1)) for key in keys]
+        found = {}
+        for key, reply in zip(keys, await self._client.read_shared(RowsAnswer, queries), strict=True):
+            if isinstance(reply, RequestFailed):
+                raise _NeedsDirectory
+            if row := dict(reply.lines).get(key):
+                fields = Fields(decode(row, limit_bytes=len(row), what="name"), what="name", count=5, version=1)
+                _, name, account = fields.integer("kind"), fields.text("text"), fields.binary("owner", 32)
+                found[name] = account
+        return found
+
+    async def _parties(self, accounts: Sequence[bytes]) -> dict[bytes, PartyAnswer | RequestFailed]:
+        replies = await self._client.read_shared(PartyAnswer, [("party", (account,)) for account in accounts])
+        if len(self._existing) > _MAX_CACHED:
+            self._existing, self._keys = set(), {}
+        found = dict(zip(accounts, replies, strict=True))
+        self._existing.update(account for account, reply in found.items() if isinstance(reply, PartyAnswer))
+        return found
+
+    async def names_of(self, accounts: Sequence[bytes]) -> Names:
+        """Return a resolver that can display these accounts."""
+        founders = self._founders
+        parties = await self._parties([account for account in accounts if account not in founders.values()])
+        found = {each.name: key for key, each in parties.items() if isinstance(each, PartyAnswer) and each.name}
+        return Names({**found, **founders}, self._base.decimals if self._base else {})
+
+    async def keys(self, accounts: Sequence[bytes], names: Names | None = None, *, fresh: bool) -> list[Keypair]:
+        """Return the local keys that sign for these accounts. Raises InvalidInput ``no_key`` or ``suspended``.
+
+        Unless ``fresh``, keys come from the cache while the client's height is recent. An external signer is never
+        cached, so that it is not asked to use a retired key.
+        """
+        if trio.current_time() - max(self._keys_read_s, self._client.told_s) > _MAX_SILENCE_S:
+            self.forget_keys()
+        found = {} if fresh else {account: self._keys[account] for account in accounts if account in self._keys}
+        if unknown := [account for account in dict.fromkeys(accounts) if account not in found]:
+            for account, reply in (await self._parties(unknown)).items():
+                self._keys.pop(account, None)
+                if isinstance(reply, RequestFailed):
+                    raise reply
+                name = (names and names.name_of(account)) or reply.name or account.hex()
+                found[account] = held_keys(reply, self.keypairs, name)
+                if not any(keypair.is_external for keypair in found[account]):
+                    self._keys[account] = found[account]
+            self._keys_read_s = trio.current_time()
+        return list({keypair.public_key: keypair for held in found.values() for keypair in held}.values())
+
+    def forget_keys(self) -> None:
+        self._keys = {}
+
+
+def _is_digits(text: str) -> bool:
+    return is_prefix(text.strip()) or is_whole(text.strip())
+
+
+def _is_node(text: str) -> bool:
+    return text.strip().startswith("node ")

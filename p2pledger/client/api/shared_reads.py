@@ -1,0 +1,95 @@
+"""Small reads, which concurrent calls send together as the query ``several``.
+
+Sharing never changes a result. A caller asks again alone if the node lacks that query, leaves its part unanswered, or
+is staler than the caller accepts.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import suppress
+from typing import Final, TypeAlias, TypeVar
+
+import trio
+
+from p2pledger.client.api.queries import Questions
+from p2pledger.engine.network.transport import Session
+from p2pledger.engine.rpc.batching import Batcher
+from p2pledger.engine.rpc.connection import RequestFailed
+from p2pledger.engine.rpc.queries import failure_of, reply_of
+from p2pledger.engine.rpc.staleness import accept, allow_stale, is_allowed
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.codec import Fields, Value, decode, encode
+from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.responses.freshness import Staleness
+from p2pledger.primitives.responses.queries import MAX_SEVERAL, SMALL_VIEWS, Reply, SeveralAnswer, ViewAnswer
+
+_ReplyT = TypeVar("_ReplyT", bound=Reply)
+Asked: TypeAlias = tuple[str, tuple[Value, ...]]
+"""The kind and the arguments of a query."""
+_Answered: TypeAlias = tuple[str, tuple[Value, ...]]
+"""The code and the result of an answer."""
+_BUSY_PAUSE_S: Final = 0.02
+
+
+class SharedReads(Questions):
+    """The part of the client whose reads share requests."""
+
+    def __init__(self, session: Session, genesis: Genesis) -> None:
+        super().__init__(session, genesis)
+        self._reads = Batcher(self, self._read_together, max_items=MAX_SEVERAL, max_in_flight=1)
+        self._session_without_several: Session | None = None
+
+    async def read_shared(self, kind: type[_ReplyT], queries: Sequence[Asked]) -> list[_ReplyT | RequestFailed]:
+        """Return the reply or the refusal of each query. All of them are sent after this call began."""
+        try:
+            items = [(encode(query), query) for query in queries]
+        except (TypeError, ValueError) as error:
+            raise InvalidInput("the request does not fit one message", why=str(error), code="bad_arguments") from None
+        shared = await self._reads.run(items, sum([len(key) for key, _ in items])) if items else ()
+        replies: list[_ReplyT | RequestFailed] = []
+        for (name, arguments), (answered, mark) in zip(queries, shared, strict=True):
+            if answered is None or (mark is not None and not is_allowed()):
+                answered = await self._read_alone(name, arguments)
+            elif mark is not None:
+                accept(mark)
+            code, result = answered
+            replies.append(failure_of(name, code, result) if code else reply_of(kind, name, result))
+        return replies
+
+    async def _shared_reply(self, kind: type[_ReplyT], name: str, *arguments: Value) -> _ReplyT:
+        [reply] = await self.read_shared(kind, [(name, arguments)])
+        if isinstance(reply, RequestFailed):
+            raise reply
+        return reply
+
+    async def _view_answer(self, name: str, arguments: tuple[Value, ...]) -> ViewAnswer:
+        if name in SMALL_VIEWS:
+            return await self._shared_reply(ViewAnswer, "view", name, arguments)
+        return await super()._view_answer(name, arguments)
+
+    async def _read_together(self, items: list[tuple[bytes, Asked]]) -> list[tuple[_Answered | None, Staleness | None]]:
+        distinct, found = dict(items), dict[bytes, _Answered]()
+        with allow_stale() as marks, suppress(InvalidInput):
+            if len(distinct) == 1:
+                found[items[0][0]] = await self._read_alone(*items[0][1])
+            elif self._session_without_several is not self._session:
+                code, result = await self._read_alone("several", tuple(distinct.values()))
+                if code == "unknown_query":
+                    self._session_without_several = self._session
+                answers = () if code else reply_of(SeveralAnswer, "several", result).answers
+                for key, data in zip(distinct, answers, strict=False):
+                    fields = Fields(decode(data, limit_bytes=len(data), what="answer"), what="answer", count=2)
+                    found[key] = fields.text("code"), fields.array("result", most=len(data))
+        return [(found.get(key), marks[-1] if marks else None) for key, _ in items]
+
+    async def _read_alone(self, kind: str, arguments: tuple[Value, ...]) -> _Answered:
+        if kind in ("view", "several"):
+            async with self._viewing:
+                answer = await self._read(kind, arguments)
+                while answer.code == "busy":  # The node is still computing the view of a call that was cancelled.
+                    await trio.sleep(_BUSY_PAUSE_S)
+                    answer = await self._read(kind, arguments)
+        else:
+            answer = await self._read(kind, arguments)
+        return answer.code, answer.result

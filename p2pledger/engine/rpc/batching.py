@@ -1,0 +1,104 @@
+"""Lets concurrent calls share requests.
+
+No timer is involved. A request leaves as soon as the tasks that are running have had their turn, and takes whatever is
+queued by then. While the allowed number of requests is in flight, the queue grows, and so does the next request.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Awaitable, Callable, Sequence
+from typing import Final, Generic, TypeVar
+
+import trio
+
+from p2pledger.engine.rpc.connection import Connection
+
+_Item = TypeVar("_Item")
+_Result = TypeVar("_Result")
+MAX_QUEUED: Final = 4_096
+"""Calls in the queue. Further ones wait for room."""
+_MAX_BYTES: Final = 65_536
+"""Size of a shared request. A larger call has a request of its own."""
+
+
+class _Call(Generic[_Item, _Result]):
+    def __init__(self, items: Sequence[_Item], size_bytes: int) -> None:
+        self.items, self.size_bytes = items, size_bytes
+        self.done = trio.Event()
+        self.is_abandoned = False
+        self.results: Sequence[_Result] | Exception | None = None
+
+
+class Batcher(Generic[_Item, _Result]):
+    """``send`` returns a result for each item. It runs in a task of the connection, which no caller can cancel."""
+
+    def __init__(
+        self,
+        connection: Connection,
+        send: Callable[[list[_Item]], Awaitable[Sequence[_Result]]],
+        *,
+        max_items: int,
+        max_in_flight: int,
+    ) -> None:
+        self._connection, self._send = connection, send
+        self._max_items, self._max_in_flight = max_items, max_in_flight
+        self._queue: deque[_Call[_Item, _Result]] = deque()
+        self._room = trio.lowlevel.ParkingLot()
+        self._senders = 0
+
+    async def run(self, items: Sequence[_Item], size_bytes: int) -> Sequence[_Result]:
+        """Return the results of these items, or raise the error of their request."""
+        self._connection.check_loop()
+        while len(self._queue) >= MAX_QUEUED:
+            await self._room.park()
+        await trio.lowlevel.checkpoint_if_cancelled()
+        if self._senders < self._max_in_flight and len(self._queue) % self._max_items == 0:
+            if not self._connection.start_task(self._send_queued):
+                return await self._send(list(items))
+            self._senders += 1
+        self._queue.append(call := _Call[_Item, _Result](items, size_bytes))
+        try:
+            await call.done.wait()
+        finally:
+            call.is_abandoned = True
+        if call.results is None:
+            raise self._connection.lost()
+        if isinstance(call.results, Exception):
+            raise call.results
+        return call.results
+
+    def _take(self) -> list[_Call[_Item, _Result]]:
+        calls: list[_Call[_Item, _Result]] = []
+        count = size_bytes = 0
+        while self._queue:
+            call = self._queue[0]
+            if not call.is_abandoned:
+                count, size_bytes = count + len(call.items), size_bytes + call.size_bytes
+                if calls and (count > self._max_items or size_bytes > _MAX_BYTES):
+                    break
+                calls.append(call)
+            self._queue.popleft()
+        self._room.unpark(count=MAX_QUEUED - len(self._queue))
+        return calls
+
+    async def _send_queued(self) -> None:
+        calls: list[_Call[_Item, _Result]] = []
+        try:
+            while calls := self._take():
+                try:
+                    results, at = await self._send([item for call in calls for item in call.items]), 0
+                except Exception as error:  # It belongs to the callers.
+                    for call in calls:
+                        call.results = error
+                else:
+                    for call in calls:
+                        call.results, at = results[at : at + len(call.items)], at + len(call.items)
+                for call in calls:
+                    call.done.set()
+        finally:  # Calls are left only if the connection is closing.
+            self._senders -= 1
+            for call in (*calls, *self._queue):
+                call.done.set()
+            self._queue.clear()
+            self._room.unpark_all()

@@ -1,0 +1,256 @@
+"""Concurrent calls share requests, and stay independent."""
+
+import os
+from collections import Counter
+
+import pytest
+import trio
+
+import p2pledger
+from p2pledger import Ledger, Reason, Transfer, asset_id
+from p2pledger.client.api.client import NotFinalInTime, RequestFailed
+from p2pledger.engine.application import NoAnswer
+from p2pledger.engine.rpc import batching
+from p2pledger.primitives.responses.freshness import OF_THE_PRESENT
+from p2pledger.primitives.responses.queries import PartyAnswer
+from tests.client.api.market_calls import BOND, CASH, bonds, give, local, register, requests_of, together
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.fixture(autouse=True)
+def patient_cache(monkeypatch):
+    """A slow machine must not add a read to the counts."""
+    monkeypatch.setattr("p2pledger.client.api.resolver._MAX_SILENCE_S", 600)
+
+
+def trade(ledger, seller="broker-1", buyer="broker-2", **more):
+    return ledger.trade(seller, buyer, BOND, 1, price=f"1.00 {CASH}", **more)
+
+
+async def test_a_call_with_known_names_is_one_request():
+    async with local() as cluster:
+        ledger = await cluster.ledger()
+        alice = await register(ledger, "Alice")
+        (await trade(ledger)).check()
+        (await give(ledger, alice)).check()
+        offer = {"gives": BOND, "gives_amount": 1, "takes": CASH, "takes_amount": 1, "lots": 1, "expires_ms": "1h"}
+        for call in (
+            trade(ledger),
+            trade(ledger, once="T-1"),
+            give(ledger, alice),
+            ledger.market.place_offer(by="broker-1", **offer),
+        ):
+            with requests_of(ledger) as requests:
+                (await call).check()
+            assert requests == {"submit": 1}
+        with requests_of(ledger) as requests:
+            (await trade(ledger, once="T-1")).check()
+        assert not requests
+        with requests_of(ledger) as requests:
+            (await give(ledger, "Alice")).check()
+        assert requests == {"rows": 1, "submit": 1}, "another party may have taken the name"
+
+
+async def test_a_lone_call_waits_for_no_timer():
+    async with local() as cluster:
+        ledger = await cluster.ledger()
+        (await trade(ledger)).check()
+        with requests_of(ledger) as requests:
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(trade, ledger)
+                for _ in range(5):
+                    await trio.lowlevel.checkpoint()
+                assert requests == {"submit": 1}
+
+
+async def test_concurrent_calls_share_reads_and_submissions():
+    async with local() as cluster:
+        setup = await cluster.ledger()
+        names = [f"Investor {letter}" for letter in "ABCDEFGH"]
+        for name in names:
+            await register(setup, name)
+        ledger = await cluster.ledger()
+        with requests_of(ledger) as requests:
+            outcomes = await together(*[give(ledger, names[at % 8]) for at in range(256)])
+        assert all(outcome.ok for outcome in outcomes)
+        assert len({outcome.id for outcome in outcomes}) == 256
+        assert requests["assets"] == 1
+        assert requests.total() < 256 / 4, requests
+        with requests_of(ledger) as requests:
+            issued = await together(
+                *[ledger.do("issue", asset=CASH, target=names[at % 8], amount=at + 1) for at in range(64)]
+            )
+        assert all(outcome.ok for outcome in issued)
+        assert requests.total() < 64 / 2, requests
+        assert [await bonds(ledger, name) for name in names] == [32] * 8
+
+
+async def test_a_refusal_a_cancellation_or_a_timeout_concerns_one_call():
+    async with local() as cluster:
+        ledger = await cluster.ledger()
+        await register(ledger, "Alice")
+        (await give(ledger, "Alice")).check()
+
+        async def cancelled(turns):
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(lambda: give(ledger, "Alice", once=f"cancelled {turns}"))
+                for _ in range(turns):
+                    await trio.lowlevel.checkpoint()
+                nursery.cancel_scope.cancel()
+
+        calls = [give(ledger, "Alice", 10**9), give(ledger, "Alicia"), give(ledger, "Alice", source="00" * 32)]
+        calls += [give(ledger, timeout_s=0.000_5), *map(cancelled, range(10))]
+        results = await together(*calls, *[give(ledger, "Alice") for _ in range(20)])
+        assert results[0].reason is Reason.INSUFFICIENT_FREE
+        assert [error.code for error in results[1:4]] == ["unknown_account", "unknown_account", "timeout"]
+        assert all(outcome.ok for outcome in results[14:])
+        for turns in range(10):
+            (await give(ledger, "Alice", once=f"cancelled {turns}")).check()
+        assert await bonds(ledger, "Alice") == 1 + 20 + 10
+
+
+async def test_calls_that_leave_a_pending_request_do_not_affect_the_others():
+    async with local(processes=True) as cluster:
+        ledger = await cluster.ledger()
+        (await give(ledger)).check()
+        before = await bonds(ledger, "broker-2")
+
+        async def impatient():
+            try:
+                return await give(ledger, once="T-1", timeout_s=0.5)
+            finally:
+                cluster.heal()
+
+        cluster.pause(cluster.nodes[0])
+        with requests_of(ledger) as requests:
+            late, repeated, other = await together(impatient(), give(ledger, once="T-1"), give(ledger))
+        assert isinstance(late, NotFinalInTime)
+        assert other.ok
+        assert repeated.id == late.transaction_id
+        assert requests["submit"] <= 2
+        assert await bonds(ledger, "broker-2") == before + 2
+
+
+async def test_the_queue_is_bounded(monkeypatch):
+    monkeypatch.setattr(batching, "MAX_QUEUED", 8)
+    async with local() as cluster:
+        client, opened, sent = await cluster.client(), trio.Event(), []
+
+        async def send(items):
+            sent.append(items)
+            await opened.wait()
+            return [-item for item in items]
+
+        batcher = batching.Batcher(client, send, max_items=4, max_in_flight=2)
+
+        async def watch():
+            await trio.sleep(0.1)
+            assert len(sent) == 2
+            assert len(batcher._queue) == 8  # A call that waits for room looks like a queued one.
+            opened.set()
+
+        *results, _ = await together(*[batcher.run([at], 1) for at in range(100)], watch())
+        assert results == [[-at] for at in range(100)]
+        assert max(map(len, sent)) == 4
+
+
+async def test_closing_the_client_ends_its_shared_requests():
+    async with local() as cluster, trio.open_nursery() as nursery:
+
+        async def hangs(items):
+            await trio.sleep_forever()
+
+        async def waits(batcher):
+            assert [each.code for each in await together(*[batcher.run([1], 1) for _ in range(5)])] == [
+                "connection_lost"
+            ] * 5
+
+        async with cluster.connect() as client:
+            batcher = batching.Batcher(client, hangs, max_items=2, max_in_flight=1)
+            nursery.start_soon(waits, batcher)
+            await trio.sleep(0.05)
+
+
+async def test_once_holds_across_concurrent_calls_and_a_restart(tmp_path, monkeypatch):
+    async with local(directory=tmp_path / "cluster") as cluster:
+        options = {"member": "broker-1", "outbox": tmp_path / "outbox"}
+        async with p2pledger.connect(cluster.directory, **options) as ledger:
+            (await give(ledger)).check()
+            before, syncs, fsync = await bonds(ledger, "broker-2"), Counter(), os.fsync
+            monkeypatch.setattr(os, "fsync", lambda file: (syncs.update([os.fstat(file).st_ino]), fsync(file)))
+            first = await together(*[give(ledger, once=f"T-{at % 50}") for at in range(150)])
+            assert first[:50] == first[50:100] == first[100:]
+            assert len({each.id for each in first}) == 50
+            assert 0 < syncs[options["outbox"].stat().st_ino] < 10
+            results = await together(give(ledger, once="U"), give(ledger, amount=2, once="U"))
+            [(amount, done)] = [(at + 1, each) for at, each in enumerate(results) if each.code != "name_reused"]
+            assert done.ok
+            with trio.move_on_after(0.01):
+                await together(*[give(ledger, once=f"T-{at}") for at in range(50, 100)])
+        async with p2pledger.connect(cluster.directory, **options) as ledger:
+            again = await together(*[give(ledger, once=f"T-{at}") for at in range(100)])
+            assert again[:50] == first[:50]
+            assert all(outcome.ok for outcome in again)
+            assert await ledger.client.finish() == {}
+            assert await bonds(ledger, "broker-2") == before + 100 + amount
+
+
+async def test_every_call_settles_once_while_its_node_is_lost():
+    async with local(4) as cluster:
+        ledger = await cluster.ledger()
+        before = await bonds(ledger, "broker-2")
+
+        async def repeat(task):
+            for number in range(4):
+                if (task, number) == (0, 2):
+                    await cluster.kill(ledger.client.node.name)
+                (await give(ledger, once=f"{task} {number}" if task % 2 else "")).check()
+
+        assert await together(*map(repeat, range(50))) == [None] * 50
+        assert await bonds(ledger, "broker-2") == before + 200
+        assert ledger.client.times_lost
+
+
+async def test_a_vote_is_not_submitted_among_trades():
+    async with local() as cluster:
+        client, people = await cluster.client(), cluster.consortium
+        ledger, one = Ledger(client, people.member_keys.values()), people.account("broker-1")
+        vote = await ledger.operation("cast_vote", by="broker-1", proposal="00" * 32, ranking=[1])
+        transfer = Transfer(one, people.account("broker-2"), asset_id(BOND), 1)
+        with requests_of(ledger) as requests:
+            await together(
+                *[client.transact([each], one, [people.keypair("broker-1")]) for each in (vote, transfer) * 3]
+            )
+        assert requests["submit"] == 3 + 1
+
+
+async def test_a_node_without_the_query_several_is_asked_one_by_one(monkeypatch):
+    def lacking(*_):
+        raise NoAnswer("unknown_query", "there is no query 'several'")
+
+    monkeypatch.setattr("p2pledger.market.serving.queries._several", lacking)
+    monkeypatch.setattr("p2pledger.engine.network.reads.OF_THE_PRESENT", OF_THE_PRESENT - {"several"})
+    async with local() as cluster:
+        ledger = await cluster.ledger()
+        await register(ledger, "Alice")
+        with requests_of(ledger) as requests:
+            outcomes = await together(*[give(ledger, "Alice", source=f"broker-{at + 1}") for at in range(8)])
+        assert all(outcome.ok for outcome in outcomes)
+        assert not requests["several"]
+        assert not requests["directory"]
+
+
+async def test_several_takes_only_small_queries_and_may_end_early(monkeypatch):
+    async with local() as cluster:
+        client = await cluster.client()
+        parties = [("party", (member.account,)) for member in cluster.genesis.members]
+        for wrong in ([("supply", ())], [("rows", (0, b"", 2))], [("view", ("directory", (b"",)))], [7], parties * 99):
+            with pytest.raises(RequestFailed) as refused:
+                await client.query("several", *wrong)
+            assert refused.value.code == "bad_arguments"
+        monkeypatch.setattr("p2pledger.market.serving.queries._MAX_SEVERAL_BYTES", 45 * len(parties) + 100)
+        assert 0 < len((await client.query("several", *parties))[1]) < len(parties)
+        wrong, *replies = await client.read_shared(PartyAnswer, [("party", (b"short",)), *parties])
+        assert wrong.code == "bad_arguments"
+        assert [reply.name for reply in replies] == [member.name for member in cluster.genesis.members]

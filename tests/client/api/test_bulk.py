@@ -1,0 +1,113 @@
+"""``each_of`` sends many independent transactions."""
+
+import asyncio
+
+import pytest
+
+import p2pledger
+from p2pledger import PartlyDone, Reason, aio, sync
+from p2pledger.client.api import bulk
+from p2pledger.primitives.errors import InvalidInput
+from tests.client.api.market_calls import (
+    BOND,
+    CASH,
+    bonds,
+    gift,
+    give,
+    ledger_with,
+    local,
+    new_key,
+    policy,
+    register,
+    requests_of,
+)
+
+pytestmark = pytest.mark.slow
+TRADE = {"seller": "broker-1", "buyer": "broker-2", "security": BOND, "quantity": 1, "price": f"1.00 {CASH}"}
+
+
+def test_each_item_has_its_outcome_without_an_event_loop_and_in_asyncio():
+    items = [("trade", TRADE), gift(amount=10**9), ("issue", {"asset": CASH, "target": "broker-1", "amount": 1})]
+    expected = [Reason.OK, Reason.INSUFFICIENT_FREE, Reason.OK]
+
+    async def in_asyncio(directory):
+        async with aio.connect(directory) as ledger:
+            return await ledger.each_of(items)
+
+    with sync.Cluster(1, seed=7, processes=False) as cluster:
+        ledger = cluster.ledger()
+        assert [outcome.reason for outcome in ledger.each_of(iter(items))] == expected
+        assert ledger.each_of([]) == []
+        assert [outcome.reason for outcome in asyncio.run(in_asyncio(cluster.directory))] == expected
+
+
+async def test_many_items_take_few_requests():
+    async with local() as cluster:
+        ledger = await cluster.ledger()
+        await register(ledger, "Alice")
+        with requests_of(ledger) as requests:
+            outcomes = await ledger.each_of(gift("Alice", 10**9 if at == 700 else 1) for at in range(1_200))
+        assert [at for at, outcome in enumerate(outcomes) if not outcome.ok] == [700]
+        assert await bonds(ledger, "Alice") == 1_199
+        assert requests.total() < 60, requests
+
+
+async def test_a_bad_item_is_named_before_anything_is_sent():
+    async with local() as cluster:
+        ledger = await cluster.ledger()
+        (await give(ledger, once="used")).check()
+        for item, code in (
+            (gift("nobody"), "unknown_account"),
+            (gift(amount=1.5), "bad_field"),
+            (gift(amount=2, once="used"), "name_reused"),
+            (gift(amount=2, once="first"), "name_reused"),
+            (gift(once=7), "bad_arguments"),
+            (("transfr", {}), "unknown_operation"),
+            (("transfer", {1: 2}), "bad_arguments"),
+            ("transfer", "bad_arguments"),
+        ):
+            with requests_of(ledger) as requests, pytest.raises(InvalidInput) as refused:
+                await ledger.each_of([gift(once="first"), gift(), item, gift()])
+            assert (refused.value.code, refused.value.where[:6], requests["submit"]) == (code, "item 3", 0)
+        with pytest.raises(InvalidInput, match="not a list"):
+            await ledger.each_of(None)
+
+
+async def test_changed_keys_concern_only_their_items(monkeypatch):
+    monkeypatch.setattr("p2pledger.client.api.resolver._MAX_SILENCE_S", 600)
+    async with local() as cluster:
+        key = new_key()
+        ledger, other = await ledger_with(cluster, key), await cluster.ledger()
+        items = [gift("broker-4", source=f"broker-{number}") for number in (1, 2, 3)]
+        assert all(outcome.ok for outcome in await ledger.each_of(items))
+        (await other.do("set_policy", account="broker-1", policy=policy(key, 2))).check()
+        (await other.do("set_policy", account="broker-2", policy=policy(new_key(), 2))).check()
+        assert [outcome.reason for outcome in await ledger.each_of(items)] == [
+            Reason.OK,
+            Reason.UNAUTHORISED,
+            Reason.OK,
+        ]
+
+
+async def test_an_interrupted_call_reports_its_outcomes_and_can_be_repeated(tmp_path, monkeypatch):
+    monkeypatch.setattr(bulk, "_GROUP", 10)
+    monkeypatch.setattr(bulk, "_GROUPS_IN_FLIGHT", 1)
+    items = [gift(once=f"T-{at % 28}") for at in range(30)] + [gift(once="T-27")]
+    async with local(processes=True, directory=tmp_path / "cluster") as cluster:
+        async with p2pledger.connect(cluster.directory, outbox=tmp_path / "outbox") as ledger:
+            before, carry_out = await bonds(ledger, "broker-2"), ledger.client.carry_out
+
+            async def then_pause(intents, timeout_s):
+                await carry_out(intents, 60 if intents[0].once == "T-0" else 0.3)
+                cluster.pause(cluster.nodes[0])
+
+            ledger.client.carry_out = then_pause
+            with pytest.raises(PartlyDone, match="21 of 31 items") as stopped:
+                await ledger.each_of(items)
+            assert (stopped.value.code, stopped.value.exit_code, len(ledger.client.unfinished)) == ("timeout", 5, 10)
+            cluster.heal()
+        async with p2pledger.connect(cluster.directory, outbox=tmp_path / "outbox") as ledger:
+            outcomes = await ledger.each_of(items)
+            assert outcomes[:10] == stopped.value.outcomes[:10]
+            assert outcomes[28:] == [*outcomes[:2], outcomes[27]]
+            assert await bonds(ledger, "broker-2") == before + 28

@@ -1,0 +1,277 @@
+"""Names are looked up on demand, and nothing that a ledger has cached misdirects or fails a payment."""
+
+import inspect
+import re
+
+import pytest
+import trio
+
+import p2pledger
+from p2pledger import KeyFile, Reason, asset_id
+from p2pledger.client.api.client import RequestFailed, TimedOut
+from p2pledger.client.api.ledger_base import _plain_transfer
+from p2pledger.client.api.signing import SIGNER_FIELDS
+from p2pledger.cluster.readers import decision
+from p2pledger.engine.ledger.tables import Table
+from p2pledger.lab.bench.capacity_vote import vote
+from p2pledger.market.catalogue import RULES
+from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.market.changes import ExpelMember
+from p2pledger.primitives.notation.operations import Names, operation_of
+from tests.client.api.market_calls import (
+    BOND,
+    CASH,
+    bonds,
+    gift,
+    give,
+    ledger_with,
+    local,
+    new_key,
+    policy,
+    register,
+    requests_of,
+    together,
+)
+
+
+@pytest.fixture(autouse=True)
+def patient_cache(monkeypatch):
+    """The cache must still be in use on a slow machine."""
+    monkeypatch.setattr("p2pledger.client.api.resolver._MAX_SILENCE_S", 600)
+
+
+def test_the_client_knows_the_signers_that_the_rules_name():
+    rules = {kind.__name__: rule for kind, rule in RULES.items()}
+    for name, field in SIGNER_FIELDS.items():
+        assert re.fullmatch(rf".*:\n +yield operation\.{field}\n", inspect.getsource(rules[name].must_sign)), name
+
+
+@pytest.mark.parametrize(
+    "amount", ["1", "1.5", "1,000.25", "1.005", "150 units", "1.5 units", "0", "-1", "９", " 2 ", "1e3", "9" * 20, "x"]
+)
+@pytest.mark.parametrize("asset", [CASH, "EUR@ICBC", "cny", asset_id(CASH).hex()])
+def test_the_shortcut_for_transfers_agrees_with_the_schema(amount, asset):
+    names = Names({"a": b"a" * 32, "b": b"b" * 32}, {asset_id(CASH): 2})
+    fields = {"source": "a", "target": "b", "asset": asset, "amount": amount}
+    if (transfer := _plain_transfer(fields, names)) is not None:
+        assert transfer == operation_of("transfer", fields, names)
+    else:
+        assert (asset, amount) != (CASH, "1.5")
+
+
+@pytest.mark.slow
+async def test_every_spelling_means_what_the_whole_directory_says():
+    async with local() as cluster:
+        setup = await cluster.ledger()
+        alice, node = await register(setup, "Alice"), f"node {cluster.nodes[0]}"
+        for name in ("Smith, Jones", "Café", alice, node, "ab" * 32, "cafe12345678"):
+            await register(setup, name)
+        names, ledger = await setup.names(fresh=True), await cluster.ledger()
+        spellings = ["Alice", " Alice ", "Ａlice", '"Alice"', "Cafe\u0301", "Smith, Jones", "broker-2", "cafe12345678"]
+        with requests_of(ledger) as requests:
+            for text in (*spellings, alice, alice.upper(), f'"{alice}"', "ab" * 32, "cd" * 32):
+                assert (await ledger.operation("transfer", **gift(text)[1])).target == names.find_account(text), text
+            assert (await ledger.operation("transfer", **gift(alice[:16])[1])).target.hex() == alice
+            (await ledger.trade("broker-1", "broker-2", BOND, 1, price=f"1.00 {CASH}")).check()
+            (await give(ledger, "Alice")).check()
+            assert await bonds(ledger, alice) == 1
+            guarded = await ledger.operation("set_recovery", account="Alice", guardians="Café, ICBC", threshold=1)
+            assert set(guarded.guardians) == {names.accounts["Café"], names.accounts["ICBC"]}
+        assert not requests["directory"]
+        for text in (node, f'"{node}"'):
+            assert (await ledger.operation("transfer", **gift(text)[1])).target == names.find_account(text)
+        guarded = await ledger.operation("set_recovery", account="Alice", guardians="Smith, Jones, ICBC", threshold=1)
+        assert names.accounts["Smith, Jones"] in guarded.guardians
+        for lookalike in ("alice", "A1ice", "\N{CYRILLIC CAPITAL LETTER A}lice", "Alicia"):
+            with pytest.raises(InvalidInput, match="Did you mean Alice") as unknown:
+                await give(ledger, lookalike)
+            assert unknown.value.code == "unknown_account"
+        await register(setup, alice[:16])
+        with pytest.raises(InvalidInput, match="names several accounts"):
+            await give(ledger, alice[:16])
+
+
+@pytest.mark.slow
+async def test_a_name_means_the_party_that_has_it_now():
+    async with local() as cluster:
+        ledger, other = await cluster.ledger(), await cluster.ledger()
+        with pytest.raises(InvalidInput, match="there is no account"):
+            await give(ledger, "Alice")
+        first = await register(other, "Alice")
+        paid = (await give(ledger, "Alice", once="T-1")).check()
+        assert (await ledger.names()).accounts["Alice"].hex() == first
+
+        await register(other, "Alice Brown", first)
+        with pytest.raises(InvalidInput, match="there is no account"):
+            await give(ledger, "Alice")
+        assert await give(ledger, "Alice", once="T-1") == paid
+        second = await register(other, "Alice")
+        assert await give(ledger, "Alice", once="T-1") == paid
+        (await give(ledger, "Alice", 5)).check()
+        assert [await bonds(ledger, who) for who in (first, second, "Alice")] == [1, 5, 5]
+
+        (await other.do("define", asset="USD@ICBC", kind="money", decimals=2, issuer="ICBC", name="Dollar")).check()
+        (await ledger.do("issue", asset="USD@ICBC", target="Alice", amount="1.50")).check()
+        assert str((await other.holdings(second))["USD@ICBC"]) == "1.50"
+
+
+@pytest.mark.slow
+async def test_a_restored_cluster_leaves_no_name_or_key_behind():
+    async with local() as cluster:
+        key = new_key()
+        ledger, snapshot = await ledger_with(cluster, key), await cluster.snapshot()
+        await register(ledger, "Alice")
+        (await ledger.do("set_policy", account="broker-1", policy=policy(key, 2))).check()
+        (await give(ledger, "Alice", once="T-1")).check()
+        await cluster.restore(snapshot)
+        second = await register(await cluster.ledger(), "Alice")
+        with requests_of(ledger) as requests:
+            (await give(ledger, "Alice", once="T-1")).check()
+        assert requests["submit"] == 1
+        assert await bonds(ledger, second) == 1
+
+
+@pytest.mark.slow
+async def test_names_and_keys_are_right_after_a_failover():
+    async with local(4) as cluster:
+        key = new_key()
+        ledger = await ledger_with(cluster, key)
+        lost = ledger.client.node.name
+        other = await ledger_with(cluster, key, node=next(name for name in cluster.nodes if name != lost))
+        first = await register(ledger, "Alice")
+        (await give(ledger, "Alice")).check()
+        cluster.pause(lost)
+        await register(other, "Alice Brown", first)
+        second = await register(other, "Alice")
+        (await other.do("set_policy", account="broker-1", policy=policy(key, 2))).check()
+        assert all(each.ok for each in await together(give(ledger, "Alice", 5), give(ledger, once="T-1")))
+        cluster.heal()
+        assert [await bonds(ledger, who) for who in (first, second)] == [1, 5]
+
+
+@pytest.mark.slow
+async def test_a_node_that_is_cut_off_decides_no_name():
+    async with local(4) as cluster:
+        alone, *rest = cluster.nodes
+        ledger, other = await ledger_with(cluster, node=alone), await ledger_with(cluster, node=rest[0])
+        first = await register(ledger, "Alice")
+        cluster.cut([alone], rest)
+        await register(other, "Alice Brown", first)
+        second = await register(other, "Alice")
+        with trio.fail_after(60):
+            while (await ledger.client.standing()).mark is None:  # noqa: ASYNC110
+                await trio.sleep(0.2)
+        with pytest.raises(TimedOut, match="nothing was sent"):
+            await give(ledger, "Alice", timeout_s=1)
+        cluster.heal()
+        (await give(ledger, "Alice")).check()
+        assert [await bonds(ledger, who) for who in (first, second)] == [0, 1]
+
+
+@pytest.mark.slow
+async def test_outdated_keys_are_replaced_on_the_same_transaction(tmp_path):
+    async with local(directory=tmp_path / "cluster") as cluster:
+        keys, options = [new_key(), new_key()], {"member": "broker-2", "outbox": tmp_path / "outbox"}
+        other = await ledger_with(cluster, *keys)
+        before = await bonds(other, "broker-2")
+        async with p2pledger.connect(cluster.directory, keys=keys[:1], **options) as ledger:
+            (await give(ledger)).check()
+            (await other.do("set_policy", account="broker-1", policy=policy(keys[0], 2))).check()
+            settlements = ledger.client.settlements()
+            outcome = (await give(ledger, once="T-1")).check()
+            told = [(each.id, each.reason) for _ in range(2) for each in await anext(settlements)]
+            assert told == [(outcome.id, Reason.UNAUTHORISED), (outcome.id, Reason.OK)]
+
+            (await other.do("set_policy", account="broker-1", policy=policy(keys[1], 3))).check()
+            for error in await together(give(ledger), give(ledger, once="T-2")):
+                assert error.code == "no_key"
+                assert "could settle it until height" in error.why
+            [unfinished] = ledger.client.unfinished
+        KeyFile("new", keys[1]).save(cluster.directory / "keys" / "new.json")
+        async with p2pledger.connect(cluster.directory, **options) as ledger:
+            assert await give(ledger, once="T-1") == outcome
+            assert (await give(ledger, once="T-2")).check().id == unfinished
+            assert not ledger.client.unfinished
+        assert await bonds(other, "broker-2") == before + 3
+
+
+@pytest.mark.slow
+async def test_payments_follow_a_recovery():
+    async with local() as cluster:
+        key = new_key()
+        ledger, other = await ledger_with(cluster, key), await cluster.ledger()
+        guardians = {"account": "broker-1", "guardians": "ICBC"}
+        (await other.do("set_recovery", **guardians, threshold=1, lock_hours=1, may_suspend=True)).check()
+        (await give(ledger)).check()
+        before = await bonds(ledger, "broker-2")
+        (await other.do("start_recovery", **guardians, policy=policy(key), suspend=True)).check()
+        with pytest.raises(InvalidInput) as refused:
+            await give(ledger, once="T-1")
+        assert refused.value.code == "suspended"
+        await cluster.fast_forward("2h")
+        (await give(ledger, once="T-1")).check()
+        assert await bonds(ledger, "broker-2") == before + 1
+
+
+@pytest.mark.slow
+async def test_payments_follow_a_new_owner_and_a_porting():
+    async with local() as cluster:
+        old, new = new_key(), new_key()
+        ledger, other = await ledger_with(cluster, old, new), await ledger_with(cluster, old)
+        await register(other, "Alice")
+        account = (await other.do("open", opener="Alice", policy=policy(old))).check().made
+        (await give(ledger, account, 5)).check()
+        (await give(ledger, source=account)).check()
+        terms = {"account": account, "owner": "Alice", "custodian": "ICBC", "tier": "investor", "kind": "own"}
+        (await other.do("register_account", **terms)).check()
+        (await give(ledger, source=account)).check()
+        voter, changes = cluster.nodes[0], [ExpelMember(cluster.consortium.account("ICBC")).encode()]
+        proposal = await other.do("propose", by=voter, title="Expel", options=[{"name": "yes", "changes": changes}])
+        (await other.do("cast_vote", by=voter, proposal=proposal.check().made, ranking=[1])).check()
+        (await other.do("port_account", account=account, custodian="CSDC", policy=policy(new))).check()
+        (await give(ledger, source=account)).check()
+        assert await bonds(other, account) == 2
+
+
+@pytest.mark.slow
+async def test_an_old_height_or_a_higher_fee_fails_no_call(monkeypatch):
+    monkeypatch.setattr("p2pledger.client.api.deliveries._VALID_HEIGHTS", 12)
+    async with local(profile="public", engine="simplex") as cluster:
+        ledger, other = await cluster.ledger(), await cluster.ledger()
+        before = await bonds(ledger, "broker-2")
+        for once in ("", "T-1"):
+            height = (await give(ledger)).check().height
+            while (await give(other, "broker-3")).check().height < height + 15:
+                pass
+            with requests_of(ledger) as requests:
+                (await give(ledger, once=once)).check()
+            assert requests == {"submit": 2, "party": 1}
+        await vote(cluster, {"least_fee": 3})
+        assert await other.client.least_fee() == 3
+        (await give(ledger)).check()
+        assert await bonds(ledger, "broker-2") == before + 5
+
+        monkeypatch.setattr("p2pledger.client.api.resolver._MAX_SILENCE_S", 0)
+        with requests_of(ledger) as requests:
+            (await give(ledger)).check()
+        assert requests == {"party": 1, "submit": 1}, "after a pause the height is read first"
+
+
+@pytest.mark.slow
+async def test_a_closed_network_resolves_names_and_shares_no_secret():
+    async with local() as cluster:
+        people, operator = cluster.consortium, await cluster.client(oversees=True)
+        setup = await cluster.ledger()
+        accounts = [await register(setup, name) for name in ("Alice", "Bob")]
+        keepers = [people.account(name) for name in ("CSDC", "CCDC")]
+        closing = await decision(operator, keepers, closed=True)
+        (await operator.transact(closing, keepers[0], [people.keypair(name) for name in ("CSDC", "CCDC")])).check()
+        ledger = await cluster.ledger("broker-1")
+        with requests_of(ledger) as requests:
+            assert all(each.ok for each in await together(*[give(ledger, who) for who in ("Alice", "Bob", *accounts)]))
+        assert requests["several"]
+        assert not requests["directory"]
+        holdings = ("rows", (int(Table.HOLDINGS), b"", 1))
+        refused = await ledger.client.read_shared(None, [holdings, ("party", (bytes(32),))])
+        assert [type(each) for each in refused] == [RequestFailed] * 2
+        assert refused[0].code == "not_entitled"
