@@ -47,6 +47,9 @@ _SOON_S: Final = 1.0
 """What is on its way is told by then, as a rule. So only then is it worth to read blocks for what was forgotten."""
 _SUBMIT_BYTES: Final = MAX_MESSAGE_BYTES - 65_536
 """Most bytes of transactions in one submission: the rest of the message is for what goes round them."""
+_WAKE_TOGETHER: Final = 64
+_MAX_TURN: Final = 3
+"""Waiting calls resume in up to four groups. Otherwise busy tasks move in step, and idle while a block is made."""
 _BACKLOG: Final = 4_096
 """Most messages that a stream keeps for who reads it."""
 _QUEUED_BYTES: Final = 4 * 1_048_576
@@ -255,7 +258,10 @@ class Submissions(SharedReads):
                 return
             if self._is_lost or session is not self._session:
                 raise self.lost()
+            turn = min(self._news.statistics().tasks_waiting // _WAKE_TOGETHER, _MAX_TURN)
             await self._news.wait()
+            for _ in range(turn):
+                await trio.lowlevel.checkpoint()
 
     def _take(self, missing: set[bytes], found: dict[bytes, Outcome]) -> None:
         """The same with what was told by now."""

@@ -32,22 +32,25 @@ def checked(method: Callable[_P, Coroutine[Any, Any, _T]]) -> Callable[_P, Corou
     """
 
     @cache
-    def declared() -> tuple[Signature, dict[str, Any]]:
+    def declared() -> tuple[Signature, dict[str, Any], list[str]]:
         """Read at the first call. The return type is left out, so that it need not be imported."""
         parameters = {name: hint for name, hint in method.__annotations__.items() if name != "return"}
         holder = SimpleNamespace(__annotations__=parameters)
-        return signature(method), get_type_hints(holder, unwrap(method).__globals__, include_extras=True)
+        known = signature(method)
+        positional = [name for name, each in known.parameters.items() if each.kind < each.VAR_POSITIONAL]
+        return known, get_type_hints(holder, unwrap(method).__globals__, include_extras=True), positional
 
     @wraps(method)
     async def call(*given: _P.args, **named: _P.kwargs) -> _T:
-        known, hints = declared()
-        try:
-            arguments = known.bind(*given, **named).arguments
-        except TypeError:
-            return await method(*given, **named)  # Python says it better.
-        for name, value in arguments.items():
-            wanted = _lacking(hints.get(name), value)
+        known, hints, positional = declared()
+        for name, value in (*zip(positional, given, strict=False), *named.items()):
+            wanted = name in hints and _lacking(hints[name], value)
             if wanted and value != known.parameters[name].default:
+                try:
+                    if known.bind(*given, **named).arguments.get(name) is not value:
+                        continue  # A further keyword that has the name of a positional parameter.
+                except TypeError:
+                    break  # Python says it better.
                 hint = "p2pledger.Ledger takes names" if wanted.endswith("bytes") and isinstance(value, str) else ""
                 what = f"{name} is {repr(value)[:_SHOWN]}"
                 raise RequestFailed(what, why=f"it must be {wanted}", hint=hint, code="bad_arguments")
@@ -58,6 +61,8 @@ def checked(method: Callable[_P, Coroutine[Any, Any, _T]]) -> Callable[_P, Corou
 
 def _lacking(hint: Any, value: Any) -> str:
     """What a value of this annotation is, in words, where this one is none."""
+    if hint in (str, bytes, bool) and type(value) is hint:
+        return ""
     if get_origin(hint) is Annotated:
         hint, *marks = get_args(hint)
         for mark in marks:
