@@ -15,8 +15,8 @@ from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 
 _PREPARING: Final = 256
 """Items whose names are resolved at a time, so that their reads share requests."""
-_GROUP: Final = 256
-_GROUPS_IN_FLIGHT: Final = 4
+_GROUP: Final = 64
+_GROUPS_IN_FLIGHT: Final = 32
 
 
 class PartlyDone(P2PLedgerError):
@@ -56,7 +56,11 @@ class BulkCalls(LedgerBase):
                 error.where = f"item {at + 1}" + (f", {error.where}" if error.where else "")
                 raise
 
+        turn = trio.Lock()
+
         async def send(start: int) -> None:
+            async with turn:  # One group is signed in each turn of the event loop, while the earlier ones travel.
+                pass
             await self._carry_out(intents[start : start + _GROUP], timeout_s)
 
         if failure := await _for_each(prepare, range(min(1, len(given))), 1):  # It fills the caches for the others.
