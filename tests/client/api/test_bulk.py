@@ -111,3 +111,12 @@ async def test_an_interrupted_call_reports_its_outcomes_and_can_be_repeated(tmp_
             assert outcomes[:10] == stopped.value.outcomes[:10]
             assert outcomes[28:] == [*outcomes[:2], outcomes[27]]
             assert await bonds(ledger, "broker-2") == before + 28
+
+
+async def test_a_call_whose_items_have_durations_can_be_repeated():
+    offer = {"by": "broker-1", "gives": BOND, "gives_amount": 1, "takes": CASH, "takes_amount": 1, "lots": 1}
+    items = [gift(once="T-1"), ("place_offer", {**offer, "expires_ms": "1h", "once": "T-2"})]
+    async with local() as cluster:
+        ledger = await cluster.ledger()
+        outcomes = await ledger.each_of(items)
+        assert await ledger.each_of(items) == outcomes

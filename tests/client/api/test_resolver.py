@@ -275,3 +275,103 @@ async def test_a_closed_network_resolves_names_and_shares_no_secret():
         refused = await ledger.client.read_shared(None, [holdings, ("party", (bytes(32),))])
         assert [type(each) for each in refused] == [RequestFailed] * 2
         assert refused[0].code == "not_entitled"
+
+
+async def suspend(other, key):
+    guardians = {"account": "broker-1", "guardians": "ICBC"}
+    (await other.do("set_recovery", **guardians, threshold=1, lock_hours=1, may_suspend=True)).check()
+    (await other.do("start_recovery", **guardians, policy=policy(key), suspend=True)).check()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("index", [False, True])
+async def test_a_payment_is_made_after_a_recovery_that_outlasts_its_validity(monkeypatch, index):
+    monkeypatch.setattr("p2pledger.client.api.deliveries._VALID_HEIGHTS", 12)
+    async with local(index=index) as cluster:
+        key = new_key()
+        ledger, other = await ledger_with(cluster, key), await cluster.ledger()
+        (await give(ledger)).check()
+        before = await bonds(ledger, "broker-2")
+        await suspend(other, key)
+        [refused] = await together(give(ledger, once="T-1"))
+        assert refused.code == "suspended"
+        for _ in range(15):
+            (await give(other, "broker-4", source="broker-3")).check()
+        await cluster.fast_forward("2h")
+        paid = (await give(ledger, once="T-1")).check()
+        assert await give(ledger, once="T-1") == paid
+        assert not ledger.client.unfinished
+        assert await bonds(ledger, "broker-2") == before + 1
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("index", [False, True])
+async def test_a_payment_that_settled_with_new_keys_is_not_replaced_after_a_crash(tmp_path, monkeypatch, index):
+    monkeypatch.setattr("p2pledger.client.api.deliveries._VALID_HEIGHTS", 12)
+    async with local(directory=tmp_path / "cluster", index=index) as cluster:
+        key, outbox = new_key(), tmp_path / "outbox"
+        other, options = await ledger_with(cluster, key), {"member": "broker-2", "keys": [key], "outbox": outbox}
+        async with p2pledger.connect(cluster.directory, **options) as ledger:
+            (await give(ledger)).check()
+            before = await bonds(ledger, "broker-2")
+            (await other.do("set_policy", account="broker-1", policy=policy(key, 2))).check()
+            paid = (await give(ledger, once="T-1")).check()
+        outbox.write_bytes(outbox.read_bytes()[:-1])  # The outcome has not reached the disk.
+        for _ in range(15):
+            (await give(other, "broker-4", source="broker-3")).check()
+        async with p2pledger.connect(cluster.directory, **options) as ledger:
+            assert list(ledger.client.unfinished) == [paid.id]
+            assert await give(ledger, once="T-1") == paid
+        assert await bonds(other, "broker-2") == before + 1
+
+
+@pytest.mark.slow
+async def test_finish_does_not_use_up_the_key_of_a_payment_that_awaits_a_recovery():
+    async with local() as cluster:
+        key = new_key()
+        ledger, other = await ledger_with(cluster, key), await cluster.ledger()
+        (await give(ledger)).check()
+        before = await bonds(ledger, "broker-2")
+        await suspend(other, key)
+        [refused] = await together(give(ledger, once="T-1"))
+        assert refused.code == "suspended"
+        await ledger.client.finish()
+        await cluster.fast_forward("2h")
+        (await give(ledger, once="T-1")).check()
+        assert await bonds(ledger, "broker-2") == before + 1
+
+
+@pytest.mark.slow
+async def test_a_call_that_raised_no_key_leaves_nothing_that_can_settle():
+    async with local() as cluster:
+        key, people = new_key(), cluster.consortium
+        ledger, other = await cluster.ledger(), await ledger_with(cluster, key)
+        (await give(ledger)).check()
+        before = await bonds(ledger, "broker-2")
+        height = (await other.do("set_policy", account="broker-1", policy=policy(key, 2))).check().height
+        [refused] = await together(give(ledger))
+        assert refused.code == "no_key"
+        last = await other.client.final_height()
+        pages = [await other.client.transactions(at) for at in range(height + 1, last + 1)]
+        (await other.do("set_policy", account="broker-1", policy=policy(people.keypair("broker-1"), 3))).check()
+        (await give(ledger)).check()
+        await other.client.submit_and_wait([line.signed for page in pages for line in page.lines])
+        assert await bonds(ledger, "broker-2") == before + 1
+
+
+@pytest.mark.slow
+async def test_the_directory_of_a_node_that_is_cut_off_decides_no_name():
+    async with local(4) as cluster:
+        alone, *rest = cluster.nodes
+        ledger, other = await ledger_with(cluster, node=alone), await ledger_with(cluster, node=rest[0])
+        first = await register(ledger, "Alice")
+        cluster.cut([alone], rest)
+        await register(other, "Alice Brown", first)
+        second = await register(other, "Alice")
+        with trio.fail_after(60):
+            while (await ledger.client.standing()).mark is None:  # noqa: ASYNC110
+                await trio.sleep(0.2)
+        await together(ledger.all_of([gift("Alice"), gift(f"node {rest[0]}")], timeout_s=3))
+        assert not ledger.client.unfinished, "it is signed for the former Alice"
+        cluster.heal()
+        assert [await bonds(other, who) for who in (first, second)] == [0, 0]
