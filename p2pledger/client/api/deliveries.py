@@ -275,7 +275,12 @@ class Deliveries(Submissions):
                     if not intent.once:  # With a key it stays unfinished, so that a later call can sign it.
                         await self._outbox.settle([found[kept.id]])
                     continue
+                refusal = found[kept.id]
                 if code == Reason.EXPIRED:
+                    expired[at] = intent
+                elif refusal.height and not refusal.open_until and self.seen_height >= body.valid_until:
+                    await self._outbox.settle([Outcome(kept.id, 0, 0, int(Reason.EXPIRED), WHOLE_TRANSACTION)])
+                    intent.operations, intent.payer = body.operations, body.fee_payer  # No keys can revive the body.
                     expired[at] = intent
                 else:
                     signatures[kept.id] = kept.signed = await _signed_by(body, intent.keypairs)
