@@ -24,7 +24,7 @@ from p2pledger.client.api.client import Client, RequestFailed
 from p2pledger.client.api.names import all_decimals
 from p2pledger.client.api.prefixes import is_prefix, is_whole
 from p2pledger.client.api.signing import held_keys
-from p2pledger.engine.rpc.staleness import allow_stale
+from p2pledger.engine.rpc.staleness import accept, allow_stale
 from p2pledger.primitives.codec import Fields, decode
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
@@ -147,7 +147,18 @@ class Resolver:
                         raise
         except _NeedsDirectory:
             pass
-        return await work(await self._directory())
+        return await (self._with_current_directory(work) if to_sign else work(await self._directory()))
+
+    async def _with_current_directory(self, work: Callable[[Names], Awaitable[_T]]) -> _T:
+        """A stale directory may explain an error, but decides no name."""
+        while True:
+            with allow_stale() as marks:
+                names = await self._directory()
+            if not marks:
+                return await work(names)
+            accept(marks[-1])
+            await work(names)
+            await trio.sleep(_STALE_PAUSE_S)
 
     async def _first_load(self) -> _SomeNames:
         async with self._loading:  # One read serves all the calls that wait for it.
