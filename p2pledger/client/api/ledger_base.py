@@ -218,8 +218,8 @@ class LedgerBase:
         self, operations: Sequence[tuple[str, Mapping[str, Written]]], once: str, timeout_s: float
     ) -> Intent:
         """Resolve the names of a call, and find its payer and its keys."""
-        plain = self._plain(operations)
-        request = sha256(repr(plain).encode(errors="replace")).digest() if once else b""
+        plain = self._plain(operations := list(operations or ()))
+        request = _digest_as_written(operations) if once else b""
         if (known := self._requests.get(once)) and known[0] == request and self.client.has_signed(once):
             return Intent((), bytes(32), (), once, known[1], self._present_keys)
 
@@ -388,6 +388,15 @@ class LedgerBase:
             keys = resolver.read_key_files()
             resolver.all_names = replace(await all_names(self.client), keys=keys)
         return resolver.all_names
+
+
+def _digest_as_written(operations: Sequence[tuple[str, Mapping[str, Written]]]) -> bytes:
+    """Durations are not converted to times, so a repeated call has the same digest."""
+    written = [
+        (name, {field: plain_value(field, value) for field, value in fields.items() if value is not None})
+        for name, fields in operations
+    ]
+    return sha256(repr(written).encode(errors="replace")).digest()
 
 
 def _account_texts(plain: Sequence[tuple[str, Mapping[str, Any]]]) -> list[str]:
