@@ -375,3 +375,22 @@ async def test_the_directory_of_a_node_that_is_cut_off_decides_no_name():
         assert not ledger.client.unfinished, "it is signed for the former Alice"
         cluster.heal()
         assert [await bonds(other, who) for who in (first, second)] == [0, 0]
+
+
+@pytest.mark.slow
+async def test_finish_does_not_give_a_running_call_the_refusal_of_its_former_keys():
+    async with local() as cluster:
+        keys = [new_key() for _ in range(12)]
+        ledger, other = await ledger_with(cluster, *keys), await ledger_with(cluster, *keys)
+
+        async def finish_after(delay_s):
+            await trio.sleep(delay_s)
+            await ledger.client.finish()
+
+        for number, key in enumerate(keys):
+            (await give(ledger)).check()
+            (await other.do("set_policy", account="broker-1", policy=policy(key, number + 2))).check()
+            before = await bonds(other, "broker-2")
+            outcome, _ = await together(give(ledger, once=f"T-{number}"), finish_after(0.001 * (number + 1)))
+            assert (outcome.reason, await bonds(ledger, "broker-2")) == (Reason.OK, before + 1)
+            assert await give(ledger, once=f"T-{number}") == outcome
