@@ -21,7 +21,7 @@ refused bytes would become valid again if the fee fell. Such a transaction there
 from __future__ import annotations
 
 import os
-from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from functools import partial
 from pathlib import Path
 from types import MappingProxyType
@@ -120,6 +120,8 @@ class Deliveries(Submissions):
         """The idempotency keys of the running calls. Another call with such a key waits for the event."""
         self._sent_once: set[bytes] = set()
         """The ids of transactions that were just signed, and that no node has accepted before the present attempt."""
+        self._provisional: set[bytes] = set()
+        """The ids of transactions that a running call may sign again. Only that call records ``unauthorised``."""
         self._submissions = Batcher(self, self._submit_together, max_items=64, max_in_flight=8)
         self.submitted_at_once = 64
         """The most transactions that ``submit_and_wait`` puts into one message, whose order a node keeps."""
@@ -242,6 +244,7 @@ class Deliveries(Submissions):
                 for at, kept in signed.items():
                     intents[at].outcome = intents[at].outcome or kept.outcome
                     self._sent_once.discard(kept.id)
+                    self._provisional.discard(kept.id)
         for at, intent in enumerate(intents):
             if at not in signed and self.has_signed(intent.once) and (named := self._outbox.named(intent.once)):
                 self.require_unused(intent.once, intent.digest)
@@ -261,7 +264,8 @@ class Deliveries(Submissions):
         times_restored, pending = self.times_restored, {at: kept for at, kept in signed.items() if kept.outcome is None}
         hasty = {at: kept for at, kept in pending.items() if intents[at].present_keys is not None}
         bodies = {at: kept.signed for at, kept in hasty.items()}
-        found = await self._deliver(list(pending.values()), provisional={kept.id for kept in hasty.values()})
+        self._provisional.update(kept.id for kept in hasty.values())
+        found = await self._deliver(list(pending.values()))
         expired: dict[int, Intent] = {}
         signatures: dict[bytes, bytes] = {}
         for at, kept in hasty.items():
@@ -288,9 +292,13 @@ class Deliveries(Submissions):
             self._require_unrestored(times_restored)
             await self._outbox.replace_signatures(signatures)
             for at in expired:
-                del signed[at]
+                self._provisional.discard(signed.pop(at).id)
             await self._sign(expired, signed)
             found |= await self._deliver([signed[at] for at in hasty if at in expired or signed[at].id in signatures])
+            # The refusal may be that of a late copy with the former keys.
+            if refused := [kept for kept in hasty.values() if kept.id in signatures and kept.outcome is None]:
+                found |= await self._deliver(refused)
+                await self._outbox.settle([found[kept.id] for kept in refused])
         for at in pending:
             intents[at].outcome = found[signed[at].id]
 
@@ -369,13 +377,8 @@ class Deliveries(Submissions):
         late.unfinished = unfinished
         return late
 
-    async def _deliver(
-        self, given: Sequence[Kept], found: dict[bytes, Outcome] | None = None, *, provisional: Collection[bytes] = ()
-    ) -> dict[bytes, Outcome]:
-        """Return the outcomes of kept transactions, by id. ``found`` gets them as they arrive.
-
-        The outbox does not record ``unauthorised`` for the ids in ``provisional``.
-        """
+    async def _deliver(self, given: Sequence[Kept], found: dict[bytes, Outcome] | None = None) -> dict[bytes, Outcome]:
+        """Return the outcomes of kept transactions, by id. ``found`` gets them as they arrive."""
         times_restored, found = self.times_restored, {} if found is None else found
         transactions = {kept.id: kept.signed for kept in given if kept.outcome is None}
         found.update({kept.id: kept.outcome for kept in given if kept.outcome is not None})
@@ -391,9 +394,14 @@ class Deliveries(Submissions):
                 self._sent_once.difference_update(left)
                 is_first = False
         finally:
-            final = [each for each in found.values() if each.code != Reason.UNAUTHORISED or each.id not in provisional]
-            await self._outbox.settle(final)
+            await self._outbox.settle([each for each in found.values() if self._is_final(each, transactions)])
         return {kept.id: kept.outcome or kept.completed(found[kept.id]) for kept in given}
+
+    def _is_final(self, outcome: Outcome, submitted: Mapping[bytes, bytes]) -> bool:
+        """A refusal of signatures does not count if they were replaced, or may still be."""
+        if outcome.code != Reason.UNAUTHORISED:
+            return True
+        return outcome.id not in self._provisional and self._outbox.signed(outcome.id) == submitted.get(outcome.id)
 
     def _require_unrestored(self, times_restored: int) -> None:
         if self.times_restored != times_restored:

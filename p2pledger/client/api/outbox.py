@@ -166,6 +166,10 @@ class Outbox:
         """The signed bytes, by id, of the transactions without a known outcome."""
         return {kept.id: kept.signed for kept in self._kept.values()}
 
+    def signed(self, identifier: bytes) -> bytes:
+        """Return the present bytes of an unfinished transaction, or none."""
+        return self._kept[identifier].signed if identifier in self._kept else b""
+
     def named(self, name: str) -> Kept | None:
         """Return the transaction with this idempotency key."""
         return self._named.get(name)
