@@ -246,25 +246,13 @@ with sync.Cluster(1, seed=7) as cluster:
 
 - All names are resolved first, and a bad item raises before anything is sent. An item cannot rely on an earlier one.
 - A timeout or another error after that raises `PartlyDone`, whose `outcomes` has those that are known. If every item
-  has `once`, repeat the whole call.
+  has `once`, repeat the whole call. After a restart that works only if no item gives a duration such as `"1h"`.
 
-Transfers, trades, and the everyday operations on instructions, offers and trading orders are signed with cached keys.
-Such a call is a single request, unless it needs one of these reads, which concurrent calls also share:
+A call reads the present keys of its signers and the fee, and then submits. It also looks up each party's name that is
+not in the genesis, because the name may have passed to another party. Concurrent calls share all these requests, and
+`each_of` reads an account's keys once.
 
-| case | reason |
-|---|---|
-| an account signs, or is given by its digits, for the first time | its keys are not known yet |
-| a party's name is not in the genesis | the name may have passed to another party; its 64 digits need no read |
-| a record is given by a reference or prefix, or the call names an order book | the record is looked up |
-| the ledger has been idle for five seconds | a transaction's validity starts from a recent height |
-| an external signer holds a key | it must not be asked to use a retired key |
-
-If an account's keys have changed, the same transaction is signed again with the present ones, so it executes at most
-once. If those are not at hand, the call raises `no_key` or `suspended`, and `each_of` returns the refusal
-`unauthorised`. With `once`, the transaction then stays unfinished until the call is repeated.
-
-A transaction that is signed with cached keys accepts the fee in force when it executes. To limit the fee to the
-present one, use a draft or `client.transact`. Only an unknown or invalid value, a node's name, and calls that display
+Only an unknown or invalid value, a node's name, and calls that display
 parties read the whole directory.
 
 ## Low-level client

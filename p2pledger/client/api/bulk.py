@@ -12,6 +12,7 @@ from p2pledger.client.api.ledger_base import LedgerBase, Written
 from p2pledger.client.api.outcomes import Outcome
 from p2pledger.engine.rpc.arguments import checked
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
+from p2pledger.primitives.keys import Keypair
 
 _PREPARING: Final = 256
 """Items whose names are resolved at a time, so that their reads share requests."""
@@ -44,11 +45,12 @@ class BulkCalls(LedgerBase):
         if isinstance(items, str | Mapping) or not hasattr(items, "__iter__"):
             raise InvalidInput("items is not a list", hint="Give a list of (operation, fields)", code="bad_arguments")
         given, prepared, digests = list(items), dict[int, Intent](), dict[str, bytes]()
+        keys: dict[bytes, list[Keypair]] = {}
 
         async def prepare(at: int) -> None:
             try:
                 name, fields, once = _parts(given[at])
-                intent = prepared[at] = await self._intent([(name, fields)], once, timeout_s)
+                intent = prepared[at] = await self._intent([(name, fields)], once, timeout_s, keys)
                 self.client.require_unused(once, intent.digest)
                 if once and digests.setdefault(once, intent.digest) != intent.digest:
                     raise name_reused(once)
@@ -61,7 +63,7 @@ class BulkCalls(LedgerBase):
         async def send(start: int) -> None:
             async with turn:  # One group is signed in each turn of the event loop, while the earlier ones travel.
                 pass
-            await self._carry_out(intents[start : start + _GROUP], timeout_s)
+            await self.client.carry_out(intents[start : start + _GROUP], timeout_s)
 
         if failure := await _for_each(prepare, range(min(1, len(given))), 1):  # It fills the caches for the others.
             raise failure

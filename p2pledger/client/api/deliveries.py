@@ -11,17 +11,12 @@ With an idempotency key, ``once="T-17"``, a program can repeat a call safely and
 that also holds after a crash.
 
 Concurrent calls share submissions (``engine/rpc/batching.py``), and each follows its own transaction from there.
-
-An everyday transaction of ``Ledger`` is signed without asking the node, so its keys or its height may be outdated.
-After ``unauthorised`` the same body is signed with the present keys; it keeps its id, and so executes at most once.
-After ``expired`` it can never execute, and is replaced. A fee limit that is too low has no such remedy, because the
-refused bytes would become valid again if the fee fell. Such a transaction therefore accepts the fee in force.
 """
 
 from __future__ import annotations
 
 import os
-from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from functools import partial
 from pathlib import Path
 from types import MappingProxyType
@@ -42,7 +37,7 @@ from p2pledger.engine.rpc.staleness import allow_stale, preparing
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.transactions import Operation, SignedTransaction, Transaction
-from p2pledger.primitives.codec import U64_MAX, Fields, decode
+from p2pledger.primitives.codec import Fields, decode
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.keys import Keypair
@@ -54,7 +49,6 @@ __all__ = ["Deliveries", "NotFinalInTime", "WentBack"]
 
 _VALID_HEIGHTS: Final = 1_000
 """Heights for which a new transaction is valid, where the network remembers as many."""
-_MAX_VOTED_FEE: Final = 2**40
 _RETRY_MS: Final = 20
 """Shortest pause before a busy node is asked again."""
 _TOLD_WITHIN_S: Final = 10.0
@@ -103,11 +97,7 @@ class Intent:
     once: str = ""
     digest: bytes = b""
     """``digest_of`` its operations, if it has ``once``."""
-    present_keys: Callable[[Transaction], Awaitable[Sequence[Keypair]]] | None = None
-    """Reads the keys anew, and with them the height. With it, ``keypairs`` may come from a cache."""
     outcome: Outcome | None = None
-    key_error: InvalidInput | None = None
-    """Why the present keys cannot replace the refused ones."""
 
 
 class Deliveries(Submissions):
@@ -120,8 +110,6 @@ class Deliveries(Submissions):
         """The idempotency keys of the running calls. Another call with such a key waits for the event."""
         self._sent_once: set[bytes] = set()
         """The ids of transactions that were just signed, and that no node has accepted before the present attempt."""
-        self._provisional: set[bytes] = set()
-        """The ids of transactions that a running call may sign again. Only that call records ``unauthorised``."""
         self._submissions = Batcher(self, self._submit_together, max_items=64, max_in_flight=8)
         self.submitted_at_once = 64
         """The most transactions that ``submit_and_wait`` puts into one message, whose order a node keeps."""
@@ -244,7 +232,6 @@ class Deliveries(Submissions):
                 for at, kept in signed.items():
                     intents[at].outcome = intents[at].outcome or kept.outcome
                     self._sent_once.discard(kept.id)
-                    self._provisional.discard(kept.id)
         for at, intent in enumerate(intents):
             if at not in signed and self.has_signed(intent.once) and (named := self._outbox.named(intent.once)):
                 self.require_unused(intent.once, intent.digest)
@@ -260,55 +247,18 @@ class Deliveries(Submissions):
 
     async def _carry_out(self, intents: Sequence[Intent], signed: dict[int, Kept]) -> None:
         """``signed`` gets the transaction of each intent, by position, as soon as the outbox has it."""
-        new = await self._sign(dict(enumerate(intents)), signed)
-        times_restored, pending = self.times_restored, {at: kept for at, kept in signed.items() if kept.outcome is None}
-        hasty = {at: kept for at, kept in pending.items() if intents[at].present_keys is not None}
-        bodies = {at: kept.signed for at, kept in hasty.items()}
-        self._provisional.update(kept.id for kept in hasty.values())
-        found = await self._deliver(list(pending.values()))
-        expired: dict[int, Intent] = {}
-        signatures: dict[bytes, bytes] = {}
-        for at, kept in hasty.items():
-            intent, code = intents[at], found[kept.id].code
-            if code == Reason.UNAUTHORISED or (code == Reason.EXPIRED and kept.id in new):
-                assert intent.present_keys is not None
-                try:
-                    intent.keypairs = await intent.present_keys(body := _body(bodies[at]))
-                except InvalidInput as error:
-                    intent.key_error = error
-                    if not intent.once:  # With a key it stays unfinished, so that a later call can sign it.
-                        await self._outbox.settle([found[kept.id]])
-                    continue
-                refusal = found[kept.id]
-                if code == Reason.EXPIRED:
-                    expired[at] = intent
-                elif refusal.height and not refusal.open_until and self.seen_height >= body.valid_until:
-                    await self._outbox.settle([Outcome(kept.id, 0, 0, int(Reason.EXPIRED), WHOLE_TRANSACTION)])
-                    intent.operations, intent.payer = body.operations, body.fee_payer  # No keys can revive the body.
-                    expired[at] = intent
-                else:
-                    signatures[kept.id] = kept.signed = await _signed_by(body, intent.keypairs)
-        if expired or signatures:
-            self._require_unrestored(times_restored)
-            await self._outbox.replace_signatures(signatures)
-            for at in expired:
-                self._provisional.discard(signed.pop(at).id)
-            await self._sign(expired, signed)
-            found |= await self._deliver([signed[at] for at in hasty if at in expired or signed[at].id in signatures])
-            # The refusal may be that of a late copy with the former keys.
-            if refused := [kept for kept in hasty.values() if kept.id in signatures and kept.outcome is None]:
-                found |= await self._deliver(refused)
-                await self._outbox.settle([found[kept.id] for kept in refused])
-        for at in pending:
-            intents[at].outcome = found[signed[at].id]
+        await self._sign(intents, signed)
+        found = await self._deliver(list(signed.values()))
+        for at, kept in signed.items():
+            intents[at].outcome = found[kept.id]
 
-    async def _sign(self, intents: Mapping[int, Intent], signed: dict[int, Kept]) -> set[bytes]:
-        """Sign and keep the intents that have no transaction that may settle. Return the ids of the new ones."""
+    async def _sign(self, intents: Sequence[Intent], signed: dict[int, Kept]) -> None:
+        """Sign and keep the intents that have no transaction that may settle."""
         named: dict[str, Kept] = {}
         found: dict[int, Kept] = {}
         new: list[Kept] = []
         fee: int | None = None
-        for at, intent in intents.items():
+        for at, intent in enumerate(intents):
             once = intent.once
             self.require_unused(once, intent.digest)
             if kept := named.get(once) or (self._outbox.named(once) if self.has_signed(once) else None):
@@ -317,16 +267,14 @@ class Deliveries(Submissions):
             if not intent.keypairs:
                 hint = "Pass the keys of the required signers"
                 raise InvalidInput("the transaction has no signer", hint=hint, code="no_key")
-            is_hasty = intent.present_keys is not None and not any(each.is_external for each in intent.keypairs)
-            while fee is None and not is_hasty:
+            while fee is None:
                 try:
                     with preparing():
                         fee = await self.least_fee()  # The answer also updates the height.
                 except ConnectionLost:
                     await self.reconnect()
-            limit = max(_MAX_VOTED_FEE, self._genesis.parameters.least_fee) if is_hasty else fee or 0
             operations, valid_until = tuple(intent.operations), self.seen_height + self._valid_heights
-            max_fee = min(limit * len(operations), U64_MAX)
+            max_fee = fee * len(operations)
             body = Transaction(self._genesis.network_id, valid_until, os.urandom(16), intent.payer, operations, max_fee)
             found[at] = Kept.made(body.id, await _signed_by(body, intent.keypairs), operations, once, intent.digest)
             new.append(found[at])
@@ -336,8 +284,7 @@ class Deliveries(Submissions):
         await trio.lowlevel.checkpoint_if_cancelled()
         await self._outbox.keep(new)
         signed.update(found)
-        self._sent_once.update(ids := {kept.id for kept in new})
-        return ids
+        self._sent_once.update(kept.id for kept in new)
 
     def require_unused(self, once: str, digest: bytes) -> None:
         """Raise InvalidInput ``name_reused`` if this idempotency key was signed for other operations."""
@@ -394,14 +341,8 @@ class Deliveries(Submissions):
                 self._sent_once.difference_update(left)
                 is_first = False
         finally:
-            await self._outbox.settle([each for each in found.values() if self._is_final(each, transactions)])
+            await self._outbox.settle(found.values())
         return {kept.id: kept.outcome or kept.completed(found[kept.id]) for kept in given}
-
-    def _is_final(self, outcome: Outcome, submitted: Mapping[bytes, bytes]) -> bool:
-        """A refusal of signatures does not count if they were replaced, or may still be."""
-        if outcome.code != Reason.UNAUTHORISED:
-            return True
-        return outcome.id not in self._provisional and self._outbox.signed(outcome.id) == submitted.get(outcome.id)
 
     def _require_unrestored(self, times_restored: int) -> None:
         if self.times_restored != times_restored:

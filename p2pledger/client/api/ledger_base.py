@@ -10,7 +10,6 @@ from dataclasses import replace
 from decimal import Decimal
 from functools import cache, lru_cache, partial
 from hashlib import sha256
-from math import inf
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 import trio
@@ -25,11 +24,11 @@ from p2pledger.client.api.paging import all_pages
 from p2pledger.client.api.prefixes import is_prefix
 from p2pledger.client.api.references import TYPED, completed, record_named, with_accounts
 from p2pledger.client.api.resolver import Resolver
-from p2pledger.client.api.signing import keys_for, named_signers
+from p2pledger.client.api.signing import keys_for
 from p2pledger.client.api.wallets import Deal, OpenWallet, Wallet, trade_sides
 from p2pledger.engine.rpc.arguments import checked
-from p2pledger.engine.rpc.staleness import allow_stale, preparing
-from p2pledger.primitives.chain.transactions import Operation, Transaction, Transfer
+from p2pledger.engine.rpc.staleness import preparing
+from p2pledger.primitives.chain.transactions import Operation, Transfer
 from p2pledger.primitives.codec import U64_MAX, encode
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.keys import Keypair
@@ -199,53 +198,38 @@ class LedgerBase:
         self, operations: Sequence[tuple[str, Mapping[str, Written]]], once: str, timeout_s: float
     ) -> Outcome:
         intent = await self._intent(operations, once, timeout_s)
-        await self._carry_out([intent], timeout_s)
+        await self.client.carry_out([intent], timeout_s)
         assert intent.outcome is not None
-        if intent.key_error is not None:
-            if height := intent.outcome.open_until:
-                intent.key_error.why = f"the former keys were refused, but could settle it until height {height}"
-            raise intent.key_error
         return intent.outcome
 
-    async def _carry_out(self, intents: Sequence[Intent], timeout_s: float) -> None:
-        try:
-            await self.client.carry_out(intents, timeout_s)
-        finally:
-            if any(intent.present_keys is None for intent in intents):  # It may have changed a policy.
-                self._resolver.forget_keys()
-
     async def _intent(
-        self, operations: Sequence[tuple[str, Mapping[str, Written]]], once: str, timeout_s: float
+        self,
+        operations: Sequence[tuple[str, Mapping[str, Written]]],
+        once: str,
+        timeout_s: float,
+        known_keys: dict[bytes, list[Keypair]] | None = None,
     ) -> Intent:
         """Resolve the names of a call, and find its payer and its keys."""
         plain = self._plain(operations := list(operations or ()))
         request = _digest_as_written(operations) if once else b""
         if (known := self._requests.get(once)) and known[0] == request and self.client.has_signed(once):
-            return Intent((), bytes(32), (), once, known[1], self._present_keys)
+            return Intent((), bytes(32), (), once, known[1])
 
         async def prepare(names: Names) -> Intent:
             made = [await self._operation(name, fields, names) for name, fields in plain]
-            named, digest = named_signers(made), digest_of(made) if once else b""
-            present_keys = self._present_keys if named else None
+            digest = digest_of(made) if once else b""
             if self.client.has_signed(once):  # What it refers to may be gone since: nobody can say who signs it now.
-                return Intent(made, bytes(32), (), once, digest, present_keys)
-            accounts = named or await _signers(self.client, made)
-            keypairs = await self._resolver.keys(accounts, names, fresh=not named)
+                return Intent(made, bytes(32), (), once, digest)
+            sources = [each.source for each in made if isinstance(each, Transfer)]
+            accounts = sources if len(sources) == len(made) else await _signers(self.client, made)
+            keypairs = await self._resolver.keys(accounts, names, known_keys)
             if once:
                 self._requests[once] = request, digest
-            return Intent(made, accounts[0], keypairs, once, digest, present_keys)
+            return Intent(made, accounts[0], keypairs, once, digest)
 
         with preparing():
             resolve = partial(self._resolver.run, prepare, _account_texts(plain), to_sign=True)
             return await self._answered(resolve, timeout_s)
-
-    async def _present_keys(self, transaction: Transaction) -> list[Keypair]:
-        async def ask(names: Names) -> list[Keypair]:
-            accounts = named_signers(transaction.operations) or await _signers(self.client, transaction.operations)
-            return await self._resolver.keys([transaction.fee_payer, *accounts], names, fresh=True)
-
-        with allow_stale():
-            return await self._answered(lambda: self._resolver.run(ask), inf)
 
     async def _account(self, who: str, names: Names) -> bytes:
         names = await self._answered(lambda: with_accounts(self.client, names, who))
@@ -300,7 +284,7 @@ class LedgerBase:
             accounts: tuple[bytes, ...] = (await self._account(payer, names),) if payer else ()
             if operations or not payer:
                 accounts += await _signers(self.client, operations, may_be_none=bool(payer))
-            return accounts[0], await self._resolver.keys(accounts, names, fresh=True)
+            return accounts[0], await self._resolver.keys(accounts, names)
 
         return await self._answered(lambda: self._resolver.run(ask))
 

@@ -166,10 +166,6 @@ class Outbox:
         """The signed bytes, by id, of the transactions without a known outcome."""
         return {kept.id: kept.signed for kept in self._kept.values()}
 
-    def signed(self, identifier: bytes) -> bytes:
-        """Return the present bytes of an unfinished transaction, or none."""
-        return self._kept[identifier].signed if identifier in self._kept else b""
-
     def named(self, name: str) -> Kept | None:
         """Return the transaction with this idempotency key."""
         return self._named.get(name)
@@ -184,13 +180,6 @@ class Outbox:
             self._keeping -= 1
         for kept in new:
             self._add(kept)
-
-    async def replace_signatures(self, signed: Mapping[bytes, bytes]) -> None:
-        """Store other signatures of unfinished transactions, which are given by id."""
-        known = [self._kept[identifier] for identifier in signed if identifier in self._kept]
-        for kept in known:
-            kept.signed = signed[kept.id]
-        await self._write([(_KEPT, kept.name, kept.digest, kept.signed) for kept in known], durable=True)
 
     async def settle(self, outcomes: Iterable[Outcome]) -> None:
         """Record outcomes. They can be learnt again, so this does not wait for the disk."""

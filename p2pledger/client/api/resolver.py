@@ -5,7 +5,7 @@
     the digits of an existing account once                    they mean that account, whatever a party calls itself
     any other party's name            by every call           the party may be renamed, and another may take its name
     the decimals of assets            once, and after errors  they never change
-    the keys of an account            once, see ``keys``      the ledger refuses outdated ones, and the call signs again
+    the keys of an account            by every call           a refused transaction settles if its keys return
 
 A name is found by its skeleton in the table of look-alikes, which nodes of all releases serve. Everything is forgotten
 when a session ends or a snapshot is restored.
@@ -15,7 +15,6 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import field, replace
-from math import inf
 from typing import Final, TypeVar
 
 import trio
@@ -37,8 +36,6 @@ _LOOKALIKES: Final = 22
 _PARTY_NAME: Final = 2
 """The table of registered names, and the kind of a party's."""
 _MAX_CACHED: Final = 65_536
-_MAX_SILENCE_S: Final = 5.0
-"""Time without a read or an outcome after which the client's height is too old to sign with."""
 _STALE_PAUSE_S: Final = 0.25
 _NEED_DIRECTORY: Final = ("unknown_account", "unknown_node", "bad_field")
 """Errors that the names of all parties and nodes may resolve or explain."""
@@ -103,8 +100,6 @@ class Resolver:
         self._base: _SomeNames | None = None
         self._loading = trio.Lock()
         self._existing: set[bytes] = set()
-        self._keys: dict[bytes, list[Keypair]] = {}
-        self._keys_read_s = -inf
         self._since = client.times_restored, client.times_lost
 
     def read_key_files(self) -> dict[str, bytes]:
@@ -117,7 +112,7 @@ class Resolver:
     def drop_outdated(self) -> None:
         """Forget everything if a session has ended or a snapshot was restored."""
         if self._since != (since := (self._client.times_restored, self._client.times_lost)):
-            self._since, self._base, self.all_names, self._existing, self._keys = since, None, None, set(), {}
+            self._since, self._base, self.all_names, self._existing = since, None, None, set()
 
     async def run(
         self, work: Callable[[Names], Awaitable[_T]], texts: Iterable[str] = (), *, to_sign: bool = False
@@ -219,7 +214,7 @@ class Resolver:
     async def _parties(self, accounts: Sequence[bytes]) -> dict[bytes, PartyAnswer | RequestFailed]:
         replies = await self._client.read_shared(PartyAnswer, [("party", (account,)) for account in accounts])
         if len(self._existing) > _MAX_CACHED:
-            self._existing, self._keys = set(), {}
+            self._existing = set()
         found = dict(zip(accounts, replies, strict=True))
         self._existing.update(account for account, reply in found.items() if isinstance(reply, PartyAnswer))
         return found
@@ -231,29 +226,20 @@ class Resolver:
         found = {each.name: key for key, each in parties.items() if isinstance(each, PartyAnswer) and each.name}
         return Names({**found, **founders}, self._base.decimals if self._base else {})
 
-    async def keys(self, accounts: Sequence[bytes], names: Names | None = None, *, fresh: bool) -> list[Keypair]:
+    async def keys(
+        self, accounts: Sequence[bytes], names: Names, known: dict[bytes, list[Keypair]] | None = None
+    ) -> list[Keypair]:
         """Return the local keys that sign for these accounts. Raises InvalidInput ``no_key`` or ``suspended``.
 
-        Unless ``fresh``, keys come from the cache while the client's height is recent. An external signer is never
-        cached, so that it is not asked to use a retired key.
+        The items of one bulk call share ``known``, so that each account is read once.
         """
-        if trio.current_time() - max(self._keys_read_s, self._client.told_s) > _MAX_SILENCE_S:
-            self.forget_keys()
-        found = {} if fresh else {account: self._keys[account] for account in accounts if account in self._keys}
-        if unknown := [account for account in dict.fromkeys(accounts) if account not in found]:
+        known = {} if known is None else known
+        if unknown := [account for account in dict.fromkeys(accounts) if account not in known]:
             for account, reply in (await self._parties(unknown)).items():
-                self._keys.pop(account, None)
                 if isinstance(reply, RequestFailed):
                     raise reply
-                name = (names and names.name_of(account)) or reply.name or account.hex()
-                found[account] = held_keys(reply, self.keypairs, name)
-                if not any(keypair.is_external for keypair in found[account]):
-                    self._keys[account] = found[account]
-            self._keys_read_s = trio.current_time()
-        return list({keypair.public_key: keypair for held in found.values() for keypair in held}.values())
-
-    def forget_keys(self) -> None:
-        self._keys = {}
+                known[account] = held_keys(reply, self.keypairs, names.name_of(account) or reply.name or account.hex())
+        return list({keypair.public_key: keypair for account in accounts for keypair in known[account]}.values())
 
 
 def _is_digits(text: str) -> bool:

@@ -3,11 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from typing import Final
 
 from p2pledger.client.api.client import Client, RequestFailed
 from p2pledger.engine.rpc.staleness import preparing
-from p2pledger.primitives.chain.transactions import Operation
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.notation.values import Names
@@ -15,16 +13,6 @@ from p2pledger.primitives.policies import SUSPENDED
 from p2pledger.primitives.responses.queries import PartyAnswer
 
 __all__ = ["keys_for", "policy_keys"]
-
-SIGNER_FIELDS: Final = {
-    **dict.fromkeys(("Transfer", "Pay"), "source"),
-    **dict.fromkeys(("Lock", "Affirm"), "account"),
-    **dict.fromkeys(("Instruct", "AddLegs", "Cancel", "Settle", "PlaceOffer", "TakeOffer", "WithdrawOffer"), "by"),
-    **dict.fromkeys(("EnterTradingOrder", "CancelTradingOrder"), "by"),
-    "SetHold": "party",
-    "PayAcross": "payer",
-}
-"""The field that holds the only signer of an operation in any state, by the name of its class."""
 
 
 async def policy_keys(client: Client, account: bytes) -> list[bytes]:
@@ -61,11 +49,3 @@ def held_keys(party: PartyAnswer, by_public: Mapping[bytes, Keypair], name: str)
         raise InvalidInput(f"the guardians of {name} have suspended its keys", hint=hint, code="suspended")
     hint = "Add its keys, or make a draft for it to sign"
     raise InvalidInput(f"{name} has to sign, and its keys are not here", hint=hint, code="no_key")
-
-
-def named_signers(operations: Iterable[Operation]) -> list[bytes]:
-    """Return the signers of everyday operations, which name them. Empty if the ledger has to be asked for any."""
-    try:
-        return [getattr(operation, SIGNER_FIELDS[type(operation).__name__]) for operation in operations]
-    except KeyError:
-        return []

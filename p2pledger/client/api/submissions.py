@@ -5,7 +5,6 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from collections import OrderedDict, deque
 from collections.abc import Iterable, Mapping, Sequence
-from math import inf
 from typing import Any, Final, Generic, Self, TypeVar
 
 import trio
@@ -149,8 +148,6 @@ class Submissions(SharedReads):
         self._deferred: OrderedDict[bytes, None] = OrderedDict()
         """The ids that were told ``block_full`` and have not been handed in again."""
         self._news = trio.Event()
-        self.told_s = -inf
-        """When the node last reported a final outcome, by Trio's clock."""
         self._listeners: list[Settlements] = []
         self._followers: list[Progressions] = []
 
@@ -314,7 +311,7 @@ class Submissions(SharedReads):
         return True
 
     def _tell_final(self, message: Settled) -> None:
-        self.seen_height, self.told_s = max(self.seen_height, message.height), trio.current_time()
+        self.seen_height = max(self.seen_height, message.height)
         if Reason.BLOCK_FULL in message.codes[1::4]:
             self._deferred.update((each.id, None) for each in outcomes_of(message) if each.code == Reason.BLOCK_FULL)
             while len(self._deferred) > self.remembered:

@@ -73,20 +73,18 @@ async def test_a_bad_item_is_named_before_anything_is_sent():
             await ledger.each_of(None)
 
 
-async def test_changed_keys_concern_only_their_items(monkeypatch):
-    monkeypatch.setattr("p2pledger.client.api.resolver._MAX_SILENCE_S", 600)
+async def test_each_call_reads_the_keys_anew():
     async with local() as cluster:
         key = new_key()
         ledger, other = await ledger_with(cluster, key), await cluster.ledger()
         items = [gift("broker-4", source=f"broker-{number}") for number in (1, 2, 3)]
         assert all(outcome.ok for outcome in await ledger.each_of(items))
         (await other.do("set_policy", account="broker-1", policy=policy(key, 2))).check()
+        assert all(outcome.ok for outcome in await ledger.each_of(items))
         (await other.do("set_policy", account="broker-2", policy=policy(new_key(), 2))).check()
-        assert [outcome.reason for outcome in await ledger.each_of(items)] == [
-            Reason.OK,
-            Reason.UNAUTHORISED,
-            Reason.OK,
-        ]
+        with requests_of(ledger) as requests, pytest.raises(InvalidInput) as refused:
+            await ledger.each_of(items)
+        assert (refused.value.code, refused.value.where, requests["submit"]) == ("no_key", "item 2", 0)
 
 
 async def test_an_interrupted_call_reports_its_outcomes_and_can_be_repeated(tmp_path, monkeypatch):
@@ -101,7 +99,10 @@ async def test_an_interrupted_call_reports_its_outcomes_and_can_be_repeated(tmp_
                 await carry_out(intents, 60 if intents[0].once == "T-0" else 0.3)
                 cluster.pause(cluster.nodes[0])
 
-            ledger.client.carry_out = then_pause
+            async def no_fee():  # The second group is signed although its node is paused.
+                return 0
+
+            ledger.client.carry_out, ledger.client.least_fee = then_pause, no_fee
             with pytest.raises(PartlyDone, match="21 of 31 items") as stopped:
                 await ledger.each_of(items)
             assert (stopped.value.code, stopped.value.exit_code, len(ledger.client.unfinished)) == ("timeout", 5, 10)

@@ -1,8 +1,5 @@
 """Names are looked up on demand, and nothing that a ledger has cached misdirects or fails a payment."""
 
-import inspect
-import re
-
 import pytest
 import trio
 
@@ -10,11 +7,9 @@ import p2pledger
 from p2pledger import KeyFile, Reason, asset_id
 from p2pledger.client.api.client import RequestFailed, TimedOut
 from p2pledger.client.api.ledger_base import _plain_transfer
-from p2pledger.client.api.signing import SIGNER_FIELDS
 from p2pledger.cluster.readers import decision
 from p2pledger.engine.ledger.tables import Table
-from p2pledger.lab.bench.capacity_vote import vote
-from p2pledger.market.catalogue import RULES
+from p2pledger.lab.bench.capacity_vote import put_in_force
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.changes import ExpelMember
 from p2pledger.primitives.notation.operations import Names, operation_of
@@ -32,18 +27,6 @@ from tests.client.api.market_calls import (
     requests_of,
     together,
 )
-
-
-@pytest.fixture(autouse=True)
-def patient_cache(monkeypatch):
-    """The cache must still be in use on a slow machine."""
-    monkeypatch.setattr("p2pledger.client.api.resolver._MAX_SILENCE_S", 600)
-
-
-def test_the_client_knows_the_signers_that_the_rules_name():
-    rules = {kind.__name__: rule for kind, rule in RULES.items()}
-    for name, field in SIGNER_FIELDS.items():
-        assert re.fullmatch(rf".*:\n +yield operation\.{field}\n", inspect.getsource(rules[name].must_sign)), name
 
 
 @pytest.mark.parametrize(
@@ -169,7 +152,7 @@ async def test_a_node_that_is_cut_off_decides_no_name():
 
 
 @pytest.mark.slow
-async def test_outdated_keys_are_replaced_on_the_same_transaction(tmp_path):
+async def test_a_call_signs_with_the_present_keys_or_sends_nothing(tmp_path):
     async with local(directory=tmp_path / "cluster") as cluster:
         keys, options = [new_key(), new_key()], {"member": "broker-2", "outbox": tmp_path / "outbox"}
         other = await ledger_with(cluster, *keys)
@@ -177,20 +160,16 @@ async def test_outdated_keys_are_replaced_on_the_same_transaction(tmp_path):
         async with p2pledger.connect(cluster.directory, keys=keys[:1], **options) as ledger:
             (await give(ledger)).check()
             (await other.do("set_policy", account="broker-1", policy=policy(keys[0], 2))).check()
-            settlements = ledger.client.settlements()
             outcome = (await give(ledger, once="T-1")).check()
-            told = [(each.id, each.reason) for _ in range(2) for each in await anext(settlements)]
-            assert told == [(outcome.id, Reason.UNAUTHORISED), (outcome.id, Reason.OK)]
 
             (await other.do("set_policy", account="broker-1", policy=policy(keys[1], 3))).check()
             for error in await together(give(ledger), give(ledger, once="T-2")):
                 assert error.code == "no_key"
-                assert "could settle it until height" in error.why
-            [unfinished] = ledger.client.unfinished
+            assert not ledger.client.unfinished
         KeyFile("new", keys[1]).save(cluster.directory / "keys" / "new.json")
         async with p2pledger.connect(cluster.directory, **options) as ledger:
             assert await give(ledger, once="T-1") == outcome
-            assert (await give(ledger, once="T-2")).check().id == unfinished
+            (await give(ledger, once="T-2")).check()
             assert not ledger.client.unfinished
         assert await bonds(other, "broker-2") == before + 3
 
@@ -245,16 +224,11 @@ async def test_an_old_height_or_a_higher_fee_fails_no_call(monkeypatch):
                 pass
             with requests_of(ledger) as requests:
                 (await give(ledger, once=once)).check()
-            assert requests == {"submit": 2, "party": 1}
-        await vote(cluster, {"least_fee": 3})
+            assert requests == {"party": 1, "rows": 1, "submit": 1}
+        await put_in_force(cluster, {"least_fee": 3})
         assert await other.client.least_fee() == 3
         (await give(ledger)).check()
         assert await bonds(ledger, "broker-2") == before + 5
-
-        monkeypatch.setattr("p2pledger.client.api.resolver._MAX_SILENCE_S", 0)
-        with requests_of(ledger) as requests:
-            (await give(ledger)).check()
-        assert requests == {"party": 1, "submit": 1}, "after a pause the height is read first"
 
 
 @pytest.mark.slow
