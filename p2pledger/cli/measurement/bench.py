@@ -350,7 +350,7 @@ def bench_finality(
         typer.Option(
             "--workload",
             metavar="NAME",
-            help="dvp, transfers, hot-account, cross, credit, netting, orders, programs, thousand-leg, "
+            help="dvp, market, transfers, hot-account, cross, credit, netting, orders, programs, thousand-leg, "
             "tape:FOLDER, file:FILE, or FILE.py:FUNCTION.",
         ),
     ] = "dvp",
@@ -376,11 +376,19 @@ def bench_finality(
     broadcast: Annotated[
         bool, typer.Option("--broadcast", help="Also report the broadcast latency of batches and blocks to each node.")
     ] = False,
+    investors: Annotated[
+        int, typer.Option("--investors", min=100, max=1_000_000, help="The number of investors in the workload market.")
+    ] = 100_000,
+    has_index: Annotated[
+        bool,
+        typer.Option("--index", help="Keep an index at one node, and report its lag. The workload market has one."),
+    ] = False,
 ) -> None:
     """Measure the time to finality by offered load, and its stages.
 
     \b
     Examples: p2pledger bench finality --rates 500,5000 --runs 5
+              p2pledger bench finality --workload market --rates 1000,2000 --seconds 60
               p2pledger bench finality --rates 500 --set block_interval_ms=40
               p2pledger bench finality --rates 200 --network network.toml --broadcast
               p2pledger bench finality --arrivals poisson:300 --arrivals burst:300,50 --workload hot-account --json
@@ -404,6 +412,8 @@ def bench_finality(
         tries_again=retries,
         stages=stages,
         trace=broadcast,
+        index=has_index,
+        investors=investors,
     )
     ways = list(arrivals or [])
     if not ways:

@@ -149,6 +149,8 @@ def tell(results: Results, as_json: bool, with_summary: bool = True) -> bool:
     for name, value in results.summary.items() if with_summary else ():
         if name == "stages":
             print(f"\nWhere the time of a trade goes:\n{_rows_text(value)}")
+        elif name == "kinds":
+            print(f"\nBusiness that ended as expected, by kind:\n{_rows_text(value)}")
         elif name == "broadcast":
             print(f"\nBroadcast latency, from the maker until each node has validated:\n{_rows_text(value)}")
         elif name in ("processor_time", "comparison", "checks"):

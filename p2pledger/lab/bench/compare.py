@@ -14,6 +14,7 @@ from typing import Any, Final
 
 from p2pledger.lab.bench.results import Results
 from p2pledger.lab.bench.statistics import Interval
+from p2pledger.lab.load.market_flow import INVESTORS
 from p2pledger.primitives.errors import InvalidInput
 
 __all__ = ["Difference", "compare"]
@@ -24,6 +25,8 @@ _KEYS: Final = {
 }
 _SAME: Final = ("workload", "validators", "engine", "network", "seconds", "warmup_s", "limit_s", "parameters")
 """Fields in which the plans have to be equal: another measurement is neither faster nor slower."""
+_LATER: Final = {"investors": INVESTORS}
+"""More such fields, with their values in results that were stored without them."""
 _FLAGS: Final = (("correct", False), ("saturated", True), ("sustained", False))
 """Flags, and which of their two values is bad."""
 _LATENCIES: Final = ("p50_ms", "p99_ms")
@@ -52,8 +55,8 @@ def compare(before: Results, after: Results) -> list[Difference]:
                 "these results are partial: the measurement was interrupted", where=str(results.folder), code="usage"
             )
     plans = [results.arguments.get("plan", {}) for results in (before, after)]
-    for name in _SAME:
-        one, other = (plan.get(name) for plan in plans)
+    for name in (*_SAME, *_LATER):
+        one, other = (plan.get(name, _LATER.get(name)) for plan in plans)
         if one != other:
             raise InvalidInput(
                 "the two results measured different things", why=f"{name} was {one!r} and then {other!r}", code="usage"

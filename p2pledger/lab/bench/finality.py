@@ -4,6 +4,8 @@ Each offered rate is run several times, each time in a fresh process with a fres
 that changes on the machine affect all of them alike. Latencies of the runs of one rate are merged; the intervals come
 from drawing whole runs. A rate of which one run was not correct, or of which the generator itself was too late in half
 of the runs or more, has no figures: the row says what was wrong instead.
+
+Where a node keeps an index, a row also says whether its rate is *sustained*, by the ledger and by the index.
 """
 
 from __future__ import annotations
@@ -16,6 +18,7 @@ from statistics import fmean, median
 from typing import Any, Final
 
 from p2pledger.lab.bench.histogram import Histogram
+from p2pledger.lab.bench.index_lag import final_lag_s
 from p2pledger.lab.bench.machine import describe_machine
 from p2pledger.lab.bench.priority import may_run_ahead
 from p2pledger.lab.bench.progress import Progress
@@ -23,16 +26,24 @@ from p2pledger.lab.bench.results import Results
 from p2pledger.lab.bench.runner import fresh_run
 from p2pledger.lab.bench.settlement_run import Plan, lag_allowed_ms
 from p2pledger.lab.bench.stages import stage_rows
+from p2pledger.lab.bench.statistics import least_squares
 from p2pledger.lab.bench.tables import PERCENTILES, histogram_of, percentile_columns
+from p2pledger.lab.load.market_flow import MIX, TWO_SIDED
 
 __all__ = ["COLUMNS", "Settings", "measure_finality", "rows_of"]
 
 COLUMNS: Final = (
     "offered_per_s", "committed_per_s", "arrivals", *PERCENTILES, "committed", "rejected", "timed_out", "unfinished",
     "lag_p99_ms", "blocks_per_s", "cores_used", "runs", "saturated", "correct", "faults", "cpu_per_block_ms",
-    "cpu_per_trade_us",
+    "cpu_per_trade_us", "index_cpu_per_trade_us", "generator_cpu_per_trade_us", "index_lag_s", "index_lag_max_s",
+    "sustained", "why",
 )  # fmt: skip
 """Fields of a row, in their order."""
+_KIND_PERCENTILES: Final = (("p50_ms", 0.50), ("p99_ms", 0.99))
+_MAX_INDEX_LAG_S: Final = 3.0
+"""An index that keeps up still lets up to 64 blocks gather, and then takes nearly as long to write them."""
+_MAX_BACKLOG_GROWTH: Final = 0.02
+"""As a share of the offered rate."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,7 +92,7 @@ def measure_finality(settings: Settings, folder: Path, progress: Progress) -> Re
         if row["p50_ms"] is not None
         for line in stage_rows(row["arrivals"], group)
     ]
-    summary = {"stages": stages, "broadcast": broadcast_rows(runs)}
+    summary = {"kinds": kind_rows(runs), "stages": stages, "broadcast": broadcast_rows(runs)}
     results.finish(rows, {name: lines for name, lines in summary.items() if lines})
     return results
 
@@ -89,6 +100,25 @@ def measure_finality(settings: Settings, folder: Path, progress: Progress) -> Re
 def rows_of(runs: Sequence[Mapping[str, Any]]) -> list[dict[str, Any]]:
     """One row for each way of arrival, in the order in which they first came."""
     return [_row(group) for group in _by_arrivals(runs)]
+
+
+def kind_rows(runs: Sequence[Mapping[str, Any]]) -> list[dict[str, Any]]:
+    """For each load of a mixed workload, the transactions that ended as expected, by kind of business."""
+    rows = []
+    for group in _by_arrivals(runs):
+        latencies: dict[str, Histogram] = {}
+        for kind in MIX:
+            for found in (histogram_of(run["kinds"][kind]) for run in group if kind in run.get("kinds", ())):
+                latencies.setdefault(kind, Histogram(found.limit_us)).merge(found)
+        items = {kind: len(each) // (2 if kind in TWO_SIDED else 1) for kind, each in latencies.items()}
+        has_figures = _row(group)["p50_ms"] is not None if latencies else False
+        rows += [
+            {"arrivals": group[0]["plan"]["arrivals"], "kind": kind, "transactions": len(each), "items": items[kind]}
+            | {"items_share": round(items[kind] / max(1, sum(items.values())), 4)}
+            | {name: each.milliseconds(share) if has_figures else None for name, share in _KIND_PERCENTILES}
+            for kind, each in latencies.items()
+        ]
+    return rows
 
 
 def broadcast_rows(runs: Sequence[Mapping[str, Any]]) -> list[dict[str, Any]]:
@@ -143,14 +173,33 @@ def _row(runs: Sequence[Mapping[str, Any]]) -> dict[str, Any]:
         "correct": not faults,
         "faults": "; ".join(faults),
     }
+    if not faults and all(run.get("index_lags") for run in runs):
+        row["index_lag_s"] = round(median(final_lag_s(run["index_lags"], run["plan"]["seconds"]) for run in runs), 3)
+        row["index_lag_max_s"] = max(lag_s for run in runs for _, lag_s in run["index_lags"])
+        why = dict.fromkeys(reason for run in runs for reason in why_not_sustained(run))
+        # A late generator has not offered the load, so it cannot prove a rate.
+        row["sustained"], row["why"] = None if saturated and not why else not why, "; ".join(why)
     if faults or saturated:
         return row
     row["committed_per_s"] = median(run["committed_per_s"] for run in runs)
     costs = [costs_of(run) for run in runs]
     for name in costs[0]:
-        known = [value for cost in costs if (value := cost[name]) is not None]
+        known = [value for cost in costs if (value := cost.get(name)) is not None]
         row[name] = round(median(known), 2) if known else None
     return row | percentile_columns(histograms)
+
+
+def why_not_sustained(run: Mapping[str, Any]) -> list[str]:
+    """Return the reasons for which a run with an index could not go on at its rate; none if it could."""
+    plan, why = run["plan"], []
+    if run["rejected"] or run["timed_out"] or run["unfinished"] or histogram_of(run).over:
+        why.append("transactions were rejected or late")
+    backlog = [(at_s, due - final) for at_s, due, final in run["series"] if plan["warmup_s"] <= at_s < plan["seconds"]]
+    if len(backlog) > 1 and least_squares(backlog).slope > _MAX_BACKLOG_GROWTH * run["offered_per_s"]:
+        why.append("the backlog grows")
+    if final_lag_s(run["index_lags"], plan["seconds"]) > _MAX_INDEX_LAG_S:
+        why.append("the index falls behind")
+    return why
 
 
 def costs_of(run: Mapping[str, Any]) -> dict[str, float | None]:
@@ -172,6 +221,9 @@ def costs_of(run: Mapping[str, Any]) -> dict[str, float | None]:
         "cores_used": cores,
         "cpu_per_block_ms": 1e3 * each / blocks_per_s if blocks_per_s else None,
         "cpu_per_trade_us": 1e6 * each / trades_per_s if trades_per_s else None,
+    } | {
+        f"{name}_cpu_per_trade_us": 1e6 * used / trades_per_s if trades_per_s else None
+        for name, used in run.get("cores", {}).items()
     }
 
 

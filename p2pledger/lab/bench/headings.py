@@ -30,6 +30,10 @@ _HEADINGS: Final[Mapping[str, str]] = MappingProxyType(
         "fit": "time of a block over its size",
         "fsync_p50_ms": "disk sync, median (ms)",
         "fsync_p99_ms": "disk sync, 99th percentile (ms)",
+        "generator_cpu_per_trade_us": "generator CPU per trade (us)",
+        "index_cpu_per_trade_us": "index CPU per trade (us)",
+        "index_lag_max_s": "index lag, longest (s)",
+        "index_lag_s": "index lag at the end (s)",
         "index_mib": "index memory (MiB)",
         "interval_ms": "time between full blocks (ms)",
         "lag_p99_ms": "generator late, 99th percentile (ms)",
@@ -68,7 +72,7 @@ _PERCENT: Final = frozenset({"fill", "share", "upper_bound", "last_pass", "first
 """Shares of 1 whose names do not end so."""
 _VERDICTS: Final = ("correct", "sustained", "passed")
 TEXTS: Final = frozenset(
-    {"arrivals", "check", "faults", "figure", "item", "near", "node", "refusal", "stage", "what", "why"}
+    {"arrivals", "check", "faults", "figure", "item", "kind", "near", "node", "refusal", "stage", "what", "why"}
 )
 """Columns of words: they are read from the left, and may take several lines."""
 

@@ -7,7 +7,7 @@ and matched again. Holdings, open quantities and the number of trades must be th
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Final
 
 from p2pledger.client.api.block_contents import transactions_of
@@ -19,11 +19,12 @@ from p2pledger.lab.load.order_flow import LOT, TICK, OrderFlow, Recount
 from p2pledger.lab.load.orders import Order
 from p2pledger.lab.load.trades import Trade, World
 from p2pledger.market.features.exchange.rows import BookRow, Ticker
+from p2pledger.primitives.chain.transactions import Operation
 from p2pledger.primitives.market.trading import CancelTradingOrder, EnterTradingOrder, SetBook, Side, book_id
 from p2pledger.primitives.names import account_named, asset_id
 
 _MAX_OPENING_ORDERS: Final = 20_000
-_NO_TRADE: Final = Trade.plain("", "", "", 0, "", price=0)
+NO_TRADE: Final = Trade.plain("", "", "", 0, "", price=0)
 
 
 class OrderFlowDesk(VenueDesk):
@@ -60,17 +61,28 @@ class OrderFlowDesk(VenueDesk):
     def orders(self) -> Iterator[Order]:
         for message in self._flow.messages():
             identifier, data = self._signed([message], self._brokers[message.by])
-            yield Order(_NO_TRADE, identifier, self._valid_until, data)
+            yield Order(NO_TRADE, identifier, self._valid_until, data)
+
+    def _holder(self, account: bytes) -> str:
+        """The name of an account in the books."""
+        return self._brokers[account]
+
+    def _enter(self, operations: Sequence[Operation], books: Books) -> bool:
+        """Enter a transaction's business outside the order books. Return whether it is a message of the load."""
+        return False
 
     async def recount(self, client: Client, books: Books, heights: range, committed: int) -> list[str]:
         """Enter the trades of these blocks into ``books``. Return what else differs from the ledger."""
         recount, trades, messages, faults = Recount(self._money), Counter[str](), -self._opening_orders, []
         for height in heights:
             for signed, code in await transactions_of(client, client.genesis, await client.block(height)):
-                for message in () if code else signed.transaction.operations:
+                operations = () if code else signed.transaction.operations
+                messages += bool(operations) and self._enter(operations, books)
+                for message in operations:
                     messages += isinstance(message, EnterTradingOrder | CancelTradingOrder)
                     if isinstance(message, EnterTradingOrder):
-                        for trade in recount.enter(message, self._brokers[message.by], self._securities[message.book]):
+                        trader = self._holder(message.account or message.by)
+                        for trade in recount.enter(message, trader, self._securities[message.book]):
                             books.settle(trade)
                             trades[trade.source] += 1
                     elif isinstance(message, CancelTradingOrder) and not recount.cancel(message.order):

@@ -12,6 +12,7 @@ limit, and so do those that were refused for lack of capacity (*busy*) until the
 
 from __future__ import annotations
 
+import os
 import time
 from base64 import b64encode
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable, Iterator, Mapping, Sequence
@@ -36,7 +37,9 @@ from p2pledger.engine.server.tracing import TRACE_FILE, clock_us, read_trace
 from p2pledger.lab.bench.capacity_vote import put_in_force, terms_to_vote
 from p2pledger.lab.bench.credit import CreditDesk
 from p2pledger.lab.bench.histogram import Histogram
+from p2pledger.lab.bench.index_lag import child_of, patient_index, sample_lags, wait_indexed
 from p2pledger.lab.bench.instructions import ThousandLegs
+from p2pledger.lab.bench.market_desk import MAX_TRANSACTIONS, REGULATORS, MarketDesk
 from p2pledger.lab.bench.netting import NettingDesk
 from p2pledger.lab.bench.order_desk import OrderFlowDesk
 from p2pledger.lab.bench.priority import ahead_of_others
@@ -46,12 +49,13 @@ from p2pledger.lab.bench.propagation import BlockTimes, block_times
 from p2pledger.lab.bench.stages import Breakdown, Recorder, RecordingSession, find_journeys, read_breakdown
 from p2pledger.lab.bench.tally import Tally
 from p2pledger.lab.bench.venue import VENUE
-from p2pledger.lab.bench.workloads import BROKERS, CREDIT, NETTING, ORDERS, PROGRAMS, THOUSAND_LEG, workload
+from p2pledger.lab.bench.workloads import BROKERS, CREDIT, MARKET, NETTING, ORDERS, PROGRAMS, THOUSAND_LEG, workload
 from p2pledger.lab.load.arrivals import Arrivals
 from p2pledger.lab.load.books import Books
 from p2pledger.lab.load.chain import UNREACHABLE, wait_agreement
 from p2pledger.lab.load.cluster_queries import holdings_of, look_up, open_world, supply_of
 from p2pledger.lab.load.generator import Ended, Generator, Session, percentile
+from p2pledger.lab.load.market_flow import INVESTORS, MIN_INVESTORS
 from p2pledger.lab.load.orders import Order, OrderDesk
 from p2pledger.lab.load.session import ClientSession
 from p2pledger.lab.load.spool import Spool
@@ -60,7 +64,7 @@ from p2pledger.lab.load.trades import TradeSource
 from p2pledger.primitives.chain.blocks import Block, Header
 from p2pledger.primitives.chain.genesis import ENGINES, Genesis
 from p2pledger.primitives.chain.parameters import VOTED_ONLY, Parameters
-from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.names import suggestion
 
 __all__ = ["Plan", "Run", "Usage", "failed_slots", "lag_allowed_ms", "nullified_between", "run_plan"]
@@ -83,6 +87,9 @@ _LAG_SHARE: Final = 0.05
 most, so that several travel in one message: it costs the same whatever it carries."""
 _IN_MEMORY: Final = 100_000
 """Signed orders that wait in memory. Further ones wait in a file."""
+_MAX_FAULTS: Final = 50
+_RETENTION_DAYS: Final = 2
+_INDEXED_WITHIN_S: Final = 600.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,7 +98,8 @@ class Plan:
     ``trace``: follow each block through all nodes; ``disk``: the folder below which the nodes keep their data, the
     system's own for temporary files if it is empty; ``degree``: neighbours of each validator, 0 for all;
     ``tries_again``: whether orders that a node is too busy for are sent again until their client gives up; ``index``:
-    whether the first node keeps one; ``stages``: whether latencies are split into stages (``stages.py``)."""
+    whether the first node keeps one; ``stages``: whether latencies are split into stages (``stages.py``);
+    ``investors``: of the workload *market*, which always has an index."""
 
     workload: str = "dvp"
     arrivals: str = "fixed:500"
@@ -110,6 +118,11 @@ class Plan:
     tries_again: bool = True
     index: bool = False
     stages: bool = False
+    investors: int = INVESTORS
+
+    @property
+    def has_index(self) -> bool:
+        return self.index or self.workload == MARKET
 
     def check(self) -> Self:
         """InvalidInput or BadConfiguration where it cannot be run."""
@@ -124,6 +137,10 @@ class Plan:
             raise InvalidInput(
                 f"engine {self.engine!r} is not known", hint=suggestion(self.engine, ENGINES), code="usage"
             )
+        if self.workload != MARKET and self.investors != INVESTORS:
+            raise InvalidInput(f"the workload {self.workload} has no investors", hint="Only market has", code="usage")
+        if self.investors < MIN_INVESTORS:
+            raise InvalidInput(f"the workload market needs at least {MIN_INVESTORS} investors", code="usage")
         self.cluster_parameters()
         names = validator_names(self.validators)
         if self.network:
@@ -139,8 +156,14 @@ class Plan:
     def cluster_parameters(self) -> Parameters:
         in_genesis = {name: value for name, value in self.parameters.items() if name not in VOTED_ONLY}
         defaults = development_parameters("consortium", self.engine, self.validators)
+        seconds = self.seconds
+        if self.workload == MARKET:
+            # The pace of a real network, which is slower than a development cluster's.
+            interval_ms = Parameters().block_interval_ms
+            defaults = replace(defaults, block_interval_ms=interval_ms, retention_days=_RETENTION_DAYS)
+            seconds += self.limit_s + _AGREE_WITHIN_S  # Cycles close until the last backlog has gone.
         parameters = with_overrides(self.engine, defaults, in_genesis)
-        return parameters if "replay_window" in self.parameters else lasting(self.engine, parameters, self.seconds)
+        return parameters if "replay_window" in self.parameters else lasting(self.engine, parameters, seconds)
 
 
 def _moments(plan: Plan) -> Iterator[float]:
@@ -205,6 +228,12 @@ class Run:
     """Why the run is not correct; empty if it is."""
     stages: Breakdown = field(default_factory=dict)
     """Empty unless the plan asks for it."""
+    kinds: dict[str, Histogram] = field(default_factory=dict)
+    """In a mixed workload, the latencies of the transactions that ended as expected, by kind of business."""
+    index_lags: tuple[tuple[float, float], ...] = ()
+    """(seconds after the opening of the window, the index's lag in seconds); empty without an index."""
+    cores: dict[str, float] = field(default_factory=dict)
+    """The processors that the ``generator`` and the ``index`` used after the warm-up."""
 
     @property
     def is_correct(self) -> bool:
@@ -221,6 +250,7 @@ class Run:
         plain = {name: getattr(self, name) for name in self.__dataclass_fields__}
         nodes = [asdict(node) for node in self.nodes]
         times = [block.values() for block in self.block_times]
+        plain["kinds"] = {kind: {"latencies": b64encode(each.encode()).decode()} for kind, each in self.kinds.items()}
         return {**plain, "plan": asdict(self.plan), "latencies": latencies, "nodes": nodes, "block_times": times}
 
 
@@ -239,6 +269,10 @@ async def run_plan(plan: Plan, progress: Progress, meanwhile: _Task | None = Non
             hint=f"With these arrivals it lasts for --seconds {next(islice(_moments(plan), source.count, None)):.1f}",
             code="usage",
         )
+    if plan.workload == MARKET and count > MAX_TRANSACTIONS:
+        what = f"market has {MAX_TRANSACTIONS:,} transactions, and {count:,} are scheduled"
+        raise InvalidInput(what, why="the brokers cannot have more open repos", code="usage")
+    members = [VENUE, *REGULATORS] if plan.workload == MARKET else [VENUE] * (plan.workload in (*_DESKS, ORDERS))
     progress.say(f"starting {plan.validators} validators")
     with TemporaryFolder("p2pledger-bench-", plan.disk or None) as beside:
         network = beside.path / "network.toml"
@@ -248,14 +282,14 @@ async def run_plan(plan: Plan, progress: Progress, meanwhile: _Task | None = Non
             seed=plan.seed,
             directory=beside.path / "cluster",
             brokers=len(BROKERS),
-            members=[VENUE] if plan.workload in (*_DESKS, ORDERS) else [],
+            members=members,
             parameters=plan.cluster_parameters(),
             engine=plan.engine,
             network=network if plan.network else None,
             trace=plan.trace or plan.stages,
             degree=plan.degree,
             opening=False,
-            index=plan.index,
+            index=plan.has_index,
         )
         return await _run_on(cluster, plan, count, source, progress, meanwhile)
 
@@ -269,16 +303,21 @@ async def _run_on(
     meanwhile: _Task | None,
 ) -> Run:
     async with cluster, alarm() as sleep_until, AsyncExitStack() as stack:
+        progress.say(f"opening the ledger: {source.world.assets_count:,} assets")
+        await open_world(cluster, source.world, timeout_s=max(_OPEN_WITHIN_S, _FINALITIES * _final_s(plan)))
+        market = None
+        if plan.workload == MARKET:
+            market = MarketDesk(cluster, source.world, plan.seed, plan.investors)
+            await market.open(progress)
+        # After the opening, which a limit on the work of a block would only prolong.
         if terms := terms_to_vote(plan.parameters, cluster.genesis.parameters):
             progress.say(f"voting for {', '.join(f'{name}={value}' for name, value in terms.items())}")
             await put_in_force(cluster, terms)
-        progress.say(f"opening the ledger: {source.world.assets_count:,} assets")
-        await open_world(cluster, source.world, timeout_s=max(_OPEN_WITHIN_S, _FINALITIES * _final_s(plan)))
         async with cluster.connect() as client:
             height = (await client.status()).final_height
         valid_until = height + cluster.genesis.parameters.replay_window * 9 // 10
         venue = _DESKS[plan.workload](cluster, source.world, valid_until) if plan.workload in _DESKS else None
-        flow = OrderFlowDesk(cluster, source.world, valid_until, plan.seed) if plan.workload == ORDERS else None
+        flow = OrderFlowDesk(cluster, source.world, valid_until, plan.seed) if plan.workload == ORDERS else market
         if venue is not None:
             await venue.prepare()
             orders: Iterator[Order] = map(venue.sign, source.trades)
@@ -321,6 +360,8 @@ async def _run_on(
             tally.add(ended)
             if recorder is not None:
                 recorder.ended(ended)
+            if market is not None:
+                market.ended(ended)
             if flow is None and (venue is not None or any(ended.codes)):
                 for flight, code in zip(ended.flights, ended.codes, strict=True):
                     if code:
@@ -332,22 +373,35 @@ async def _run_on(
         if plan.engine in ("dpos", "poa"):
             tally.on_wait = waits.add
         await load.sign_ahead()
+        processes, index_lags = {"generator": os.getpid()}, list[tuple[float, float]]()
+        if plan.has_index:
+            progress.say("waiting for the index")
+            processes["index"] = await _index_process(cluster)
         progress.say(f"{load.count:,} orders, {plan.arrivals}, for {plan.seconds:g} s")
         series: list[tuple[float, int, int]] = []
         usage: dict[str, Usage] = {}
+        cores: dict[str, float] = {}
         async with trio.open_nursery() as others, trio.open_nursery() as nursery:
             if meanwhile is not None:
                 await others.start(meanwhile, cluster, source.world)
             ended = trio.Event()
             if isinstance(venue, NettingDesk):
                 others.start_soon(venue.close_cycles, ended)
+            if market is not None:
+                others.start_soon(market.run_beside, ended)
+            if plan.has_index:
+                await others.start(_measure_index, cluster, plan, load, index_lags)
+            others.start_soon(_measure_cores, processes, plan, load, cores)
             for name in cluster.nodes:
                 others.start_soon(_measure_usage, cluster, name, plan, load, usage)
             nursery.start_soon(_sample, load, plan, tally, series, progress)
             with ahead_of_others():
                 await load.run()
-            ended.set()
             nursery.cancel_scope.cancel()
+            if market is not None and load.flights:  # Late trades need a cycle too, and late fails their units.
+                others.start_soon(_end_after_backlog, cluster, load, ended)
+            else:
+                ended.set()
         progress.say("waiting until all nodes agree, and recounting")
         faults, last_height = await _judge(cluster, plan, load, books, tally, height, flow)
         if venue is not None and not faults:
@@ -367,7 +421,15 @@ async def _run_on(
     times = _block_times(cluster.directory, weights, plan, opened_us)
     nodes = [usage[name] for name in cluster.nodes]
     run = _result(plan, load, tally, series, nodes, faults, last_height - height, nullified, times)
-    return replace(run, stages=read_breakdown(journeys, cluster.directory, weights))
+    stages = read_breakdown(journeys, cluster.directory, weights)
+    return replace(run, stages=stages, kinds=dict(tally.kinds), index_lags=tuple(index_lags), cores=cores)
+
+
+async def _end_after_backlog(cluster: Cluster, load: Generator, ended: trio.Event) -> None:
+    await wait_agreement(cluster, _AGREE_WITHIN_S, load.last_height)
+    async with cluster.connect() as client:
+        await load.find_late(lambda orders: look_up(client, orders))
+    ended.set()
 
 
 def _final_s(plan: Plan) -> float:
@@ -448,6 +510,41 @@ async def _measure_usage(cluster: Cluster, name: str, plan: Plan, load: Generato
     )
 
 
+async def _index_process(cluster: Cluster) -> int:
+    """Wait until the index has the opening. Return its process id: it is the only child of the first node."""
+    with trio.move_on_after(_INDEXED_WITHIN_S):
+        async with cluster.connect(oversees=True) as client:
+            await wait_indexed(client, await patient_index(client))
+        node = cluster.node(cluster.nodes[0]).identity
+        return 0 if node is None else child_of(node.pid)
+    raise P2PLedgerError(f"the index did not reach the ledger within {_INDEXED_WITHIN_S:g} s", code="run_failed")
+
+
+async def _measure_index(
+    cluster: Cluster,
+    plan: Plan,
+    load: Generator,
+    lags: list[tuple[float, float]],
+    *,
+    task_status: trio.TaskStatus[None],
+) -> None:
+    async with cluster.connect(oversees=True) as client:
+        index = await patient_index(client)
+        task_status.started()
+        await load.opened.wait()
+        lags += await sample_lags(client, index, load.started_s, plan.seconds)
+
+
+async def _measure_cores(processes: Mapping[str, int], plan: Plan, load: Generator, cores: dict[str, float]) -> None:
+    """Read the processor time of other processes than the nodes, at the same moments."""
+    await load.opened.wait()
+    await trio.sleep_until(load.started_s + plan.warmup_s)
+    before, begun_s = {name: usage_of(pid).cpu_s for name, pid in processes.items() if pid}, trio.current_time()
+    await trio.sleep_until(max(load.started_s + plan.seconds, begun_s + (plan.seconds - plan.warmup_s) / 2))
+    for name, cpu_s in before.items():
+        cores[name] = round(max(0.0, usage_of(processes[name]).cpu_s - cpu_s) / (trio.current_time() - begun_s), 4)
+
+
 async def _judge(
     cluster: Cluster,
     plan: Plan,
@@ -458,7 +555,7 @@ async def _judge(
     flow: OrderFlowDesk | None,
 ) -> tuple[tuple[str, ...], int]:
     """The gate: what is wrong, and how high the chain is."""
-    faults: list[str] = []
+    faults = [f"{count:,} transactions of {what}" for what, count in tally.surprises.items()]
     within_s = max(_AGREE_WITHIN_S, _FINALITIES * _final_s(plan))
     standings = await wait_agreement(cluster, within_s, load.last_height)
     if gone := [name for name in cluster.nodes if name not in standings]:
@@ -470,7 +567,8 @@ async def _judge(
         async with cluster.connect() as client:
             await load.find_late(lambda orders: look_up(client, orders))
             if flow is not None:
-                faults += await flow.recount(client, books, range(first_height + 1, height + 1), tally.committed)
+                executed = tally.committed - tally.refused_as_expected
+                faults += await flow.recount(client, books, range(first_height + 1, height + 1), executed)
             else:
                 for flight in load.flights.values():
                     _reverse(flight.order, books)
@@ -481,6 +579,8 @@ async def _judge(
         faults.append(f"no node could be asked at the end: {error}")
     if load.count != tally.ended + len(load.flights):
         faults.append("not every order is accounted for")
+    if len(faults) > _MAX_FAULTS:
+        faults[_MAX_FAULTS:] = [f"{len(faults) - _MAX_FAULTS:,} more differences"]
     return tuple(faults), height
 
 

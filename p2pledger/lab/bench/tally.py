@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections import Counter, deque
+from collections import Counter, defaultdict, deque
 from collections.abc import Callable
 from typing import Final
 
@@ -12,6 +12,8 @@ from p2pledger.primitives.reasons import Reason
 
 _RECENT: Final = 500
 _MAX_LAG_US: Final = 3_600_000_000
+_OF_OVERLOAD: Final = frozenset({Reason.BUSY, Reason.NOT_READY, Reason.BLOCK_FULL, Reason.UNKNOWN_TRADING_ORDER})
+"""Refusals of load that is shed, and of the cancellation of an order that was shed."""
 
 
 class Tally:
@@ -28,8 +30,30 @@ class Tally:
         """Whenever they fell due: a backlog of the warm-up counts for nobody."""
         self.on_wait: Callable[[float, float], None] | None = None
         """Told when each committed order fell due, and when it ended."""
+        self.kinds: defaultdict[str, Histogram] = defaultdict(lambda: Histogram(self.latencies.limit_us))
+        """``latencies`` by kind of business."""
+        self.refused_as_expected = 0
+        """These count as committed."""
+        self.surprises: Counter[str] = Counter()
+        """Outcomes that a kind of business must not have, in words."""
+
+    def _by_kind(self, ended: Ended) -> Ended:
+        """Compare each outcome with the expected one. Return the outcomes with code 0 for each expected refusal."""
+        codes = []
+        for flight, code in zip(ended.flights, ended.codes, strict=True):
+            kind, expected = flight.order.kind, flight.order.expected
+            codes.append(0 if code == expected else code)
+            if code == expected:
+                self.refused_as_expected += bool(code)
+                if flight.due_s >= self._warmup_s:
+                    self.kinds[kind].add(round(1_000_000 * (ended.ended_s - flight.due_s)))
+            elif code not in _OF_OVERLOAD:
+                self.surprises[f"{kind} ended with {Reason(code).title} instead of {Reason(expected).title}"] += 1
+        return ended._replace(codes=codes)
 
     def add(self, ended: Ended) -> None:
+        if ended.flights and ended.flights[0].order.kind:
+            ended = self._by_kind(ended)
         flights, ended_s, warmup_s = ended.flights, ended.ended_s, self._warmup_s
         self.ended += len(flights)
         self.order_bytes += sum([len(flight.order.data) for flight in flights])

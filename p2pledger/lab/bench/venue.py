@@ -34,11 +34,14 @@ class VenueDesk:
         self._salts = count()
         self._day, self._hour = divmod(int(time.time()) // 3_600, 24)
 
-    async def _open_market(self) -> None:
+    def _calendar(self) -> SetCalendar:
         # It is noon in this market whenever it is measured, so no run meets the end of the day.
-        world, offset = self._world, NO_OFFSET + (12 - self._hour) * 60
-        calendar = SetCalendar(VENUE_ACCOUNT, CALENDAR, offset, (), (), 0, 1_440, 0, Lateness.REFUSE)
-        market = [self._signed([calendar], VENUE.name)]
+        offset = NO_OFFSET + (12 - self._hour) * 60
+        return SetCalendar(VENUE_ACCOUNT, CALENDAR, offset, (), (), 0, 1_440, 0, Lateness.REFUSE)
+
+    async def _open_market(self) -> None:
+        world = self._world
+        market = [self._signed([self._calendar()], VENUE.name)]
         market += [
             self._signed([AuthoriseVenue(account_named(name), VENUE_ACCOUNT, True)], name) for name in world.brokers
         ]

@@ -7,6 +7,7 @@
     netting        as dvp, but a venue enters them, and cycles settle them net (``netting.py``)
     thousand-leg   instructions of a thousand legs, each settled by one operation (``instructions.py``)
     orders         trading orders and cancellations in 20 books, one in each transaction (``order_desk.py``)
+    market         orders, instructions and six other kinds of business, among investors (``market_desk.py``)
     programs       calls of a program that takes money from the caller and pays it on (``program_desk.py``)
     cross          as dvp, but every trade moves a bond from one depository's register to the other's
     tape:FOLDER    a real tape of one-minute bars, expanded to single trades (``load/tape.py``)
@@ -46,6 +47,8 @@ THOUSAND_LEG: Final = "thousand-leg"
 """Name of the workload whose orders are made on the ledger; here is only its world."""
 ORDERS: Final = "orders"
 """The same holds for this one: its trades result from matching."""
+MARKET: Final = "market"
+"""And for this one, which also adds its investors to the world."""
 _COLUMNS: Final = ("seller", "buyer", "asset", "quantity", "money", "price")
 _PLENTY: Final = 10**16
 
@@ -63,8 +66,8 @@ def workload(name: str, count: int, seed: int, *, money_register: str) -> TradeS
     dice = random.Random(f"p2pledger bench {name} {seed}")
     if kind and rest:
         return _source_of(list(_judged(name, trades_of(name, world, dice, count))), f"{name}, seed {seed}")
-    if name not in WORKLOADS and name not in (THOUSAND_LEG, ORDERS):
-        names = [*WORKLOADS, THOUSAND_LEG, ORDERS, "tape:FOLDER", "file:FILE", "FILE.py:FUNCTION"]
+    if name not in WORKLOADS and name not in (THOUSAND_LEG, ORDERS, MARKET):
+        names = [*WORKLOADS, THOUSAND_LEG, ORDERS, MARKET, "tape:FOLDER", "file:FILE", "FILE.py:FUNCTION"]
         raise InvalidInput(
             f"no workload is called {name!r}",
             hint=suggestion(name, names) or f"One of {', '.join(names)}",
@@ -74,6 +77,8 @@ def workload(name: str, count: int, seed: int, *, money_register: str) -> TradeS
         return TradeSource(world, iter(()), count, f"{count:,} instructions of a thousand legs, seed {seed}")
     if name == ORDERS:
         return TradeSource(world, iter(()), count, f"{count:,} trading orders and cancellations, seed {seed}")
+    if name == MARKET:
+        return TradeSource(world, iter(()), count, f"{count:,} transactions of a market, seed {seed}")
     trades = islice(WORKLOADS[name](world, dice), count)
     return TradeSource(world, trades, count, f"{name}: {count:,} trades, seed {seed}")
 

@@ -25,8 +25,21 @@ class Books:
         self.crossed: Counter[str] = Counter()
         for asset, units in world.opening.items():
             for broker in world.brokers:
-                self.holdings[asset, broker] += units
-                self.issued[asset] += units
+                self.issue(asset, broker, units)
+
+    def issue(self, asset: str, holder: str, units: int) -> None:
+        self.holdings[asset, holder] += units
+        self.issued[asset] += units
+
+    def transfer(self, asset: str, source: str, target: str, units: int) -> None:
+        self.holdings[asset, source] -= units
+        self.holdings[asset, target] += units
+
+    def cross(self, source: str, target: str, holder: str, units: int) -> None:
+        """A holder moves units from one register's asset to the other's."""
+        for asset, change in ((source, -units), (target, units)):
+            self.holdings[asset, holder] += change
+            self.crossed[asset] += change
 
     def settle(self, trade: Trade) -> None:
         """One trade is final and succeeded."""

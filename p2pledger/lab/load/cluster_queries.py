@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import AsyncIterator, Iterable, Sequence
 from typing import Final
 
 from p2pledger.client.api.client import Client
@@ -60,6 +60,15 @@ async def supply_of(client: Client) -> tuple[dict[str, tuple[int, int, int]], li
     answer = await client.supply()
     supply = {asset_text(line.asset): (line.issued, line.redeemed, line.free + line.locked) for line in answer.lines}
     return supply, list(answer.findings)
+
+
+async def all_rows(client: Client, table: int) -> AsyncIterator[tuple[bytes, bytes]]:
+    """Yield the keys and rows of a table."""
+    after = b""
+    while lines := (await client.rows(table, after=after, limit=LOOKUPS_AT_ONCE)).lines:
+        for line in lines:
+            yield line
+        after = lines[-1][0]
 
 
 async def holdings_of(client: Client, members: Iterable[str], assets: Sequence[str]) -> dict[tuple[str, str], int]:

@@ -13,7 +13,7 @@ from __future__ import annotations
 
 import random
 from collections import Counter, defaultdict, deque
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from heapq import heappop, heappush
 from itertools import count
@@ -32,13 +32,23 @@ _LOTS: Final = (1,) * 17 + (2, 2, 5)
 
 
 class OrderFlow:
-    """Messages of ``accounts`` in ``books``. Equal seeds give equal messages."""
+    """Messages of ``accounts`` in ``books``. Equal seeds give equal messages.
 
-    def __init__(self, books: Sequence[bytes], accounts: Sequence[bytes], seed: int) -> None:
+    ``sides`` names the buyers and the sellers of a book, instead of halves of ``accounts``.
+    """
+
+    def __init__(
+        self,
+        books: Sequence[bytes],
+        accounts: Sequence[bytes],
+        seed: int,
+        sides: Mapping[bytes, Mapping[Side, Sequence[bytes]]] | None = None,
+    ) -> None:
         self._random = random.Random(f"p2pledger order flow {seed}")
-        self._books = [
-            (book, self._random.randint(500, 20_000), self._random.sample(accounts, len(accounts))) for book in books
-        ]
+        self._books: list[tuple[bytes, int, Mapping[Side, Sequence[bytes]]]] = []
+        for book in books:
+            middle, shuffled = self._random.randint(500, 20_000), self._random.sample(accounts, len(accounts))
+            self._books.append((book, middle, sides[book] if sides else {side: shuffled[side::2] for side in Side}))
         self._salts = count()
         self._far: deque[tuple[bytes, bytes]] = deque()
 
@@ -59,7 +69,7 @@ class OrderFlow:
         behind = between(_NEAR_TICKS + 1, _FAR_TICKS) if is_far else between(-_NEAR_TICKS, 0)
         price = middle - behind if side is Side.BUY else middle + behind
         salt = next(self._salts).to_bytes(16, "big")
-        order = EnterTradingOrder(choice(accounts[side::2]), salt, book, side, choice(_LOTS) * LOT, price * TICK)
+        order = EnterTradingOrder(choice(accounts[side]), salt, book, side, choice(_LOTS) * LOT, price * TICK)
         if is_far:
             self._far.append((order.by, order.id))
         return order

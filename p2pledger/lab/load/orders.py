@@ -30,6 +30,10 @@ class Order:
     data: bytes
     more: tuple[Trade, ...] = ()
     """What it settles beside ``trade``, together with it or not at all."""
+    kind: str = ""
+    """Its kind of business, in a workload that mixes several."""
+    expected: int = 0
+    """The code with which it is meant to be refused."""
 
 
 class OrderDesk:

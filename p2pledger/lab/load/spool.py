@@ -72,16 +72,17 @@ class Spool(Iterator[Order]):
             self._sign(1)
         if not self._front:
             self._refill()
-        trade, identifier, valid_until, data, more = self._front.popleft()
-        return Order(Trade(*trade), identifier, valid_until, data, tuple([Trade(*each) for each in more]))
+        trade, identifier, valid_until, data, more, kind, expected = self._front.popleft()
+        return Order(
+            Trade(*trade), identifier, valid_until, data, tuple([Trade(*each) for each in more]), kind, expected
+        )
 
     def _sign(self, count: int) -> None:
         count = min(count, self._unsigned)
         self._unsigned -= count
         for order in islice(self._source, count):
-            self._back.append(
-                (_values(order.trade), order.id, order.valid_until, order.data, [*map(_values, order.more)])
-            )
+            trade, more = _values(order.trade), [*map(_values, order.more)]
+            self._back.append((trade, order.id, order.valid_until, order.data, more, order.kind, order.expected))
         if len(self._back) >= _BLOCK_ORDERS:
             data, self._back = marshal.dumps(self._back), []
             block = len(data).to_bytes(_LENGTH_BYTES, "big") + data
