@@ -383,12 +383,21 @@ def bench_finality(
         bool,
         typer.Option("--index", help="Keep an index at one node, and report its lag. The workload market has one."),
     ] = False,
+    through: Annotated[
+        str,
+        typer.Option(
+            "--through",
+            metavar="INTERFACE",
+            help="Send the load by native, library, fix (with --workload orders) or http. Only native has stages.",
+        ),
+    ] = "native",
 ) -> None:
     """Measure the time to finality by offered load, and its stages.
 
     \b
     Examples: p2pledger bench finality --rates 500,5000 --runs 5
               p2pledger bench finality --workload market --rates 1000,2000 --seconds 60
+              p2pledger bench finality --through fix --workload orders --rates 5,500
               p2pledger bench finality --rates 500 --set block_interval_ms=40
               p2pledger bench finality --rates 200 --network network.toml --broadcast
               p2pledger bench finality --arrivals poisson:300 --arrivals burst:300,50 --workload hot-account --json
@@ -410,7 +419,8 @@ def bench_finality(
         text,
         parameters=read_overrides(set_options),
         tries_again=retries,
-        stages=stages,
+        stages=stages and through == "native",
+        through=through,
         trace=broadcast,
         index=has_index,
         investors=investors,

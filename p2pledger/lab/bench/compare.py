@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from p2pledger.lab.bench.results import Results
+from p2pledger.lab.bench.settlement_run import NATIVE
 from p2pledger.lab.bench.statistics import Interval
 from p2pledger.lab.load.market_flow import INVESTORS
 from p2pledger.primitives.errors import InvalidInput
@@ -25,7 +26,7 @@ _KEYS: Final = {
 }
 _SAME: Final = ("workload", "validators", "engine", "network", "seconds", "warmup_s", "limit_s", "parameters")
 """Fields in which the plans have to be equal: another measurement is neither faster nor slower."""
-_LATER: Final = {"investors": INVESTORS}
+_LATER: Final = {"investors": INVESTORS, "through": NATIVE}
 """More such fields, with their values in results that were stored without them."""
 _FLAGS: Final = (("correct", False), ("saturated", True), ("sustained", False))
 """Flags, and which of their two values is bad."""

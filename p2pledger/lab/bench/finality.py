@@ -24,7 +24,7 @@ from p2pledger.lab.bench.priority import may_run_ahead
 from p2pledger.lab.bench.progress import Progress
 from p2pledger.lab.bench.results import Results
 from p2pledger.lab.bench.runner import fresh_run
-from p2pledger.lab.bench.settlement_run import Plan, lag_allowed_ms
+from p2pledger.lab.bench.settlement_run import NATIVE, Plan, lag_allowed_ms
 from p2pledger.lab.bench.stages import stage_rows
 from p2pledger.lab.bench.statistics import least_squares
 from p2pledger.lab.bench.tables import PERCENTILES, histogram_of, percentile_columns
@@ -35,8 +35,8 @@ __all__ = ["COLUMNS", "Settings", "measure_finality", "rows_of"]
 COLUMNS: Final = (
     "offered_per_s", "committed_per_s", "arrivals", *PERCENTILES, "committed", "rejected", "timed_out", "unfinished",
     "lag_p99_ms", "blocks_per_s", "cores_used", "runs", "saturated", "correct", "faults", "cpu_per_block_ms",
-    "cpu_per_trade_us", "index_cpu_per_trade_us", "generator_cpu_per_trade_us", "index_lag_s", "index_lag_max_s",
-    "sustained", "why",
+    "cpu_per_trade_us", "index_cpu_per_trade_us", "generator_cpu_per_trade_us", "service_cpu_per_trade_us",
+    "index_lag_s", "index_lag_max_s", "sustained", "why",
 )  # fmt: skip
 """Fields of a row, in their order."""
 _KIND_PERCENTILES: Final = (("p50_ms", 0.50), ("p99_ms", 0.99))
@@ -77,7 +77,9 @@ def measure_finality(settings: Settings, folder: Path, progress: Progress) -> Re
     machine = describe_machine(folder)
     count = settings.plan.validators
     note = f"{count} validator{'s' * (count > 1)} and the generator shared {machine.cores} cores; sockets on loopback"
-    if may_run_ahead():
+    if settings.plan.through != NATIVE:
+        note += f"; the load went through {settings.plan.through}"
+    elif may_run_ahead():
         note += "; the generator ran at real-time priority"
     results = Results.create(folder, "finality", settings.values(), machine, note)
     for number, plan in enumerate(plans, start=1):
@@ -229,4 +231,4 @@ def costs_of(run: Mapping[str, Any]) -> dict[str, float | None]:
 
 def _saturated(run: Mapping[str, Any], histogram: Histogram) -> bool:
     """As ``Run.is_saturated``."""
-    return bool(run["lag_p99_ms"] > lag_allowed_ms(histogram))
+    return run["plan"].get("through", NATIVE) == NATIVE and bool(run["lag_p99_ms"] > lag_allowed_ms(histogram))

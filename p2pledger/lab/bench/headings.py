@@ -47,6 +47,7 @@ _HEADINGS: Final[Mapping[str, str]] = MappingProxyType(
         "paced_ms": "least time between blocks (ms)",
         "restart_s": "start from the disk (s)",
         "saturated": "generator too late",
+        "service_cpu_per_trade_us": "gateway or web CPU per message (us)",
         "share": "offered of what is carried (%)",
         "size_bytes": "size (bytes)",
         "stale_share": "blocks made in vain (%)",

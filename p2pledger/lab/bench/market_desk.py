@@ -23,7 +23,7 @@ from p2pledger.client.api.client import Client
 from p2pledger.cluster.local import Cluster
 from p2pledger.cluster.opening import carry_out, issuers_of
 from p2pledger.lab.bench.netting import NettingDesk
-from p2pledger.lab.bench.order_desk import NO_TRADE, OrderFlowDesk
+from p2pledger.lab.bench.order_desk import NO_TRADE, OrderFlowDesk, Send
 from p2pledger.lab.bench.progress import Progress
 from p2pledger.lab.bench.venue import CALENDAR, VENUE, VENUE_ACCOUNT, WITHIN_S
 from p2pledger.lab.load.books import Books
@@ -94,6 +94,10 @@ class MarketDesk(OrderFlowDesk):
         self._supplied_sellers: set[bytes] = set()
         self._first_sides: set[str] = set()
         self._repos = 0
+
+    @property
+    def investor_names(self) -> dict[bytes, str]:
+        return {each.account: each.name for each in self._people.investors}
 
     # --- the opening --------------------------------------------------------------------------------------------------
 
@@ -201,9 +205,9 @@ class MarketDesk(OrderFlowDesk):
         rules = SetFailRules(VENUE_ACCOUNT, CALENDAR, self._people.money, (_DEPOSITORY,))
         await self._send([self._signed([rules], VENUE.name)], "the rules for fails were not set")
 
-    async def prepare(self, count: int) -> None:
+    async def prepare(self, count: int, send: Send | None = None) -> None:
         """Open the books for a run of ``count`` transactions, after ``open``."""
-        await super().prepare(count * MIX["orders"] // TRANSACTIONS_PER_ROUND + MIX["orders"])
+        await super().prepare(count * MIX["orders"] // TRANSACTIONS_PER_ROUND + MIX["orders"], send)
 
     # --- the window ---------------------------------------------------------------------------------------------------
 

@@ -7,7 +7,7 @@ and matched again. Holdings, open quantities and the number of trades must be th
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from typing import Final
 
 from p2pledger.client.api.block_contents import transactions_of
@@ -25,6 +25,7 @@ from p2pledger.primitives.names import account_named, asset_id
 
 _MAX_OPENING_ORDERS: Final = 20_000
 NO_TRADE: Final = Trade.plain("", "", "", 0, "", price=0)
+Send = Callable[[Sequence[Order]], Awaitable[None]]
 
 
 class OrderFlowDesk(VenueDesk):
@@ -38,8 +39,16 @@ class OrderFlowDesk(VenueDesk):
         self._flow = OrderFlow(list(self._securities), list(self._brokers), seed)
         self._opening_orders = 0
 
-    async def prepare(self, count: int) -> None:
-        """Open the books for a run of ``count`` messages. P2PLedgerError where the ledger refuses something."""
+    @property
+    def symbols(self) -> dict[bytes, str]:
+        """The symbol of each book."""
+        return {book: text.partition("@")[0] for book, text in self._securities.items()}
+
+    async def prepare(self, count: int, send: Send | None = None) -> None:
+        """Open the books for a run of ``count`` messages. P2PLedgerError where the ledger refuses something.
+
+        ``send`` enters the opening orders, for an interface that can cancel only its own.
+        """
         await self._open_market()
         books = [
             SetBook(VENUE_ACCOUNT, text.partition("@")[0], asset_id(text), asset_id(self._money), TICK, LOT)
@@ -47,6 +56,9 @@ class OrderFlowDesk(VenueDesk):
         ]
         await self._send([self._signed([book], VENUE.name) for book in books], "the books were not opened")
         self._opening_orders = min(count // 4 + 1, _MAX_OPENING_ORDERS)
+        if send is not None:
+            await send([self._order(each) for each in self._flow.opening(self._opening_orders)])
+            return
         by_broker = defaultdict(list)
         for order in self._flow.opening(self._opening_orders):
             by_broker[self._brokers[order.by]].append(order)
@@ -59,9 +71,11 @@ class OrderFlowDesk(VenueDesk):
         await self._send(signed, "the opening orders were not entered")
 
     def orders(self) -> Iterator[Order]:
-        for message in self._flow.messages():
-            identifier, data = self._signed([message], self._brokers[message.by])
-            yield Order(NO_TRADE, identifier, self._valid_until, data)
+        return map(self._order, self._flow.messages())
+
+    def _order(self, message: EnterTradingOrder | CancelTradingOrder) -> Order:
+        identifier, data = self._signed([message], self._brokers[message.by])
+        return Order(NO_TRADE, identifier, self._valid_until, data)
 
     def _holder(self, account: bytes) -> str:
         """The name of an account in the books."""

@@ -16,7 +16,7 @@ import os
 import time
 from base64 import b64encode
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable, Iterator, Mapping, Sequence
-from contextlib import AsyncExitStack, asynccontextmanager, closing
+from contextlib import AsyncExitStack, asynccontextmanager, closing, nullcontext
 from dataclasses import asdict, dataclass, field, replace
 from itertools import islice
 from math import ceil, floor, isfinite
@@ -48,6 +48,10 @@ from p2pledger.lab.bench.progress import Progress
 from p2pledger.lab.bench.propagation import BlockTimes, block_times
 from p2pledger.lab.bench.stages import Breakdown, Recorder, RecordingSession, find_journeys, read_breakdown
 from p2pledger.lab.bench.tally import Tally
+from p2pledger.lab.bench.through.calls import Calls
+from p2pledger.lab.bench.through.fix import fix
+from p2pledger.lab.bench.through.library import library
+from p2pledger.lab.bench.through.web import web
 from p2pledger.lab.bench.venue import VENUE
 from p2pledger.lab.bench.workloads import BROKERS, CREDIT, MARKET, NETTING, ORDERS, PROGRAMS, THOUSAND_LEG, workload
 from p2pledger.lab.load.arrivals import Arrivals
@@ -65,7 +69,8 @@ from p2pledger.primitives.chain.blocks import Block, Header
 from p2pledger.primitives.chain.genesis import ENGINES, Genesis
 from p2pledger.primitives.chain.parameters import VOTED_ONLY, Parameters
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
-from p2pledger.primitives.names import suggestion
+from p2pledger.primitives.names import account_named, suggestion
+from p2pledger.services.web.launcher import require_installed
 
 __all__ = ["Plan", "Run", "Usage", "failed_slots", "lag_allowed_ms", "nullified_between", "run_plan"]
 
@@ -87,6 +92,9 @@ _LAG_SHARE: Final = 0.05
 most, so that several travel in one message: it costs the same whatever it carries."""
 _IN_MEMORY: Final = 100_000
 """Signed orders that wait in memory. Further ones wait in a file."""
+NATIVE: Final = "native"
+LIBRARY: Final = "library"
+_INTERFACES: Final = {LIBRARY: library, "fix": fix, "http": web}
 _MAX_FAULTS: Final = 50
 _RETENTION_DAYS: Final = 2
 _INDEXED_WITHIN_S: Final = 600.0
@@ -99,7 +107,8 @@ class Plan:
     system's own for temporary files if it is empty; ``degree``: neighbours of each validator, 0 for all;
     ``tries_again``: whether orders that a node is too busy for are sent again until their client gives up; ``index``:
     whether the first node keeps one; ``stages``: whether latencies are split into stages (``stages.py``);
-    ``investors``: of the workload *market*, which always has an index."""
+    ``investors``: of the workload *market*, which always has an index; ``through``: the interface that carries the
+    load (``through/``)."""
 
     workload: str = "dvp"
     arrivals: str = "fixed:500"
@@ -119,10 +128,11 @@ class Plan:
     index: bool = False
     stages: bool = False
     investors: int = INVESTORS
+    through: str = NATIVE
 
     @property
     def has_index(self) -> bool:
-        return self.index or self.workload == MARKET
+        return self.index or self.workload == MARKET or self.through in ("fix", "http")
 
     def check(self) -> Self:
         """InvalidInput or BadConfiguration where it cannot be run."""
@@ -141,6 +151,7 @@ class Plan:
             raise InvalidInput(f"the workload {self.workload} has no investors", hint="Only market has", code="usage")
         if self.investors < MIN_INVESTORS:
             raise InvalidInput(f"the workload market needs at least {MIN_INVESTORS} investors", code="usage")
+        self._check_interface()
         self.cluster_parameters()
         names = validator_names(self.validators)
         if self.network:
@@ -148,6 +159,23 @@ class Plan:
         if all(moment < self.warmup_s for moment in _moments(self)):
             raise InvalidInput(f"{self.arrivals} schedules no arrival after the warm-up", code="usage")
         return self
+
+    def _check_interface(self) -> None:
+        if self.through == NATIVE:
+            return
+        if self.through not in _INTERFACES:
+            hint = f"One of {', '.join((NATIVE, *_INTERFACES))}"
+            raise InvalidInput(f"no interface is called {self.through!r}", hint=hint, code="usage")
+        if self.through == "fix" and self.workload != ORDERS:
+            what, why = f"fix cannot carry the workload {self.workload}", "its session sends orders and cancellations"
+            raise InvalidInput(what, why=why, hint="Add --workload orders", code="usage")
+        if not self.tries_again:
+            why = "it resends transactions by itself"
+            raise InvalidInput(f"{self.through} cannot be measured with --no-retries", why=why, code="usage")
+        if self.stages:
+            raise InvalidInput(f"the latency through {self.through} cannot be split into stages", code="usage")
+        if self.through == "http":
+            require_installed()
 
     def moments(self) -> list[float]:
         """When orders fall due, in seconds. InvalidInput for arrivals that are none."""
@@ -233,7 +261,7 @@ class Run:
     index_lags: tuple[tuple[float, float], ...] = ()
     """(seconds after the opening of the window, the index's lag in seconds); empty without an index."""
     cores: dict[str, float] = field(default_factory=dict)
-    """The processors that the ``generator`` and the ``index`` used after the warm-up."""
+    """The processors that ``generator``, ``index`` and an interface's ``service`` used after the warm-up."""
 
     @property
     def is_correct(self) -> bool:
@@ -241,8 +269,11 @@ class Run:
 
     @property
     def is_saturated(self) -> bool:
-        """Whether the generator itself was too late for its figures to be those of the ledger."""
-        return self.lag_p99_ms > lag_allowed_ms(self.latencies)
+        """Whether the generator itself was too late for its figures to be those of the ledger.
+
+        Through another interface than the native one, the client is part of what is measured.
+        """
+        return self.plan.through == NATIVE and self.lag_p99_ms > lag_allowed_ms(self.latencies)
 
     def values(self) -> dict[str, Any]:
         """For JSON: the histogram as base64."""
@@ -318,11 +349,12 @@ async def _run_on(
         valid_until = height + cluster.genesis.parameters.replay_window * 9 // 10
         venue = _DESKS[plan.workload](cluster, source.world, valid_until) if plan.workload in _DESKS else None
         flow = OrderFlowDesk(cluster, source.world, valid_until, plan.seed) if plan.workload == ORDERS else market
+        calls = await _calls(stack, cluster, plan, flow)
         if venue is not None:
             await venue.prepare()
             orders: Iterator[Order] = map(venue.sign, source.trades)
         elif flow is not None:
-            await flow.prepare(count)
+            await flow.prepare(count, calls.send if calls is not None and plan.through == "fix" else None)
             orders = flow.orders()
         elif plan.workload == THOUSAND_LEG:
             instructions = ThousandLegs(cluster, source.world, count, plan.seed)
@@ -339,6 +371,8 @@ async def _run_on(
             spool = stack.enter_context(closing(Spool(orders, count, cluster.directory)))
             await spool.prepare(plan.seconds * (1 - _IN_MEMORY / count), ahead=_IN_MEMORY)
             orders = spool
+        if calls is not None:
+            orders = calls.prepared(orders)
         recorder = Recorder(count) if plan.stages else None
         load = Generator(
             orders if recorder is None else recorder.watch(orders),
@@ -346,7 +380,7 @@ async def _run_on(
             count=count,
             nodes=len(cluster.nodes),
             gateways=plan.gateways,
-            connect=lambda index: _gateway(cluster, index, recorder),
+            connect=lambda index: _gateway(cluster, index, recorder) if calls is None else nullcontext(calls),
             patience_s=plan.limit_s,
             signed_ahead=_IN_MEMORY,
             slot_s=_SLOT_S,
@@ -374,6 +408,8 @@ async def _run_on(
             tally.on_wait = waits.add
         await load.sign_ahead()
         processes, index_lags = {"generator": os.getpid()}, list[tuple[float, float]]()
+        if calls is not None:
+            calls.on_outcome, processes["service"] = load.seen_final, calls.interface.pid
         if plan.has_index:
             progress.say("waiting for the index")
             processes["index"] = await _index_process(cluster)
@@ -395,8 +431,11 @@ async def _run_on(
             for name in cluster.nodes:
                 others.start_soon(_measure_usage, cluster, name, plan, load, usage)
             nursery.start_soon(_sample, load, plan, tally, series, progress)
-            with ahead_of_others():
+            # A user's program has no real-time priority, and would starve the nodes with it.
+            with ahead_of_others() if calls is None else nullcontext():
                 await load.run()
+            if calls is not None:
+                await calls.drain()
             nursery.cancel_scope.cancel()
             if market is not None and load.flights:  # Late trades need a cycle too, and late fails their units.
                 others.start_soon(_end_after_backlog, cluster, load, ended)
@@ -423,6 +462,17 @@ async def _run_on(
     run = _result(plan, load, tally, series, nodes, faults, last_height - height, nullified, times)
     stages = read_breakdown(journeys, cluster.directory, weights)
     return replace(run, stages=stages, kinds=dict(tally.kinds), index_lags=tuple(index_lags), cores=cores)
+
+
+async def _calls(stack: AsyncExitStack, cluster: Cluster, plan: Plan, flow: OrderFlowDesk | None) -> Calls | None:
+    """Start the plan's interface, until ``stack`` closes. The native protocol needs none."""
+    if plan.through == NATIVE:
+        return None
+    parties = {account_named(name): name for name in cluster.consortium.member_keys}
+    parties |= flow.investor_names if isinstance(flow, MarketDesk) else {}
+    opening = _INTERFACES[plan.through](cluster, parties, {} if flow is None else flow.symbols)
+    interface = await stack.enter_async_context(opening)
+    return Calls(interface, await stack.enter_async_context(trio.open_nursery()))
 
 
 async def _end_after_backlog(cluster: Cluster, load: Generator, ended: trio.Event) -> None:
@@ -481,7 +531,7 @@ async def _sample(
         await trio.sleep(_SAMPLE_S)
         elapsed_s = trio.current_time() - load.started_s
         series.append((round(elapsed_s, 3), load.due_by(elapsed_s), tally.committed))
-        if tally.recent_s:
+        if tally.recent_s and plan.through == NATIVE:  # Calls gain nothing by leaving together.
             load.slot_s = max(_SLOT_S, _LAG_SHARE / 3 * percentile(sorted(tally.recent_s), 0.5))
         progress.show(elapsed_s, plan.seconds, tally.committed)
 
