@@ -33,7 +33,7 @@ async def test_a_call_with_known_names_reads_only_its_keys_and_the_fee():
             (trade(ledger), {"several": 1}),
             (trade(ledger, once="T-1"), {"several": 1}),
             (give(ledger, alice), {"party": 1}),
-            (ledger.market.place_offer(by="broker-1", **offer), {"view": 1, "party": 1}),
+            (ledger.market.place_offer(by="broker-1", **offer), {"signers": 1, "party": 1}),
         ):
             with requests_of(ledger) as requests:
                 (await call).check()
@@ -104,6 +104,7 @@ async def test_a_refusal_a_cancellation_or_a_timeout_concerns_one_call():
         assert await bonds(ledger, "Alice") == 1 + 20 + 10
 
 
+@pytest.mark.slow
 async def test_calls_that_leave_a_pending_request_do_not_affect_the_others():
     async with local(processes=True) as cluster:
         ledger = await cluster.ledger()
@@ -112,13 +113,23 @@ async def test_calls_that_leave_a_pending_request_do_not_affect_the_others():
 
         async def impatient():
             try:
-                return await give(ledger, once="T-1", timeout_s=0.5)
+                return await give(ledger, once="T-1", timeout_s=2)
             finally:
                 cluster.heal()
 
-        cluster.pause(cluster.nodes[0])
+        async def pause_first(transactions):
+            del ledger.client.submit
+            cluster.pause(cluster.nodes[0])
+            submitted.set()
+            return await ledger.client.submit(transactions)
+
+        async def afterwards(**options):
+            await submitted.wait()
+            return await give(ledger, **options)
+
+        ledger.client.submit, submitted = pause_first, trio.Event()
         with requests_of(ledger) as requests:
-            late, repeated, other = await together(impatient(), give(ledger, once="T-1"), give(ledger))
+            late, repeated, other = await together(impatient(), afterwards(once="T-1"), afterwards())
         assert isinstance(late, NotFinalInTime)
         assert other.ok
         assert repeated.id == late.transaction_id
