@@ -123,13 +123,13 @@ async def test_calls_that_leave_a_pending_request_do_not_affect_the_others():
             submitted.set()
             return await ledger.client.submit(transactions)
 
-        async def afterwards(**options):
+        async def repeat():
             await submitted.wait()
-            return await give(ledger, **options)
+            return await give(ledger, once="T-1")
 
         ledger.client.submit, submitted = pause_first, trio.Event()
         with requests_of(ledger) as requests:
-            late, repeated, other = await together(impatient(), afterwards(once="T-1"), afterwards())
+            late, repeated, other = await together(impatient(), repeat(), give(ledger))
         assert isinstance(late, NotFinalInTime)
         assert other.ok
         assert repeated.id == late.transaction_id
