@@ -21,6 +21,10 @@ def is_core_required() -> bool:
     return os.environ.get("P2PLEDGER_REQUIRE_CORE", "0") not in ("", "0")
 
 
+def is_source(path: Path) -> bool:
+    return path.is_file() and path.suffix != ".pyc"
+
+
 def copy_sources(target: Path, *, for_compiler: bool = True) -> Path:
     """What an installation needs, without anything that was built here.
 
@@ -66,7 +70,7 @@ def test_data_files_and_stubs_are_installed_with_the_package(tmp_path: Path) -> 
     subprocess.run([sys.executable, "setup.py", "-q", "build_py", "--build-lib", "lib"], cwd=source, check=True)
     for folder in ("lab/scenarios", "services/web/static", "client/programs/templates", "../p2pledger-stubs"):
         there, installed = REPOSITORY / "p2pledger" / folder, source / "lib" / "p2pledger" / folder
-        expected = sorted(path.relative_to(there) for path in there.rglob("*") if path.is_file())
+        expected = sorted(path.relative_to(there) for path in there.rglob("*") if is_source(path))
         assert expected
         assert sorted(path.relative_to(installed) for path in installed.rglob("*") if path.is_file()) == expected
 
