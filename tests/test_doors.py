@@ -12,6 +12,7 @@ import pytest
 
 TESTS = Path(__file__).parent
 ALLOWED = {
+    "lab/bench/test_market.py": 1,
     "forking.py": 3,  # os._exit, and the one method of Popen that starts the process.
     "client/api/market_calls.py": 1,
     "client/api/test_batching.py": 1,

@@ -28,7 +28,7 @@ LAYERS = {
     "client": "programs < api < light < confidential < access",
     "oversight": "reports < data pfmi < verification",
     "services": "importing fix iso20022 relay rscoin keeper < ocf venues < web",
-    "lab": "load sim < demo bench < book_replay",
+    "lab": "load sim scenarios < demo bench < book_replay",
 }
 """Package -> its parts, the lowest first. A part imports only from those before the ``<`` to its left."""
 

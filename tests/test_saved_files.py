@@ -107,7 +107,10 @@ def test_a_file_says_the_same_whoever_saved_it(tmp_path: Path, kind: str) -> Non
 
 READ_THEMSELVES = {
     "lab/bench/core.py": "/proc",
+    "lab/bench/index_lag.py": "/proc",
     "lab/bench/machine.py": "/proc",
+    "lab/bench/through/calls.py": "the log of its own child process",
+    "lab/bench/through/fix.py": "the password of the gateway that it has just set up",
     "client/access/directory.py": "/proc",
     "engine/server/resources.py": "/proc and /sys",
     "services/web/launcher.py": "the address of the explorer, which only a cluster writes",
@@ -142,6 +145,7 @@ CALL_A_PARSER = {
     "oversight/data/exceptions.py": "rows that it wrote itself",
     "lab/bench/links.py": "the output of its own child process",
     "lab/bench/runner.py": "the output of its own worker",
+    "lab/bench/through/web.py": "the answers of its own web process",
     "lab/bench/worker.py": "the orders of its runner",
 }
 """Who parses without ``parse_json``, ``parse_toml`` or ``CsvRows``, and what."""
