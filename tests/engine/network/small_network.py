@@ -1,6 +1,6 @@
 """Four peers in one room: every message takes one millisecond, every disk is a dictionary, nothing fails by itself.
 
-For tests of a peer's own rules. Delay, loss, crashes and villains are the simulator's (``p2pledger.lab.sim``).
+For tests of a peer's own rules. The simulator (``p2pledger.lab.sim``) has delay, loss, crashes and Byzantine nodes.
 """
 
 from __future__ import annotations
