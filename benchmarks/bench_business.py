@@ -1,0 +1,387 @@
+"""The processor time and the bytes of one item of each kind of business, in the ledger and in the index.
+
+    python benchmarks/bench_business.py [--count 2000] [--block 500] [--rounds 1] [--no-index] [--json FILE] [KIND ...]
+
+No node runs, so a busy machine hardly matters. Transactions have real signatures. An item's whole life counts,
+including the blocks that settle it on the next day. Each figure is the lowest of the rounds.
+
+    ledger    scanning, signatures, execution, and freeing the previous state; "x plain" divides it by a plain trade's
+    index     scanning, execution, making the history, and storing it
+    work      the charge for the item's operations, in microseconds, without surcharges
+    python    the share of transactions that left the bulk path
+
+It imports released paths only, so PYTHONPATH can select an earlier checkout.
+"""
+
+from __future__ import annotations
+
+import argparse
+import cProfile
+import gc
+import json
+import pstats
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import ExitStack, closing, contextmanager
+from dataclasses import dataclass, replace
+from functools import partial
+from hashlib import sha256
+from itertools import count
+from pathlib import Path
+from random import Random
+from tempfile import TemporaryDirectory
+from time import process_time
+
+from p2pledger.ledger.chainspec import Chainspec
+from p2pledger.ledger.genesis_state import genesis_state
+from p2pledger.ledger.history import first_history, history_of
+from p2pledger.ledger.market.holdings.due import next_due_ms
+from p2pledger.ledger.transition import execute_block
+from p2pledger.load.trades import isin_of
+from p2pledger.storage.index import Index
+
+from p2pledger import core
+from p2pledger.primitives.chain.activation import NEWEST_RULES
+from p2pledger.primitives.chain.blocks import Block, Header, sign_batch
+from p2pledger.primitives.chain.genesis import Genesis, Member, Register
+from p2pledger.primitives.chain.transactions import Define, Issue, Operation, Transaction, Transfer
+from p2pledger.primitives.chain.validators import Validator
+from p2pledger.primitives.chain.work import COSTS
+from p2pledger.primitives.keys import Keypair
+from p2pledger.primitives.market.calendars import NO_OFFSET, Lateness, SetCalendar
+from p2pledger.primitives.market.contracts import Eligible, PublishValue
+from p2pledger.primitives.market.credit import LimitKind, SetLimit
+from p2pledger.primitives.market.instructions import AuthoriseVenue, Instruct, Leg, Origin
+from p2pledger.primitives.market.instruments import SetHolderRules, SetVenue
+from p2pledger.primitives.market.links import AgreeLink, Cross
+from p2pledger.primitives.market.netting import NettingMode, SetNetting
+from p2pledger.primitives.market.orders import Order, Power
+from p2pledger.primitives.market.parties import AccountKind, Allocate, RegisterAccount, Tier, TrustIssuer
+from p2pledger.primitives.market.repos import AgreeRepoTerms, OpenRepo, RepoKind
+from p2pledger.primitives.market.trading import EnterTradingOrder, SetBook, Side, book_id
+from p2pledger.primitives.names import AssetKind, account_named, asset_id, asset_text, register_code
+from p2pledger.primitives.policies import Policy
+from p2pledger.primitives.responses.history import History
+from p2pledger.primitives.text.rates import read_rate
+
+HOUR_MS, DAY_MS, DAY = 3_600_000, 86_400_000, 20_514
+"""The day is a Monday."""
+LIMITS = core.Limits(100_000, 256, 16, 65_536, 100_000)
+ROLES = {
+    "csdc": ("depository", "operator", "issuer"),
+    "ccdc": ("depository",),
+    "icbc": ("bank",),
+    "venue": ("venue",),
+    "regulator": ("regulator",),
+    "court": ("regulator",),
+} | {f"broker-{number}": ("broker",) for number in range(32)}
+KEYS = {account_named(name): Keypair.from_seed(sha256(name.encode()).digest()) for name in ROLES}
+CSDC, CCDC, ICBC, VENUE, REGULATOR, COURT, *BROKERS = KEYS
+CASH = asset_id("CNY@ICBC")
+*SHARES, UNTRADED = (asset_id(isin_of(f"CNE{number:08d}") + "@CSDC") for number in range(11))
+
+
+class Market:
+    """A ledger without a node, in which 32 brokers hold cash and ten shares. ``spent`` adds up the measurements."""
+
+    def __init__(self) -> None:
+        genesis = Genesis(
+            name="business",
+            time_ms=DAY * DAY_MS,
+            validators=(Validator(KEYS[CSDC].public_key, 1, "csdc"),),
+            members=tuple(Member(name, Policy.of(KEYS[account_named(name)].public_key), ROLES[name]) for name in ROLES),
+            registers=tuple(Register(name.upper(), name, name) for name in ("ccdc", "csdc", "icbc")),
+        ).check()
+        self.spec, self.state, self.last = Chainspec.of(genesis), genesis_state(genesis), genesis.block
+        self.now_ms, self.random, self._salts = genesis.time_ms + 9 * HOUR_MS, Random(1), count(1)
+        self.spent: Counter[str] = Counter()
+        self.histories: list[History] | None = None
+        shares = [Define(each, AssetKind.SECURITY, 0, CSDC, asset_text(each)) for each in (*SHARES, UNTRADED)]
+        self.do([Define(CASH, AssetKind.MONEY, 2, ICBC, "Renminbi"), *shares], CSDC, ICBC)
+        self.do([SetVenue(CSDC, each, VENUE, True) for each in SHARES], CSDC)
+        self.do([SetCalendar(CSDC, "X", NO_OFFSET, (), (), 480, 1_080, 960, Lateness.REFUSE)], CSDC)
+        for broker in BROKERS:
+            units = [Issue(CASH, broker, 10**14), *(Issue(each, broker, 10**9) for each in SHARES)]
+            self.do([AuthoriseVenue(broker, VENUE, True), *units], broker, CSDC, ICBC)
+
+    def salt(self) -> bytes:
+        return next(self._salts).to_bytes(16, "big")
+
+    def sign(self, operations: Iterable[Operation], *signers: bytes) -> bytes:
+        body = Transaction(self.spec.network_id, self.last.height + 9_000, self.salt(), signers[0], tuple(operations))
+        return body.sign([KEYS[signer] for signer in signers])
+
+    def do(self, operations: Iterable[Operation], *signers: bytes) -> None:
+        if any(codes := self.execute([self.sign(operations, *signers)])):
+            raise RuntimeError(f"the preparation was refused with the receipt {codes.hex()}")
+
+    def draw(self) -> tuple[bytes, bytes, bytes, int]:
+        """Return a seller, a buyer, a share and a quantity."""
+        seller, buyer = self.random.sample(BROKERS, 2)
+        return seller, buyer, self.random.choice(SHARES), 100 * self.random.randint(1, 9)
+
+    @contextmanager
+    def timed(self, name: str) -> Iterator[None]:
+        begun_s = process_time()
+        yield
+        self.spent[name] += process_time() - begun_s
+
+    def execute(self, transactions: Sequence[bytes] = ()) -> bytes:
+        """Execute one block and return its receipt codes."""
+        network, maker, zero, batches = self.spec.network_id, KEYS[CSDC], bytes(32), []
+        height, self.now_ms = self.last.height + 1, self.now_ms + 20
+        if transactions:
+            batch = sign_batch(core.encode_batch(network, maker.public_key, 0, height, transactions), maker)
+            with self.timed("scan"):
+                batches.append(core.scan_batch(batch, network, LIMITS))
+            with self.timed("verify"):
+                if not core.verify_columns(batches[0]).valid:
+                    raise RuntimeError("a signature is wrong")
+            self.spent["work"] += sum(batches[0].work(COSTS))
+        header = Header(network, 0, height, height, zero, self.now_ms, maker.public_key, zero, zero, zero, zero)
+        self.last = Block(replace(header, protocol_version=NEWEST_RULES), ())
+        with self.timed("execute"):
+            outcome = execute_block(self.state, batches, header=self.last.header, spec=self.spec)
+        if self.histories is not None:
+            with self.timed("history"):
+                self.histories.append(history_of(self.last, self.state, outcome, batches))
+        with self.timed("execute"):
+            self.state.release()
+        self.state = outcome.version
+        self.spent.update(sent=len(outcome), in_python=len(outcome.told))
+        return outcome.codes
+
+    def next_task(self, until_ms: int) -> bool:
+        """Execute a block of scheduled tasks, if any are due by then."""
+        if (due_ms := next_due_ms(self.state)) is None or due_ms > until_ms:
+            return False
+        self.now_ms = max(self.now_ms, due_ms)
+        self.execute()
+        return True
+
+
+# --- the transactions of one item -------------------------------------------------------------------------------------
+
+
+def trade(market: Market, price: int = 1_000) -> list[bytes]:
+    seller, buyer, share, quantity = market.draw()
+    legs = Transfer(seller, buyer, share, quantity), Transfer(buyer, seller, CASH, quantity * price)
+    return [market.sign(legs, seller, buyer)]
+
+
+def omnibus_trade(market: Market) -> list[bytes]:
+    seller, buyer, share, quantity = market.draw()
+    legs = Transfer(seller, buyer, share, quantity), Transfer(buyer, seller, CASH, quantity * 1_000)
+    out_of, into = Allocate(seller, COURT, b"", share, quantity), Allocate(buyer, b"", COURT, share, quantity)
+    return [market.sign([out_of, *legs, into], seller, buyer)]
+
+
+def cross_register_sale(market: Market) -> list[bytes]:
+    seller, buyer, share, quantity = market.draw()
+    crossing = Cross(seller, share, register_code("CCDC"), quantity, market.salt())
+    legs = Transfer(seller, buyer, crossing.target, quantity), Transfer(buyer, seller, CASH, quantity * 1_000)
+    return [market.sign([crossing, *legs], seller, buyer)]
+
+
+def instructions(market: Market, by_venue: bool = False, factor: int = 1) -> list[bytes]:
+    """Return both sides of a trade that settles on the next day, or the venue's one instruction."""
+    seller, buyer, share, quantity = market.draw()
+    price, reference = market.random.randint(900, 1_100), f"T-{int.from_bytes(market.salt())}"
+    legs = Leg(seller, buyer, share, quantity * factor), Leg(buyer, seller, CASH, quantity * price)
+    origin = Origin.VENUE if by_venue else Origin.PARTY
+    return [
+        market.sign([Instruct(by, market.salt(), origin, other, reference, DAY, DAY + 1, "X", 0, 2, legs)], by)
+        for by, other in ([(VENUE, b"")] if by_venue else [(seller, buyer), (buyer, seller)])
+    ]
+
+
+def order(market: Market, off_tick: int = 0) -> list[bytes]:
+    """Return a limit order within five ticks of one price. Most orders trade."""
+    random, salt = market.random, market.salt()
+    side, book = Side(random.getrandbits(1)), book_id(VENUE, f"S{random.randrange(len(SHARES))}")
+    by, price = random.choice(BROKERS[side::2]), (10_000 + random.randint(-5, 5)) * 10**6 + off_tick
+    entered = EnterTradingOrder(by, salt, book, side, random.randint(1, 9), price)
+    return [market.sign([replace(entered, reference=f"O-{int.from_bytes(salt)}")], by)]
+
+
+def repo(market: Market) -> list[bytes]:
+    at, share = market.random.randrange(0, len(BROKERS), 2), market.random.choice(SHARES)
+    terms = RepoKind.PLEDGED_REPO, share, 500, CASH, 3_650_000, read_rate("2%"), DAY, DAY + 1
+    return [market.sign([OpenRepo(*BROKERS[at : at + 2], market.salt(), *terms)], *BROKERS[at : at + 2])]
+
+
+# --- preparations -----------------------------------------------------------------------------------------------------
+
+
+def books(market: Market) -> None:
+    market.do([SetBook(VENUE, f"S{number}", each, CASH, 10**6, 1) for number, each in enumerate(SHARES)], VENUE)
+
+
+def netting(market: Market, mode: NettingMode = NettingMode.BOTH) -> None:
+    market.do([SetNetting(CSDC, "X", mode, money=CASH if mode is NettingMode.CASH else b"")], CSDC)
+
+
+def omnibus(market: Market) -> None:
+    for broker in BROKERS:
+        market.do([RegisterAccount(broker, broker, CSDC, Tier.BROKER, AccountKind.OMNIBUS)], broker, CSDC)
+        market.do([Allocate(broker, b"", COURT, each, 10**8) for each in SHARES], broker)
+
+
+def links(market: Market) -> None:
+    registers = register_code("CSDC"), register_code("CCDC")
+    for share in SHARES:
+        market.do([Define(share[:12] + registers[1], AssetKind.SECURITY, 0, CSDC, asset_text(share))], CSDC, CCDC)
+        market.do([AgreeLink(*registers, share[:12], 10**12)], CSDC, CCDC)
+
+
+def trust_limits(market: Market) -> None:
+    for broker in BROKERS:
+        market.do([SetLimit(broker, broker, LimitKind.TRUST, CASH, 10**16)], broker)
+
+
+def unmet_holder_rules(market: Market) -> None:
+    rules = [SetHolderRules(CSDC, each, required=("kyc",)) for each in SHARES]
+    market.do([TrustIssuer(CSDC, "kyc", CSDC, True), *rules], CSDC)
+
+
+def freezes(market: Market, brokers: Sequence[bytes] = BROKERS) -> None:
+    """Freeze one unit of an asset that nobody trades."""
+    market.do([Issue(UNTRADED, broker, 5) for broker in brokers], CSDC)
+    power = Power.PARTIAL_FREEZE
+    market.do(
+        [Order(REGULATOR, COURT, market.salt(), power, b"", each, UNTRADED, 1) for each in brokers], REGULATOR, COURT
+    )
+
+
+def repo_terms(market: Market) -> None:
+    eligible = tuple(Eligible(each, read_rate("2%")) for each in SHARES)
+    market.do([PublishValue(CSDC, asset_text(each), DAY, "100") for each in SHARES], CSDC)
+    for pair in zip(BROKERS[::2], BROKERS[1::2], strict=True):
+        market.do([AgreeRepoTerms(*pair, CASH, eligible, (CSDC,), calendar="X")], *pair)
+
+
+@dataclass(frozen=True)
+class Kind:
+    """``share`` of ``--count`` items are sent, so that slow kinds do not take long."""
+
+    item: Callable[[Market], list[bytes]]
+    preparations: Sequence[Callable[[Market], None]] = ()
+    share: float = 1.0
+    is_refused: bool = False
+
+
+KINDS = {
+    "plain": Kind(trade),
+    "order": Kind(order, [books]),
+    "two-sided": Kind(instructions),
+    "venue-gross": Kind(partial(instructions, by_venue=True)),
+    "netted": Kind(partial(instructions, by_venue=True), [netting]),
+    "plain-beside-freeze": Kind(trade, [freezes], 0.25),
+    "two-sided-beside-freeze": Kind(instructions, [freezes], 0.25),
+    "order-beside-freeze": Kind(order, [books, freezes], 0.25),
+    "order-beside-one-freeze": Kind(order, [books, partial(freezes, brokers=BROKERS[:1])]),
+    "cross-register": Kind(cross_register_sale, [links], 0.25),
+    "omnibus-customers": Kind(omnibus_trade, [omnibus], 0.25),
+    "plain-omnibus": Kind(trade, [omnibus], 0.25),
+    "two-sided-omnibus": Kind(instructions, [omnibus], 0.25),
+    "order-omnibus": Kind(order, [books, omnibus], 0.25),
+    "plain-trust-limit": Kind(trade, [trust_limits], 0.25),
+    "refused-funds": Kind(partial(trade, price=10**13), is_refused=True),
+    "refused-holder-rules": Kind(trade, [unmet_holder_rules], 0.25, is_refused=True),
+    "refused-order-tick": Kind(partial(order, off_tick=1), [books], 0.25, is_refused=True),
+    "repo": Kind(repo, [repo_terms], 0.1),
+    "netted-cash": Kind(partial(instructions, by_venue=True), [partial(netting, mode=NettingMode.CASH)], 0.25),
+    "fail": Kind(partial(instructions, factor=10**8), share=0.25),
+}
+
+
+def measure(kind: Kind, options: argparse.Namespace, profile: cProfile.Profile | None = None) -> dict[str, float]:
+    market, items = Market(), max(1, int(options.count * kind.share))
+    for prepare in kind.preparations:
+        prepare(market)
+    while market.next_task(market.now_ms + 1_000):
+        pass
+    signed, index, size = [each for _ in range(items) for each in kind.item(market)], None, 0
+
+    def store(min_blocks: int) -> None:
+        if index and market.histories and len(market.histories) >= min_blocks:
+            with market.timed("store"):
+                index.write(market.histories)
+                market.histories = []
+
+    def stored_bytes() -> int:
+        """Return the size of the file with its free pages, which a running index has too."""
+        if index:
+            index._writer.execute("PRAGMA wal_checkpoint(TRUNCATE)")
+        return index.size_bytes if index else 0
+
+    with ExitStack() as stack:
+        if not options.no_index:
+            folder = Path(stack.enter_context(TemporaryDirectory()))
+            index = stack.enter_context(closing(Index(folder, market.spec.network_id)))
+            index.write([first_history(market.last, market.state)])
+            market.histories, size = [], stored_bytes()
+        market.spent.clear()
+        gc.collect()
+        gc.disable()  # As in the node and the index.
+        stack.callback(gc.enable)
+        if profile:
+            stack.enter_context(profile)
+        for start in range(0, len(signed), options.block):
+            codes = market.execute(signed[start : start + options.block])
+            if any(any(codes[at : at + 2]) != kind.is_refused for at in range(0, len(codes), 4)):
+                raise RuntimeError(f"unexpected receipts: {codes[:32].hex(' ', 2)}")
+            store(options.write)
+        store(1)
+        while market.next_task((DAY + 1) * DAY_MS + 20 * HOUR_MS):
+            store(options.write)
+        store(1)
+        size = stored_bytes() - size
+    spent = market.spent
+    us = {name: 1e6 * spent[name] / items for name in ("scan", "verify", "execute", "history", "store")}
+    figures = {
+        "ledger us": us["scan"] + us["verify"] + us["execute"],
+        "execute us": us["execute"],
+        "work us": spent["work"] / items,
+        "python %": 100 * spent["in_python"] / spent["sent"],
+    }
+    if index:
+        figures["index us"] = us["scan"] + us["execute"] + us["history"] + us["store"]
+        figures |= {"history us": us["history"], "store us": us["store"], "index bytes": size / items}
+    return figures
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    add = parser.add_argument
+    add("kinds", nargs="*", metavar="KIND", help=f"default: all of {', '.join(KINDS)}")
+    add("--count", type=int, default=2_000, help="items of a fast kind")
+    add("--block", type=int, default=500, help="transactions in a block")
+    add("--write", type=int, default=256, help="blocks in one write of the index; 1 for an index that keeps up")
+    add("--rounds", type=int, default=1)
+    add("--no-index", action="store_true")
+    add("--profile", action="store_true", help="also print where the named kinds spend their time")
+    add("--json", type=Path, help="write the figures to this file")
+    options = parser.parse_args()
+    if unknown := set(options.kinds) - set(KINDS):
+        parser.error(f"unknown kinds: {', '.join(sorted(unknown))}")
+    if min(options.count, options.block, options.write, options.rounds) < 1:
+        parser.error("--count, --block, --write and --rounds must be positive")
+    names = list(dict.fromkeys(["plain", *(options.kinds or KINDS)]))
+    rounds = [{name: measure(KINDS[name], options) for name in names} for _ in range(options.rounds)]
+    found = {name: {figure: min(one[name][figure] for one in rounds) for figure in rounds[0][name]} for name in names}
+    for figures in found.values():
+        figures["x plain"] = figures["ledger us"] / found["plain"]["ledger us"]
+    print(core.description())
+    print(" " * 24 + "".join(f"{figure:>12}" for figure in found["plain"]))
+    for name, figures in found.items():
+        print(f"{name:24}" + "".join(f"{value:12.1f}" for value in figures.values()))
+    if options.json:
+        options.json.write_text(json.dumps(found, indent=2) + "\n", encoding="utf-8")
+    for name in options.kinds if options.profile else ():
+        measure(KINDS[name], options, profile := cProfile.Profile())
+        pstats.Stats(profile).sort_stats("tottime").print_stats(30)
+
+
+if __name__ == "__main__":
+    main()
