@@ -73,6 +73,16 @@ class FinalState(Protocol):
     def next_rules_version(self) -> int: ...
 
 
+class BlockSignal(Protocol):
+    """Connects an index to the node's block log."""
+
+    async def wait(self) -> None:
+        """Return when ``chain.db`` has got final blocks since the last call."""
+
+    def hurry(self) -> None:
+        """Store the next final block without the usual pauses, because a reader waits for it."""
+
+
 class Gatekeeper(Protocol):
     def __call__(self, state: Readable, key: bytes, name: str, *, is_client: bool) -> tuple[str, str] | None:
         """Return None if a client or an observer may connect; else the code and the sentence of the refusal."""
@@ -167,7 +177,9 @@ class Application(Protocol[AccessT]):
     def has_parked_tasks(self, state: Readable) -> bool:
         """Return whether a scheduled task has failed and waits for an operator. It is a metric."""
 
-    def keep_index(self, directory: Path, listens: Callable[[int], Awaitable[None]], log: Log) -> Awaitable[None]:
+    def keep_index(
+        self, directory: Path, listens: Callable[[int], Awaitable[None]], log: Log, blocks: BlockSignal
+    ) -> Awaitable[None]:
         """Run the history index of a node that has one, until cancelled. ``listens`` gets its port, or 0."""
 
     def indexed_height(self, directory: Path, network_id: bytes) -> int:

@@ -45,6 +45,7 @@ _STALE_PAUSE_S: Final = 1.0
 _CATCH_UP_S: Final = 15.0
 """For an index that refuses a session which its node has admitted: it has not reached the block that admits the key."""
 _LOOK_S: Final = 0.02
+_LOOK_AGAIN_MS: Final = 100
 _CLOSED_PORT: Final = "Open its port, or wait: an index that is behind does not know later members"
 _OF_STATES: Final = ("holdings", "holders", "assets", "party", "rows", "supply", "view")
 """Questions about a state, which an index answers about earlier ones."""
@@ -80,13 +81,25 @@ class Index(Questions):
         while mark is None and (reached := height_of(await self.index_status())) < needed:
             if trio.current_time() > until_s:
                 mark = Staleness(self.node.name, "index_behind", reached)
-            await trio.sleep(_LOOK_S)
+            await self.reach(needed, wait_ms=_LOOK_AGAIN_MS)
         if mark is not None:
             accept(mark)
 
     async def index_status(self) -> IndexStatus:
         """Return the height of the index and its size on disk."""
         return await self._reply(IndexStatus, "index_status")
+
+    async def reach(self, height: int, *, wait_ms: int = 5_000) -> IndexStatus:
+        """Return the status as soon as the index has a height, or else after ``wait_ms`` (at most 20,000)."""
+        try:
+            return await self._reply(IndexStatus, "reach", height, wait_ms)
+        except RequestFailed as refusal:
+            if refusal.code != "unknown_query":
+                raise
+        until_s = trio.current_time() + wait_ms / 1_000  # An index of an earlier release has to be polled.
+        while (status := await self.index_status()).height < height and trio.current_time() < until_s:  # noqa: ASYNC110
+            await trio.sleep(_LOOK_S)
+        return status
 
     async def outcomes_of(self, ids: Sequence[bytes]) -> OutcomesAnswer:
         """Return the outcomes of up to 4,096 transactions, in the order of their identifiers.

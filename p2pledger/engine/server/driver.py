@@ -64,7 +64,7 @@ from p2pledger.engine.network.transport.poller import Poller
 from p2pledger.engine.server.clock import Clock
 from p2pledger.engine.server.disk import Disk
 from p2pledger.engine.server.workers import Workers
-from p2pledger.primitives.chain.records import LAZY_MS, Record, must_be_durable
+from p2pledger.primitives.chain.records import LAZY_MS, FinalRecord, Record, must_be_durable
 from p2pledger.primitives.errors import NodeStopped
 
 __all__ = ["Driver", "Steps"]
@@ -124,6 +124,7 @@ class _Group:
     """When the group is committed without a vote, by Trio's clock. Set at the end of its first turn."""
     is_urgent: bool = False
     """An own vote is among the records."""
+    has_final: bool = False
 
 
 def _size_bytes(record: Record) -> int:
@@ -208,6 +209,7 @@ class Driver:
         """They start at the end of the turn, with which they would compete for the GIL."""
         self._halt: Halt | None = None
         self._is_stopping = False
+        self._hurries_final = False
         self.steps = 0
         self.commits = 0
 
@@ -248,6 +250,12 @@ class Driver:
         """Step the peer with ``TimerFired`` at the next checkpoint, after its deadlines have changed outside a step."""
         self._timer_ms = 0
         self._wake()
+
+    def hurry_final(self) -> None:
+        """Commit the next final block without waiting for a vote."""
+        self._hurries_final = True
+        if self._waiting.has_final:
+            self._wake()
 
     def stop(self) -> None:
         """Step no more; ``run`` returns when everything that was asked for is stored."""
@@ -401,6 +409,8 @@ class Driver:
             self._workers.start(self._large_jobs.pop(0))
         if waiting.records:
             waiting.due_s = min(waiting.due_s, now_s + _LAZY_S)
+            if waiting.has_final and self._hurries_final:
+                waiting.due_s = now_s
             if running is None and (waiting.is_urgent or waiting.size_bytes >= _HURRY_BYTES or now_s >= waiting.due_s):
                 self._begin_commit()
         self._after_steps()
@@ -478,6 +488,7 @@ class Driver:
             waiting.records += records
             waiting.size_bytes += sum(map(_size_bytes, records))
             waiting.is_urgent = waiting.is_urgent or must_be_durable(records)
+            waiting.has_final = waiting.has_final or FinalRecord in map(type, records)
 
     def _begin_commit(self) -> None:
         """Commit the waiting records inline, or hand them to the thread, which must be free."""
@@ -485,6 +496,7 @@ class Driver:
         if not group.records:
             return
         self._waiting = _Group()
+        self._hurries_final &= not group.has_final
         commit = partial(self._commit, group.records)
         if not self._expects_checks and self._disk.commit_inline(commit, group.size_bytes):
             self._release_group(group)

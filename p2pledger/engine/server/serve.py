@@ -63,6 +63,7 @@ from p2pledger.engine.server.safety_stop import (
 )
 from p2pledger.engine.server.shaper import Shaper
 from p2pledger.engine.server.snapshots import Schedule, SnapshotWriter, with_snapshot
+from p2pledger.engine.server.stored_blocks import StoredBlocks
 from p2pledger.engine.server.timings import TimingsWriter
 from p2pledger.engine.server.tracing import TRACE_FILE, Tracer, clock_us
 from p2pledger.engine.server.validator_queries import with_contacts
@@ -261,7 +262,8 @@ class _Node:
                     watch_rules_file, self.config.directory, genesis.network_id, rules_read, journal.write
                 )
                 if self.config.index:
-                    nursery.start_soon(self.application.keep_index, self.config.directory, index_listens, journal.write)
+                    directory, blocks = self.config.directory, StoredBlocks(self.store, driver)
+                    nursery.start_soon(self.application.keep_index, directory, index_listens, journal.write, blocks)
                 journal.write("info", "listening", (("host", self.config.listen_host), ("port", port)))
                 votes = self._may_produce and self.store.may_vote
                 running = RunningServer(port, votes, peer, sessions, driver, ready, self.clock, self.shaper)

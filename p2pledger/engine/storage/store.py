@@ -28,7 +28,7 @@ from __future__ import annotations
 
 import shutil
 import threading
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager
 from copy import copy as shallow_copy
 from pathlib import Path
@@ -394,6 +394,14 @@ class Store:
     def keep_transferring(self) -> None:
         """Transfer five times a second, or sooner if the log fills, until the log is stopped. Call it in a thread."""
         self._writer.keep_transferring()
+
+    def hurry_final(self) -> None:
+        """Transfer the next final block without a pause, or the one that waits for a transfer now."""
+        self._writer.hurry_final()
+
+    def on_final_stored(self, announce: Callable[[], None]) -> None:
+        """Call this function, in the writing thread, whenever ``chain.db`` has got final blocks."""
+        self._writer.final_stored = announce
 
     def stop_log(self) -> None:
         """Transfer the record log and remove it, if there is one. StorageFailed if the store has failed."""

@@ -11,7 +11,7 @@ both takes them in this order. After the first error of the disk nothing is writ
 from __future__ import annotations
 
 import threading
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Final
@@ -50,7 +50,10 @@ class Writer:
         self._backlog: list[tuple[Cursor, tuple[Record, ...]]] = []
         """Appends add at the end and transfers delete at the front; each is one atomic operation."""
         self._cursor = Cursor()
-        self._final_height = 0
+        self._final_height = self._stored_height = 0
+        """Of the newest final block that this writer has put into the log, and into ``chain.db``."""
+        self._hurries_final = False
+        self.final_stored: Callable[[], None] = lambda: None
         self._recent_votes: dict[tuple[int, int, int], bytes] = {}
         """The block of every vote from ``_recent_view`` on, by view, kind and epoch."""
         self._recent_view = 0
@@ -147,11 +150,21 @@ class Writer:
             self.appended += 1
             self._remember(votes)
             is_filling = log.used_bytes(self._cursor) >= log.size_bytes // _HURRY_SHARE
-            if is_filling and not self._hurry.is_set():
+            has_final, self._final_height = final_height > self._final_height, final_height
+            if (is_filling or self._is_awaited) and not self._hurry.is_set():
                 self._hurry.set()
-            if (is_filling or final_height > self._final_height) and not self._wake.is_set():
+            if (is_filling or has_final) and not self._wake.is_set():
                 self._wake.set()
-            self._final_height = final_height
+
+    @property
+    def _is_awaited(self) -> bool:
+        return self._hurries_final and self._final_height > self._stored_height
+
+    def hurry_final(self) -> None:
+        self._hurries_final = True
+        if self._is_awaited:
+            self._hurry.set()
+            self._wake.set()
 
     @contextmanager
     def _recording_failure(self) -> Iterator[None]:
@@ -197,7 +210,8 @@ class Writer:
             if self._backlog:
                 self.transfer()
                 self._hurry.clear()  # The next append sets it again if the ring is still filling.
-                self._hurry.wait(_INTERVAL_S)
+                if not self._is_awaited:
+                    self._hurry.wait(_INTERVAL_S)
 
     def _write(self, records: Sequence[Record]) -> None:
         """Store the backlog and then these records, or nothing if they break an invariant."""
@@ -228,3 +242,6 @@ class Writer:
             del self._backlog[: len(backlog)]
             self._cursor = backlog[-1][0]
             self.transferred += len(backlog)
+        if height := max((record.height for record in chain if type(record) is FinalRecord), default=0):
+            self._stored_height, self._hurries_final = max(height, self._stored_height), False
+            self.final_stored()

@@ -2,6 +2,9 @@
 
 A node starts it (``launcher.py``). It tells one JSON object on its output: {"port": 40123}, or {"error": "...", "code":
 "..."} where it could not begin or go on. When its input ends, the node is gone, and it ends.
+
+The node writes a byte to that input whenever it has stored final blocks. While a reader waits, the index tells
+{"hurry": true} before each wait, and the node stores the next final block at once.
 """
 
 from __future__ import annotations
@@ -34,10 +37,12 @@ from p2pledger.primitives.errors import P2PLedgerError, leaves
 
 __all__ = ["main"]
 
-_LOOK_EVERY_S: Final = 0.04
-"""How often it looks for new final blocks. The node does not have to say that there are any."""
+_LOOK_EVERY_S: Final = 0.5
+"""How often it looks for work without being woken."""
 _REST: Final = 4
 """Times as long as the last blocks took it rests, so that under load the next ones gather: together they cost less."""
+_BURST_S: Final = 0.1
+"""Idle time that counts towards later rests, so that a few blocks after a pause need not wait."""
 _LONGEST_REST_S: Final = 0.5
 _MANY_BLOCKS: Final = 64
 """Blocks behind the node from which on it does not rest."""
@@ -51,9 +56,44 @@ def _tell(**values: object) -> None:
     print(json.dumps(values), flush=True)
 
 
+class _Pace:
+    """Decides when the next blocks are indexed."""
+
+    def __init__(self) -> None:
+        self._woken = trio.Event()
+        self._has_asked = False
+        self._rested_s = trio.current_time()
+
+    def wake(self) -> None:
+        self._woken.set()
+
+    async def follow_node(self) -> None:
+        """End with the node, at once: whatever was not written can be made again, and the next node may be starting."""
+        async with trio.lowlevel.FdStream(os.dup(sys.stdin.fileno())) as node:
+            while await node.receive_some():
+                self._has_asked = False
+                self.wake()
+        os._exit(0)
+
+    async def wait(self, begun_s: float, follower: Follower, service: Service) -> None:
+        """Rest after the work that began at this time, and wait for a final block."""
+        now_s = trio.current_time()
+        owed_s = max(self._rested_s, begun_s - _BURST_S) + (1 + _REST) * (now_s - begun_s)
+        self._rested_s = min(owed_s, now_s + _LONGEST_REST_S)
+        await trio.sleep_until(self._rested_s)
+        with trio.move_on_after(_LOOK_EVERY_S):
+            while not follower.behind:
+                if service.has_waiting_readers and not self._has_asked:
+                    self._has_asked = True
+                    _tell(hurry=True)
+                self._woken = trio.Event()
+                await self._woken.wait()
+
+
 async def _run(directory: Path) -> None:
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(_end_with_node)
+        pace = _Pace()
+        nursery.start_soon(pace.follow_node)
         config, genesis, keypair = load_config(directory), load_genesis(directory), load_keypair(directory)
         keypair.unlock()
         finals = Finals(directory, genesis.network_id, keypair.public_key)
@@ -77,6 +117,7 @@ async def _run(directory: Path) -> None:
             sessions.send,
             sessions.end,
             serves_parties=config.serves_parties,
+            on_wait=pace.wake,
         )
         port = await sessions.listen(config.listen_host, config.index_port)
         await nursery.start(sessions.run)
@@ -103,16 +144,7 @@ async def _run(directory: Path) -> None:
             if is_migrating:
                 is_migrating = await trio.to_thread.run_sync(migration.step, _LONGEST_REST_S)
             elif follower.behind < _MANY_BLOCKS:
-                took_s = trio.current_time() - begun_s
-                await trio.sleep(min(max(_LOOK_EVERY_S, _REST * took_s), _LONGEST_REST_S))
-
-
-async def _end_with_node() -> None:
-    """At once: whatever was not written yet can be made again, and the next node may be starting."""
-    async with trio.lowlevel.FdStream(os.dup(sys.stdin.fileno())) as node:
-        while await node.receive_some(1):
-            pass
-    os._exit(0)
+                await pace.wait(begun_s, follower, service)
 
 
 def main() -> int:

@@ -1,14 +1,16 @@
-"""Starts the index process for a node, and restarts it when it ends."""
+"""Starts the index process for a node, wakes it for new blocks, and restarts it when it ends."""
 
 from __future__ import annotations
 
 import subprocess
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final
 
 import trio
 
+from p2pledger.engine.application import BlockSignal
 from p2pledger.engine.directory.config import KEY_FILE
 from p2pledger.engine.server.children import module_command
 from p2pledger.engine.signers.encrypted import environment_for
@@ -26,15 +28,17 @@ _PATIENCE_S: Final = 2.0
 Log = Callable[[str, str, tuple[tuple[str, str | int], ...]], None]
 
 
-async def keep_index(directory: Path, listens: Callable[[int], Awaitable[None]], log: Log) -> None:
+async def keep_index(
+    directory: Path, listens: Callable[[int], Awaitable[None]], log: Log, blocks: BlockSignal | None = None
+) -> None:
     """Until it is cancelled. ``listens`` is told the port of the index, and 0 when it has ended.
 
-    Whatever becomes of the index, the node goes on.
+    Whatever becomes of the index, the node goes on. Without ``blocks``, the index looks for new ones by itself.
     """
     pause_s = _FIRST_PAUSE_S
     while True:
         begun_s = trio.current_time()
-        sentence = await _run(directory, listens, log)
+        sentence = await _run(directory, listens, log, blocks)
         log("error", "index_ended", (("sentence", sentence),))
         if trio.current_time() - begun_s > _LAST_PAUSE_S:
             pause_s = _FIRST_PAUSE_S
@@ -43,7 +47,7 @@ async def keep_index(directory: Path, listens: Callable[[int], Awaitable[None]],
         pause_s = min(2 * pause_s, _LAST_PAUSE_S)
 
 
-async def _run(directory: Path, listens: Callable[[int], Awaitable[None]], log: Log) -> str:
+async def _run(directory: Path, listens: Callable[[int], Awaitable[None]], log: Log, blocks: BlockSignal | None) -> str:
     """One process, from its start to its end; why it has ended."""
     command = module_command("p2pledger.market.index", str(directory))
     try:
@@ -55,21 +59,35 @@ async def _run(directory: Path, listens: Callable[[int], Awaitable[None]], log: 
     assert process.stdout is not None
     sentence, unread = "it was killed", b""
     try:
-        async for data in process.stdout:
-            *lines, unread = (unread + data).split(b"\n")
-            for line in lines:
-                said = _object_in(line)
-                if "port" in said:
-                    log("info", "index_listening", (("port", said["port"]),))
-                    await listens(said["port"])
-                elif "error" in said:
-                    sentence = said["error"]
-                else:
-                    log("warning", "index_note", (("sentence", said["note"]),))
+        async with trio.open_nursery() as nursery:
+            if blocks is not None:
+                nursery.start_soon(_wake, process, blocks)
+            async for data in process.stdout:
+                *lines, unread = (unread + data).split(b"\n")
+                for said in map(_object_in, lines):
+                    if "hurry" in said:
+                        if blocks is not None:
+                            blocks.hurry()
+                    elif "port" in said:
+                        log("info", "index_listening", (("port", said["port"]),))
+                        await listens(said["port"])
+                    elif "error" in said:
+                        sentence = said["error"]
+                    else:
+                        log("warning", "index_note", (("sentence", said["note"]),))
+            nursery.cancel_scope.cancel()
     finally:
         with trio.CancelScope(shield=True):
             await _end(process)
     return sentence
+
+
+async def _wake(process: trio.Process, blocks: BlockSignal) -> None:
+    assert process.stdin is not None
+    with suppress(trio.BrokenResourceError):
+        while True:
+            await blocks.wait()
+            await process.stdin.send_all(b"\n")
 
 
 def _object_in(line: bytes) -> dict[str, Any]:

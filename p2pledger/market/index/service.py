@@ -70,9 +70,10 @@ _MOST_WORKERS: Final = 2
 """Questions about past states that are worked out at the same time."""
 _OUTCOMES_AT_ONCE: Final = 128
 """Transactions that are looked up before others get their answers."""
-_LOOK_EVERY_S: Final = 0.05
 _MOVEMENT: Final = 0
 _EVERYBODY: Final = bytes(32)
+_ANY_BLOCK: Final = b""
+"""The stream of those who wait for a height."""
 
 
 class _NoAnswer(Exception):
@@ -89,7 +90,10 @@ class _State:
 
 
 class Service:
-    """``send`` and ``hang_up`` reach a session; ``deliver`` is told what happens on it. Answers run in ``nursery``."""
+    """``send`` and ``hang_up`` reach a session; ``deliver`` is told what happens on it. Answers run in ``nursery``.
+
+    ``on_wait`` is called when a reader begins to wait for new blocks.
+    """
 
     def __init__(
         self,
@@ -103,7 +107,9 @@ class Service:
         hang_up: Callable[[int, str, str], None],
         *,
         serves_parties: bool = False,
+        on_wait: Callable[[], None] = lambda: None,
     ) -> None:
+        self._on_wait = on_wait
         self._own_key = own_key
         self._finals = finals
         self._index = index
@@ -130,9 +136,13 @@ class Service:
             return "no_node", "this is the index of a node, which talks to clients only"
         return self._admission.judge(identity)
 
+    @property
+    def has_waiting_readers(self) -> bool:
+        return bool(self._news)
+
     def tell(self, accounts: Iterable[bytes]) -> None:
-        """Something has happened to these."""
-        touched = set(accounts)
+        """The index has new blocks, in which something has happened to these."""
+        touched = {_ANY_BLOCK, *accounts}
         for account in list(self._news) if _EVERYBODY in touched else touched & self._news.keys():
             self._news.pop(account).set()
 
@@ -189,6 +199,11 @@ class Service:
         index = self._index
         return IndexStatus(index.height, index.block, self._finals.newest_durable(), index.size_bytes)
 
+    async def _reached(self, reader: Identity, fields: Fields) -> IndexStatus:
+        height, wait_ms = fields.integer("height", most=2**62), fields.integer("wait_ms", most=_MOST_WAIT_MS)
+        await self._wait_for(height, wait_ms / 1_000)
+        return await self._status(reader, fields)
+
     async def _outcomes(self, reader: Identity, fields: Fields) -> OutcomesAnswer:
         ids = fields.binaries("transactions", most=MOST_OUTCOMES)
         if any(len(identifier) != 32 for identifier in ids):
@@ -215,11 +230,12 @@ class Service:
 
     async def _reach(self, height: int) -> None:
         """Gives the index some time to come to a height that is final, or may be any moment."""
-        until = trio.current_time() + (_PATIENCE_S if height <= self._finals.newest() else _SHORT_PATIENCE_S)
-        while self._index.height < height:
-            if trio.current_time() > until:
-                return
-            await trio.sleep(_LOOK_EVERY_S)
+        await self._wait_for(height, _PATIENCE_S if height <= self._finals.newest() else _SHORT_PATIENCE_S)
+
+    async def _wait_for(self, height: int, patience_s: float) -> None:
+        with trio.move_on_after(patience_s):
+            while self._index.height < height:
+                await self._happened_to(_ANY_BLOCK)
 
     async def _at(self, reader: Identity, fields: Fields) -> tuple[Value, ...]:
         height, kind = fields.integer("height", most=2**62), fields.text("kind", most=64)
@@ -258,6 +274,7 @@ class Service:
         scope = self._past.reader(reader.node_key, reader.name)
         until = trio.current_time() + _PATIENCE_S
         while True:
+            height = self._index.height
             try:
                 return await trio.to_thread.run_sync(
                     part_of, self._past, scope, identifier, number, limiter=self._workers
@@ -265,7 +282,7 @@ class Service:
             except NoView as refusal:
                 if refusal.code != "not_ready" or trio.current_time() > until:
                     raise _NoAnswer(refusal.code, str(refusal)) from None
-            await trio.sleep(_LOOK_EVERY_S)
+            await self._wait_for(height + 1, _SHORT_PATIENCE_S)
 
     def _root_after(self, height: int) -> bytes:
         """The state root after a block. The next one has it in its header."""
@@ -309,7 +326,7 @@ class Service:
         while position.height > self._finals.newest():
             if trio.current_time() > patience:
                 raise _NoAnswer("foreign_cursor", f"height {position.height} is not final here")
-            await trio.sleep(_LOOK_EVERY_S)
+            await self._wait_for(self._index.height + 1, _SHORT_PATIENCE_S)
         answer = EventsAnswer(min(self._index.height, position.height), position, ())
         with trio.move_on_after(wait_ms / 1_000):
             while True:
@@ -324,6 +341,7 @@ class Service:
     async def _happened_to(self, account: bytes) -> None:
         """Returns when something has."""
         news = self._news.setdefault(account, trio.Event())
+        self._on_wait()
         try:
             await news.wait()
         finally:
@@ -356,6 +374,7 @@ class Service:
 _Respond = Callable[[Service, Identity, Fields], Awaitable[Reply | tuple[Value, ...]]]
 _KINDS: Final[dict[str, tuple[int, _Respond]]] = {
     "index_status": (0, Service._status),
+    "reach": (2, Service._reached),
     "outcomes": (1, Service._outcomes),
     "events": (7, Service._events),
     "explained_events": (7, Service._explained_events),

@@ -73,6 +73,27 @@ async def test_an_index_hears_of_all_blocks_and_goes_on_after_a_restart(tmp_path
             assert status.size_bytes > 0
 
 
+async def test_a_waiting_reader_gets_a_block_without_the_timers_of_the_store(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("p2pledger.engine.storage.writer._INTERVAL_S", 3_600)
+    monkeypatch.setattr("p2pledger.engine.server.driver._LAZY_S", 3_600)
+    genesis = genesis_of(1)
+    config = make_directory(tmp_path, genesis, 0, index=True)
+    async with running(config, patience_s=3 * PATIENCE_S) as [server], connect(server, genesis) as client:
+        await open_books(client, genesis)
+        index = await index_of(client)
+        for salt in range(10, 20):
+            identifier, data = signed(genesis, salt, Issue(CASH, BANK, 7))
+            await client.submit([data])
+            height = (await client.wait_settled([identifier], PATIENCE_S))[identifier].height
+            if salt % 2:
+                assert (await index.reach(height, wait_ms=20_000)).height >= height
+            else:
+                assert (await index.happened_to(BANK, Position(height), wait_ms=20_000)).blocks[0].height == height
+        assert (await index.reach(height + 1_000, wait_ms=10)).height < height + 1_000
+
+
 async def test_an_index_that_is_far_behind_does_not_begin_at_the_first_block_again(tmp_path: Path) -> None:
     """The node has replaced all snapshots that are old enough for it."""
     genesis = genesis_of(1)

@@ -1,0 +1,38 @@
+"""Wakes a node's index when ``chain.db`` gets final blocks, and stores them at once while a reader waits.
+
+Left alone, a final block waits up to 50 ms for the next vote, and up to 200 ms for the next transfer. That saves syncs.
+The index asks for each exception separately, so its own pace bounds the extra syncs.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+
+import trio
+
+from p2pledger.engine.server.driver import Driver
+from p2pledger.engine.storage.store import Store
+
+
+class StoredBlocks:
+    """The ``BlockSignal`` of ``engine/application.py``. Made inside Trio."""
+
+    def __init__(self, store: Store, driver: Driver) -> None:
+        self._store, self._driver = store, driver
+        self._stored, self._token = trio.Event(), trio.lowlevel.current_trio_token()
+        store.on_final_stored(self._announce)
+
+    def _announce(self) -> None:
+        with suppress(trio.RunFinishedError):
+            self._token.run_sync_soon(self._set, idempotent=True)
+
+    def _set(self) -> None:
+        self._stored.set()
+
+    async def wait(self) -> None:
+        await self._stored.wait()
+        self._stored = trio.Event()
+
+    def hurry(self) -> None:
+        self._store.hurry_final()
+        self._driver.hurry_final()
