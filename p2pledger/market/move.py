@@ -12,12 +12,15 @@ destruction regardless of flags: these never take the bulk path.
 from __future__ import annotations
 
 from collections.abc import Mapping
+from functools import reduce
+from operator import or_
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, require_account, require_amount, require_asset, require_room
 from p2pledger.engine.ledger.tables import AccountFlag, Asset, AssetFlag, Flow
 from p2pledger.market.conditions.certificates import AuthorisedGuard, CertificateGuard
+from p2pledger.market.conditions.concerns import BY_ASSET, is_concerned
 from p2pledger.market.conditions.corporate_actions import MaturityGuard, RecordGuard
 from p2pledger.market.conditions.debts import DebtGuard
 from p2pledger.market.conditions.holders import HolderGuard
@@ -159,7 +162,8 @@ def is_unguarded(books: Books, asset: bytes, *accounts: bytes) -> bool:
     """Return whether no guard has a part when a scheduled task moves an asset between these and unflagged accounts."""
     if require_asset(books, asset).flags & ~(AssetFlag.PERMISSIONED | AssetFlag.CLAIMS).value:
         return False
-    return not any(require_account(books, account).flags for account in accounts)
+    flags = reduce(or_, (require_account(books, account).flags for account in accounts), 0)
+    return not flags & ~BY_ASSET and not is_concerned(books, flags, asset, *accounts)
 
 
 def is_counted(books: Books, asset: bytes) -> bool:

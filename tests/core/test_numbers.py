@@ -10,6 +10,7 @@ import p2pledger
 from p2pledger import core
 from p2pledger.engine.ledger import gas
 from p2pledger.engine.ledger.tables import AccountFlag, AssetFlag, Table
+from p2pledger.market.conditions import debts
 from p2pledger.market.conditions.corporate_actions import ClaimDays, Entitled, MarketClaim
 from p2pledger.market.conditions.markets import MarketRow, Member
 from p2pledger.market.conditions.permissions import Flagging
@@ -88,7 +89,6 @@ def rendered() -> str:
         "NETTING_DEFAULT": DefaultRow.kind,
         "NETTING_PIECE": cycles.PIECE,
         "NETTING_GATHERING_PIECE": cycles.GATHERING_PIECE,
-        "ORDERED_ACCOUNT": int(AccountFlag.ORDERED),
         "DUE_PER_BLOCK": 1 + [field.name for field in fields(Parameters)].index("due_per_block"),
     }
     retention = {
@@ -126,6 +126,7 @@ def rendered() -> str:
         "TRADING_BOOK_FIELDS": growth_of(rows.BookRow).counts[0],
         "TRADING_INCLUDED_MATCHES": order_rules.INCLUDED_MATCHES,
         "TRADING_MAX_MATCHES": order_rules.MAX_MATCHES,
+        "TRADING_ORDERED_MATCH_COST": order_rules.ORDERED_MATCH_COST,
         "TRADING_MAX_LOCK_MS": order_rules.MAX_LOCK_MS,
         "TRADING_MAX_ROUNDS": uncrossing.MAX_ROUNDS,
         "TRADING_PAGE_STEPS": uncrossing.PAGE_STEPS,
@@ -143,6 +144,11 @@ def rendered() -> str:
     }
     exchange |= {f"{prefix}_{each.name}": int(each) for prefix, kind in choices.items() for each in kind}
     actions = {"ACTIONS_ENTITLED": Entitled.kind, **{f"ROUNDING_{each.name}": int(each) for each in Rounding}}
+    owed = {
+        "DEBTS_COLLECTION": debts.Collection.kind,
+        "DEBTS_PAYABLE": debts.Payable.kind,
+        "DEBTS_DOMAIN": debts.DOMAIN,
+    }
     programs = {
         "PROGRAM_ROW": ProgramRow.kind,
         "PROGRAM_FILE": FileRow.kind,
@@ -171,6 +177,7 @@ def rendered() -> str:
         ("Tables of the state", {table.name: int(table) for table in Table}),
         ("Flags of assets", {f"ASSET_{flag.name}": int(flag) for flag in AssetFlag}),
         ("Flags of accounts", {f"ACCOUNT_{flag.name}": int(flag) for flag in AccountFlag}),
+        ("Debts: kinds of rows, and the domain of their identifiers", owed),
         ("Kinds of limits", {f"LIMIT_{kind.name}": int(kind) for kind in LimitKind}),
         ("Other kinds of rows of CREDIT", {"COMMITMENT": CommitmentRow.kind, "CREDIT_USE": UseRow.kind}),
         ("Verdicts of pre-trade checks", {f"VERDICT_{verdict.name}": int(verdict) for verdict in CheckVerdict}),

@@ -33,6 +33,8 @@ ROUND = {
 
 def funded(world, **terms):
     world.do(Issue(CASH, ISSUER, 10**18), "icbc")
+    freeze = by_authority(power=Power.FREEZE, account=account("dave"), asset=CASH, catches_later=True)
+    world.do(freeze, "regulator", "court")
     action = announced(world, **terms)
     fund(world, action, 10**18)
     return action

@@ -157,6 +157,8 @@ CASES: dict[str, tuple[Callable[[World], None], set[str]]] = {
     ),
     "a lifted quarantine": (after_quarantine, set()),
     "a paid debt": (after_debt, set()),
+    "a debt in another asset": (lambda world: owed(world, (SELLER, DAVE, 1), asset=SHARE), set()),
+    "an order in another asset": (doing(replace(FREEZE, asset=SHARE)), set()),
     "a past record date": (doing(coupon()), set()),
     "an announced dividend": (doing(coupon(kind=ActionKind.DIVIDEND, record_day=DAY + 7, payment_day=DAY + 8)), set()),
     "a serviced bond": (doing(bond()), set()),
@@ -177,11 +179,10 @@ CASES: dict[str, tuple[Callable[[World], None], set[str]]] = {
     # While these last, the account has a flag.
     "a trust limit": (doing(TRUST), {"transfer", "take offer"}),
     "an omnibus account": (with_customer, TRANSFERS),
-    "an open debt": (
-        lambda world: owed(world, (SELLER, DAVE, 1), asset=SHARE),
-        {*TRANSFERS, *SETTLEMENTS} - {"settle netted"},
+    "an order on one of the bonds": (
+        doing(replace(FREEZE, power=Power.PARTIAL_FREEZE, asset=BOND, quantity=1)),
+        TRANSFERS | SETTLEMENTS,
     ),
-    "a standing order": (doing(replace(FREEZE, asset=SHARE)), TRANSFERS | SETTLEMENTS),
 }
 
 

@@ -7,7 +7,7 @@ Units that return from the debtor's own encumbrance start a collection too, but 
 frees committed units for an instant, and the trade has the prior right to them. Escrowed units are reserved at
 once: the debtor could cancel an offer or a trading order, and pass them on in the same transaction.
 
-An account has the flag INDEBTED while it has a ``Payable`` row. All other accounts stay on the bulk path.
+An account has the flag INDEBTED while it has a ``Payable`` row. Its other assets stay on the bulk path.
 """
 
 from __future__ import annotations

@@ -6,22 +6,15 @@
 #include "exchange/matching.h"
 
 #include "generated/reasons.h"
+#include "market/concerns.h"
 
-/* Whether an account exists and has none of these flags. */
-static int lacks_flags(const struct p2l_state *state, const uint8_t *account, uint64_t unwanted)
+/* Whether the core may move an order's reserve. p2l_move checks what the order receives. */
+static int is_judged_account(const struct p2l_book *book, const struct p2l_order *order)
 {
-    struct p2l_span row;
-    struct p2l_reader reader;
-    uint64_t flags;
-    if (!p2l_state_get(state, ACCOUNTS, account, &row))
-        return 0;
-    reader = p2l_reader_over(row);
-    return p2l_read_versioned(&reader, 3) && p2l_read_uint(&reader, &flags) && (flags & unwanted) == 0;
-}
-
-static int is_judged_account(const struct p2l_book *book, const uint8_t *account)
-{
-    return lacks_flags(book->dealings->journal.state, account, ~(uint64_t)ACCOUNT_OMNIBUS);
+    const struct p2l_state *state = book->dealings->journal.state;
+    const uint64_t flags = p2l_account_flags(state, order->account);
+    return !(flags & ~(uint64_t)(ACCOUNT_OMNIBUS | P2L_ACCOUNT_BY_ASSET)) &&
+           !p2l_is_concerned(state, flags, p2l_reserved_asset(book->terms, order->side), order->account, order->account);
 }
 
 static int is_judged_asset(struct p2l_dealings *dealings, const uint8_t *name)
@@ -49,7 +42,7 @@ const struct p2l_listing *p2l_listing_find(struct p2l_exchange *exchange, const 
                            memcmp(party, terms->venue, 32) == 0 &&
                            p2l_venue_is_on(dealings->conditions, terms->venue, terms->security) == 1 &&
                            p2l_has_role(dealings->conditions, terms->venue, ROLE_VENUE) == 1 &&
-                           lacks_flags(state, terms->venue, ACCOUNT_EXPELLED);
+                           !(p2l_account_flags(state, terms->venue) & ACCOUNT_EXPELLED);
     return listing;
 }
 
@@ -129,7 +122,7 @@ int p2l_book_accepts(const struct p2l_book *book, const struct p2l_order *order)
     uint64_t bucket, amount;
     reserve_key(key, book, order);
     if (!book->listing->is_judged || memcmp(order->book, book->terms->id, 32) != 0 ||
-        !is_judged_account(book, order->account) || !p2l_state_get(book->dealings->journal.state, ENCUMBRANCES, key, &row))
+        !is_judged_account(book, order) || !p2l_state_get(book->dealings->journal.state, ENCUMBRANCES, key, &row))
         return 0;
     reader = p2l_reader_over(row);
     return p2l_read_versioned(&reader, 3) && p2l_read_uint(&reader, &bucket) && bucket == BUCKET_ESCROWED &&
@@ -248,7 +241,7 @@ int p2l_book_add(struct p2l_book *book, const struct p2l_order *order)
     const uint8_t *asset = p2l_reserved_asset(book->terms, order->side);
     const uint64_t amount = reserve_of(book, order);
     const struct p2l_books_row *holding;
-    if (amount == 0 || !is_judged_account(book, order->account) || !p2l_books_reserve(books, 1) || !reserve_notes(book, 1))
+    if (amount == 0 || !is_judged_account(book, order) || !p2l_books_reserve(books, 1) || !reserve_notes(book, 1))
         return P2L_UNDECIDED;
     holding = p2l_books_read(books, p2l_books_find(books, dealings->journal.state, HOLDINGS, asset, order->account));
     if (holding == NULL)

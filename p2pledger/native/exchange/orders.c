@@ -3,6 +3,7 @@
 #include "exchange/matching.h"
 
 #include "generated/reasons.h"
+#include "market/concerns.h"
 #include "market/credit.h"
 
 static int read_optional(struct p2l_reader *reader, const uint8_t **bytes)
@@ -194,6 +195,17 @@ static int cut_short(struct p2l_exchange *exchange, struct p2l_book *book, struc
                : P2L_UNDECIDED;
 }
 
+/* As _match_cost, for two orders whose reserves no regulatory order concerns. */
+static uint64_t match_cost(const struct p2l_book *book, const struct p2l_order *order, const struct p2l_order *resting)
+{
+    const struct p2l_state *state = book->dealings->journal.state;
+    if (book->dealings->rules_version >= GATE_FLAGS_BY_ASSET)
+        return 1;
+    return (p2l_account_flags(state, order->account) | p2l_account_flags(state, resting->account)) & ACCOUNT_ORDERED
+               ? TRADING_ORDERED_MATCH_COST
+               : 1;
+}
+
 /* Matches an incoming order in continuous trading. */
 static int match(struct p2l_exchange *exchange, struct p2l_book *book, struct p2l_order *order)
 {
@@ -201,15 +213,19 @@ static int match(struct p2l_exchange *exchange, struct p2l_book *book, struct p2
     for (unsigned count = 0; order->status == TRADING_OPEN; count++) {
         struct p2l_queued best;
         struct p2l_order resting;
+        uint64_t cost;
         const int found = p2l_book_best(book, !order->side, NULL, &best);
         if (found < 0)
             return P2L_UNDECIDED;
         if (found == 0 || (order->side == SIDE_BUY ? best.price > order->price : best.price < order->price))
             break;
-        if (count == TRADING_MAX_MATCHES || (count >= TRADING_INCLUDED_MATCHES && exchange->matches_left == 0))
+        if (!p2l_book_load(book, best.id, &resting))
+            return P2L_UNDECIDED;
+        cost = count < TRADING_INCLUDED_MATCHES ? 0 : match_cost(book, order, &resting);
+        if (count == TRADING_MAX_MATCHES || exchange->matches_left < cost)
             return cut_short(exchange, book, order, count);
-        exchange->matches_left -= count >= TRADING_INCLUDED_MATCHES;
-        if (!p2l_book_load(book, best.id, &resting) || !p2l_book_match(book, order, &resting, 0))
+        exchange->matches_left -= cost;
+        if (!p2l_book_match(book, order, &resting, 0))
             return P2L_UNDECIDED;
     }
     if (order->time_in_force == TIME_IN_FORCE_FOK && order->status != TRADING_FILLED)

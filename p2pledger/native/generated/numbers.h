@@ -68,6 +68,7 @@ enum {
     GATE_ACCREDITED_ISSUERS = 5,
     GATE_STAKES_KEEP_THEIR_AMOUNT = 5,
     GATE_LAST_STAKE_STAYS = 5,
+    GATE_FLAGS_BY_ASSET = 6,
 };
 
 /* Operations. */
@@ -181,6 +182,13 @@ enum {
     ACCOUNT_MERGING = 32,
     ACCOUNT_PROGRAM = 64,
     ACCOUNT_POOL = 128,
+};
+
+/* Debts: kinds of rows, and the domain of their identifiers. */
+enum {
+    DEBTS_COLLECTION = 4,
+    DEBTS_PAYABLE = 5,
+    DEBTS_DOMAIN = 132,
 };
 
 /* Kinds of limits. */
@@ -359,7 +367,6 @@ enum {
     NETTING_DEFAULT = 10,
     NETTING_PIECE = 256,
     NETTING_GATHERING_PIECE = 8,
-    ORDERED_ACCOUNT = 1,
     DUE_PER_BLOCK = 29,
 };
 
@@ -407,6 +414,7 @@ enum {
     TRADING_BOOK_FIELDS = 24,
     TRADING_INCLUDED_MATCHES = 2,
     TRADING_MAX_MATCHES = 256,
+    TRADING_ORDERED_MATCH_COST = 8,
     TRADING_MAX_LOCK_MS = 86400000,
     TRADING_MAX_ROUNDS = 4,
     TRADING_PAGE_STEPS = 32,

@@ -24,6 +24,7 @@
 #include "exchange/exchange.h"
 #include "market/assets.h"
 #include "market/calls.h"
+#include "market/concerns.h"
 #include "market/trades.h"
 #include "market/holders.h"
 #include "market/offers.h"
@@ -336,10 +337,29 @@ static int check_row(struct p2l_span value, uint64_t allowed, struct p2l_reader 
     return P2L_REASON_OK;
 }
 
-static int check_account(const struct p2l_search *account)
+static int check_account(const struct execution *execution, const struct p2l_search *account)
 {
     struct p2l_reader reader;
-    return check_row(account->value, 0, &reader);
+    return check_row(account->value, execution->conditions != NULL ? P2L_ACCOUNT_BY_ASSET : 0, &reader);
+}
+
+/* The flags of an account of the window: none if it does not exist, and all if it cannot be read. */
+static uint64_t flags_of(const struct p2l_search *account)
+{
+    struct p2l_reader reader;
+    uint64_t flags;
+    if (account->value.data == NULL)
+        return 0;
+    reader = p2l_reader_over(account->value);
+    return p2l_read_versioned(&reader, 3) && p2l_read_uint(&reader, &flags) ? flags : UINT64_MAX;
+}
+
+/* Whether orders or debts concern the asset of a transfer, a lock, a release or a new offer. */
+static int is_concerned(const struct execution *execution, const struct operation *operation)
+{
+    const struct p2l_search *accounts = execution->window.accounts;
+    const uint64_t flags = flags_of(&accounts[operation->account_at]) | flags_of(&accounts[operation->other_at]);
+    return p2l_is_concerned(execution->state, flags, operation->asset, operation->account, operation->other);
 }
 
 /* Whether operations go on with an asset: none, unknown_asset, or UNDECIDED. */
@@ -455,7 +475,7 @@ static int release(struct execution *execution, const struct operation *operatio
         return UNDECIDED;
     if (lock->amounts[0] < amount)
         return P2L_REASON_INSUFFICIENT_LOCKED;
-    if (check_account(&execution->window.accounts[operation->account_at]) == UNDECIDED)
+    if (check_account(execution, &execution->window.accounts[operation->account_at]) == UNDECIDED)
         return UNDECIDED; /* guards are asked about it, though nobody needs its signature */
     source = p2l_books_read(books, operation->source);
     if (source == NULL || source->amounts[1] < amount)
@@ -478,6 +498,8 @@ static int apply(struct execution *execution, const struct operation *operation)
     struct p2l_asset *asset;
     int reason;
 
+    if (execution->conditions != NULL && !is_dealing(operation) && is_concerned(execution, operation))
+        return UNDECIDED;
     if (operation->number == PLACE_OFFER)
         return place_offer(execution, operation, &terms->offer);
     if (operation->number == INSTRUCT)
@@ -497,7 +519,7 @@ static int apply(struct execution *execution, const struct operation *operation)
     if (operation->number != RELEASE) {
         if (memcmp(operation->account, operation->other, 32) == 0)
             return P2L_REASON_SAME_ACCOUNT;
-        reason = check_account(&execution->window.accounts[operation->other_at]);
+        reason = check_account(execution, &execution->window.accounts[operation->other_at]);
         if (reason != P2L_REASON_OK)
             return reason;
     }
@@ -548,14 +570,8 @@ enum guarding { UNGUARDED, RULED, GUARDED, UNREADABLE };
 
 static enum guarding account_guarding(const struct p2l_search *account)
 {
-    struct p2l_reader reader;
-    uint64_t flags;
-    if (account->value.data == NULL)
-        return UNGUARDED;
-    reader = p2l_reader_over(account->value);
-    if (!p2l_read_versioned(&reader, 3) || !p2l_read_uint(&reader, &flags))
-        return UNREADABLE;
-    return flags != 0 ? GUARDED : UNGUARDED;
+    const uint64_t flags = flags_of(account);
+    return flags == UINT64_MAX ? UNREADABLE : flags != 0 ? GUARDED : UNGUARDED;
 }
 
 static enum guarding asset_guarding(const struct p2l_asset *asset)
@@ -595,12 +611,13 @@ static int refuse(uint8_t code[4], int reason, unsigned operation, enum guarding
     return P2L_OK;
 }
 
-/* The flags that signers may have. Dealings check flags when they move units; other operations rely on rule 4 for that. */
+/* The flags that signers may have. Dealings check flags when they move units. Other operations check orders and
+ * debts, and rely on rule 4 for the rest. */
 static uint64_t flags_of_signers(const struct operation *operations, uint32_t count)
 {
     for (uint32_t i = 0; i < count; i++)
         if (!is_dealing(&operations[i]))
-            return 0;
+            return operations[i].number == CALL_PROGRAM ? 0 : P2L_ACCOUNT_BY_ASSET;
     return ACCOUNT_ORDERED | ACCOUNT_OMNIBUS | ACCOUNT_TRUST_LIMITED | ACCOUNT_INDEBTED;
 }
 
@@ -631,7 +648,7 @@ static int execute_one(struct execution *execution, size_t start, size_t index, 
     const struct p2l_call *call = &window->terms[step->operations_at].call; /* if row->call */
     struct p2l_exchange *exchange = &execution->exchange;
     struct p2l_books_row *payer = NULL;
-    const uint64_t allowed = flags_of_signers(operations, row->operation_count);
+    const uint64_t allowed = execution->conditions != NULL ? flags_of_signers(operations, row->operation_count) : 0;
     uint64_t due = 0;
     size_t moved;
     int reason;

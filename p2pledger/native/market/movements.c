@@ -3,6 +3,7 @@
 #include "market/trades.h"
 
 #include "allocator.h"
+#include "market/concerns.h"
 
 static int tell(struct p2l_dealings *dealings, const uint8_t *asset, const uint8_t *giver, struct p2l_spot source,
                 const uint8_t *taker, struct p2l_spot target, uint64_t amount, uint8_t operation)
@@ -46,15 +47,18 @@ static struct p2l_books_row *open_holding(struct p2l_dealings *dealings, const u
     return row;
 }
 
-static int has_no_flags_but(const struct p2l_state *state, const uint8_t *account, uint64_t allowed)
+/* Whether the guards of two accounts have no part in a movement, beyond the customers' shares. */
+static int is_unguarded(const struct p2l_state *state, const uint8_t *asset, const uint8_t *giver, struct p2l_spot source,
+                        const uint8_t *taker, uint8_t operation)
 {
-    struct p2l_span row;
-    struct p2l_reader reader;
-    uint64_t flags;
-    if (!p2l_state_get(state, ACCOUNTS, account, &row))
+    const uint64_t of_taker = p2l_account_flags(state, taker), flags = p2l_account_flags(state, giver) | of_taker;
+    /* A trade has used its trust limits when it was matched. An offer meets them here. */
+    if ((flags & ~(uint64_t)(ACCOUNT_OMNIBUS | ACCOUNT_TRUST_LIMITED | P2L_ACCOUNT_BY_ASSET)) ||
+        (operation == TAKE_OFFER && (of_taker & ACCOUNT_TRUST_LIMITED)))
         return 0;
-    reader = p2l_reader_over(row);
-    return p2l_read_versioned(&reader, 3) && p2l_read_uint(&reader, &flags) && (flags & ~allowed) == 0;
+    return !p2l_is_concerned(state, flags, asset, giver, taker) &&
+           !(source.bucket == BUCKET_SETTLING && (flags & ACCOUNT_ORDERED) &&
+             p2l_may_hold_proceeds(state, taker, source.reference));
 }
 
 /* Whether the free units that remain in an account cover its customers' shares (conditions/omnibus.py). */
@@ -101,12 +105,9 @@ int p2l_move(struct p2l_dealings *dealings, const uint8_t *asset, const uint8_t 
     const struct p2l_state *state = dealings->journal.state;
     struct p2l_asset *known = p2l_asset_find(dealings->assets, state, asset);
     const int from = source.bucket != BUCKET_FREE; /* which of the two amounts */
-    const uint64_t allowed = ACCOUNT_OMNIBUS | ACCOUNT_TRUST_LIMITED;
     struct p2l_books_row *holding;
-    /* A trade has used its trust limits when it was matched. An offer meets them here. */
     if (!known->is_readable || (known->flags & ~(uint64_t)P2L_ASSET_JUDGED) != 0 ||
-        !has_no_flags_but(state, giver, allowed) ||
-        !has_no_flags_but(state, taker, operation == TAKE_OFFER ? ACCOUNT_OMNIBUS : allowed) ||
+        !is_unguarded(state, asset, giver, source, taker, operation) ||
         !p2l_asset_passes(known, dealings->conditions, dealings->books, state, giver, taker, amount))
         return 0;
     holding = open_holding(dealings, asset, giver);

@@ -3,6 +3,7 @@
  * Each step is either done completely, with the same rows and cost as in market/features/netting/, or left completely to
  * those rules. They also run the step that ends a phase. No units move here. */
 
+#include "market/concerns.h"
 #include "market/credit.h"
 #include "market/trades.h"
 #include "market/matching.h"
@@ -166,14 +167,6 @@ static int plain_legs(const struct cycle *cycle, const uint8_t *id, struct p2l_l
     return count;
 }
 
-static int has_flag(const struct cycle *cycle, const uint8_t *account, uint64_t flag)
-{
-    struct p2l_reader reader;
-    uint64_t flags;
-    return !open_row(cycle, ACCOUNTS, account, &reader) || !p2l_read_versioned(&reader, 3) ||
-           !p2l_read_uint(&reader, &flags) || flags & flag;
-}
-
 /* Counts the legs toward the holder limits of their receivers, or withdraws them. */
 static int promise(const struct cycle *cycle, const struct p2l_leg *legs, int count, int on)
 {
@@ -185,7 +178,7 @@ static int promise(const struct cycle *cycle, const struct p2l_leg *legs, int co
         if (!(asset->flags & ASSET_HOLDERS))
             continue;
         rules = p2l_asset_rules(asset, cycle->present);
-        if (rules == NULL || has_flag(cycle, leg->taker, ACCOUNT_MERGING) ||
+        if (rules == NULL || (p2l_account_flags(state, leg->taker) & ACCOUNT_MERGING) ||
             !(on ? p2l_holders_promise(cycle->present, rules, dealings->books, state, leg->taker, leg->amount)
                  : p2l_holders_withdraw(dealings->books, state, leg->asset, leg->taker, leg->amount)))
             return 0;
@@ -237,13 +230,15 @@ int p2l_names_defaulter(const struct p2l_dealings *dealings, const struct p2l_in
 
 /* Gathering ----------------------------------------------------------------------------------------------------- */
 
-/* Whether an account is neither under an order nor in default. */
-static int is_in_good_standing(const struct cycle *cycle, const uint8_t *account)
+/* Whether an account is not in default, and under no order that concerns this asset. */
+static int is_in_good_standing(const struct cycle *cycle, const uint8_t *account, const uint8_t *asset)
 {
+    const struct p2l_state *state = cycle->dealings->journal.state;
+    const uint64_t flags = p2l_account_flags(state, account);
     struct p2l_reader reader;
     uint64_t cap;
     uint8_t key[KEY];
-    if (has_flag(cycle, account, ORDERED_ACCOUNT))
+    if (flags == UINT64_MAX || p2l_is_concerned(state, flags & ACCOUNT_ORDERED, asset, account, account))
         return 0;
     memcpy(begin_key(cycle, NETTING_MEMBER, 16, key), account, 32);
     return !open_row(cycle, NETTING, key, &reader) || (p2l_read_versioned(&reader, 3) && p2l_read_uint(&reader, &cap) &&
@@ -264,7 +259,8 @@ static int enter(struct cycle *cycle, struct p2l_instruction *row)
         return 0;
     entry[2] = (uint8_t)(0x90 | count);
     for (int i = 0; i < count; i++) {
-        if (!is_in_good_standing(cycle, legs[i].giver) || !add_to_net(cycle, &legs[i], 0) || !add_to_net(cycle, &legs[i], 1))
+        if (!is_in_good_standing(cycle, legs[i].giver, legs[i].asset) || !add_to_net(cycle, &legs[i], 0) ||
+            !add_to_net(cycle, &legs[i], 1))
             return 0;
         entry[size++] = 0x94;
         memcpy(entry + size, legs[i].fields.data, legs[i].fields.size);

@@ -2,6 +2,7 @@
  * (market/holdings/bulk_tasks.py). Each function stops before the first holder that needs the rule, and has
  * written nothing for that holder. */
 
+#include "market/concerns.h"
 #include "generated/numbers.h"
 #include "internal.h"
 #include "messagepack.h"
@@ -86,15 +87,10 @@ static int next_row(const struct p2l_state *state, unsigned table, const uint8_t
     return p2l_cursor_next(&cursor, key, row);
 }
 
-static int has_no_flags(const struct p2l_state *state, const uint8_t *account)
+static int is_unguarded(const struct p2l_state *state, const uint8_t *asset, const uint8_t *payer, const uint8_t *account)
 {
-    struct p2l_span row;
-    struct p2l_reader reader;
-    uint64_t flags;
-    if (!p2l_state_get(state, ACCOUNTS, account, &row))
-        return 0;
-    reader = p2l_reader_over(row);
-    return p2l_read_versioned(&reader, 3) && p2l_read_uint(&reader, &flags) && flags == 0;
+    const uint64_t flags = p2l_account_flags(state, payer) | p2l_account_flags(state, account);
+    return !(flags & ~(uint64_t)P2L_ACCOUNT_BY_ASSET) && !p2l_is_concerned(state, flags, asset, payer, account);
 }
 
 /* Whether customers have shares in an account's holding: any, or those after one customer. */
@@ -199,7 +195,7 @@ int p2l_pay_holders(struct p2l_state *state, const uint8_t action[32], const uin
             !apply_ratio(ratio, entitlement[0], &amount) || amount > funds - *paid)
             break;
         if (amount > 0) {
-            if (memcmp(account, payer, 32) == 0 || !has_no_flags(state, account) ||
+            if (memcmp(account, payer, 32) == 0 || !is_unguarded(state, money, payer, account) ||
                 !credited(state, money, account, amount, key, holding))
                 break;
             if (put_pair(state, HOLDINGS, key, holding[0], holding[1]) != P2L_OK)
@@ -245,10 +241,11 @@ static int may_receive(const struct p2l_state *state, const struct p2l_conversio
         if (amounts[i] > UINT64_MAX - total || memcmp(account, terms->payer, 32) == 0)
             return 0;
         total += amounts[i];
-        if (!credited(state, terms->outturns[i].asset, account, total, key, holding))
+        if (!is_unguarded(state, terms->outturns[i].asset, terms->payer, account) ||
+            !credited(state, terms->outturns[i].asset, account, total, key, holding))
             return 0;
     }
-    return has_no_flags(state, account);
+    return p2l_account_flags(state, account) == 0;
 }
 
 static int convert(struct p2l_state *state, const struct p2l_conversion *terms, const uint8_t key[HOLDING_KEY],

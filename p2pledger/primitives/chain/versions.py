@@ -104,6 +104,8 @@ class Gate(Enum):
     STAKES_KEEP_THEIR_AMOUNT = 5, "Under pos, a recently withdrawn stake's identifier takes no other amount."
     LAST_STAKE_STAYS = 5, "Under pos, a withdrawal must leave enough stake, and it lowers the difficulty."
 
+    FLAGS_BY_ASSET = 6, "A regulatory order or a debt adds to the cost of a block only in the assets that it concerns."
+
     def __init__(self, since: int, description: str) -> None:
         self.since = since
         self.description = description

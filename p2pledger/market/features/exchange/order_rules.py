@@ -17,6 +17,7 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused, require_account, require_amount, require_asset
 from p2pledger.engine.ledger.tables import AccountFlag
 from p2pledger.market.conditions import permissions
+from p2pledger.market.conditions.concerns import is_concerned
 from p2pledger.market.conditions.holders import until_counted
 from p2pledger.market.conditions.retired import day_key
 from p2pledger.market.features.exchange.checks import (
@@ -40,6 +41,7 @@ from p2pledger.market.features.exchange.venue_rules import is_venue_of
 from p2pledger.market.features.settlement.agreement import has_authorised
 from p2pledger.market.features.settlement.credit.commitments import Position
 from p2pledger.market.holdings.due import DueKind, schedule
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.trading import (
     BookPhase,
@@ -60,10 +62,11 @@ INCLUDED_MATCHES: Final = 2
 MAX_MATCHES: Final = 256
 """Of one order in its own transaction, and so of a fill-or-kill order."""
 ORDERED_MATCH_COST: Final = 8
-"""For an account under a regulatory order, each check may read ``held.MAX_SPOTS`` rows. ``MAX_MATCHES`` still fit a
-block. The core leaves such accounts to Python."""
+"""For a reserve under a regulatory order, each check may read ``held.MAX_SPOTS`` rows. Before rules version 6, any
+order over the account counts."""
 MAX_LOCK_MS: Final = DAY_MS
 """A locked call binds only orders that are younger than this, so that no venue can hold a reserve for ever."""
+_ORDERED: Final = int(AccountFlag.ORDERED)
 _IMMEDIATE: Final = (TimeInForce.IOC, TimeInForce.FOK)
 
 
@@ -200,7 +203,8 @@ def _match(book: OrderBook, identifier: bytes, order: TradingOrder) -> None:
         price = resting.order.price
         if rest is None or (price > order.price if order.side is Side.BUY else price < order.price):
             break
-        if count == MAX_MATCHES or (count >= INCLUDED_MATCHES and not budget.take(_match_cost(books, order, resting))):
+        cost = 0 if count < INCLUDED_MATCHES else _match_cost(book, order, resting.order)
+        if count == MAX_MATCHES or not budget.take(cost):
             if order.time_in_force is TimeInForce.FOK and count == MAX_MATCHES:
                 raise Refused(Reason.NOT_FILLED, f"fill-or-kill meets at most {MAX_MATCHES} orders")
             is_cut_short = True
@@ -217,9 +221,13 @@ def _match(book: OrderBook, identifier: bytes, order: TradingOrder) -> None:
         book.finish(Resting(identifier, rest), TradingOrderStatus.CANCELLED, Reason.NOT_FILLED)
 
 
-def _match_cost(books: Books, order: TradingOrder, resting: Resting) -> int:
-    flags = require_account(books, order.account).flags | require_account(books, resting.order.account).flags
-    return ORDERED_MATCH_COST if flags & AccountFlag.ORDERED else 1
+def _match_cost(book: OrderBook, *orders: TradingOrder) -> int:
+    books, is_by_asset = book.books, book.place.has(Gate.FLAGS_BY_ASSET)
+    for order in orders:
+        flags, reserved = require_account(books, order.account).flags & _ORDERED, book.row.reserve_for(order)[0]
+        if flags and (not is_by_asset or is_concerned(books, flags, reserved, order.account)):
+            return ORDERED_MATCH_COST
+    return 1
 
 
 def _require_filled(book: OrderBook, identifier: bytes, *, is_cut_short: bool) -> None:

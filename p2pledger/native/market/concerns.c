@@ -1,0 +1,81 @@
+/* Searches the rows of regulatory orders and debts; see concerns.h. Where rows cannot be read, the asset is concerned. */
+
+#include "market/concerns.h"
+
+#include "market/conditions.h"
+#include "messagepack.h"
+
+enum { OVER_KEY = 80, DEBT_KEY = 81 };
+
+uint64_t p2l_account_flags(const struct p2l_state *state, const uint8_t *account)
+{
+    struct p2l_span row;
+    struct p2l_reader reader;
+    uint64_t flags;
+    if (!p2l_state_get(state, ACCOUNTS, account, &row))
+        return UINT64_MAX;
+    reader = p2l_reader_over(row);
+    return p2l_read_versioned(&reader, 3) && p2l_read_uint(&reader, &flags) ? flags : UINT64_MAX;
+}
+
+static int has_rows_over(const struct p2l_state *state, const uint8_t *prefix, size_t size)
+{
+    struct p2l_cursor cursor;
+    struct p2l_span key, row;
+    p2l_cursor_open(&cursor, state, ORDERS_OVER, prefix, size, NULL);
+    return p2l_cursor_next(&cursor, &key, &row);
+}
+
+/* Whether an order over an account or a party names this asset, or all assets. */
+static int is_ordered_subject(const struct p2l_state *state, const uint8_t *subject, const uint8_t *asset)
+{
+    uint8_t prefix[32 + 16] = {0};
+    memcpy(prefix, subject, 32);
+    if (has_rows_over(state, prefix, sizeof prefix))
+        return 1;
+    memcpy(prefix + 32, asset, 16);
+    return has_rows_over(state, prefix, sizeof prefix);
+}
+
+static int is_ordered(const struct p2l_state *state, const uint8_t *asset, const uint8_t *account)
+{
+    const uint8_t *party;
+    if (p2l_state_width(state, ORDERS_OVER) != OVER_KEY || p2l_state_width(state, OWNERS) != 32 ||
+        !p2l_holder_of(state, account, &party))
+        return 1;
+    return is_ordered_subject(state, account, asset) || (party != account && is_ordered_subject(state, party, asset));
+}
+
+/* A debt that is not due yet has no sum, but a queue, which a receipt wakes. */
+static int is_indebted(const struct p2l_state *state, const uint8_t *asset, const uint8_t *account)
+{
+    uint8_t named[DEBT_KEY] = {DEBTS_PAYABLE}, queue[DEBT_KEY] = {DEBTS_COLLECTION};
+    struct p2l_span row;
+    memcpy(named + 1, account, 32);
+    memcpy(named + 33, asset, 16);
+    if (p2l_state_width(state, OBLIGATIONS) != DEBT_KEY || p2l_state_get(state, OBLIGATIONS, named, &row))
+        return 1;
+    named[0] = DEBTS_DOMAIN;
+    p2l_sha256_tagged("p2pl.ob1", named, 1 + 32 + 16, queue + 1);
+    return p2l_state_get(state, OBLIGATIONS, queue, &row);
+}
+
+int p2l_search_concerns(const struct p2l_state *state, uint64_t flags, const uint8_t *asset, const uint8_t *account)
+{
+    return ((flags & ACCOUNT_ORDERED) && is_ordered(state, asset, account)) ||
+           ((flags & ACCOUNT_INDEBTED) && is_indebted(state, asset, account));
+}
+
+int p2l_may_hold_proceeds(const struct p2l_state *state, const uint8_t *account, const uint8_t instruction[32])
+{
+    struct p2l_cursor cursor;
+    struct p2l_span key, row;
+    if (p2l_state_width(state, ORDERS_OVER) != OVER_KEY)
+        return 1;
+    p2l_cursor_open(&cursor, state, ORDERS_OVER, account, 32, NULL);
+    while (p2l_cursor_next(&cursor, &key, &row)) /* An attachment contains the reference of its spot. */
+        for (size_t at = 0; at + 32 <= row.size; at++)
+            if (memcmp(row.data + at, instruction, 32) == 0)
+                return 1;
+    return 0;
+}
