@@ -21,12 +21,22 @@ _SLOTS: Final = 5
 """So many slots are remembered; the best one counts."""
 _LEAST_BYTES: Final = 1_048_576
 """Bytes of transactions that are always kept, also while nothing gets final."""
+_OVERLOAD_MS: Final = 10_000
+"""Time after a refusal during which the node counts as overloaded."""
+_MIN_OVERLOAD_BYTES: Final = 65_536
 
 
 class Backlog:
-    """Whether the transactions of a node's clients wait for too long, so that it should take no more of them."""
+    """Whether the transactions of a node's clients wait for too long, so that it should take no more of them.
+
+    A node takes any burst until it has to refuse something. From then on it is *overloaded*, and keeps only its recent
+    throughput. Otherwise the clients' retries would refill the whole queue each time it drained.
+    """
 
     def __init__(self) -> None:
+        self.overload_wait_ms: int | None = _WAIT_MS
+        """Under overload, the time within which the queue should be final. None: no shorter queue."""
+        self._overloaded_until_ms = 0
         self._slots: deque[tuple[int, int]] = deque(maxlen=_SLOTS)
         """(which slot, bytes that got final in it)"""
 
@@ -39,15 +49,24 @@ class Backlog:
 
     def is_small(self, waiting_bytes: int) -> bool:
         """Whether a backlog of this size is kept however old it is."""
-        return waiting_bytes <= _LEAST_BYTES
+        return waiting_bytes <= (min(_LEAST_BYTES, _MIN_OVERLOAD_BYTES) if self._overloaded_until_ms else _LEAST_BYTES)
 
     def is_too_long(self, waiting_bytes: int, oldest_ms: int, now_ms: int) -> bool:
         """``waiting_bytes``: the size of those that wait; ``oldest_ms``: when the first of them came."""
-        if self.is_small(waiting_bytes) or now_ms - oldest_ms <= _YOUNG_MS:
+        if now_ms >= self._overloaded_until_ms:
+            self._overloaded_until_ms = 0
+        if self.is_small(waiting_bytes):
             return False
         first = now_ms // _SLOT_MS - _SLOTS
         best_bytes = max((size_bytes for slot, size_bytes in self._slots if slot >= first), default=0)
-        return waiting_bytes > best_bytes * _WAIT_MS // _SLOT_MS
+        is_old = now_ms - oldest_ms > _YOUNG_MS
+        is_too_long = is_old and waiting_bytes > max(_LEAST_BYTES, best_bytes * _WAIT_MS // _SLOT_MS)
+        if self.overload_wait_ms is not None:
+            if self._overloaded_until_ms:
+                is_too_long |= waiting_bytes > best_bytes * max(_WAIT_MS, self.overload_wait_ms) // _SLOT_MS
+            if is_too_long:
+                self._overloaded_until_ms = now_ms + _OVERLOAD_MS
+        return is_too_long
 
 
 class BlockRoom:

@@ -67,8 +67,8 @@ _CHECKED_BYTES: Final = 1_048_576
 """Bytes of batches after which a check takes no more: its answer would come late."""
 _ANSWER_MS: Final = 20
 """Longest time for which a client's answer waits so that others are checked together with what it handed in."""
-_RETRY_MS: Final = 1_000
-"""When a client may try again if the node is behind."""
+_RETRY_MS: Final = 500
+"""When a client may try again if the node is behind: before its queue has drained."""
 _NOBODY: Final = -1
 """The client of what the node itself hands in."""
 
@@ -140,6 +140,7 @@ class Intake:
         """Adopt the final state's parameters. Those that validate batches are the same in every state."""
         self._parameters = self.pool.parameters = parameters
         self._limits = limits
+        self._backlog.overload_wait_ms = parameters.view_timeout_ms if self._home.genesis.engine == "simplex" else None
 
     # --- clocks ---------------------------------------------------------------------------------------------------
 

@@ -37,3 +37,25 @@ def test_blocks_shrink_to_what_is_executed_in_time_and_grow_again_when_they_are_
     assert room.size_bytes == 4 * MIB, "never more than a block may hold"
     room.executed(MIB // 8, took_ms=60_000)
     assert room.size_bytes == MIB // 4, "a whole batch always fits"
+
+
+def overloaded(wait_ms=1_000):
+    backlog = Backlog()
+    backlog.overload_wait_ms = wait_ms
+    backlog.final(400_000, 0)  # 200,000 bytes a second
+    assert backlog.is_too_long(MIB + 1, oldest_ms=0, now_ms=2_000)
+    return backlog
+
+
+def test_an_overloaded_node_keeps_one_second_of_throughput_even_of_a_fresh_burst():
+    backlog = overloaded()
+    assert not backlog.is_too_long(200_000, oldest_ms=3_000, now_ms=3_000)
+    assert backlog.is_too_long(200_001, oldest_ms=3_000, now_ms=3_000)
+    assert not backlog.is_too_long(65_536, oldest_ms=0, now_ms=12_999), "a little is kept when nothing gets final"
+    assert not backlog.is_too_long(15 * MIB, oldest_ms=13_000, now_ms=13_000), "ten seconds without a refusal"
+
+
+def test_slow_blocks_keep_a_longer_queue_under_overload():
+    assert not overloaded(3_000).is_too_long(600_000, oldest_ms=0, now_ms=3_000)
+    assert overloaded(3_000).is_too_long(600_001, oldest_ms=0, now_ms=3_000)
+    assert not overloaded(None).is_too_long(MIB, oldest_ms=0, now_ms=3_000)

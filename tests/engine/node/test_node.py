@@ -123,7 +123,7 @@ def test_a_node_that_is_behind_is_busy_before_it_checks_anything(monkeypatch: py
     room.now_ms += 500
     room.asked.clear()
     room.submit(salt=3)
-    assert [(effect.codes, effect.retry_after_ms) for effect in room.of(Admitted)] == [((int(Reason.BUSY),), 1_000)]
+    assert [(effect.codes, effect.retry_after_ms) for effect in room.of(Admitted)] == [((int(Reason.BUSY),), 500)]
     assert room.of(Compute) == []
 
 
