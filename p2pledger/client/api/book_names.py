@@ -18,7 +18,7 @@ from p2pledger.client.api.prefixes import ambiguous, is_prefix, is_whole
 from p2pledger.client.api.retired import past_identifiers
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.market.trading import MAX_SYMBOL_BYTES, EnterTradingOrder, HaltBook, SetBookPhase
+from p2pledger.primitives.market.trading import MAX_SYMBOL_BYTES, EnterTradingOrder, HaltBook, SetBookPhase, book_id
 from p2pledger.primitives.names import asset_id, asset_text
 from p2pledger.primitives.notation.values import NamedBook, Names, field_value
 from p2pledger.primitives.responses.trading import BookLine, BookList, TradingOrderLine, TradingOrders
@@ -69,8 +69,10 @@ async def book_named(client: Questions, names: Names, name: str | bytes) -> Book
     symbol, at, venue = name.strip().partition("@")
     lines: list[BookLine] = []
     if symbol.isascii() and 0 < len(symbol) <= MAX_SYMBOL_BYTES:
-        ask = partial(client.books, venue=account_of(names, venue) if at else b"", symbol=symbol)
-        lines += (await all_pages(ask)).statement.lines
+        account = account_of(names, venue) if at else b""
+        if account and (line := await _listed_exactly(client, account, symbol)):
+            return line
+        lines += (await all_pages(partial(client.books, venue=account, symbol=symbol))).statement.lines
     lines = [line for line in lines if line.phase != "delisted"] or lines
     # A venue can choose a symbol that copies a printed prefix, so neither wins. Short symbols are often digits.
     if is_prefix(symbol) and not at and (not lines or len(symbol) >= 8):
@@ -83,6 +85,15 @@ async def book_named(client: Questions, names: Names, name: str | bytes) -> Book
     if not lines:
         raise InvalidInput(f"there is no book {name!r}", hint="'p2pledger book list' shows them", code="unknown_book")
     return lines[0]
+
+
+async def _listed_exactly(client: Questions, venue: bytes, symbol: str) -> BookLine | None:
+    """Read a book by its identifier. Unlike a search by symbol, this shares a request with concurrent calls."""
+    try:
+        line = (await client.view(BookLine, "book_terms", book_id(venue, symbol))).statement
+    except RequestFailed:
+        return None
+    return line if line.symbol == symbol and line.phase != "delisted" else None
 
 
 async def _book_line(client: Questions, identifier: bytes) -> BookLine:

@@ -11,6 +11,7 @@ With an idempotency key, ``once="T-17"``, a program can repeat a call safely and
 that also holds after a crash.
 
 Concurrent calls share submissions (``engine/rpc/batching.py``), and each follows its own transaction from there.
+When the node is busy, or blocks are full, they wait in line behind a window (``engine/rpc/send_window.py``).
 """
 
 from __future__ import annotations
@@ -18,6 +19,7 @@ from __future__ import annotations
 import os
 from collections.abc import Iterable, Mapping, Sequence
 from functools import partial
+from itertools import islice
 from pathlib import Path
 from types import MappingProxyType
 from typing import Final
@@ -33,6 +35,7 @@ from p2pledger.engine.rpc.arguments import checked, readable, signers
 from p2pledger.engine.rpc.batching import Batcher
 from p2pledger.engine.rpc.connection import ConnectionLost, TimedOut
 from p2pledger.engine.rpc.failover import PATIENCE_S
+from p2pledger.engine.rpc.send_window import MIN_WINDOW, SendWindow
 from p2pledger.engine.rpc.staleness import allow_stale, preparing
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.parameters import Parameters
@@ -60,6 +63,7 @@ _LATER: Final = (Reason.BUSY, Reason.NOT_READY)
 _PARAMETERS: Final = 0
 _BEFORE_FEE: Final = list(Parameters.__dataclass_fields__).index("least_fee").to_bytes(2, "big")
 """The table of the parameters, and the key before that of the fee. Unlike a view, nodes of all versions have rows."""
+FEE_QUERY: Final = "rows", (_PARAMETERS, _BEFORE_FEE, 1)
 
 
 class NotFinalInTime(TimedOut, InvalidInput):
@@ -111,6 +115,10 @@ class Deliveries(Submissions):
         self._sent_once: set[bytes] = set()
         """The ids of transactions that were just signed, and that no node has accepted before the present attempt."""
         self._submissions = Batcher(self, self._submit_together, max_items=64, max_in_flight=8)
+        self._admissions = SendWindow()
+        """Transactions count until the node has accepted or refused them."""
+        self._deferrals = SendWindow(MIN_WINDOW)
+        """Transactions that met a full block count until their next outcome. They hold up no others."""
         self.submitted_at_once = 64
         """The most transactions that ``submit_and_wait`` puts into one message, whose order a node keeps."""
 
@@ -148,7 +156,7 @@ class Deliveries(Submissions):
 
     async def least_fee(self) -> int:
         """Return the current fee for one operation, in native money."""
-        for _, row in (await self._shared_reply(RowsAnswer, "rows", _PARAMETERS, _BEFORE_FEE, 1)).lines:
+        for _, row in (await self._shared_reply(RowsAnswer, FEE_QUERY[0], *FEE_QUERY[1])).lines:
             values = decode(row, limit_bytes=len(row), what="parameter")
             return Fields(values, what="parameter", count=2, version=1).integer("least_fee")
         raise self._broken("the node did not report the fee")
@@ -329,13 +337,18 @@ class Deliveries(Submissions):
         times_restored, found = self.times_restored, {} if found is None else found
         transactions = {kept.id: kept.signed for kept in given if kept.outcome is None}
         found.update({kept.id: kept.outcome for kept in given if kept.outcome is not None})
-        is_first, is_shared = True, len(transactions) == 1 and not given[0].is_urgent
+        is_first, is_deferred, is_urgent = True, False, all(kept.is_urgent for kept in given)
         try:
             while left := {key: data for key, data in transactions.items() if key not in found}:
+                if is_deferred:
+                    await self._deferrals.wait()
                 self._require_unrestored(times_restored)
                 try:
                     with allow_stale():  # An outcome is final, however old the state that shows it.
-                        await self._hand_in(left, found, is_first=is_first, is_shared=is_shared)
+                        if is_deferred:
+                            await self._hand_in_deferred(left, found)
+                        elif await self._hand_in(left, found, is_first=is_first, is_urgent=is_urgent):
+                            is_deferred = not is_urgent
                 except ConnectionLost:
                     await self.reconnect()
                 self._sent_once.difference_update(left)
@@ -348,14 +361,41 @@ class Deliveries(Submissions):
         if self.times_restored != times_restored:
             raise WentBack("a snapshot was restored while the transaction was pending")
 
+    async def _submit_in_turn(self, transactions: list[bytes]) -> Submission:
+        window, count = self._admissions, len(transactions)
+        await window.wait()
+        window.enter(count)
+        try:
+            submission = await self.submit(transactions)
+        except BaseException:
+            window.leave(count)
+            raise
+        busy, pause_ms = submission.codes.count(Reason.BUSY), max(submission.retry_after_ms, _RETRY_MS)
+        window.leave(count, accepted=count - busy, refused=busy, pause_ms=pause_ms)
+        return submission
+
     async def _submit_together(self, transactions: list[bytes]) -> list[Submission]:
-        submission = await self.submit(transactions)
-        return [Submission((code,), submission.retry_after_ms) for code in submission.codes]
+        submission = await self._submit_in_turn(transactions)
+        answers = {code: Submission((code,), submission.retry_after_ms) for code in set(submission.codes)}
+        return [answers[code] for code in submission.codes]
+
+    async def _hand_in_deferred(self, transactions: Mapping[bytes, bytes], found: dict[bytes, Outcome]) -> None:
+        """Hand in as many of the transactions that met a full block as the window has room for."""
+        window, deferred = self._deferrals, 0
+        part = dict(islice(transactions.items(), window.room(len(transactions))))
+        window.enter(len(part))
+        try:
+            deferred = await self._hand_in(part, found, is_first=False, is_urgent=False)
+        finally:
+            window.leave(len(part), accepted=len(part.keys() & found.keys()), refused=deferred)
 
     async def _hand_in(
-        self, transactions: Mapping[bytes, bytes], found: dict[bytes, Outcome], *, is_first: bool, is_shared: bool
-    ) -> None:
-        """Hand these in and wait until the node has told them all, or for some seconds. Fills ``found``."""
+        self, transactions: Mapping[bytes, bytes], found: dict[bytes, Outcome], *, is_first: bool, is_urgent: bool
+    ) -> int:
+        """Submit these and wait for their outcomes, or for some seconds. Return how many met a full block.
+
+        ``found`` gets the outcomes. A busy node takes urgent transactions, so they pass the window.
+        """
         waiting, told_later = list(transactions), set[bytes]()
         moves_before = self._moves
         if is_first:  # A refusal that the ledger does not record is not the outcome of another attempt.
@@ -366,7 +406,12 @@ class Deliveries(Submissions):
             moves = self._moves
             part, waiting = waiting[: self.submitted_at_once], waiting[self.submitted_at_once :]
             data = [transactions[identifier] for identifier in part]
-            submission = (await self._submissions.run(data, len(data[0])))[0] if is_shared else await self.submit(data)
+            if is_urgent:
+                submission = await self.submit(data)
+            elif len(transactions) == 1:
+                [submission] = await self._submissions.run(data, len(data[0]))
+            else:
+                submission = await self._submit_in_turn(data)
             again = []
             is_lagging = not is_first
             if Reason.TOO_FAR_AHEAD in submission.codes and is_first:
@@ -386,17 +431,18 @@ class Deliveries(Submissions):
                 raise self.lost()  # All of them are handed in again.
             if again:
                 waiting = again + waiting
-                await trio.sleep(max(submission.retry_after_ms, _RETRY_MS) / 1_000)
+                if is_urgent or Reason.BUSY not in submission.codes:  # Otherwise the window makes the pause.
+                    await trio.sleep(max(submission.retry_after_ms, _RETRY_MS) / 1_000)
+        if moves_before != self._moves:
+            return 0  # The node that has some of them was left.
         told: dict[bytes, Outcome] = {}
-        with trio.move_on_after(_TOLD_WITHIN_S):
-            if moves_before != self._moves:
-                return  # The node that has some of them was left.
-            await self._wait_or_move(partial(self._told, told_later, told), to_submit=True)
-            for identifier, outcome in told.items():
-                if outcome.code == Reason.BLOCK_FULL:  # It was not executed, and is submitted again.
-                    self._outcomes.pop(identifier, None)
-                else:
-                    found[identifier] = await judged(self, outcome, transactions[identifier])
+        await self._wait_or_move(partial(self._told, told_later, told), to_submit=True, within_s=_TOLD_WITHIN_S)
+        for identifier, outcome in told.items():
+            if outcome.code == Reason.BLOCK_FULL:  # It was not executed, and is submitted again.
+                self._outcomes.pop(identifier, None)
+            else:
+                found[identifier] = await judged(self, outcome, transactions[identifier])
+        return sum(outcome.code == Reason.BLOCK_FULL for outcome in told.values())
 
 
 def name_reused(once: str) -> InvalidInput:

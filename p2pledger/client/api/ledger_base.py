@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 import trio
 
 from p2pledger.client.api.client import Client, ConnectionLost, Outcome, TimedOut
-from p2pledger.client.api.deliveries import Intent
+from p2pledger.client.api.deliveries import FEE_QUERY, Intent
 from p2pledger.client.api.expiry import with_expiry
 from p2pledger.client.api.market import Market
 from p2pledger.client.api.names import all_decimals, imitated_accounts, named_nodes
@@ -24,6 +24,7 @@ from p2pledger.client.api.paging import all_pages
 from p2pledger.client.api.prefixes import is_prefix
 from p2pledger.client.api.references import TYPED, completed, record_named, with_accounts
 from p2pledger.client.api.resolver import Resolver
+from p2pledger.client.api.shared_reads import Asked, ReadAhead
 from p2pledger.client.api.signing import keys_for
 from p2pledger.client.api.wallets import Deal, OpenWallet, Wallet, trade_sides
 from p2pledger.engine.rpc.arguments import checked
@@ -197,8 +198,9 @@ class LedgerBase:
     async def _execute(
         self, operations: Sequence[tuple[str, Mapping[str, Written]]], once: str, timeout_s: float
     ) -> Outcome:
-        intent = await self._intent(operations, once, timeout_s)
-        await self.client.carry_out([intent], timeout_s)
+        with ReadAhead(self.client) as guesses:
+            intent = await self._intent(operations, once, timeout_s, guesses=guesses)
+            await self.client.carry_out([intent], timeout_s)
         assert intent.outcome is not None
         return intent.outcome
 
@@ -208,12 +210,15 @@ class LedgerBase:
         once: str,
         timeout_s: float,
         known_keys: dict[bytes, list[Keypair]] | None = None,
+        guesses: list[Asked] | None = None,
     ) -> Intent:
-        """Resolve the names of a call, and find its payer and its keys."""
+        """Resolve the names of a call, and find its payer and its keys. ``guesses`` gets the reads that it expects."""
         plain = self._plain(operations := list(operations or ()))
         request = _digest_as_written(operations) if once else b""
         if (known := self._requests.get(once)) and known[0] == request and self.client.has_signed(once):
             return Intent((), bytes(32), (), once, known[1])
+        if guesses is not None:
+            guesses += FEE_QUERY, *self._resolver.guess_keys(_account_texts(plain, first_only=True))
 
         async def prepare(names: Names) -> Intent:
             made = [await self._operation(name, fields, names) for name, fields in plain]
@@ -383,9 +388,13 @@ def _digest_as_written(operations: Sequence[tuple[str, Mapping[str, Written]]]) 
     return sha256(repr(written).encode(errors="replace")).digest()
 
 
-def _account_texts(plain: Sequence[tuple[str, Mapping[str, Any]]]) -> list[str]:
-    """Return the texts in the account fields of operations, except those inside lists and records."""
-    given = [fields.get(field) for name, fields in plain for field in _account_fields(name)]
+def _account_texts(plain: Sequence[tuple[str, Mapping[str, Any]]], *, first_only: bool = False) -> list[str]:
+    """Return the texts in the account fields of operations, except those inside lists and records.
+
+    An operation's first account is usually its signer.
+    """
+    last = 1 if first_only else None
+    given = [fields.get(field) for name, fields in plain for field in _account_fields(name)[:last]]
     return [text for text in given if isinstance(text, str) and text]
 
 

@@ -7,6 +7,8 @@
     the decimals of assets            once, and after errors  they never change
     the keys of an account            by every call           a refused transaction settles if its keys return
 
+A call reads its names, keys and fee in one request. For that it guesses its signers by what their names last meant.
+
 A name is found by its skeleton in the table of look-alikes, which nodes of all releases serve. Everything is forgotten
 when a session ends or a snapshot is restored.
 """
@@ -22,6 +24,7 @@ import trio
 from p2pledger.client.api.client import Client, RequestFailed
 from p2pledger.client.api.names import all_decimals
 from p2pledger.client.api.prefixes import is_prefix, is_whole
+from p2pledger.client.api.shared_reads import Asked
 from p2pledger.client.api.signing import held_keys
 from p2pledger.engine.rpc.staleness import accept, allow_stale
 from p2pledger.primitives.codec import Fields, decode
@@ -100,6 +103,8 @@ class Resolver:
         self._base: _SomeNames | None = None
         self._loading = trio.Lock()
         self._existing: set[bytes] = set()
+        self._last_meant: dict[str, bytes] = {}
+        """Only for guessing whose keys to read."""
         self._since = client.times_restored, client.times_lost
 
     def read_key_files(self) -> dict[str, bytes]:
@@ -113,6 +118,11 @@ class Resolver:
         """Forget everything if a session has ended or a snapshot was restored."""
         if self._since != (since := (self._client.times_restored, self._client.times_lost)):
             self._since, self._base, self.all_names, self._existing = since, None, None, set()
+
+    def guess_keys(self, texts: Iterable[str]) -> list[Asked]:
+        """Return the reads that ``keys`` will probably make for the accounts that these texts name."""
+        accounts = [self._founders.get(text) or self._last_meant.get(text) for text in texts]
+        return [("party", (account,)) for account in accounts if account]
 
     async def run(
         self, work: Callable[[Names], Awaitable[_T]], texts: Iterable[str] = (), *, to_sign: bool = False
@@ -180,6 +190,9 @@ class Resolver:
         spelled = [text for text in texts if digits.get(text) not in existing]
         found = await (self._registered_now if to_sign else self._registered)(spelled)
         accounts = {**found, **names.accounts}
+        if len(self._last_meant) > _MAX_CACHED:
+            self._last_meant = {}
+        self._last_meant |= digits | found
         if self.all_names and any(self.all_names.accounts.get(name) != accounts[name] for name in found):
             self.all_names = None
         return replace(names, accounts=accounts, imitated={*names.imitated, *existing}, asked={*names.asked, *texts})

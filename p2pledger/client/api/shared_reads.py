@@ -2,12 +2,16 @@
 
 Sharing never changes a result. A caller asks again alone if the node lacks that query, leaves its part unanswered, or
 is staler than the caller accepts.
+
+A call that can guess its later reads names them in a ``ReadAhead``. They travel with its first one, so the call makes
+one round trip for all of them. A wrong guess only wastes a read.
 """
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 from contextlib import suppress
+from contextvars import ContextVar
 from typing import Final, TypeAlias, TypeVar
 
 import trio
@@ -27,9 +31,48 @@ from p2pledger.primitives.responses.queries import MAX_SEVERAL, SMALL_VIEWS, Rep
 _ReplyT = TypeVar("_ReplyT", bound=Reply)
 Asked: TypeAlias = tuple[str, tuple[Value, ...]]
 """The kind and the arguments of a query."""
-_Answered: TypeAlias = tuple[str, tuple[Value, ...]]
-"""The code and the result of an answer."""
 _BUSY_PAUSE_S: Final = 0.02
+_AHEAD_S: Final = 1.0
+"""Time for which a call may use an answer that it has read ahead. It may wait for a passphrase meanwhile."""
+
+
+class _Answered:
+    """The code and the result of an answer, which is decoded once for all the calls that share it."""
+
+    __slots__ = ("_reply", "code", "result")
+
+    def __init__(self, code: str, result: tuple[Value, ...]) -> None:
+        self.code, self.result = code, result
+        self._reply: Reply | None = None
+
+    def reply(self, kind: type[_ReplyT], name: str) -> _ReplyT | RequestFailed:
+        if self.code:
+            return failure_of(name, self.code, self.result)
+        if not isinstance(reply := self._reply, kind):
+            reply = self._reply = reply_of(kind, name, self.result)
+        return reply
+
+
+class ReadAhead:
+    """In this block, the first shared read also sends ``guesses``. Their answers serve later reads, once each."""
+
+    __slots__ = ("_token", "answers", "client", "guesses", "until_s")
+
+    def __init__(self, client: SharedReads) -> None:
+        self.client = client
+        self.guesses: list[Asked] = []
+        self.answers: dict[bytes, _Answered] = {}
+        self.until_s = 0.0
+
+    def __enter__(self) -> list[Asked]:
+        self._token = _ahead.set(self)
+        return self.guesses
+
+    def __exit__(self, *_: object) -> None:
+        _ahead.reset(self._token)
+
+
+_ahead: ContextVar[ReadAhead | None] = ContextVar("ahead", default=None)
 
 
 class SharedReads(Questions):
@@ -41,21 +84,32 @@ class SharedReads(Questions):
         self._session_without_several: Session | None = None
 
     async def read_shared(self, kind: type[_ReplyT], queries: Sequence[Asked]) -> list[_ReplyT | RequestFailed]:
-        """Return the reply or the refusal of each query. All of them are sent after this call began."""
+        """Return the reply or the refusal of each query. All are sent after this call, or its ``ReadAhead``, began."""
         try:
-            items = [(encode(query), query) for query in queries]
+            keys = [encode(query) for query in queries]
         except (TypeError, ValueError) as error:
             raise InvalidInput("the request does not fit one message", why=str(error), code="bad_arguments") from None
-        shared = await self._reads.run(items, sum([len(key) for key, _ in items])) if items else ()
-        replies: list[_ReplyT | RequestFailed] = []
-        for (name, arguments), (answered, mark) in zip(queries, shared, strict=True):
-            if answered is None or (mark is not None and not is_allowed()):
-                answered = await self._read_alone(name, arguments)
-            elif mark is not None:
-                accept(mark)
-            code, result = answered
-            replies.append(failure_of(name, code, result) if code else reply_of(kind, name, result))
-        return replies
+        if (ahead := _ahead.get()) is None or ahead.client is not self:
+            ahead = ReadAhead(self)
+        answers = ahead.answers if trio.current_time() < ahead.until_s else {}
+        known = {key: answers.pop(key) for key in keys if key in answers}
+        if wanted := {key: query for key, query in zip(keys, queries, strict=True) if key not in known}:
+            items = [*({encode(guess): guess for guess in ahead.guesses} | wanted).items()]
+            if ahead.guesses:
+                ahead.guesses.clear()
+                ahead.until_s = trio.current_time() + _AHEAD_S
+            shared = await self._reads.run(items, sum([len(key) for key, _ in items]))
+            for (key, query), (answered, mark) in zip(items, shared, strict=True):
+                if key not in wanted:
+                    if answered is not None and mark is None:
+                        ahead.answers[key] = answered
+                    continue
+                if answered is None or (mark is not None and not is_allowed()):
+                    answered = await self._read_alone(*query)
+                elif mark is not None:
+                    accept(mark)
+                known[key] = answered
+        return [known[key].reply(kind, name) for key, (name, _) in zip(keys, queries, strict=True)]
 
     async def _shared_reply(self, kind: type[_ReplyT], name: str, *arguments: Value) -> _ReplyT:
         [reply] = await self.read_shared(kind, [(name, arguments)])
@@ -74,13 +128,13 @@ class SharedReads(Questions):
             if len(distinct) == 1:
                 found[items[0][0]] = await self._read_alone(*items[0][1])
             elif self._session_without_several is not self._session:
-                code, result = await self._read_alone("several", tuple(distinct.values()))
-                if code == "unknown_query":
+                whole = await self._read_alone("several", tuple(distinct.values()))
+                if whole.code == "unknown_query":
                     self._session_without_several = self._session
-                answers = () if code else reply_of(SeveralAnswer, "several", result).answers
+                answers = () if whole.code else reply_of(SeveralAnswer, "several", whole.result).answers
                 for key, data in zip(distinct, answers, strict=False):
                     fields = Fields(decode(data, limit_bytes=len(data), what="answer"), what="answer", count=2)
-                    found[key] = fields.text("code"), fields.array("result", most=len(data))
+                    found[key] = _Answered(fields.text("code"), fields.array("result", most=len(data)))
         return [(found.get(key), marks[-1] if marks else None) for key, _ in items]
 
     async def _read_alone(self, kind: str, arguments: tuple[Value, ...]) -> _Answered:
@@ -92,4 +146,4 @@ class SharedReads(Questions):
                     answer = await self._read(kind, arguments)
         else:
             answer = await self._read(kind, arguments)
-        return answer.code, answer.result
+        return _Answered(answer.code, answer.result)

@@ -151,8 +151,10 @@ class Failover(Connection):
             raise self.lost()
         return question.answer
 
-    async def _wait_or_move(self, wait: Callable[[], Awaitable[Any]], *, to_submit: bool = False) -> None:
-        """Wait for something, and meanwhile leave a node that hangs or is not current. The wait is not interrupted."""
+    async def _wait_or_move(
+        self, wait: Callable[[], Awaitable[Any]], *, to_submit: bool = False, within_s: float = inf
+    ) -> None:
+        """Wait for something, at most ``within_s``, and meanwhile leave a node that hangs or is not current."""
         with trio.move_on_after(SILENCE_S):
             await wait()
             return
@@ -162,9 +164,10 @@ class Failover(Connection):
                 await self.leave_if_unfit(to_submit=to_submit)
                 await trio.sleep(SILENCE_S)
 
-        async with background_tasks() as nursery:
-            nursery.start_soon(watch)
-            await wait()
+        with trio.move_on_after(max(0, within_s - SILENCE_S)):
+            async with background_tasks() as nursery:
+                nursery.start_soon(watch)
+                await wait()
 
     async def leave_if_unfit(self, *, to_submit: bool = False) -> None:
         """Move to another node unless this one is current and, with ``to_submit``, takes submissions."""

@@ -11,8 +11,9 @@ sent later because something else was slow.
     given_up   its client stopped waiting after ``patience_s``; if it turns out to be on the ledger, it is committed
 
 A gateway is one client with a home node. It sends what is due in groups, because a message costs the same whatever it
-carries. *Busy* is not an outcome: the trade is sent again after the time that the node named, and its clock runs on.
-Nor is ``block_full``, which leaves the trade unexecuted.
+carries. *Busy* is not an outcome, nor is ``block_full``, which leaves the trade unexecuted. The gateway then slows down
+as the library does (``engine/rpc/send_window.py``): trades wait in its backlog, oldest first, while their clocks run.
+One that has used up two thirds of its client's patience there is not sent any more, and will be given up.
 If the gateway's node goes away, it connects to the next one and sends everything again that it has not seen final:
 a transaction is executed once, whatever the number of copies, and every session that submitted it is told its outcome.
 
@@ -28,12 +29,14 @@ from dataclasses import dataclass
 from enum import IntEnum
 from heapq import heappop, heappush
 from itertools import repeat, takewhile
+from operator import attrgetter
 from struct import iter_unpack
 from time import perf_counter
 from typing import Final, NamedTuple, Protocol, overload
 
 import trio
 
+from p2pledger.engine.rpc.send_window import MIN_WINDOW, SendWindow
 from p2pledger.lab.load.orders import Order
 from p2pledger.lab.load.timer import SleepUntil
 from p2pledger.primitives.errors import P2PLedgerError
@@ -53,8 +56,9 @@ _SIGNING_SLICE_S: Final = 0.0002
 _SIGNING_PAUSE_S: Final = 0.005
 _RECONNECT_S: Final = 0.2
 """Pause before a gateway connects again."""
-_RETRY_STEP_S: Final = 0.01
-"""Time between two looks whether an order is to be sent again."""
+_MIN_PAUSE_MS: Final = 5
+_USEFUL_SHARE: Final = 2 / 3
+"""Of its client's patience, after which an order in a backlog would probably be final too late."""
 
 
 class State(IntEnum):
@@ -67,6 +71,7 @@ class State(IntEnum):
 
 # Plain integers and sets, for the loops over single orders: looking up an enum's member costs more than the rest.
 _COMMITTED, _REJECTED = int(State.COMMITTED), int(State.REJECTED)
+_window_of: Final = attrgetter("window")
 _BLOCK_FULL: Final = int(Reason.BLOCK_FULL)
 _LATER: Final = frozenset(map(int, (Reason.BUSY, Reason.NOT_READY)))
 _ON_ITS_WAY: Final = frozenset(map(int, (Reason.OK, Reason.ALREADY_PENDING, Reason.DUPLICATE)))
@@ -163,6 +168,8 @@ class Flight:
     due_s: float
     gateway: _Gateway | None = None
     is_given_up: bool = False
+    window: SendWindow | None = None
+    """The window in which it counts until its next outcome, after a full block."""
 
 
 class Ended(NamedTuple):
@@ -174,21 +181,37 @@ class Ended(NamedTuple):
     ended_s: float
 
 
+class _Backlog:
+    """The numbers of the orders that wait for room in a window."""
+
+    def __init__(self, window: SendWindow) -> None:
+        self.window = window
+        self.numbers: list[int] = []
+        """A heap."""
+        self.is_filled = trio.Event()
+        self.sheds = False
+        """The node has lacked capacity, so orders that would be too late make way for younger ones."""
+
+    def add(self, numbers: Iterable[int], *, sheds: bool = False) -> None:
+        self.sheds |= sheds
+        for number in numbers:
+            heappush(self.numbers, number)
+        self.is_filled.set()
+
+
 class _Gateway:
-    """One client: its home node, and what it has to send again."""
+    """One client: its home node, and the orders that it holds back."""
 
     def __init__(self, index: int, home: int) -> None:
         self.index = index
         self.node = home
-        self.retries: list[tuple[float, list[int]]] = []
         self.send: Callable[[Sequence[int]], None] | None = None
         """None while there is no session. The next session begins with all its orders that have not ended."""
-        self.is_refused = trio.Event()
-        """There is something to send again."""
+        self.begin_session()
 
-    def retry(self, numbers: list[int], after_ms: int) -> None:
-        heappush(self.retries, (trio.current_time() + max(after_ms, 5) / 1000, numbers))
-        self.is_refused.set()
+    def begin_session(self) -> None:
+        self.unadmitted = _Backlog(SendWindow())
+        self.deferred = _Backlog(SendWindow(MIN_WINDOW))
 
 
 class Generator:
@@ -373,17 +396,22 @@ class Generator:
         for flight, code in zip(flights, codes, strict=True):
             if code == _BLOCK_FULL and flight.gateway is not None:
                 self._by_id[flight.order.id] = flight
+                if flight.window is not None:
+                    flight.window.leave(1, refused=1)
+                    flight.window = None
                 again.setdefault(flight.gateway, []).append(flight.number)
             else:
                 others.append(flight)
                 their_codes.append(code)
         for gateway, numbers in again.items():
-            gateway.retry(numbers, 0)
+            gateway.deferred.add(numbers, sheds=True)
         return others, their_codes
 
     def _end(self, ended: Ended) -> None:
         flights = self.flights
         self._count_ended([flights.pop(flight.number).is_given_up for flight in ended.flights].count(False))
+        for window in filter(None, map(_window_of, ended.flights)):
+            window.leave(1, accepted=1)
         self.on_ended(ended)
 
     # --- gateways ---------------------------------------------------------------------------------------------------
@@ -405,33 +433,69 @@ class Generator:
 
     async def _converse(self, gateway: _Gateway, session: Session) -> None:
         """Send and listen until the session is lost."""
+        gateway.begin_session()
+        backlog = gateway.unadmitted
+
+        def submit(numbers: Sequence[int]) -> None:
+            backlog.window.enter(len(numbers))
+            nursery.start_soon(self._submit, gateway, session, numbers)  # The next group does not wait for the answer.
+
+        def send(numbers: Sequence[int]) -> None:
+            if backlog.numbers or len(numbers) > backlog.window.room(_MOST_AT_ONCE):
+                backlog.add(numbers)
+            elif numbers:
+                submit(numbers)
+
+        def send_deferred(numbers: Sequence[int]) -> None:
+            window = gateway.deferred.window
+            for flight in map(self.flights.__getitem__, numbers):
+                if flight.window is not window:
+                    flight.window = window
+                    window.enter(1)
+            send(numbers)
+
         async with trio.open_nursery() as nursery:
-            # Not awaited: the next group does not wait for the answer to this one.
-            gateway.send = lambda numbers: nursery.start_soon(self._submit, gateway, session, nursery, numbers)
+            gateway.send = send
             try:
                 # What was sent to another node may or may not have reached the others: it is sent again.
-                gateway.retries.clear()
-                gateway.send([number for number, flight in self.flights.items() if flight.gateway is gateway])
-                nursery.start_soon(self._retry, gateway)
+                send([number for number, flight in self.flights.items() if flight.gateway is gateway])
+                nursery.start_soon(self._drain, backlog, submit)
+                nursery.start_soon(self._drain, gateway.deferred, send_deferred)
                 await self._listen(session)
             finally:
                 gateway.send = None
 
-    async def _submit(self, gateway: _Gateway, session: Session, nursery: trio.Nursery, given: Sequence[int]) -> None:
-        """Submit the orders that have not ended, in their order."""
-        flights = self.flights
-        numbers = [number for number in given if number in flights]
-        if len(numbers) > _MOST_AT_ONCE:
-            for at in range(0, len(numbers), _MOST_AT_ONCE):
-                nursery.start_soon(self._submit, gateway, session, nursery, numbers[at : at + _MOST_AT_ONCE])
-                await trio.lowlevel.checkpoint()
-        elif numbers:
-            codes, retry_after_ms = await session.submit([flights[number].order.data for number in numbers])
-            if any(codes):
-                self._refused(gateway, numbers, codes, retry_after_ms)
+    async def _drain(self, backlog: _Backlog, send: Callable[[Sequence[int]], None]) -> None:
+        while True:
+            await backlog.is_filled.wait()
+            await backlog.window.wait()
+            room, numbers = backlog.window.room(_MOST_AT_ONCE), list[int]()
+            oldest_s = trio.current_time() - self.started_s - _USEFUL_SHARE * self._patience_s
+            while backlog.numbers and len(numbers) < room:
+                if (flight := self.flights.get(heappop(backlog.numbers))) is None:
+                    continue
+                if flight.due_s >= oldest_s or not backlog.sheds:
+                    numbers.append(flight.number)
+                elif flight.window is not None:
+                    flight.window.leave(1)
+                    flight.window = None
+            if numbers:
+                send(numbers)
+            if not backlog.numbers:
+                backlog.is_filled = trio.Event()
 
-    def _refused(self, gateway: _Gateway, numbers: Sequence[int], codes: Sequence[int], retry_after_ms: int) -> None:
-        """A node did not take all of a submission. Each refused order is sent again later, or ends as rejected."""
+    async def _submit(self, gateway: _Gateway, session: Session, given: Sequence[int]) -> None:
+        """Submit the orders that have not ended, in their order."""
+        flights, again, retry_after_ms = self.flights, list[int](), 0
+        if numbers := [number for number in given if number in flights]:
+            codes, retry_after_ms = await session.submit([flights[number].order.data for number in numbers])
+            if any(codes) and (again := self._refused(numbers, codes)):
+                gateway.unadmitted.add(again, sheds=Reason.BUSY in codes)
+        accepted, pause_ms = len(numbers) - len(again), max(retry_after_ms, _MIN_PAUSE_MS)
+        gateway.unadmitted.window.leave(len(given), accepted=accepted, refused=len(again), pause_ms=pause_ms)
+
+    def _refused(self, numbers: Sequence[int], codes: Sequence[int]) -> list[int]:
+        """A node did not take all of a submission. Return the orders to send again, and end the rejected ones."""
         again = []
         refused: dict[int, int] = {}  # An order that was deferred twice can stand twice in one submission.
         for number, code in zip(numbers, codes, strict=True):
@@ -443,20 +507,7 @@ class Generator:
         if refused:
             flights = [self.flights[number] for number in refused]
             self._end(Ended(flights, list(refused.values()), None, trio.current_time() - self.started_s))
-        if again:
-            gateway.retry(again, retry_after_ms)
-
-    async def _retry(self, gateway: _Gateway) -> None:
-        while True:
-            await gateway.is_refused.wait()
-            while gateway.retries:
-                await trio.sleep(_RETRY_STEP_S)
-                due: list[int] = []
-                while gateway.retries and gateway.retries[0][0] <= trio.current_time():
-                    due += heappop(gateway.retries)[1]
-                if due and gateway.send is not None:
-                    gateway.send(due)
-            gateway.is_refused = trio.Event()
+        return again
 
     async def _listen(self, session: Session) -> None:
         while True:

@@ -22,28 +22,26 @@ def trade(ledger, seller="broker-1", buyer="broker-2", **more):
     return ledger.trade(seller, buyer, BOND, 1, price=f"1.00 {CASH}", **more)
 
 
-async def test_a_call_with_known_names_reads_only_its_keys_and_the_fee():
+async def test_a_call_with_known_names_makes_one_read_and_one_submission():
     async with local() as cluster:
         ledger = await cluster.ledger()
         alice = await register(ledger, "Alice")
         (await trade(ledger)).check()
         (await give(ledger, alice)).check()
         offer = {"gives": BOND, "gives_amount": 1, "takes": CASH, "takes_amount": 1, "lots": 1, "expires_ms": "1h"}
-        for call, reads in (
-            (trade(ledger), {"several": 1}),
-            (trade(ledger, once="T-1"), {"several": 1}),
-            (give(ledger, alice), {"party": 1}),
-            (ledger.market.place_offer(by="broker-1", **offer), {"signers": 1, "party": 1}),
+        for call in (
+            trade(ledger),
+            trade(ledger, once="T-1"),
+            give(ledger, alice),
+            give(ledger, "Alice"),
+            ledger.market.place_offer(by="broker-1", **offer),
         ):
             with requests_of(ledger) as requests:
                 (await call).check()
-            assert requests == {**reads, "rows": 1, "submit": 1}
+            assert requests == {"several": 1, "submit": 1}
         with requests_of(ledger) as requests:
             (await trade(ledger, once="T-1")).check()
         assert not requests
-        with requests_of(ledger) as requests:
-            (await give(ledger, "Alice")).check()
-        assert requests == {"party": 1, "rows": 2, "submit": 1}, "another party may have taken the name"
 
 
 async def test_a_lone_call_waits_for_no_timer():

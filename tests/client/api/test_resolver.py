@@ -224,7 +224,7 @@ async def test_an_old_height_or_a_higher_fee_fails_no_call(monkeypatch):
                 pass
             with requests_of(ledger) as requests:
                 (await give(ledger, once=once)).check()
-            assert requests == {"party": 1, "rows": 1, "submit": 1}
+            assert requests == {"several": 1, "submit": 1}
         await put_in_force(cluster, {"least_fee": 3})
         assert await other.client.least_fee() == 3
         (await give(ledger)).check()

@@ -39,6 +39,7 @@ class FakeLedger:
         self.submissions: list[tuple[int, float, int]] = []
         self.busy_once: set[bytes] = set()
         self.down: set[int] = set()
+        self.retry_after_ms = 50
         self.nursery: trio.Nursery
         self._sessions: list[FakeSession] = []
 
@@ -78,7 +79,7 @@ class FakeSession:
             codes.append(code)
             if delay_s is not None:
                 self.ledger.nursery.start_soon(self._settle, data, delay_s)
-        return codes, 50
+        return codes, self.ledger.retry_after_ms
 
     async def _settle(self, data: bytes, delay_s: float) -> None:
         await trio.sleep(delay_s)
@@ -156,7 +157,7 @@ async def test_busy_is_not_an_outcome_and_its_time_counts(autojump_clock: trio.t
     load, _ = await play(answer)
     result = load.result()
     assert result.committed == 100
-    assert min(result.latencies_s) >= 0.15
+    assert min(result.latencies_s) >= 0.15 - 1e-9
 
 
 async def test_an_order_that_met_a_full_block_is_sent_again(autojump_clock: trio.testing.MockClock) -> None:
@@ -166,7 +167,7 @@ async def test_an_order_that_met_a_full_block_is_sent_again(autojump_clock: trio
 
     load, _ = await play(answer, count=20)
     assert (load.result().committed, load.result().rejected) == (20, {})
-    assert min(load.result().latencies_s) >= 0.2
+    assert min(load.result().latencies_s) >= 0.2 - 1e-9
 
 
 async def test_an_order_that_is_refused_twice_in_one_message_ends_once(autojump_clock: trio.testing.MockClock) -> None:
@@ -294,3 +295,40 @@ def test_percentiles_are_samples(count: int, share: float, expected: int) -> Non
 
 def test_the_percentile_of_nothing_is_zero() -> None:
     assert percentile([], 0.99) == 0
+
+
+class Limited:
+    """A ledger that takes 100 orders a second, and refuses the others as busy or with a full block."""
+
+    def __init__(self, refusal):
+        self.refusal, self.free_s, self.attempts = refusal, 0.0, 0
+
+    def __call__(self, ledger, data):
+        self.attempts += 1
+        now_s = trio.current_time()
+        if self.free_s < now_s + 0.5:
+            self.free_s = max(self.free_s, now_s) + 0.01
+            ledger.final[data] = Outcome(data, 1, 0)
+            return 0, self.free_s - now_s
+        if self.refusal is Reason.BUSY:
+            return Reason.BUSY, None
+        ledger.final[data] = Outcome(data, 1, Reason.BLOCK_FULL)
+        return 0, 0.5
+
+
+@pytest.mark.parametrize("refusal", [Reason.BUSY, Reason.BLOCK_FULL])
+async def test_overload_wastes_a_bounded_number_of_attempts_and_passes(autojump_clock, refusal):
+    """Twice the capacity for 30 s, and then half of it."""
+    limited, moments = Limited(refusal), [n / 200 for n in range(6_000)] + [30 + n / 50 for n in range(1_000)]
+    ledger = FakeLedger(limited)
+    ledger.retry_after_ms = 400
+    load = Load(
+        iter(orders(7_000)), moments=moments, nodes=1, gateways=1, connect=ledger.connect, patience_s=10.0, slot_s=0.05
+    )
+    await load.sign_ahead()
+    async with trio.open_nursery() as ledger.nursery:
+        await load.run()
+    in_time = [number for number, latency_s in load.latencies_s.items() if latency_s < 10 and number < 6_000]
+    assert len(in_time) >= 0.95 * 3_000
+    assert limited.attempts <= 2 * 7_000
+    assert max(load.latencies_s[number] for number in range(6_750, 7_000)) < 0.2

@@ -1,0 +1,69 @@
+"""A client slows down for a node that lacks capacity, instead of sending its backlog again and again."""
+
+import trio
+
+from p2pledger.engine.rpc.send_window import MIN_WINDOW
+from p2pledger.primitives.chain.messages import Settled, Submitted
+from p2pledger.primitives.chain.transactions import Issue
+from p2pledger.primitives.market.governance import CastVote
+from p2pledger.primitives.reasons import Reason
+from tests.client.api.market_calls import together
+from tests.client.api.test_client import BANK, CASH, GENESIS, FakeNode, client_of, signed
+
+OK, FULL = bytes(4), bytes([0, Reason.BLOCK_FULL, 255, 255])
+
+
+class Scarce:
+    """A node that executes the transactions in ``passing``, and refuses all others in one way."""
+
+    def __init__(self, refusal, operations):
+        self.ids = dict(signed(GENESIS, salt, each)[::-1] for salt, each in enumerate(operations, start=1))
+        self.refusal, self.passing, self.attempts = refusal, set(), 0
+
+    def __call__(self, message):
+        self.attempts += len(message.transactions)
+        is_busy = self.refusal is Reason.BUSY
+        codes = tuple(Reason.BUSY.value * (is_busy and data not in self.passing) for data in message.transactions)
+        taken = [data for data, code in zip(message.transactions, codes, strict=True) if not code]
+        outcomes = b"".join(OK if data in self.passing else FULL for data in taken)
+        told = [Settled(5, 1_000, b"".join(map(self.ids.get, taken)), outcomes)] if taken else []
+        return [Submitted(message.request, codes, 500 * any(codes)), *told]
+
+
+async def test_a_busy_node_gets_one_window_after_each_pause_and_votes_at_once(mock_clock):
+    node = Scarce(Reason.BUSY, [*[Issue(CASH, BANK, 1)] * 1_000, CastVote(BANK, bytes(32), (1,))])
+    *trades, vote = node.ids
+    mock_clock.autojump_threshold = 0.05
+
+    async def meanwhile():
+        await trio.sleep(0.25)
+        before = node.attempts
+        await trio.sleep(2)
+        assert node.attempts - before <= 4 * 2 * MIN_WINDOW
+        node.passing, began_s = {vote}, trio.current_time()
+        assert (await client.submit_and_wait([vote]))[0].ok
+        assert trio.current_time() == began_s
+        node.passing = set(trades)
+
+    async with client_of(FakeNode(node)) as client:
+        *outcomes, _ = await together(*[client.submit_and_wait([data]) for data in trades], meanwhile())
+    assert [outcome.id for [outcome] in outcomes if outcome.ok] == [node.ids[data] for data in trades]
+    assert node.attempts <= 2_100
+
+
+async def test_transactions_that_meet_full_blocks_return_a_window_at_a_time_and_hold_up_no_others(mock_clock):
+    node = Scarce(Reason.BLOCK_FULL, [Issue(CASH, BANK, 1)] * 301)
+    *deferred, plain = node.ids
+    node.passing, heard = {plain}, FakeNode(node)
+
+    async def meanwhile():
+        while len(heard.heard) < 10:
+            await trio.lowlevel.checkpoint()
+        assert node.attempts <= 300 + (len(heard.heard) - 1) * MIN_WINDOW
+        assert (await client.submit_and_wait([plain]))[0].ok
+        node.passing = set(deferred)
+
+    async with client_of(heard) as client:
+        client.submitted_at_once = 300
+        outcomes, _ = await together(client.submit_and_wait(deferred), meanwhile())
+    assert [outcome.id for outcome in outcomes if outcome.ok] == [node.ids[data] for data in deferred]
