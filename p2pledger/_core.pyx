@@ -257,8 +257,8 @@ cdef extern from "p2l.h" nogil:
         uint8_t *rows
         size_t size, capacity
     struct p2l_named_rule:
-        size_t transaction
-        const char *rule
+        size_t transaction, size
+        char text[64]
     struct p2l_trading:
         uint64_t matches_left
         p2l_named_rule *rules
@@ -1138,8 +1138,10 @@ cdef class Columns:
         while p2l_movements_next(&walk, &one):
             movements.append(
                 PlainMovement(
-                    one.transaction, one.operation, one.code, copied(one.asset, 16), copied(one.source, 32),
-                    copied(one.target, 32), zero if one.controller == NULL else copied(one.controller, 32), one.amount
+                    one.transaction, one.operation, one.code, copied(one.asset, 16),
+                    zero if one.source == NULL else copied(one.source, 32),
+                    zero if one.target == NULL else copied(one.target, 32),
+                    zero if one.controller == NULL else copied(one.controller, 32), one.amount
                 )
             )
         return movements
@@ -2028,7 +2030,8 @@ cdef class Branch(_State):
             self._dealings_moved = copied(moved.movements, moved.size) if moved.size else b""
             self._matches_left = trading.matches_left
             self._rules_named = tuple([
-                (trading.rules[i].transaction, trading.rules[i].rule.decode("ascii")) for i in range(trading.count)
+                (trading.rules[i].transaction, trading.rules[i].text[:trading.rules[i].size].decode("utf-8"))
+                for i in range(trading.count)
             ])
             self._calls_run = None
             if calls.count:

@@ -22,13 +22,14 @@ PLAIN = frozenset({1, 2, 3})
 SIMPLE_OPERATIONS = 64
 ALONE = frozenset({56, 58})
 """Settle and take an offer, which the compiled core does if nothing else is in the transaction."""
-TOGETHER = frozenset({50, 52, 56, 165, 166})
-"""Instruct, affirm, settle, and enter and cancel a trading order: it also does a transaction that has only these."""
+TOGETHER = frozenset({34, 50, 52, 56, 165, 166})
+"""Allocate, instruct, affirm, settle, and enter and cancel a trading order: it does any transaction of only these."""
 DEALINGS = ALONE | TOGETHER
 """The state decides what these move, and not the operation alone."""
 PLACE_OFFER = 57
 TAKE_OFFER = 58
-BULK = PLAIN | ALONE | {50, 52, PLACE_OFFER}
+CROSS = 74
+BULK = PLAIN | ALONE | {34, 50, 52, PLACE_OFFER, CROSS}
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,7 +57,7 @@ class Row:
 
 
 def bulk_operations(data: bytes, row: Row) -> list[tuple[int, bytes, bytes, bytes, int]]:
-    """(code, account, receiver, controller or offer, asset, amount) of each operation of a row of `bulk`.
+    """(code, account, receiver, controller, offer or register, asset, amount) of each operation of a row of `bulk`.
 
     Of one that moves nothing there is the code alone.
     """
@@ -74,12 +75,24 @@ def bulk_operations(data: bytes, row: Row) -> list[tuple[int, bytes, bytes, byte
         if number == PLACE_OFFER:
             other = sha256(OBJECT_TAG + bytes([number]) + account + reader.binary(16))
             asset, amount = reader.binary(16), _all_lots(reader)
+        elif number == CROSS:
+            asset, other, amount = reader.binary(16), reader.binary(4), reader.uint()
+            reader.binary(16)
         elif number == 1:
             other, asset, amount = reader.binary(32), reader.binary(16), reader.uint()
         else:
             asset, amount, other = reader.binary(16), reader.uint(), reader.binary(32)
         operations.append((number, account, other, asset, amount))
     return operations
+
+
+def _sides(code: int, account: bytes, other: bytes, asset: bytes) -> list[tuple[bytes, bytes, bytes, bytes]]:
+    """Return the asset, source, target and controller of each movement that an operation's bytes describe."""
+    if code in DEALINGS:
+        return []
+    if code == CROSS:
+        return [(asset, account, b"", b""), (asset[:12] + other, b"", account, b"")]
+    return [(asset, account, other, b"") if code == 1 else (asset, account, account, other)]
 
 
 def _all_lots(reader: Reader) -> int:
@@ -208,17 +221,17 @@ class Columns:
     def movements(self, codes: Buffer, start: int = 0, end: int | None = None) -> list[PlainMovement]:
         """What transactions of the bulk path from ``start`` to ``end`` moved that succeeded by these receipt codes.
 
-        Those have no operations but 1 to 3, 57 and DEALINGS. codes: 4 bytes for each transaction, as
+        Those have no operations but 1 to 3, 57, 74 and DEALINGS. codes: 4 bytes for each transaction, as
         `execute_plain` writes them. They do not say who executed a transaction: the range is to hold only what
         `execute_plain` decided. Fees are no movements.
         """
         found, (first, last) = as_codes(codes, self.count), as_range(start, end, self.count)
         return [
-            PlainMovement(i, at, code, asset, account, *((other, b"") if code == 1 else (account, other)), amount)
+            PlainMovement(i, at, code, *sides, amount)
             for i in range(first, last)
             if self._rows[i].bulk and found[4 * i : 4 * i + 4] == bytes(4)
             for at, (code, account, other, asset, amount) in enumerate(bulk_operations(self.data, self._rows[i]))
-            if code not in DEALINGS
+            for sides in _sides(code, account, other, asset)
         ]
 
 

@@ -68,8 +68,10 @@ class PlainMovement(NamedTuple):
                              2 lock: free units of the source went under the controller's lock
                              3 release: units came from under the controller's lock back to the free ones
                              57 offer: free units of the source were set aside for the offer
-    asset, source, target    16, 32 and 32 bytes; source and target are the same account unless it is a transfer
-    controller               32 bytes, of an offer its identifier; none of a transfer
+                             74 cross: free units left their register (no target), and then came into the other one
+                             (no source), which makes two movements
+    asset, source, target    16, 32 and 32 bytes; the same account twice for a lock, a release or an offer
+    controller               32 bytes, of an offer its identifier; none of a transfer or a crossing
     amount                   in the smallest unit of the asset
     """
 

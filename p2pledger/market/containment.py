@@ -31,13 +31,15 @@ from p2pledger.primitives.chain.transactions import Lock, Release, Transfer
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.errors import InvalidInput, NodeStopped, PeerFault
 from p2pledger.primitives.market.instructions import Affirm, Instruct, Settle
+from p2pledger.primitives.market.links import Cross
 from p2pledger.primitives.market.offers import PlaceOffer, TakeOffer
+from p2pledger.primitives.market.parties import Allocate
 from p2pledger.primitives.market.programs import CallProgram
 from p2pledger.primitives.market.trading import CancelTradingOrder, EnterTradingOrder
 
 BULK_OPERATIONS: Final = (
     Transfer, Lock, Release, Instruct, Affirm, Settle, PlaceOffer, TakeOffer, EnterTradingOrder, CancelTradingOrder,
-    CallProgram,
+    CallProgram, Allocate, Cross,
 )  # fmt: skip
 """The operations that the compiled core may execute. Its C header of operation codes is generated from this list."""
 BULK_TASKS: Final = frozenset(

@@ -97,7 +97,7 @@ struct p2l_row {
     uint32_t fee_payer_at, operations_at, operation_count;
     uint32_t first_signature, signature_count;
     uint32_t plain; /* transfers, locks and releases alone */
-    uint32_t bulk;  /* these, standing offers, instructions and trading orders */
+    uint32_t bulk;  /* these, allocations, crossings, standing offers, instructions and trading orders */
     uint32_t call;  /* one call of a program, and nothing else */
     uint32_t rules_version; /* the first that knows all of its operations */
 };
@@ -246,12 +246,13 @@ void p2l_allocation_fail_once_after(int64_t count);
 
 /* What one operation of the bulk path moves, as it stands in the scanned bytes (execute.c). Units go from source to target;
  * where both are one account, they go under the controller's lock (code 2), come from there (3), or are set aside for the
- * offer that stands in the controller's place (57). */
+ * offer that stands in the controller's place (57). A crossing (74) makes two movements: one without a target, then one without
+ * a source in the other register. */
 struct p2l_movement {
     size_t transaction;
     uint32_t operation;
     uint64_t code, amount;
-    const uint8_t *asset, *source, *target, *controller; /* controller: NULL of a transfer */
+    const uint8_t *asset, *source, *target, *controller; /* controller: NULL of a transfer or a crossing */
 };
 struct p2l_movements {
     const struct p2l_columns *columns;
@@ -259,7 +260,8 @@ struct p2l_movements {
     size_t next, end;     /* transactions */
     uint32_t operation;   /* of `next` */
     size_t position;      /* where that operation begins */
-    uint8_t offer[32];    /* the identifier of the one last met */
+    uint8_t made[32];     /* the identifier of the last offer, or the asset in which the last crossing arrived */
+    int has_departed;     /* `operation` is a crossing whose first movement is done */
 };
 /* The next movement of a transaction of the bulk path that succeeded; 0 if there is none before `end`. */
 int p2l_movements_next(struct p2l_movements *walk, struct p2l_movement *movement);
@@ -289,12 +291,13 @@ struct p2l_moved {
     uint8_t *movements; /* to be freed by the caller */
     size_t size, capacity;
 };
-/* What trading orders take from a block and add to its receipts. */
+/* What trading orders take from a block, and the rules that refusals add to its receipts. */
+enum { P2L_RULE_NAME_MAX = 64 };
 struct p2l_trading {
     uint64_t matches_left; /* in and out: MatchBudget in ledger/rule.py */
     struct p2l_named_rule {
-        size_t transaction;
-        const char *rule;
+        size_t transaction, size;
+        char text[P2L_RULE_NAME_MAX]; /* UTF-8, not terminated */
     } *rules; /* of the refusals that name one; to be freed by the caller */
     size_t count, capacity;
 };
@@ -377,7 +380,7 @@ struct p2l_sweep {
 };
 int p2l_sweep_rows(struct p2l_state *state, unsigned table, struct p2l_sweep *sweep);
 
-/* Updates the indexes of instructions in `state` by what differs between two hashed states (instruction_indexes.c).
+/* Updates the indexes of instructions and crossings in `state` by what differs between two hashed states (instruction_indexes.c).
  * *is_done is 0 if a row cannot be read. Nothing is written then, unless that row belongs to an index. */
 int p2l_index_instructions(struct p2l_state *state, const struct p2l_state *before, const struct p2l_state *after,
                            int *is_done);

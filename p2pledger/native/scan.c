@@ -218,9 +218,9 @@ static int read_operation(struct p2l_reader *reader, struct p2l_row *row, uint32
     row->plain &= number <= RELEASE;
     row->call = number == CALL_PROGRAM && row->operation_count == 1 && schema == SCHEMAS[number];
     *only_dealings &= number == INSTRUCT || number == AFFIRM || number == SETTLE || number == ENTER_TRADING_ORDER ||
-                      number == CANCEL_TRADING_ORDER;
+                      number == CANCEL_TRADING_ORDER || number == ALLOCATE;
     row->bulk &= number <= RELEASE || number == PLACE_OFFER || number == INSTRUCT || number == AFFIRM ||
-                 (number == TAKE_OFFER && row->operation_count == 1);
+                 number == ALLOCATE || number == CROSS || (number == TAKE_OFFER && row->operation_count == 1);
     if (schema->rules_version > row->rules_version)
         row->rules_version = schema->rules_version;
     return 1;

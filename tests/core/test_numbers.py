@@ -13,11 +13,14 @@ from p2pledger.engine.ledger.tables import AccountFlag, AssetFlag, Table
 from p2pledger.market.conditions import debts
 from p2pledger.market.conditions.corporate_actions import ClaimDays, Entitled, MarketClaim
 from p2pledger.market.conditions.markets import MarketRow, Member
+from p2pledger.market.conditions.omnibus import Seizing
 from p2pledger.market.conditions.permissions import Flagging
 from p2pledger.market.conditions.reorganisations import Converting, Reorganised
 from p2pledger.market.conditions.retired import Horizon, RetiredIds
+from p2pledger.market.conditions.rulebook import ArticleRow
 from p2pledger.market.containment import BULK_OPERATIONS
 from p2pledger.market.features.exchange import order_rules, rows, uncrossing
+from p2pledger.market.features.links.indexes import CROSSINGS
 from p2pledger.market.features.netting import cycles
 from p2pledger.market.features.netting.defaults import DefaultRow
 from p2pledger.market.features.netting.guarantees import Guarantee
@@ -52,8 +55,9 @@ from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.calendars import Lateness
 from p2pledger.primitives.market.credit import LimitKind
 from p2pledger.primitives.market.instructions import Origin
+from p2pledger.primitives.market.instruments import Nature
 from p2pledger.primitives.market.netting import DeclareDefault, NettingMode
-from p2pledger.primitives.market.parties import RoleNumber
+from p2pledger.primitives.market.parties import AccountKind, Allocate, RoleNumber
 from p2pledger.primitives.market.programs import MAX_ALLOWANCES, MAX_DATA_BYTES
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.responses.credit import CheckVerdict
@@ -111,6 +115,14 @@ def rendered() -> str:
         "INDEX_PAGE_BYTES": PAGE_BYTES,
         "INDEX_SUBJECT_BYTES": SUBJECT_BYTES,
         **{f"INDEX_{name}": getattr(indexes, name).number for name in _INDEXES},
+        "INDEX_CROSSINGS": CROSSINGS.number,
+    }
+    custody = {
+        "CUSTODY_OMNIBUS": int(AccountKind.OMNIBUS),
+        "SEIZING_SHARES": Seizing.kind,
+        "VOTED_ARTICLE": ArticleRow.kind,
+        "ALLOCATE_ROLES": sum(1 << number for number in RoleNumber if number.role in Allocate.article.roles),
+        "NATURE_MIRROR": int(Nature.MIRROR),
     }
     exchange = {
         "EXCHANGE_FINISHED": rows.FinishedOrder.kind,
@@ -187,13 +199,14 @@ def rendered() -> str:
         ("The kind of the row that stands while flags of permissions are updated", {"FLAGGING": Flagging.kind}),
         ("The kind of the rows of ended offers", {"ENDED_OFFER": EndedOffer.kind}),
         ("Roles of parties", {f"ROLE_{number.name}": int(number) for number in RoleNumber}),
+        ("What allocations and crossings read. ALLOCATE_ROLES has a bit for each role", custody),
         ("Kinds of assets", {f"KIND_{kind.name}": int(kind) for kind in AssetKind}),
         ("What becomes of an instruction after the cut-off", {f"LATE_{kind.name}": int(kind) for kind in Lateness}),
         ("Modes of netting", {f"NETTING_{mode.name}": int(mode) for mode in NettingMode}),
         ("Phases of a netting cycle", {f"PHASE_{phase.name}": int(phase) for phase in cycles.Phase}),
         ("Kinds of rows of netting, and what else a cycle reads", netting),
         ("Retention, and the kinds of rows that keep an instruction in the state", retention),
-        ("The layout of indexes, and the numbers of those of instructions", indexed),
+        ("The layout of indexes, and the numbers of those that the core updates", indexed),
         ("The exchange: kinds of rows, limits, and the values of its enumerations", exchange),
         ("Corporate actions: the kind of the rows of holders, and ways of rounding", actions),
         ("Programs: kinds of rows, gas and limits", programs),
@@ -212,6 +225,7 @@ def rendered() -> str:
         listed = [f"    {name} = {number}," for name, number in members.items()]
         lines += ["", f"/* {title}. */", "enum {", *listed, "};"]
     roles = ", \\\n    ".join(f'"{number.role or ""}"' for number in RoleNumber)
+    lines += ["", f'#define ALLOCATE_ARTICLE "{Allocate.article.name}"']
     lines += ["", "/* The roles of parties by their numbers, as table PARTIES writes them. */"]
     return "\n".join([*lines, f"#define ROLES \\\n    {roles}", "", "#endif", ""])
 

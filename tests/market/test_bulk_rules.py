@@ -5,7 +5,6 @@ left everything to Python would be right as well, and slow.
 """
 
 import random
-from collections.abc import Sequence
 from dataclasses import replace
 
 import pytest
@@ -56,10 +55,10 @@ def world() -> World:
     return founded()
 
 
-def refused_by_rule(world: World, operation: Operation | Sequence[Operation], *signers: str) -> str:
-    """Executes a transaction that a rule of the market must refuse, in Python; the name of the rule."""
+def refused_by_rule(world: World, operation: Operation, *signers: str) -> str:
+    """Return the rule that refuses an operation. The core names it for a transfer, and Python for an offer."""
     outcome = world.outcome([world.signed(operation, *signers)])
-    assert 0 in outcome.told
+    assert (0 not in outcome.told) == isinstance(operation, Transfer)
     return outcome.rules[0]
 
 

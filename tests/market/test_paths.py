@@ -176,9 +176,8 @@ CASES: dict[str, tuple[Callable[[World], None], set[str]]] = {
         set(),
     ),
     "an ended trust limit": (doing(TRUST, EndLimit(BUYER, BUYER, LimitKind.TRUST, BOND)), set()),
-    # While these last, the account has a flag.
-    "a trust limit": (doing(TRUST), {"transfer", "take offer"}),
-    "an omnibus account": (with_customer, TRANSFERS),
+    "a trust limit": (doing(TRUST), set()),
+    "an omnibus account": (with_customer, set()),
     "an order on one of the bonds": (
         doing(replace(FREEZE, power=Power.PARTIAL_FREEZE, asset=BOND, quantity=1)),
         TRANSFERS | SETTLEMENTS,

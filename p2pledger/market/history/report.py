@@ -26,6 +26,7 @@ from p2pledger.market.holdings.movement import Cause, MovedInBulk, Movement, mov
 from p2pledger.primitives.chain.transactions import Lock, Release
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.buckets import Bucket
+from p2pledger.primitives.market.links import Cross
 from p2pledger.primitives.market.offers import PlaceOffer
 
 __all__ = ["ChangedRow", "ReportedMovement", "changed_rows", "movement_of", "movements", "told"]
@@ -125,7 +126,10 @@ def movement_of(plain: core.PlainMovement) -> Movement:
         target_spot = Spot(Bucket.ESCROWED, plain.controller)
     elif plain.code == Release.code:
         source_spot, cause = Spot(Bucket.LOCKED, plain.controller), Cause.RETURN
-    return Movement(plain.asset, plain.source, source_spot, plain.target, target_spot, plain.amount, cause, plain.code)
+    elif plain.code == Cross.code:
+        cause = Cause.DEPARTURE if plain.source else Cause.ARRIVAL
+    source, target = plain.source or None, plain.target or None
+    return Movement(plain.asset, source, source_spot, target, target_spot, plain.amount, cause, plain.code)
 
 
 def changed_rows(before: core.Version, after: core.Version, *, without: Container[int] = ()) -> Iterator[ChangedRow]:

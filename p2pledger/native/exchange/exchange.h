@@ -2,17 +2,15 @@
  * uncrossing.c runs the scheduled tasks, and both use matching.c and rows.c. prefetch.c only saves time.
  *
  * The core decides ordinary business, and the refusals that belong to it: a cancellation that comes too late, a closed or busy
- * book, too little money, a fill-or-kill order that does not fill. It leaves the rest to Python, above all an order that a holder
- * rule, a permission or a flag of its account may stop. The caller then rolls back the journal and the books. */
+ * book, a wrong tick, lot or price, too little money, a holder rule, permission or trust limit at entry, a fill-or-kill order that
+ * does not fill. It leaves the rest to Python, above all a resting order that a rule stops. The caller then rolls back the journal
+ * and the books. */
 
 #ifndef P2L_EXCHANGE_H
 #define P2L_EXCHANGE_H
 
 #include "exchange/rows.h"
 #include "market/trades.h"
-
-/* Instead of a reason: the operation is for the rules in Python. */
-enum { P2L_UNDECIDED = -100 };
 
 /* A book's terms, with the checks that concern all its orders. None of this changes during a bulk execution. */
 struct p2l_listing {
@@ -27,7 +25,6 @@ enum { P2L_LISTINGS_SEEN = 32 };
 struct p2l_exchange {
     struct p2l_dealings *dealings;
     uint64_t matches_left; /* of the block's MatchBudget */
-    const char *rule;      /* the name of the rule behind the last refusal, or NULL */
     int has_begun_work;    /* the transaction at hand has made a book uncross */
     struct p2l_listing seen[P2L_LISTINGS_SEEN];
 };

@@ -7,13 +7,14 @@
 
 #include "generated/reasons.h"
 #include "market/concerns.h"
+#include "market/credit.h"
 
 /* Whether the core may move an order's reserve. p2l_move checks what the order receives. */
 static int is_judged_account(const struct p2l_book *book, const struct p2l_order *order)
 {
     const struct p2l_state *state = book->dealings->journal.state;
     const uint64_t flags = p2l_account_flags(state, order->account);
-    return !(flags & ~(uint64_t)(ACCOUNT_OMNIBUS | P2L_ACCOUNT_BY_ASSET)) &&
+    return !(flags & ~(uint64_t)(ACCOUNT_OMNIBUS | ACCOUNT_TRUST_LIMITED | P2L_ACCOUNT_BY_ASSET)) &&
            !p2l_is_concerned(state, flags, p2l_reserved_asset(book->terms, order->side), order->account, order->account);
 }
 
@@ -249,7 +250,7 @@ int p2l_book_add(struct p2l_book *book, const struct p2l_order *order)
     if (holding->amounts[0] < amount)
         return P2L_REASON_INSUFFICIENT_FREE;
     if (!p2l_reserve(dealings, asset, order->account, spot_of(order), amount, ENTER_TRADING_ORDER))
-        return P2L_UNDECIDED;
+        return p2l_reason_of(&dealings->rule, 0);
     /* Each open lot reserves at least one unit of an asset, whose supply fits. */
     book->ticker.lots[order->side] += p2l_order_rest(order) / book->terms->lot;
     book->is_changed = 1;
@@ -268,7 +269,7 @@ int p2l_book_finish(struct p2l_book *book, struct p2l_order *order, uint64_t sta
 /* Matching ------------------------------------------------------------------------------------------------------ */
 
 /* The checks of require_may_fill that do not depend on the fill: price limits, membership and permissions. */
-static int may_trade(const struct p2l_book *book, const struct p2l_order *order)
+static int may_trade(const struct p2l_book *book, const struct p2l_order *order, struct p2l_rule *rule)
 {
     const struct p2l_book_terms *terms = book->terms;
     const struct p2l_state *state = book->dealings->journal.state;
@@ -284,27 +285,34 @@ static int may_trade(const struct p2l_book *book, const struct p2l_order *order)
         if (!p2l_state_get(state, ORDER_BOOKS, key, &row))
             return 0;
     }
-    return p2l_is_permitted(book->dealings->conditions, ENTER_TRADING_ORDER, order->account, terms->security,
-                            order->quantity);
+    return p2l_permission_check(book->dealings->conditions, ENTER_TRADING_ORDER, order->account, terms->security,
+                                order->quantity, rule) == P2L_REASON_OK;
 }
 
 int p2l_book_may_fill(const struct p2l_book *book, const struct p2l_order *order, uint64_t bought_before)
 {
     struct p2l_dealings *dealings = book->dealings;
+    const struct p2l_state *state = dealings->journal.state;
     const uint64_t rest = p2l_order_rest(order);
     struct p2l_asset *received;
     uint64_t amount;
-    if (!may_trade(book, order))
+    int is_limited;
+    if (!may_trade(book, order, &dealings->rule))
         return 0;
-    received = p2l_asset_find(dealings->assets, dealings->journal.state, p2l_reserved_asset(book->terms, !order->side));
-    if (!(received->flags & ASSET_HOLDERS))
+    received = p2l_asset_find(dealings->assets, state, p2l_reserved_asset(book->terms, !order->side));
+    is_limited = p2l_state_count(state, CREDIT) > 0 && (p2l_account_flags(state, order->account) & ACCOUNT_TRUST_LIMITED);
+    if (!(received->flags & ASSET_HOLDERS) && !is_limited)
         return 1;
     if (bought_before > UINT64_MAX - rest)
         return 0;
     amount = order->side == SIDE_BUY ? rest + bought_before : p2l_book_value(book->terms, rest, order->price);
-    return amount != 0 && p2l_asset_rules(received, dealings->conditions) != NULL &&
-           p2l_holders_admit(dealings->conditions, &received->rules, dealings->books, dealings->journal.state,
-                             order->account, amount);
+    if (amount == 0)
+        return 0;
+    if ((received->flags & ASSET_HOLDERS) &&
+        (p2l_asset_rules(received, dealings->conditions) == NULL ||
+         !p2l_holders_admit(dealings->conditions, &received->rules, dealings->books, state, order->account, amount, &dealings->rule)))
+        return 0;
+    return !is_limited || p2l_trust_check(dealings, received->name, order->account, amount, &dealings->rule) == P2L_REASON_OK;
 }
 
 static int record_fill(struct p2l_book *book, struct p2l_order *order, uint64_t quantity, uint64_t value)
@@ -359,7 +367,7 @@ int p2l_book_match(struct p2l_book *book, struct p2l_order *one, struct p2l_orde
     if (is_same_party != 0)
         return is_same_party > 0 && p2l_book_finish(book, newer->self_trade == SELF_TRADE_CANCEL_RESTING ? older : newer,
                                                     TRADING_CANCELLED, P2L_REASON_SELF_TRADE, "");
-    return may_trade(book, older) && may_trade(book, newer) &&
+    return may_trade(book, older, NULL) && may_trade(book, newer, NULL) &&
            fill(book, one->side == SIDE_BUY ? one : other, one->side == SIDE_BUY ? other : one,
                 auction_price != 0 ? auction_price : older->price);
 }

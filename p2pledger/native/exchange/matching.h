@@ -39,7 +39,7 @@ int p2l_book_accepts(const struct p2l_book *book, const struct p2l_order *order)
 /* Reads an open order that passes p2l_book_accepts. */
 int p2l_book_load(const struct p2l_book *book, const uint8_t id[32], struct p2l_order *order);
 
-/* Reserves the money or units of an incoming order. P2L_REASON_OK, insufficient_free or P2L_UNDECIDED. */
+/* Reserves the money or units of an incoming order. P2L_REASON_OK, the reason of a refusal, or P2L_UNDECIDED. */
 int p2l_book_add(struct p2l_book *book, const struct p2l_order *order);
 /* Writes the rows of an incoming order that stays open. */
 int p2l_book_rest(struct p2l_book *book, struct p2l_order *order);
@@ -55,7 +55,8 @@ static inline int p2l_has_expired(const struct p2l_book *book, uint64_t expires_
     return expires_ms != 0 && expires_ms < book->dealings->time_ms;
 }
 
-/* Whether the whole rest of an order may fill at its limit, after its party has bought `bought_before` in the same auction. */
+/* Whether the whole rest of an order may fill at its limit, after its party has bought `bought_before` in the same auction.
+ * With 0 it may have recorded a refusal (p2l_decline). */
 int p2l_book_may_fill(const struct p2l_book *book, const struct p2l_order *order, uint64_t bought_before);
 /* Matches two orders that cross, at the price of an auction or, with 0, of the older one. At least one of them ends. */
 int p2l_book_match(struct p2l_book *book, struct p2l_order *one, struct p2l_order *other, uint64_t auction_price);

@@ -52,8 +52,7 @@ void p2l_order_identify(struct p2l_order_operation *operation)
 
 static int refuse(struct p2l_exchange *exchange, int reason, const char *rule)
 {
-    exchange->rule = rule;
-    return reason;
+    return p2l_rule_begin(&exchange->dealings->rule, reason, rule);
 }
 
 static int is_immediate(uint64_t time_in_force)
@@ -115,12 +114,17 @@ static int may_sign_for(const struct p2l_book *book, const struct p2l_order_oper
            !(position.binds && book->dealings->time_ms < position.ends_ms);
 }
 
+static uint64_t lot_of(const struct p2l_book_terms *terms, uint64_t side)
+{
+    return side == SIDE_BUY && terms->buy_lot != 0 ? terms->buy_lot : terms->lot;
+}
+
 /* The limit of an order, or 0 if its terms do not fit the book. */
 static uint64_t limit_of(const struct p2l_book *book, const struct p2l_order_operation *operation)
 {
     const struct p2l_book_terms *terms = book->terms;
     const int is_bid = operation->side == SIDE_BUY, is_continuous = terms->phase == BOOK_CONTINUOUS;
-    const uint64_t lot = is_bid && terms->buy_lot != 0 ? terms->buy_lot : terms->lot, price = operation->price;
+    const uint64_t lot = lot_of(terms, operation->side), price = operation->price;
     if (operation->quantity == 0 || operation->quantity % lot != 0 || price % terms->tick != 0 ||
         (operation->time_in_force == TIME_IN_FORCE_FOK && !is_continuous) ||
         (operation->expires_ms != 0 && is_immediate(operation->time_in_force)) ||
@@ -131,6 +135,30 @@ static uint64_t limit_of(const struct p2l_book *book, const struct p2l_order_ope
     if (!is_immediate(operation->time_in_force) || !is_continuous || (is_bid && terms->price_limit == TRADING_NO_RATE))
         return 0;
     return is_bid ? terms->highest : terms->lowest;
+}
+
+/* Why limit_of has found no limit, if it is an everyday mistake; as _limit_of and _require_sound. */
+static int refuse_terms(const struct p2l_book *book, const struct p2l_order_operation *operation)
+{
+    const struct p2l_book_terms *terms = book->terms;
+    struct p2l_dealings *dealings = book->dealings;
+    struct p2l_rule *rule = &dealings->rule;
+    const uint64_t lot = lot_of(terms, operation->side), price = operation->price;
+    if (price == 0)
+        return P2L_UNDECIDED;
+    if (price % terms->tick != 0) {
+        p2l_rule_begin(rule, P2L_REASON_BAD_TRADING_ORDER, "tick ");
+        p2l_rule_add_price(rule, terms->tick, 0);
+    } else if (price < terms->lowest || price > terms->highest) {
+        p2l_rule_begin(rule, P2L_REASON_OFF_LIMITS, "price limits ");
+        p2l_rule_add_price(rule, terms->lowest, terms->tick);
+        p2l_rule_add(rule, " to ");
+        p2l_rule_add_price(rule, terms->highest, terms->tick);
+    } else if (operation->quantity % lot != 0) {
+        p2l_rule_begin(rule, P2L_REASON_BAD_TRADING_ORDER, "lot ");
+        p2l_rule_add_amount(rule, lot, p2l_asset_find(dealings->assets, dealings->journal.state, terms->security)->decimals);
+    }
+    return p2l_reason_of(rule, 0);
 }
 
 /* Entering ------------------------------------------------------------------------------------------------------ */
@@ -279,14 +307,16 @@ int p2l_order_enter(struct p2l_exchange *exchange, const struct p2l_order_operat
         return P2L_UNDECIDED;
     if ((reason = require_unused(book.dealings, order.id)) != P2L_REASON_OK)
         return reason;
-    if (order.price == 0 || order.sequence == 0)
+    if (order.price == 0)
+        return refuse_terms(&book, operation);
+    if (order.sequence == 0)
         return P2L_UNDECIDED;
     if (order.has_replaced && (reason = replace(exchange, &book, &order)) != P2L_REASON_OK)
         return reason;
     if ((reason = p2l_book_add(&book, &order)) != P2L_REASON_OK)
         return reason;
     if (!p2l_book_may_fill(&book, &order, 0))
-        return P2L_UNDECIDED;
+        return p2l_reason_of(&book.dealings->rule, 0);
     if (book.terms->phase == BOOK_CONTINUOUS)
         reason = match(exchange, &book, &order);
     else if (!collect(&book, &order))

@@ -84,6 +84,8 @@ enum {
     ENTER_TRADING_ORDER = 165,
     CANCEL_TRADING_ORDER = 166,
     CALL_PROGRAM = 218,
+    ALLOCATE = 34,
+    CROSS = 74,
     DECLARE_DEFAULT = 101,
 };
 
@@ -323,6 +325,15 @@ enum {
     ROLE_OPERATOR = 10,
 };
 
+/* What allocations and crossings read. ALLOCATE_ROLES has a bit for each role. */
+enum {
+    CUSTODY_OMNIBUS = 1,
+    SEIZING_SHARES = 147,
+    VOTED_ARTICLE = 3,
+    ALLOCATE_ROLES = 82,
+    NATURE_MIRROR = 1,
+};
+
 /* Kinds of assets. */
 enum {
     KIND_SECURITY = 0,
@@ -386,7 +397,7 @@ enum {
     NETTING_GUARANTEE = 11,
 };
 
-/* The layout of indexes, and the numbers of those of instructions. */
+/* The layout of indexes, and the numbers of those that the core updates. */
 enum {
     INDEX_PAGE = 80,
     INDEX_COUNT = 81,
@@ -397,6 +408,7 @@ enum {
     INDEX_REFERENCES = 2,
     INDEX_SETTLED_INSTRUCTIONS = 3,
     INDEX_OUTCOME_COUNTS = 4,
+    INDEX_CROSSINGS = 15,
 };
 
 /* The exchange: kinds of rows, limits, and the values of its enumerations. */
@@ -520,6 +532,8 @@ enum {
     ACTIONS_CONVERTING = 21,
     ACTIONS_REORGANISED = 23,
 };
+
+#define ALLOCATE_ARTICLE "depositories, brokers and banks allocate to customers"
 
 /* The roles of parties by their numbers, as table PARTIES writes them. */
 #define ROLES \

@@ -27,8 +27,8 @@ struct p2l_asset *p2l_asset_find(struct p2l_assets *assets, const struct p2l_sta
     asset->is_there = p2l_state_get(state, ASSETS, name, &asset->row);
     if (asset->is_there) {
         reader = p2l_reader_over(asset->row);
-        asset->is_readable =
-            p2l_read_versioned(&reader, 8) && p2l_read_uint(&reader, &asset->flags) && p2l_read_uint(&reader, &asset->kind);
+        asset->is_readable = p2l_read_versioned(&reader, 8) && p2l_read_uint(&reader, &asset->flags) &&
+                             p2l_read_uint(&reader, &asset->kind) && p2l_read_uint(&reader, &asset->decimals);
         asset->flags |= presumed_flags(assets, state);
     }
     return asset;
@@ -41,11 +41,21 @@ const struct p2l_holder_rules *p2l_asset_rules(struct p2l_asset *asset, const st
     return asset->rules_read > 0 ? &asset->rules : NULL;
 }
 
-int p2l_asset_passes(struct p2l_asset *asset, struct p2l_conditions *conditions, struct p2l_books *books,
-                     const struct p2l_state *state, const uint8_t *source, const uint8_t *target, uint64_t amount)
+void p2l_assets_forget_rules(struct p2l_assets *assets)
 {
+    for (size_t i = 0; i < P2L_ASSETS_SEEN; i++)
+        assets->seen[i].rules_read = 0;
+}
+
+int p2l_asset_count(struct p2l_asset *asset, struct p2l_conditions *conditions, struct p2l_books *books,
+                    const struct p2l_state *state, const uint8_t *source, const uint8_t *target, uint64_t amount,
+                    struct p2l_rule *rule)
+{
+    const uint8_t *giver = NULL, *taker = NULL;
     if (!(asset->flags & ASSET_HOLDERS))
-        return 1;
-    return p2l_asset_rules(asset, conditions) != NULL &&
-           p2l_holders_move(conditions, &asset->rules, books, state, source, target, amount);
+        return P2L_REASON_OK;
+    if (p2l_asset_rules(asset, conditions) == NULL || (source != NULL && !p2l_holder_of(state, source, &giver)) ||
+        (target != NULL && !p2l_holder_of(state, target, &taker)))
+        return P2L_UNDECIDED;
+    return p2l_holders_move(conditions, &asset->rules, books, state, giver, taker, amount, rule);
 }

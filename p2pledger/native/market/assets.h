@@ -14,7 +14,7 @@ enum { P2L_ASSET_WATCHED = ASSET_CLOSED | ASSET_RESTRICTED | ASSET_CERTIFICATED 
 struct p2l_asset {
     uint8_t name[16];
     int is_known, is_there, is_readable;
-    uint64_t flags, kind;
+    uint64_t flags, kind, decimals;
     struct p2l_span row;
     int rules_read; /* 1; -1 if they cannot be */
     struct p2l_holder_rules rules;
@@ -29,12 +29,21 @@ struct p2l_assets {
 /* What is known of an asset, until another one is asked for. Assets do not change meanwhile. */
 struct p2l_asset *p2l_asset_find(struct p2l_assets *assets, const struct p2l_state *state, const uint8_t *name);
 
+/* Whether the core may move the units of an asset that exists. */
+static inline int p2l_asset_is_judged(const struct p2l_asset *asset)
+{
+    return asset->is_readable && (asset->flags & ~(uint64_t)P2L_ASSET_JUDGED) == 0;
+}
+
 /* The rules of an asset with the flag HOLDERS, or NULL if they cannot be read. */
 const struct p2l_holder_rules *p2l_asset_rules(struct p2l_asset *asset, const struct p2l_conditions *conditions);
 
-/* Counts units that change hands, if the rules about holders let them: 1; else 0, and nothing has changed. Rows of the books
- * may move. */
-int p2l_asset_passes(struct p2l_asset *asset, struct p2l_conditions *conditions, struct p2l_books *books,
-                     const struct p2l_state *state, const uint8_t *source, const uint8_t *target, uint64_t amount);
+/* The rules include the units in circulation. Call this after a crossing, and after one is taken back. */
+void p2l_assets_forget_rules(struct p2l_assets *assets);
+
+/* As p2l_holders_move, between the holders of two accounts, and for any asset. */
+int p2l_asset_count(struct p2l_asset *asset, struct p2l_conditions *conditions, struct p2l_books *books,
+                    const struct p2l_state *state, const uint8_t *source, const uint8_t *target, uint64_t amount,
+                    struct p2l_rule *rule);
 
 #endif

@@ -10,7 +10,10 @@
 
 enum { TOPIC_SIZE = 16, ASKED = 256 };
 
+static const struct p2l_span COUNTRY = {(const uint8_t *)"country", 7};
+
 struct permission {
+    const uint8_t *name;                              /* 32 bytes, padded with zeros */
     const uint8_t *party, *instrument_class, *keeper; /* party, keeper: NULL for all of them; keeper: a register */
     size_t class_size;
     uint64_t denies, role, most_amount, from_ms, until_ms;
@@ -139,11 +142,10 @@ static int find_party(const struct p2l_conditions *conditions, const uint8_t *pa
 /* Where a party is from, by a claim or else as it was registered; empty where nobody knows. */
 static int read_country(const struct p2l_conditions *conditions, const uint8_t *party, struct p2l_span *country)
 {
-    static const struct p2l_span TOPIC = {(const uint8_t *)"country", 7};
     struct p2l_reader reader;
     struct p2l_span ignored;
     uint64_t roles;
-    int found = find_claim(conditions, party, TOPIC, country);
+    int found = find_claim(conditions, party, COUNTRY, country);
     if (found != 0)
         return found > 0;
     *country = (struct p2l_span){(const uint8_t *)"", 0};
@@ -174,19 +176,15 @@ static int find_instrument(const struct p2l_conditions *conditions, const uint8_
                : -1;
 }
 
-/* Of which the share of a holder is one: the issue size, or else what this register holds of the asset. */
-static int read_whole(const struct p2l_conditions *conditions, const uint8_t *asset, uint64_t circulating, uint64_t *whole)
+/* 0 is written if the asset has none. */
+static int read_issue_size(const struct p2l_conditions *conditions, const uint8_t *asset, uint64_t *size)
 {
     struct p2l_span text;
     struct p2l_reader reader;
     int found = find_instrument(conditions, asset, &reader, &text);
-    *whole = 0;
-    if (found < 0 || (found > 0 && !(read_text(&reader, &text) /* venue */ && read_text(&reader, &text) /* ticker */ &&
-                                     read_text(&reader, &text) /* currency */ && p2l_read_uint(&reader, whole))))
-        return 0;
-    if (*whole == 0)
-        *whole = circulating;
-    return 1;
+    *size = 0;
+    return found == 0 || (found > 0 && read_text(&reader, &text) /* venue */ && read_text(&reader, &text) /* ticker */ &&
+                          read_text(&reader, &text) /* currency */ && p2l_read_uint(&reader, size));
 }
 
 static int read_circulating(const struct p2l_conditions *conditions, const uint8_t *asset, uint64_t issued,
@@ -235,63 +233,83 @@ int p2l_holder_rules_read(const struct p2l_conditions *conditions, const uint8_t
     rules->conditions = (struct p2l_span){reader.data + start, reader.position - start};
     if (!p2l_read_uint(&reader, &rules->most_holders) || !p2l_read_uint(&reader, &rules->most_share_ppm))
         return 0;
-    rules->whole = 0;
+    rules->issue_size = 0;
     return read_circulating(conditions, asset, issued, redeemed, &rules->circulating) &&
-           (rules->most_share_ppm == 0 || read_whole(conditions, asset, rules->circulating, &rules->whole));
+           (rules->most_share_ppm == 0 || read_issue_size(conditions, asset, &rules->issue_size));
 }
 
-/* Whether a holder has a claim that counts about each topic of a list (1), or about none of them (0). */
-static int claims_are(const struct p2l_conditions *conditions, const uint8_t *holder, struct p2l_reader *topics,
-                      uint64_t count, int wanted)
+static int refuse_holder(struct p2l_rule *rule, const struct p2l_holder_rules *rules, const char *text, struct p2l_span topic)
 {
+    p2l_rule_begin_holders(rule, P2L_REASON_INELIGIBLE, rules->asset);
+    p2l_rule_add(rule, text);
+    p2l_rule_add_span(rule, topic);
+    return P2L_REASON_INELIGIBLE;
+}
+
+/* Checks the next list of topics: a holder has a claim that counts about each (`is_required`), or about none. */
+static int check_claims(const struct p2l_conditions *conditions, const struct p2l_holder_rules *rules, const uint8_t *holder,
+                        struct p2l_reader *topics, int is_required, struct p2l_rule *rule)
+{
+    struct p2l_reader entry;
     struct p2l_span topic, value;
-    while (count-- > 0)
-        if (!read_text(topics, &topic) || find_claim(conditions, holder, topic, &value) != wanted)
-            return 0;
-    return 1;
+    uint64_t count;
+    int is_known = 1;
+    if (!p2l_read_array(topics, &count))
+        return P2L_UNDECIDED;
+    /* Nobody can know that an unknown holder is not under sanctions. */
+    if (count > 0 && !is_required && !p2l_state_get(conditions->state, OWNERS, holder, &value))
+        is_known = find_party(conditions, holder, &entry);
+    while (count-- > 0) {
+        int found;
+        if (is_known < 0 || !read_text(topics, &topic) || (found = find_claim(conditions, holder, topic, &value)) < 0)
+            return P2L_UNDECIDED;
+        if (!is_known || found != is_required)
+            return refuse_holder(rule, rules, is_required ? "" : "not ", topic);
+    }
+    return P2L_REASON_OK;
 }
 
 /* The three lists of an asset's conditions: topics that are required, topics that shut out, and countries. */
-static int fulfils(const struct p2l_conditions *conditions, const struct p2l_holder_rules *rules, const uint8_t *holder)
+static int check_conditions(const struct p2l_conditions *conditions, const struct p2l_holder_rules *rules,
+                            const uint8_t *holder, struct p2l_rule *rule)
 {
-    struct p2l_reader reader = p2l_reader_over(rules->conditions), entry;
+    struct p2l_reader reader = p2l_reader_over(rules->conditions);
     struct p2l_span text, country;
     uint64_t count;
+    int reason;
 
-    if (!p2l_read_array(&reader, &count) || !claims_are(conditions, holder, &reader, count, 1) ||
-        !p2l_read_array(&reader, &count))
-        return 0;
-    /* Of whom nobody knows who he is, nobody can know that he is not under sanctions. */
-    if (count > 0 && !p2l_state_get(conditions->state, OWNERS, holder, &text) &&
-        find_party(conditions, holder, &entry) != 1)
-        return 0;
-    if (!claims_are(conditions, holder, &reader, count, 0) || !p2l_read_array(&reader, &count))
-        return 0;
+    if ((reason = check_claims(conditions, rules, holder, &reader, 1, rule)) != P2L_REASON_OK ||
+        (reason = check_claims(conditions, rules, holder, &reader, 0, rule)) != P2L_REASON_OK)
+        return reason;
+    if (!p2l_read_array(&reader, &count))
+        return P2L_UNDECIDED;
     if (count == 0)
-        return 1;
+        return P2L_REASON_OK;
     if (!read_country(conditions, holder, &country))
-        return 0;
+        return P2L_UNDECIDED;
     while (count-- > 0) {
         if (!read_text(&reader, &text))
-            return 0;
+            return P2L_UNDECIDED;
         if (same_text(text, country))
-            return 1;
+            return P2L_REASON_OK;
     }
-    return 0;
+    return refuse_holder(rule, rules, "", COUNTRY);
 }
 
-int p2l_may_hold(struct p2l_conditions *conditions, const struct p2l_holder_rules *rules, const uint8_t *holder)
+int p2l_eligibility_check(struct p2l_conditions *conditions, const struct p2l_holder_rules *rules, const uint8_t *holder,
+                          struct p2l_rule *rule)
 {
+    int reason;
     size_t slot = (holder[0] ^ rules->asset[0] ^ rules->asset[11]) & (ASKED - 1);
     if (conditions->fulfilled[slot].known && memcmp(conditions->fulfilled[slot].asset, rules->asset, 16) == 0 &&
         memcmp(conditions->fulfilled[slot].holder, holder, 32) == 0)
-        return 1;
-    if (!fulfils(conditions, rules, holder))
-        return 0;
+        return P2L_REASON_OK;
+    if ((reason = check_conditions(conditions, rules, holder, rule)) != P2L_REASON_OK)
+        return reason;
     conditions->fulfilled[slot].known = 1;
     memcpy(conditions->fulfilled[slot].asset, rules->asset, 16);
     memcpy(conditions->fulfilled[slot].holder, holder, 32);
-    return 1;
+    return P2L_REASON_OK;
 }
 
 /* Permissions --------------------------------------------------------------------------------------------------- */
@@ -299,7 +317,7 @@ int p2l_may_hold(struct p2l_conditions *conditions, const struct p2l_holder_rule
 static unsigned operation_bit(uint64_t operation)
 {
     static const uint64_t JUDGED[] = {TRANSFER, LOCK, PLACE_OFFER, INSTRUCT, AFFIRM, SETTLE, TAKE_OFFER,
-                                      ENTER_TRADING_ORDER, CANCEL_TRADING_ORDER};
+                                      ENTER_TRADING_ORDER, CANCEL_TRADING_ORDER, ALLOCATE, CROSS};
     for (unsigned i = 0; i < sizeof JUDGED / sizeof *JUDGED; i++)
         if (operation == JUDGED[i])
             return 1U << i;
@@ -354,9 +372,11 @@ static int read_permissions(struct p2l_conditions *conditions)
     if (conditions->permissions == NULL)
         return 0;
     p2l_cursor_open(&cursor, conditions->state, PERMISSIONS, NULL, 0, NULL);
-    while (read < count && p2l_cursor_next(&cursor, &key, &row))
+    while (read < count && p2l_cursor_next(&cursor, &key, &row)) {
+        conditions->permissions[read].name = key.data;
         if (!read_permission(row, &conditions->permissions[read++]))
             return 0;
+    }
     conditions->permission_count = read;
     return read == count;
 }
@@ -438,23 +458,34 @@ static int concerns(const struct p2l_conditions *conditions, const struct permis
     return roles[permission->role] - 2;
 }
 
-int p2l_is_permitted(struct p2l_conditions *conditions, uint64_t operation, const uint8_t *account,
-                     const uint8_t *asset, uint64_t amount)
+static int refuse_by_permission(struct p2l_rule *rule, const struct permission *permission)
 {
+    struct p2l_span name = {permission->name, 32};
+    while (name.size > 0 && name.data[name.size - 1] == 0)
+        name.size--;
+    p2l_rule_begin(rule, P2L_REASON_NOT_PERMITTED, "");
+    p2l_rule_add_span(rule, name);
+    return P2L_REASON_NOT_PERMITTED;
+}
+
+int p2l_permission_check(struct p2l_conditions *conditions, uint64_t operation, const uint8_t *account, const uint8_t *asset,
+                         uint64_t amount, struct p2l_rule *rule)
+{
+    const struct permission *closing = NULL; /* the first that allows the operation to anybody */
     const uint8_t *party;
     struct p2l_span instrument_class = {(const uint8_t *)"", 0};
     struct p2l_reader reader;
-    int is_closed = 0, is_allowed = 0;
+    int is_allowed = 0;
     uint8_t roles[ROLES_KEPT] = {0};
     if (conditions->permissions_read == 0)
         conditions->permissions_read = read_permissions(conditions) ? 1 : -1;
     if (conditions->permissions_read < 0)
-        return 0;
+        return P2L_UNDECIDED;
     if (conditions->permission_count == 0)
-        return 1;
+        return P2L_REASON_OK;
     if (!read_party(conditions, account, &party) ||
         (asset != NULL && find_instrument(conditions, asset, &reader, &instrument_class) < 0))
-        return 0;
+        return P2L_UNDECIDED;
     for (size_t i = 0; i < conditions->permission_count; i++) {
         const struct permission *permission = &conditions->permissions[i];
         int does;
@@ -464,10 +495,13 @@ int p2l_is_permitted(struct p2l_conditions *conditions, uint64_t operation, cons
             (permission->keeper != NULL && (asset == NULL || memcmp(permission->keeper, asset + 12, 4) != 0)))
             continue;
         does = concerns(conditions, permission, account, party, amount, roles);
-        if (does < 0 || (does && permission->denies))
-            return 0;
-        is_closed |= !permission->denies;
+        if (does < 0)
+            return P2L_UNDECIDED;
+        if (does && permission->denies)
+            return refuse_by_permission(rule, permission);
+        if (closing == NULL && !permission->denies)
+            closing = permission;
         is_allowed |= does; /* a permission that denies and concerns has answered above */
     }
-    return is_allowed || !is_closed;
+    return is_allowed || closing == NULL ? P2L_REASON_OK : refuse_by_permission(rule, closing);
 }

@@ -1,14 +1,14 @@
 /* The market conditions that the bulk path checks itself (conditions.c).
  *
- * They are read from the same rows as in market/conditions/. The answer is yes (1) or undecided (0). Every refusal and
- * every unusual case is left to the rules in Python, which name the rule that applies. So no function here refuses a
- * transaction, and a needless 0 costs only time. But a transfer or lock that succeeds bears no surcharge under these conditions
+ * They are read from the same rows as in market/conditions/. A function named _check returns P2L_REASON_OK, the reason of a
+ * refusal with its rule (refusals.h), or P2L_UNDECIDED. The others answer yes (1), or leave the case to the rules in Python (0).
+ * A needless 0 costs only time. But a transfer or lock that succeeds bears no surcharge under these conditions
  * (market/execution/surcharges.py), so a needless 0 for one would let a block take longer than its work says. */
 
 #ifndef P2L_CONDITIONS_H
 #define P2L_CONDITIONS_H
 
-#include "internal.h"
+#include "market/refusals.h"
 
 /* Of a state that does not change while they are asked. */
 struct p2l_conditions;
@@ -33,18 +33,24 @@ struct p2l_holder_rules {
     struct p2l_span conditions;
     const uint8_t *issuer;         /* the holder that the issuer is: nothing is asked of it */
     uint64_t most_holders;         /* 0: no limit, as of the next */
-    uint64_t most_share_ppm, whole; /* of the whole */
-    uint64_t circulating;           /* in this register */
+    uint64_t most_share_ppm;       /* of the issue size or, if that is 0, of the units in circulation */
+    uint64_t issue_size, circulating; /* the second in this register */
 };
 int p2l_holder_rules_read(const struct p2l_conditions *conditions, const uint8_t *asset, struct p2l_span row,
                           struct p2l_holder_rules *rules);
 /* Whether a holder other than the issuer fulfils the conditions: topics and countries, not numbers and shares. */
-int p2l_may_hold(struct p2l_conditions *conditions, const struct p2l_holder_rules *rules, const uint8_t *holder);
+int p2l_eligibility_check(struct p2l_conditions *conditions, const struct p2l_holder_rules *rules, const uint8_t *holder,
+                          struct p2l_rule *rule);
 
-/* Whether the permissions of the ledger let an account transfer, lock, offer, instruct, affirm, settle or trade so much of an asset;
- * of an operation that is about none, `asset` is NULL. The rulebook has nothing against it: it leaves these operations to those who
- * sign. */
-int p2l_is_permitted(struct p2l_conditions *conditions, uint64_t operation, const uint8_t *account,
-                     const uint8_t *asset, uint64_t amount);
+/* Whether the permissions of the ledger let an account do an operation of the bulk path with so much of an asset; of an operation
+ * that is about none, `asset` is NULL. The rulebook is not read: it leaves all of these but `allocate` to those who sign. */
+int p2l_permission_check(struct p2l_conditions *conditions, uint64_t operation, const uint8_t *account, const uint8_t *asset,
+                         uint64_t amount, struct p2l_rule *rule);
+
+static inline int p2l_is_permitted(struct p2l_conditions *conditions, uint64_t operation, const uint8_t *account,
+                                   const uint8_t *asset, uint64_t amount)
+{
+    return p2l_permission_check(conditions, operation, account, asset, amount, NULL) == P2L_REASON_OK;
+}
 
 #endif

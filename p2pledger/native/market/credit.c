@@ -121,15 +121,56 @@ int p2l_use_commitments(struct p2l_dealings *dealings, struct p2l_instruction *r
     return affirm_covered(journal, row, legs, is_covered, count);
 }
 
-/* Whether a leg fits under a trust limit, together with the units that its receiver holds. */
-static int is_trusted(struct p2l_dealings *dealings, const struct p2l_credit *limit, const struct p2l_leg *leg)
+/* Whether an amount fits under a limit; under a trust limit, together with the units that its account holds. Returns 1, 0, or
+ * -1 if the holding cannot be read. */
+static int fits(struct p2l_dealings *dealings, const struct p2l_credit *limit, uint64_t amount)
 {
     struct p2l_books *books = dealings->books;
     const struct p2l_books_row *holding;
-    if (!p2l_books_reserve(books, 1))
+    if (amount > p2l_credit_available(limit))
         return 0;
-    holding = p2l_books_read(books, p2l_books_find(books, dealings->journal.state, HOLDINGS, leg->asset, leg->taker));
-    return holding != NULL && holding->amounts[0] + holding->amounts[1] <= p2l_credit_available(limit) - leg->amount;
+    if (limit->key[0] != LIMIT_TRUST)
+        return 1;
+    if (!p2l_books_reserve(books, 1))
+        return -1;
+    holding = p2l_books_read(books, p2l_books_find(books, dealings->journal.state, HOLDINGS, limit->key + 33, limit->key + 1));
+    return holding == NULL ? -1 : holding->amounts[0] + holding->amounts[1] <= p2l_credit_available(limit) - amount;
+}
+
+static void add_limit_name(struct p2l_rule *rule, const struct p2l_credit *limit)
+{
+    static const char *const TITLES[] = {[LIMIT_CREDIT] = "credit line in ", [LIMIT_VENUE] = "venue limit in ",
+                                         [LIMIT_COUNTERPARTY] = "counterparty limit in ", [LIMIT_TRUST] = "trust limit in "};
+    p2l_rule_add(rule, TITLES[limit->key[0]]);
+    p2l_rule_add_asset(rule, limit->key + 33);
+}
+
+int p2l_trust_check(struct p2l_dealings *dealings, const uint8_t *asset, const uint8_t *account, uint64_t amount,
+                    struct p2l_rule *rule)
+{
+    struct p2l_credit limit;
+    int does_fit;
+    if (!has_credit(dealings->journal.state))
+        return P2L_REASON_OK;
+    if (p2l_credit_read(dealings->journal.state, LIMIT_TRUST, account, asset, NULL, &limit) < 0)
+        return P2L_UNDECIDED;
+    does_fit = limit.binds ? fits(dealings, &limit, amount) : 1;
+    if (does_fit != 0)
+        return does_fit > 0 ? P2L_REASON_OK : P2L_UNDECIDED;
+    p2l_rule_begin(rule, P2L_REASON_OVER_LIMIT, "");
+    add_limit_name(rule, &limit);
+    return P2L_REASON_OVER_LIMIT;
+}
+
+static int leg_fits(struct p2l_dealings *dealings, const struct p2l_credit *limit, int index, uint64_t amount)
+{
+    const int does_fit = fits(dealings, limit, amount);
+    if (does_fit == 0) {
+        p2l_decline_leg(&dealings->rule, P2L_REASON_OVER_LIMIT, (uint64_t)index);
+        p2l_rule_add(&dealings->rule, ": ");
+        add_limit_name(&dealings->rule, limit);
+    }
+    return does_fit > 0;
 }
 
 int p2l_use_limits(struct p2l_dealings *dealings, const struct p2l_instruction *row)
@@ -155,7 +196,7 @@ int p2l_use_limits(struct p2l_dealings *dealings, const struct p2l_instruction *
                 return 0;
             if (!limit.binds)
                 continue;
-            if (amount > p2l_credit_available(&limit) || (kind == LIMIT_TRUST && !is_trusted(dealings, &limit, &legs[i])))
+            if (!leg_fits(dealings, &limit, i, amount))
                 return 0;
             if (kind == LIMIT_TRUST && p2l_affirmation_read(journal->state, row->id, legs[i].taker, &said) == 0)
                 continue; /* the receiver has no say in this delivery, so it must not use its limit */

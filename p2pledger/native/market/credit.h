@@ -31,6 +31,11 @@ static inline uint64_t p2l_credit_available(const struct p2l_credit *row)
     return whole > row->used ? whole - row->used : 0;
 }
 
+/* Whether an account accepts so much more of an asset, as TrustGuard: P2L_REASON_OK, over_limit or P2L_UNDECIDED. Rows of the
+ * books may move. */
+int p2l_trust_check(struct p2l_dealings *dealings, const uint8_t *asset, const uint8_t *account, uint64_t amount,
+                    struct p2l_rule *rule);
+
 /* A venue's trade was entered. Givers whose legs are all covered count as affirmed; the row is not written. */
 int p2l_use_commitments(struct p2l_dealings *dealings, struct p2l_instruction *row, const struct p2l_leg *legs,
                         int count);

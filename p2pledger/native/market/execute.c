@@ -1,5 +1,5 @@
-/* The bulk path: executes transfers, locks, releases, standing offers, instructions and trading orders in order, by the rules
- * of docs/reference/protocol/transactions.md.
+/* The bulk path: executes transfers, locks, releases, allocations, crossings, standing offers, instructions and trading orders in
+ * order, by the rules of docs/reference/protocol/transactions.md.
  *
  * In a large state nearly every look at a row waits for memory, so transactions are taken in windows: what all of a
  * window will look at is searched for together (p2l_state_search), then they are executed one after another over what
@@ -13,8 +13,8 @@
  * _reference/ says the same in Python of plain transactions: transfers, locks and releases of what bears no rules.
  *
  * Where the time of the block is known, offers and assets with rules about holders or permissions are judged as well
- * (conditions.c), and instructions enter and settle (trades.h), as in market/. What a rule of the market refuses is left
- * undecided: Python names the rule. Only the everyday refusals of trading orders are decided here (exchange/exchange.h).
+ * (conditions.c), as are omnibus accounts and trust limits, and instructions enter and settle (trades.h), as in market/. Everyday
+ * refusals are decided here, with the name of their rule (refusals.h). Rare ones are left undecided, for Python.
  * Given the block's gas, plain calls of programs run here too (calls.h).
  *
  * Where work is counted, a simple transaction that meets flags may bear a surcharge (market/execution/surcharges.py). Python counts those, so
@@ -25,9 +25,12 @@
 #include "market/assets.h"
 #include "market/calls.h"
 #include "market/concerns.h"
-#include "market/trades.h"
+#include "market/credit.h"
+#include "market/crossings.h"
 #include "market/holders.h"
 #include "market/offers.h"
+#include "market/omnibus.h"
+#include "market/trades.h"
 #include "generated/reasons.h"
 
 #include <stdlib.h>
@@ -39,9 +42,9 @@ enum { UNDECIDED = P2L_UNDECIDED };
 
 struct operation {
     uint64_t number, amount;                /* of an offer: all that it gives, or 0 */
-    const uint8_t *account, *other, *asset; /* other: receiver, or controller; of others the account itself */
+    const uint8_t *account, *other, *asset; /* other: receiver, controller or house; of others the account itself */
     uint32_t account_at, other_at;          /* in the window's accounts */
-    uint32_t source, target;                /* rows: the account's holding; the receiver's, the lock, or the offer */
+    uint32_t source, target;                /* rows: the account's holding; the one that receives, the lock, or the offer */
 };
 
 /* What an operation says beside. */
@@ -53,6 +56,8 @@ union terms {
     struct p2l_take take;
     struct p2l_order_operation order;
     struct p2l_call call;
+    struct p2l_allocation allocation;
+    struct p2l_crossing crossing;
 };
 
 /* One transaction of the window. */
@@ -142,6 +147,20 @@ static int next_operation(struct p2l_reader *reader, struct operation *operation
         operation->account = operation->other = terms->call.by;
         return 1;
     }
+    if (operation->number == ALLOCATE) {
+        if (!p2l_allocation_read(reader, &terms->allocation))
+            return 0;
+        operation->account = operation->other = terms->allocation.account;
+        return 1;
+    }
+    if (operation->number == CROSS) {
+        if (!p2l_crossing_read(reader, &terms->crossing))
+            return 0;
+        operation->account = operation->other = terms->crossing.account;
+        operation->asset = terms->crossing.asset;
+        operation->amount = terms->crossing.amount;
+        return 1;
+    }
     if (operation->number == PLACE_OFFER) {
         struct p2l_offer *offer = &terms->offer;
         if (!p2l_offer_read(reader, offer))
@@ -160,11 +179,11 @@ static int next_operation(struct p2l_reader *reader, struct operation *operation
            p2l_read_bytes(reader, 32, &operation->other);
 }
 
-/* About an instruction, an offer or a trading order, which says itself what moves. */
+/* About an instruction, an offer or a trading order, which says itself what moves; or an allocation, which moves nothing. */
 static int is_dealing(const struct operation *operation)
 {
     return operation->number == INSTRUCT || operation->number == AFFIRM || operation->number == SETTLE ||
-           operation->number == TAKE_OFFER || is_trading(operation);
+           operation->number == TAKE_OFFER || operation->number == ALLOCATE || is_trading(operation);
 }
 
 /* The place of an account among those of the window, of which the last few are the transaction's own. */
@@ -200,7 +219,7 @@ static int window_reserve(struct execution *execution, size_t operations)
     if (memory == NULL)
         return 0;
     window->rows = memory;
-    if (!p2l_books_reserve_notes(&execution->books, (2 + P2L_HOLDERS_NOTES) * operations))
+    if (!p2l_books_reserve_notes(&execution->books, P2L_CROSSING_NOTES * operations)) /* a transfer takes fewer */
         return 0;
     window->operation_capacity = operations;
     return 1;
@@ -223,14 +242,16 @@ static void rows_search(struct execution *execution, unsigned table, size_t firs
 }
 
 /* The row that an operation changes beside the holding of its account. */
-static uint32_t target_row(struct p2l_books *books, const struct operation *operation, const struct p2l_offer *offer)
+static uint32_t target_row(struct p2l_books *books, const struct operation *operation, const union terms *terms)
 {
     uint8_t id[32];
+    if (operation->number == CROSS)
+        return p2l_books_row(books, HOLDINGS, terms->crossing.target, operation->account, NULL);
     if (operation->number == TRANSFER)
         return p2l_books_row(books, HOLDINGS, operation->asset, operation->other, NULL);
     if (operation->number != PLACE_OFFER)
         return p2l_books_row(books, LOCKS, operation->asset, operation->account, operation->other);
-    p2l_offer_id(offer, id);
+    p2l_offer_id(&terms->offer, id);
     return p2l_books_row(books, OFFERS, NULL, id, NULL);
 }
 
@@ -290,6 +311,8 @@ static int window_open(struct execution *execution, size_t start)
                 window->count = i;
                 break;
             }
+            if (operation->number == ALLOCATE && p2l_allocation_find_house(execution->state, &terms->allocation))
+                operation->other = terms->allocation.house;
             operation->account_at = window_account(window, first, operation->account);
             operation->other_at = window_account(window, first, operation->other);
             if (operation->number == ENTER_TRADING_ORDER)
@@ -299,7 +322,7 @@ static int window_open(struct execution *execution, size_t start)
             if (is_dealing(operation) || row->call)
                 continue;
             operation->source = p2l_books_row(books, HOLDINGS, operation->asset, operation->account, NULL);
-            operation->target = target_row(books, operation, &terms->offer);
+            operation->target = target_row(books, operation, terms);
         }
     }
     p2l_state_search(execution->state, ACCOUNTS, window->accounts, window->account_count);
@@ -337,10 +360,16 @@ static int check_row(struct p2l_span value, uint64_t allowed, struct p2l_reader 
     return P2L_REASON_OK;
 }
 
+/* The flags under which an account's units move here, once each of them has been checked. */
+static uint64_t judged_flags(const struct execution *execution)
+{
+    return execution->conditions != NULL ? ACCOUNT_OMNIBUS | ACCOUNT_TRUST_LIMITED | P2L_ACCOUNT_BY_ASSET : 0;
+}
+
 static int check_account(const struct execution *execution, const struct p2l_search *account)
 {
     struct p2l_reader reader;
-    return check_row(account->value, execution->conditions != NULL ? P2L_ACCOUNT_BY_ASSET : 0, &reader);
+    return check_row(account->value, judged_flags(execution), &reader);
 }
 
 /* The flags of an account of the window: none if it does not exist, and all if it cannot be read. */
@@ -354,12 +383,10 @@ static uint64_t flags_of(const struct p2l_search *account)
     return p2l_read_versioned(&reader, 3) && p2l_read_uint(&reader, &flags) ? flags : UINT64_MAX;
 }
 
-/* Whether orders or debts concern the asset of a transfer, a lock, a release or a new offer. */
-static int is_concerned(const struct execution *execution, const struct operation *operation)
+static uint64_t operation_flags(const struct execution *execution, const struct operation *operation)
 {
     const struct p2l_search *accounts = execution->window.accounts;
-    const uint64_t flags = flags_of(&accounts[operation->account_at]) | flags_of(&accounts[operation->other_at]);
-    return p2l_is_concerned(execution->state, flags, operation->asset, operation->account, operation->other);
+    return flags_of(&accounts[operation->account_at]) | flags_of(&accounts[operation->other_at]);
 }
 
 /* Whether operations go on with an asset: none, unknown_asset, or UNDECIDED. */
@@ -415,16 +442,23 @@ static int check_authority(const struct p2l_search *account, uint64_t allowed, c
     return weight >= policy.threshold ? P2L_REASON_OK : P2L_REASON_UNAUTHORISED;
 }
 
-/* Whether the rules of an asset allow a transfer or a lock: if so, 1, and its holders are counted. Rows may move. */
-static int rules_allow(struct execution *execution, struct p2l_asset *asset, const struct operation *operation)
+/* What the guards say of a transfer or a lock, in the order of market/move.py. Its holders are counted, and rows may move. */
+static int check_guards(struct execution *execution, struct p2l_asset *asset, const struct operation *operation, uint64_t flags)
 {
-    if ((asset->flags & ASSET_PERMISSIONED) &&
-        !p2l_is_permitted(execution->conditions, operation->number, operation->account, operation->asset,
-                          operation->amount))
-        return 0;
-    return operation->number != TRANSFER ||
-           p2l_asset_passes(asset, execution->conditions, &execution->books, execution->state, operation->account,
-                            operation->other, operation->amount);
+    struct p2l_rule *rule = &execution->dealings.rule;
+    const uint64_t amount = operation->amount, remaining = execution->books.rows[operation->source].amounts[0] - amount;
+    int reason = P2L_REASON_OK;
+    if (asset->flags & ASSET_PERMISSIONED)
+        reason = p2l_permission_check(execution->conditions, operation->number, operation->account, operation->asset, amount, rule);
+    if (reason == P2L_REASON_OK && (flags & ACCOUNT_OMNIBUS))
+        reason = p2l_shares_check(execution->state, operation->asset, operation->account, remaining, rule);
+    if (reason != P2L_REASON_OK || operation->number != TRANSFER)
+        return reason;
+    reason = p2l_asset_count(asset, execution->conditions, &execution->books, execution->state, operation->account,
+                             operation->other, amount, rule);
+    if (reason == P2L_REASON_OK && (flags & ACCOUNT_TRUST_LIMITED))
+        reason = p2l_trust_check(&execution->dealings, operation->asset, operation->other, amount, rule);
+    return reason;
 }
 
 /* An offer is placed, or left to the rules in Python. */
@@ -453,7 +487,11 @@ static int place_offer(struct execution *execution, const struct operation *oper
     if (!p2l_is_permitted(execution->conditions, PLACE_OFFER, offer->by, offer->gives, operation->amount))
         return UNDECIDED;
     source = p2l_books_read(books, operation->source);
-    if (source == NULL || source->amounts[0] < operation->amount)
+    if (source == NULL)
+        return UNDECIDED;
+    if (source->amounts[0] < operation->amount)
+        return P2L_REASON_INSUFFICIENT_FREE;
+    if (p2l_shares_check(execution->state, offer->gives, offer->by, source->amounts[0] - operation->amount, NULL) != P2L_REASON_OK)
         return UNDECIDED;
     number = p2l_offers_add(&execution->offers, offer, operation->target);
     if (number == 0)
@@ -488,6 +526,13 @@ static int release(struct execution *execution, const struct operation *operatio
     return P2L_REASON_OK;
 }
 
+static int cross(struct execution *execution, const struct operation *operation, const struct p2l_crossing *crossing)
+{
+    if (p2l_is_concerned(execution->state, operation_flags(execution, operation), crossing->target, crossing->account, crossing->account))
+        return UNDECIDED;
+    return p2l_crossing_apply(&execution->dealings, crossing, operation->source, operation->target);
+}
+
 /* Rule 6 for one operation. */
 static int apply(struct execution *execution, const struct operation *operation)
 {
@@ -495,21 +540,27 @@ static int apply(struct execution *execution, const struct operation *operation)
     const uint64_t amount = operation->amount;
     struct p2l_books_row *source, *target;
     const union terms *terms = &execution->window.terms[operation - execution->window.operations];
+    const uint64_t flags = execution->conditions != NULL && !is_dealing(operation) ? operation_flags(execution, operation) : 0;
+    struct p2l_dealings *dealings = &execution->dealings;
     struct p2l_asset *asset;
     int reason;
 
-    if (execution->conditions != NULL && !is_dealing(operation) && is_concerned(execution, operation))
+    if (p2l_is_concerned(execution->state, flags, operation->asset, operation->account, operation->other))
         return UNDECIDED;
+    if (operation->number == ALLOCATE)
+        return p2l_allocation_apply(dealings, &terms->allocation);
+    if (operation->number == CROSS)
+        return cross(execution, operation, &terms->crossing);
     if (operation->number == PLACE_OFFER)
         return place_offer(execution, operation, &terms->offer);
     if (operation->number == INSTRUCT)
-        return p2l_enter(&execution->dealings, &terms->instruct) ? P2L_REASON_OK : UNDECIDED;
+        return p2l_reason_of(&dealings->rule, p2l_enter(dealings, &terms->instruct));
     if (operation->number == AFFIRM)
-        return p2l_affirm(&execution->dealings, &terms->affirm) ? P2L_REASON_OK : UNDECIDED;
+        return p2l_reason_of(&dealings->rule, p2l_affirm(dealings, &terms->affirm));
     if (operation->number == SETTLE)
-        return p2l_settle(&execution->dealings, &terms->settle) ? P2L_REASON_OK : UNDECIDED;
+        return p2l_settle(dealings, &terms->settle) ? P2L_REASON_OK : UNDECIDED;
     if (operation->number == TAKE_OFFER)
-        return p2l_take(&execution->dealings, &terms->take) ? P2L_REASON_OK : UNDECIDED;
+        return p2l_take(dealings, &terms->take) ? P2L_REASON_OK : UNDECIDED;
     if (operation->number == ENTER_TRADING_ORDER)
         return p2l_order_enter(&execution->exchange, &terms->order);
     if (operation->number == CANCEL_TRADING_ORDER)
@@ -542,9 +593,9 @@ static int apply(struct execution *execution, const struct operation *operation)
         return P2L_REASON_OVERFLOW;
     if (target->amounts[0] > UINT64_MAX - amount)
         return UNDECIDED;
-    if (asset->flags != 0) {
-        if (!rules_allow(execution, asset, operation))
-            return UNDECIDED;
+    if ((asset->flags | flags) != 0) {
+        if ((reason = check_guards(execution, asset, operation, flags)) != P2L_REASON_OK)
+            return reason;
         source = &books->rows[operation->source];
         target = &books->rows[operation->target];
     }
@@ -611,18 +662,8 @@ static int refuse(uint8_t code[4], int reason, unsigned operation, enum guarding
     return P2L_OK;
 }
 
-/* The flags that signers may have. Dealings check flags when they move units. Other operations check orders and
- * debts, and rely on rule 4 for the rest. */
-static uint64_t flags_of_signers(const struct operation *operations, uint32_t count)
-{
-    for (uint32_t i = 0; i < count; i++)
-        if (!is_dealing(&operations[i]))
-            return operations[i].number == CALL_PROGRAM ? 0 : P2L_ACCOUNT_BY_ASSET;
-    return ACCOUNT_ORDERED | ACCOUNT_OMNIBUS | ACCOUNT_TRUST_LIMITED | ACCOUNT_INDEBTED;
-}
-
 /* Reports the rule that refused a transaction; 0 without memory. */
-static int name_rule(struct p2l_trading *trading, size_t transaction, const char *rule)
+static int name_rule(struct p2l_trading *trading, size_t transaction, const struct p2l_rule *rule)
 {
     if (trading->count == trading->capacity) {
         size_t capacity = trading->capacity > 0 ? 2 * trading->capacity : 16;
@@ -632,7 +673,8 @@ static int name_rule(struct p2l_trading *trading, size_t transaction, const char
         trading->rules = memory;
         trading->capacity = capacity;
     }
-    trading->rules[trading->count++] = (struct p2l_named_rule){transaction, rule};
+    trading->rules[trading->count] = (struct p2l_named_rule){.transaction = transaction, .size = rule->size};
+    memcpy(trading->rules[trading->count++].text, rule->text, rule->size);
     return 1;
 }
 
@@ -648,7 +690,8 @@ static int execute_one(struct execution *execution, size_t start, size_t index, 
     const struct p2l_call *call = &window->terms[step->operations_at].call; /* if row->call */
     struct p2l_exchange *exchange = &execution->exchange;
     struct p2l_books_row *payer = NULL;
-    const uint64_t allowed = execution->conditions != NULL ? flags_of_signers(operations, row->operation_count) : 0;
+    struct p2l_rule *rule = &execution->dealings.rule;
+    const uint64_t allowed = row->call ? 0 : judged_flags(execution); /* operations rely on rule 4 for other flags */
     uint64_t due = 0;
     size_t moved;
     int reason;
@@ -678,7 +721,10 @@ static int execute_one(struct execution *execution, size_t start, size_t index, 
     if (reason != P2L_REASON_OK)
         return refuse(code, reason, WHOLE_TRANSACTION, guarding);
     for (i = 0; i < row->operation_count; i++) {
-        uint32_t debited = operations[i].number == RELEASE ? operations[i].other_at : operations[i].account_at;
+        const int is_allocation = operations[i].number == ALLOCATE;
+        uint32_t debited = operations[i].number == RELEASE || is_allocation ? operations[i].other_at : operations[i].account_at;
+        if (is_allocation && window->terms[step->operations_at + i].allocation.house == NULL)
+            return UNDECIDED;
         if (debited == checked)
             continue;
         reason = check_authority(&window->accounts[debited], allowed, signers, row->signature_count);
@@ -703,7 +749,7 @@ static int execute_one(struct execution *execution, size_t start, size_t index, 
     /* Rule 6. From here on the transaction is remembered, whether it succeeds or fails. */
     execution->dealings.journal.transaction = (uint32_t)(start + index);
     moved = execution->dealings.moved->size;
-    exchange->rule = NULL;
+    p2l_rule_clear(rule);
     exchange->has_begun_work = 0;
     for (i = 0; i < row->operation_count; i++) {
         if (row->call)
@@ -720,17 +766,16 @@ static int execute_one(struct execution *execution, size_t start, size_t index, 
     } else {
         p2l_books_take_back(&execution->books);
         p2l_journal_take_back(&execution->dealings.journal);
+        p2l_assets_forget_rules(&execution->assets);
         execution->dealings.moved->size = moved;
         if (execution->dealings.journal.status != P2L_OK)
             return execution->dealings.journal.status;
-        if (reason == UNDECIDED || guarding != UNGUARDED)
+        if (reason == UNDECIDED || guarding != UNGUARDED || rule->is_unwritable)
             return UNDECIDED;
     }
     execution->trading->matches_left = exchange->matches_left; /* a transaction that fails has done the work too */
     if (reason == P2L_REASON_BLOCK_FULL) /* it waits for a later block, and leaves no trace */
         return refuse(code, reason, i, guarding);
-    if (exchange->rule != NULL && !name_rule(execution->trading, start + index, exchange->rule))
-        return P2L_NO_MEMORY;
     if (payer != NULL) {
         payer = &execution->books.rows[step->payer_row]; /* rows may have moved */
         payer->amounts[0] -= due;
@@ -740,7 +785,10 @@ static int execute_one(struct execution *execution, size_t start, size_t index, 
     if (row->call)
         p2l_memory_add_written(&execution->memory, step->replay_key);
     else
-        p2l_memory_add(&execution->memory, step->replay_key, execution->place->height, reason, i, exchange->rule);
+        p2l_memory_add(&execution->memory, step->replay_key, execution->place->height, reason, i);
+    if (rule->size > 0 && (!name_rule(execution->trading, start + index, rule) ||
+                           p2l_memory_name_last(&execution->memory, execution->state, rule->text, rule->size) != P2L_OK))
+        return P2L_NO_MEMORY;
     decide(code, reason, i);
     return P2L_OK;
 }
@@ -824,6 +872,19 @@ int p2l_execute(struct p2l_state *state, const struct p2l_columns *columns, size
     return status;
 }
 
+/* A crossing departs, and then arrives. The walk returns to the operation in between. */
+static void tell_crossing(struct p2l_movements *walk, const struct p2l_crossing *crossing, struct p2l_movement *movement)
+{
+    movement->controller = NULL;
+    if (walk->has_departed) {
+        movement->target = NULL;
+        return;
+    }
+    memcpy(walk->made, crossing->target, sizeof crossing->target);
+    movement->asset = walk->made;
+    movement->source = NULL;
+}
+
 int p2l_movements_next(struct p2l_movements *walk, struct p2l_movement *movement)
 {
     static const uint8_t SUCCESS[4] = {0};
@@ -836,8 +897,12 @@ int p2l_movements_next(struct p2l_movements *walk, struct p2l_movement *movement
         if (!row->bulk || memcmp(walk->codes + 4 * walk->next, SUCCESS, 4) != 0)
             continue;
         while (walk->operation < row->operation_count && next_operation(&reader, &operation, &terms)) {
-            movement->operation = walk->operation++;
-            walk->position = reader.position;
+            movement->operation = walk->operation;
+            walk->has_departed = operation.number == CROSS && !walk->has_departed;
+            if (!walk->has_departed) {
+                walk->operation++;
+                walk->position = reader.position;
+            }
             if (is_dealing(&operation))
                 continue;
             movement->transaction = walk->next;
@@ -848,9 +913,11 @@ int p2l_movements_next(struct p2l_movements *walk, struct p2l_movement *movement
             movement->target = operation.number == TRANSFER ? operation.other : operation.account;
             movement->controller = operation.number == TRANSFER ? NULL : operation.other;
             if (operation.number == PLACE_OFFER) {
-                p2l_offer_id(&terms.offer, walk->offer);
-                movement->controller = walk->offer;
+                p2l_offer_id(&terms.offer, walk->made);
+                movement->controller = walk->made;
             }
+            if (operation.number == CROSS)
+                tell_crossing(walk, &terms.crossing, movement);
             return 1;
         }
     }

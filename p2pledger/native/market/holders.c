@@ -20,57 +20,79 @@ static int exceeds(uint64_t present, uint64_t ppm, uint64_t whole)
     return present_high != most_high ? present_high > most_high : present_low > most_low;
 }
 
-/* The limits of numbers and shares. Sums: amount, promised; that of the taker has room for the amount. `count`: how many hold,
- * and how many more will. */
-static int is_within(const struct p2l_holder_rules *rules, const uint64_t giver[2], const uint64_t taker[2],
-                     const uint64_t count[2], uint64_t amount)
+static int refuse_by_limit(struct p2l_rule *rule, const struct p2l_holder_rules *rules, uint64_t limit, const char *unit)
 {
+    p2l_rule_begin_holders(rule, P2L_REASON_HOLDER_LIMIT, rules->asset);
+    p2l_rule_add_number(rule, limit);
+    p2l_rule_add(rule, unit);
+    return P2L_REASON_HOLDER_LIMIT;
+}
+
+/* Whether a holder may come to hold more, as `judge`. Sums: amount, promised; that of the taker has room for the amount. `giver`
+ * is NULL for units that enter the register, which has room for them. `count`: how many hold, and how many more will. */
+static int check_taker(struct p2l_conditions *conditions, const struct p2l_holder_rules *rules, const uint8_t *holder,
+                       const uint64_t *giver, const uint64_t taker[2], const uint64_t count[2], uint64_t amount,
+                       struct p2l_rule *rule)
+{
+    const uint64_t whole = rules->issue_size != 0 ? rules->issue_size : rules->circulating + (giver == NULL ? amount : 0);
+    int reason;
+    if (memcmp(holder, rules->issuer, 32) == 0)
+        return P2L_REASON_OK;
+    if ((reason = p2l_eligibility_check(conditions, rules, holder, rule)) != P2L_REASON_OK)
+        return reason;
     if (rules->most_holders != 0 && taker[0] == 0 && taker[1] == 0) {
-        uint64_t leaves = giver[0] == amount && giver[1] == 0;
+        uint64_t leaves = giver != NULL && giver[0] == amount && giver[1] == 0;
         if (count[0] + count[1] + 1 - leaves > rules->most_holders)
-            return 0;
+            return refuse_by_limit(rule, rules, rules->most_holders, " holders");
     }
-    return rules->most_share_ppm == 0 || !exceeds(taker[0] + taker[1] + amount, rules->most_share_ppm, rules->whole);
+    if (rules->most_share_ppm != 0 && exceeds(taker[0] + taker[1] + amount, rules->most_share_ppm, whole))
+        return refuse_by_limit(rule, rules, rules->most_share_ppm, " ppm");
+    return P2L_REASON_OK;
 }
 
 int p2l_holders_move(struct p2l_conditions *conditions, const struct p2l_holder_rules *rules, struct p2l_books *books,
-                     const struct p2l_state *state, const uint8_t *source, const uint8_t *target, uint64_t amount)
+                     const struct p2l_state *state, const uint8_t *giver, const uint8_t *taker, uint64_t amount,
+                     struct p2l_rule *rule)
 {
-    const uint8_t *giver, *taker;
-    struct p2l_books_row *from, *to, *counts;
-    uint32_t from_at, to_at, counts_at;
+    struct p2l_books_row *from = NULL, *to = NULL, *counts;
+    int reason;
 
-    if (!p2l_holder_of(state, source, &giver) || !p2l_holder_of(state, target, &taker))
-        return 0;
-    if (memcmp(giver, taker, 32) == 0)
-        return 1;
-    if (!p2l_books_reserve(books, 3))
-        return 0;
-    from_at = p2l_books_find(books, state, HOLDER_SUMS, rules->asset, giver);
-    to_at = p2l_books_find(books, state, HOLDER_SUMS, rules->asset, taker);
-    counts_at = p2l_books_find(books, state, HOLDER_SUMS, rules->asset, NOBODY);
-    from = p2l_books_read(books, from_at);
-    to = p2l_books_read(books, to_at);
-    counts = p2l_books_read(books, counts_at);
-    /* No state that grew by the rules has a giver who is not counted. */
-    if (from == NULL || to == NULL || counts == NULL || from->amounts[0] < amount || counts->amounts[0] == 0 ||
-        to->amounts[0] + to->amounts[1] > UINT64_MAX - amount || (is_coming(to->amounts) && counts->amounts[1] == 0))
-        return 0;
-    if (memcmp(taker, rules->issuer, 32) != 0 &&
-        (!p2l_may_hold(conditions, rules, taker) ||
-         !is_within(rules, from->amounts, to->amounts, counts->amounts, amount)))
-        return 0;
+    if (giver != NULL && taker != NULL && memcmp(giver, taker, 32) == 0)
+        return P2L_REASON_OK;
+    if (!p2l_books_reserve(books, 3) ||
+        (counts = p2l_books_read(books, p2l_books_find(books, state, HOLDER_SUMS, rules->asset, NOBODY))) == NULL)
+        return P2L_UNDECIDED;
+    if (giver != NULL) {
+        from = p2l_books_read(books, p2l_books_find(books, state, HOLDER_SUMS, rules->asset, giver));
+        /* No state that grew by the rules has a giver who is not counted. */
+        if (from == NULL || from->amounts[0] < amount || counts->amounts[0] == 0)
+            return P2L_UNDECIDED;
+    }
+    if (taker != NULL) {
+        to = p2l_books_read(books, p2l_books_find(books, state, HOLDER_SUMS, rules->asset, taker));
+        if (to == NULL || to->amounts[0] + to->amounts[1] > UINT64_MAX - amount ||
+            (is_coming(to->amounts) && counts->amounts[1] == 0))
+            return P2L_UNDECIDED;
+        reason = check_taker(conditions, rules, taker, from != NULL ? from->amounts : NULL, to->amounts, counts->amounts, amount,
+                             rule);
+        if (reason != P2L_REASON_OK)
+            return reason;
+    }
 
-    p2l_books_note(books, from);
-    p2l_books_note(books, to);
     p2l_books_note(books, counts);
-    counts->amounts[0] += to->amounts[0] == 0;
-    counts->amounts[1] -= (uint64_t)is_coming(to->amounts);
-    to->amounts[0] += amount;
-    from->amounts[0] -= amount;
-    counts->amounts[0] -= from->amounts[0] == 0;
-    counts->amounts[1] += (uint64_t)is_coming(from->amounts);
-    return 1;
+    if (to != NULL) {
+        p2l_books_note(books, to);
+        counts->amounts[0] += to->amounts[0] == 0;
+        counts->amounts[1] -= (uint64_t)is_coming(to->amounts);
+        to->amounts[0] += amount;
+    }
+    if (from != NULL) {
+        p2l_books_note(books, from);
+        from->amounts[0] -= amount;
+        counts->amounts[0] -= from->amounts[0] == 0;
+        counts->amounts[1] += (uint64_t)is_coming(from->amounts);
+    }
+    return P2L_REASON_OK;
 }
 
 /* The sum of a holder, and the counts of its asset. */
@@ -104,15 +126,14 @@ int p2l_holders_promise(struct p2l_conditions *conditions, const struct p2l_hold
     if (!p2l_holder_of(state, target, &holder) || !read_sums(books, state, rules->asset, holder, &sum, &counts) ||
         amount > room || sum->amounts[1] > room - amount)
         return 0;
-    if (memcmp(holder, rules->issuer, 32) != 0 &&
-        (!p2l_may_hold(conditions, rules, holder) || !is_within(rules, STAYS, sum->amounts, counts->amounts, amount)))
+    if (check_taker(conditions, rules, holder, STAYS, sum->amounts, counts->amounts, amount, NULL) != P2L_REASON_OK)
         return 0;
     set_promised(books, sum, counts, sum->amounts[1] + amount);
     return 1;
 }
 
 int p2l_holders_admit(struct p2l_conditions *conditions, const struct p2l_holder_rules *rules, struct p2l_books *books,
-                      const struct p2l_state *state, const uint8_t *target, uint64_t amount)
+                      const struct p2l_state *state, const uint8_t *target, uint64_t amount, struct p2l_rule *rule)
 {
     static const uint64_t UNKNOWN[2] = {0, 0};
     struct p2l_books_row *sum, *counts;
@@ -120,8 +141,7 @@ int p2l_holders_admit(struct p2l_conditions *conditions, const struct p2l_holder
     if (!p2l_holder_of(state, target, &holder) || !read_sums(books, state, rules->asset, holder, &sum, &counts) ||
         sum->amounts[0] + sum->amounts[1] > UINT64_MAX - amount)
         return 0;
-    return memcmp(holder, rules->issuer, 32) == 0 ||
-           (p2l_may_hold(conditions, rules, holder) && is_within(rules, UNKNOWN, sum->amounts, counts->amounts, amount));
+    return check_taker(conditions, rules, holder, UNKNOWN, sum->amounts, counts->amounts, amount, rule) == P2L_REASON_OK;
 }
 
 int p2l_holders_count_newcomer(const struct p2l_holder_rules *rules, struct p2l_books *books, const struct p2l_state *state,

@@ -9,13 +9,15 @@
 /* Most notes that one movement makes in the books. */
 enum { P2L_HOLDERS_NOTES = 3 };
 
-/* Counts units that go from one account to another, if the rules of their asset let the taker hold them: 1; else 0, and
- * nothing has changed: so too where memory runs out. Rows of the books may move. */
+/* Counts units that go from one holder to another, if the rules of their asset let the taker hold them. One of the two is NULL
+ * where units enter or leave the register. Returns P2L_REASON_OK; or, with nothing changed, the reason of a refusal or
+ * P2L_UNDECIDED, as where memory runs out. Rows of the books may move. */
 int p2l_holders_move(struct p2l_conditions *conditions, const struct p2l_holder_rules *rules, struct p2l_books *books,
-                     const struct p2l_state *state, const uint8_t *source, const uint8_t *target, uint64_t amount);
+                     const struct p2l_state *state, const uint8_t *giver, const uint8_t *taker, uint64_t amount,
+                     struct p2l_rule *rule);
 
-/* Counts units that a netting cycle will bring an account, if the rules allow that, or withdraws them again. As above. Each
- * takes two notes. */
+/* Counts units that a netting cycle will bring an account, if the rules allow that, or withdraws them again: 1; else 0, and
+ * nothing has changed. Each takes two notes. */
 int p2l_holders_promise(struct p2l_conditions *conditions, const struct p2l_holder_rules *rules, struct p2l_books *books,
                         const struct p2l_state *state, const uint8_t *target, uint64_t amount);
 int p2l_holders_withdraw(struct p2l_books *books, const struct p2l_state *state, const uint8_t *asset,
@@ -23,7 +25,7 @@ int p2l_holders_withdraw(struct p2l_books *books, const struct p2l_state *state,
 
 /* Whether the rules let an account receive so much from a holder that is not known yet. Rows of the books may move. */
 int p2l_holders_admit(struct p2l_conditions *conditions, const struct p2l_holder_rules *rules, struct p2l_books *books,
-                      const struct p2l_state *state, const uint8_t *target, uint64_t amount);
+                      const struct p2l_state *state, const uint8_t *target, uint64_t amount, struct p2l_rule *rule);
 /* Adds a holder to the newcomers of an auction if it would be a new one under a limit on their number. 0 if there is no room. */
 int p2l_holders_count_newcomer(const struct p2l_holder_rules *rules, struct p2l_books *books, const struct p2l_state *state,
                                const uint8_t *holder, uint64_t *newcomers);

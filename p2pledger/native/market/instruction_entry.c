@@ -124,20 +124,44 @@ static int add_participant(struct p2l_journal *journal, struct p2l_instruction *
     return p2l_affirmation_write(journal, row->id, &said);
 }
 
-/* Whether a venue may bring in this leg: two parties trade, and it is on for a security. */
-static int venue_may(const struct p2l_dealings *dealings, const uint8_t *venue, const struct p2l_leg *leg,
-                     uint64_t kind)
-{
-    return p2l_same_party(dealings->journal.state, leg->giver, leg->taker) == 0 &&
-           (kind != KIND_SECURITY || p2l_venue_is_on(dealings->conditions, venue, leg->asset) == 1);
-}
-
 /* Adds who gives a leg. It has affirmed if the instruction is from a venue that it has authorised. */
 static int add_giver(struct p2l_journal *journal, struct p2l_instruction *row, const uint8_t *giver, int from_venue)
 {
     struct p2l_affirmation said;
     const int found = from_venue ? p2l_affirmation_read(journal->state, row->by, giver, &said) : 0;
     return found >= 0 && add_participant(journal, row, giver, found && said.affirmed);
+}
+
+static int exists(const struct p2l_state *state, unsigned table, const uint8_t *key)
+{
+    struct p2l_span row;
+    return p2l_state_get(state, table, key, &row);
+}
+
+/* Checks the amount and the accounts of a leg, and reads the kind of its asset. */
+static int check_leg(struct p2l_dealings *dealings, const struct p2l_leg *leg, uint32_t index, int from_venue, uint64_t *kind)
+{
+    const struct p2l_state *state = dealings->journal.state;
+    const uint8_t *const sides[2] = {leg->giver, leg->taker};
+    const int is_same = from_venue ? p2l_same_party(state, leg->giver, leg->taker) : memcmp(leg->giver, leg->taker, 32) == 0;
+    if (leg->amount == 0)
+        return p2l_decline_leg(&dealings->rule, P2L_REASON_ZERO_AMOUNT, index);
+    if (is_same != 0)
+        return is_same > 0 && p2l_decline_leg(&dealings->rule, P2L_REASON_SELF_TRADE, index);
+    for (int i = 0; i < 2; i++)
+        if (!may_trade(state, sides[i]))
+            return !exists(state, ACCOUNTS, sides[i]) && p2l_decline_leg(&dealings->rule, P2L_REASON_UNKNOWN_ACCOUNT, index);
+    return read_kind(state, leg->asset, kind) ||
+           (!exists(state, ASSETS, leg->asset) && p2l_decline_leg(&dealings->rule, P2L_REASON_UNKNOWN_ASSET, index));
+}
+
+static void add_to_digest(uint8_t digest[32], const struct p2l_leg *leg)
+{
+    uint8_t said[32 + 1 + P2L_LEG_MAX];
+    memcpy(said, digest, 32);
+    said[32] = 0x94;
+    memcpy(said + 33, leg->fields.data, leg->fields.size);
+    p2l_sha256_tagged("p2pl.lg1", said, 33 + leg->fields.size, digest);
 }
 
 /* Checks and writes the legs, and adds who gives. */
@@ -147,31 +171,25 @@ static int take_legs(struct p2l_dealings *dealings, struct p2l_instruction *row,
     struct p2l_journal *journal = &dealings->journal;
     const int from_venue = row->origin == ORIGIN_VENUE;
     struct p2l_reader reader = p2l_reader_over(operation->legs);
-    uint8_t said[32 + 1 + P2L_LEG_MAX];
-    said[32] = 0x94;
     for (uint32_t i = 0; i < operation->there; i++) {
         struct p2l_leg *leg = &legs[i];
-        if (!p2l_leg_read(&reader, leg) || leg->amount == 0 || memcmp(leg->giver, leg->taker, 32) == 0 ||
-            !may_trade(journal->state, leg->giver) || !may_trade(journal->state, leg->taker) ||
-            !read_kind(journal->state, leg->asset, &kinds[i]) ||
-            (kinds[i] == KIND_SECURITY && !has_present_units(journal->state, leg->asset, row->trade_day)) ||
-            (from_venue && !venue_may(dealings, row->by, leg, kinds[i])) ||
+        if (!p2l_leg_read(&reader, leg) || !check_leg(dealings, leg, i, from_venue, &kinds[i]) ||
+            (kinds[i] == KIND_SECURITY && (!has_present_units(journal->state, leg->asset, row->trade_day) ||
+                                           (from_venue && p2l_venue_is_on(dealings->conditions, row->by, leg->asset) != 1))) ||
             !p2l_leg_write(journal, row->id, i, leg) || !add_giver(journal, row, leg->giver, from_venue))
             return 0;
-        memcpy(said, row->legs_digest, 32);
-        memcpy(said + 33, leg->fields.data, leg->fields.size);
-        p2l_sha256_tagged("p2pl.lg1", said, 33 + leg->fields.size, row->legs_digest);
+        add_to_digest(row->legs_digest, leg);
     }
     row->legs_there = operation->there;
     return 1;
 }
 
 /* Where the chain over the legs begins. */
-static void terms_digest(struct p2l_instruction *row)
+static void terms_digest(const struct p2l_instruction *row, uint8_t digest[32])
 {
     uint8_t said[1 + P2L_TERMS_MAX] = {0x93};
     memcpy(said + 1, row->days.data, row->days.size);
-    p2l_sha256_tagged("p2pl.lg1", said, 1 + row->days.size, row->legs_digest);
+    p2l_sha256_tagged("p2pl.lg1", said, 1 + row->days.size, digest);
 }
 
 /* Matching ------------------------------------------------------------------------------------------------------ */
@@ -286,15 +304,24 @@ static int wait_for_counterpart(struct p2l_dealings *dealings, struct p2l_instru
 }
 
 /* A party instructs a trade, mostly with another one that it names; or a venue what was traded there. */
-static int may_instruct(const struct p2l_dealings *dealings, const struct p2l_instruction *row)
+static int may_instruct(struct p2l_dealings *dealings, const struct p2l_instruction *row)
 {
     const struct p2l_state *state = dealings->journal.state;
-    if (!p2l_is_permitted(dealings->conditions, INSTRUCT, row->by, NULL, 0))
+    int is_same;
+    if (p2l_permission_check(dealings->conditions, INSTRUCT, row->by, NULL, 0, &dealings->rule) != P2L_REASON_OK)
+        return 0;
+    if (exists(state, INSTRUCTIONS, row->id))
+        return p2l_decline(&dealings->rule, P2L_REASON_IDENTIFIER_USED, "");
+    if (!p2l_is_no_duplicate(state, row->id, row->trade_day))
         return 0;
     if (row->origin == ORIGIN_VENUE)
         return row->counterparty == NULL && p2l_has_role(dealings->conditions, row->by, ROLE_VENUE) == 1;
-    return row->counterparty == NULL ||
-           (may_trade(state, row->counterparty) && p2l_same_party(state, row->by, row->counterparty) == 0);
+    if (row->counterparty == NULL)
+        return 1;
+    if (!may_trade(state, row->counterparty))
+        return !exists(state, ACCOUNTS, row->counterparty) && p2l_decline(&dealings->rule, P2L_REASON_UNKNOWN_ACCOUNT, "");
+    is_same = p2l_same_party(state, row->by, row->counterparty);
+    return is_same == 0 || (is_same > 0 && p2l_decline(&dealings->rule, P2L_REASON_SELF_TRADE, ""));
 }
 
 /* Of a venue's trade in money alone nobody's authority counts: that is left to the rules. */
@@ -306,7 +333,7 @@ static int moves_security(const uint64_t *kinds, int count)
     return 0;
 }
 
-int p2l_enter(struct p2l_dealings *dealings, const struct p2l_instruct *operation)
+static int enter(struct p2l_dealings *dealings, const struct p2l_instruct *operation)
 {
     struct p2l_journal *journal = &dealings->journal;
     const struct p2l_state *state = journal->state;
@@ -315,20 +342,19 @@ int p2l_enter(struct p2l_dealings *dealings, const struct p2l_instruct *operatio
     struct p2l_own_statement mine;
     struct p2l_leg legs[P2L_LEGS_MAX];
     uint64_t kinds[P2L_LEGS_MAX];
-    struct p2l_span present;
     uint8_t found[32];
     int count = (int)operation->there, is_selling, is_found;
 
     if (operation->there != operation->leg_count || operation->there > P2L_LEGS_MAX || dealings->time_ms > P2L_TIME_MAX ||
-        !p2l_instruction_begin(&row, operation) || !may_instruct(dealings, &row))
+        !p2l_instruction_begin(&row, operation))
         return 0;
     instruction_id(operation, row.id);
-    if (p2l_state_get(state, INSTRUCTIONS, row.id, &present) || !p2l_is_no_duplicate(state, row.id, row.trade_day))
+    if (!may_instruct(dealings, &row))
         return 0;
     calendar = p2l_calendar_find(&dealings->calendars, state, row.calendar);
     if (calendar == NULL || !set_day(dealings, calendar, &row))
         return 0;
-    terms_digest(&row);
+    terms_digest(&row, row.legs_digest);
     row.processing = ACCEPTED;
     row.entry = (struct p2l_moment){dealings->height, dealings->time_ms};
     if (!add_participant(journal, &row, row.by, 1) ||
@@ -348,6 +374,21 @@ int p2l_enter(struct p2l_dealings *dealings, const struct p2l_instruct *operatio
         return is_found == 0 && wait_for_counterpart(dealings, &row, &mine);
     is_selling = sells(state, row.by, legs, kinds, count);
     return is_selling >= 0 && join_seller(dealings, calendar, &row, is_selling, found);
+}
+
+int p2l_enter(struct p2l_dealings *dealings, const struct p2l_instruct *operation)
+{
+    const struct p2l_state *state = dealings->journal.state;
+    struct p2l_reader reader = p2l_reader_over(operation->legs);
+    struct p2l_leg leg;
+    if (enter(dealings, operation))
+        return 1;
+    /* Python looks for expelled parties in all legs before it checks anything but the permissions. */
+    for (uint32_t i = 0; i < operation->there && dealings->rule.reason != P2L_REASON_OK; i++)
+        if (!p2l_leg_read(&reader, &leg) || (exists(state, ACCOUNTS, leg.giver) && !may_trade(state, leg.giver)) ||
+            (exists(state, ACCOUNTS, leg.taker) && !may_trade(state, leg.taker)))
+            dealings->rule.reason = P2L_REASON_OK;
+    return 0;
 }
 
 /* Affirming ----------------------------------------------------------------------------------------------------- */
@@ -374,6 +415,22 @@ static int may_be_converting(const struct p2l_state *state, const uint8_t id[32]
            read_legs(state, id, legs, kinds) < 0;
 }
 
+/* Refuses an affirmation of other legs, unless its digest may be one that leaves out other parties' fees (digest_for). */
+static int decline_digest(struct p2l_dealings *dealings, const struct p2l_instruction *row, const struct p2l_leg *legs,
+                          int count, const struct p2l_affirm *operation)
+{
+    const struct p2l_state *state = dealings->journal.state;
+    uint8_t digest[32];
+    terms_digest(row, digest);
+    for (int i = 0; i < count; i++) {
+        if (p2l_same_party(state, operation->account, legs[i].giver) != 1 &&
+            p2l_same_party(state, operation->account, legs[i].taker) != 1)
+            return 0;
+        add_to_digest(digest, &legs[i]);
+    }
+    return memcmp(digest, operation->legs_digest, 32) != 0 && p2l_decline(&dealings->rule, P2L_REASON_BAD_LEGS, "");
+}
+
 int p2l_affirm(struct p2l_dealings *dealings, const struct p2l_affirm *operation)
 {
     struct p2l_journal *journal = &dealings->journal;
@@ -382,7 +439,7 @@ int p2l_affirm(struct p2l_dealings *dealings, const struct p2l_affirm *operation
     const struct p2l_calendar *calendar;
     struct p2l_leg legs[P2L_LEGS_MAX];
     uint64_t kinds[P2L_LEGS_MAX];
-    int matches;
+    int matches, count;
 
     if (dealings->time_ms > P2L_TIME_MAX ||
         !p2l_is_permitted(dealings->conditions, AFFIRM, operation->account, NULL, 0) ||
@@ -391,10 +448,11 @@ int p2l_affirm(struct p2l_dealings *dealings, const struct p2l_affirm *operation
         (row.has_pair && !p2l_instruction_read(journal->state, row.pair, &follower)) ||
         p2l_affirmation_read(journal->state, row.id, operation->account, &said) != 1 || row.processing != ACCEPTED ||
         row.settlement == SETTLED || row.irrevocable.height != 0 || row.irrevocable.time_ms != 0 ||
-        row.due_kind == DUE_CYCLE || memcmp(operation->legs_digest, row.legs_digest, 32) != 0 ||
-        row.leg_count > P2L_LEGS_MAX /* its legs are charged to the block, in Python */ ||
-        read_legs(journal->state, row.id, legs, kinds) < 0)
+        row.due_kind == DUE_CYCLE || row.leg_count > P2L_LEGS_MAX /* its legs are charged to the block, in Python */ ||
+        (count = read_legs(journal->state, row.id, legs, kinds)) < 0)
         return 0;
+    if (memcmp(operation->legs_digest, row.legs_digest, 32) != 0)
+        return decline_digest(dealings, &row, legs, count, operation);
     if (said.affirmed)
         return 1;
     if ((row.matched != MATCHED && !may_trade(journal->state, row.by)) || p2l_names_defaulter(dealings, &row) ||

@@ -1,6 +1,6 @@
-/* Updates the indexes of instructions from the rows that a block changed.
+/* Updates the indexes of instructions and crossings from the rows that a block changed.
  *
- * The reference is market/features/settlement/indexes.py for the entries, and change_entries() in
+ * The reference is indexes.py of the features settlement and links for the entries, and change_entries() in
  * market/reading/indexes.py for the pages. Both paths must write the same rows. */
 
 #include "market/instructions.h"
@@ -16,7 +16,7 @@ enum {
     PAGE_ENTRIES = INDEX_PAGE_BYTES / ENTRY,
     COUNTED = 33,      /* a maker and an outcome */
     OUTCOME_ENDED = 3, /* cancelled or rejected; the other outcomes are the statuses of settlement */
-    INDEXES = INDEX_OUTCOME_COUNTS + 1,
+    INDEXES = INDEX_CROSSINGS + 1, /* those in between have no changes here */
 };
 
 struct buffer {
@@ -171,6 +171,20 @@ static int note_instruction(struct update *update, const struct p2l_state *state
     return append(update, &update->changes[INDEX_OUTCOME_COUNTS], subject, sizeof subject);
 }
 
+/* A crossing is listed under its height. */
+static int note_crossing(struct update *update, const uint8_t *id, struct p2l_span value, int adds)
+{
+    struct p2l_reader reader = p2l_reader_over(value);
+    uint8_t subject[8];
+    uint64_t height;
+    if (value.data == NULL)
+        return 1;
+    if (!p2l_read_versioned(&reader, 7) || !skip(&reader, 4) || !p2l_read_uint(&reader, &height))
+        return 0;
+    p2l_store64(subject, height);
+    return note(update, INDEX_CROSSINGS, subject + 8 - INDEX_SUBJECT_BYTES, id, adds);
+}
+
 static int note_changes(struct update *update, const struct p2l_state *before, const struct p2l_state *after)
 {
     struct p2l_cursor old_rows, new_rows;
@@ -180,6 +194,11 @@ static int note_changes(struct update *update, const struct p2l_state *before, c
     while (p2l_cursors_differ(&old_rows, &new_rows, &key, &was, &is))
         if ((was.data == NULL || is.data == NULL) &&
             !note(update, INDEX_PARTICIPATIONS, key.data + 32, key.data, is.data != NULL))
+            return 0;
+    p2l_cursor_open(&old_rows, before, CROSSINGS, NULL, 0, NULL);
+    p2l_cursor_open(&new_rows, after, CROSSINGS, NULL, 0, NULL);
+    while (p2l_cursors_differ(&old_rows, &new_rows, &key, &was, &is))
+        if (!note_crossing(update, key.data, was, 0) || !note_crossing(update, key.data, is, 1))
             return 0;
     p2l_cursor_open(&old_rows, before, INSTRUCTIONS, NULL, 0, NULL);
     p2l_cursor_open(&new_rows, after, INSTRUCTIONS, NULL, 0, NULL);
@@ -370,7 +389,8 @@ int p2l_index_instructions(struct p2l_state *state, const struct p2l_state *befo
     *is_done = p2l_state_width(state, SHARED) == KEY;
     for (int i = 0; i < 2; i++)
         *is_done = *is_done && p2l_state_width(states[i], INSTRUCTIONS) == 32 &&
-                   p2l_state_width(states[i], LEGS) == 36 && p2l_state_width(states[i], AFFIRMATIONS) == 64;
+                   p2l_state_width(states[i], LEGS) == 36 && p2l_state_width(states[i], AFFIRMATIONS) == 64 &&
+                   p2l_state_width(states[i], CROSSINGS) == 32;
     *is_done = *is_done && note_changes(&update, before, after) && write_counts(&update, state);
     for (int index = 0; index < INDEXES; index++) {
         *is_done = *is_done && (index == INDEX_OUTCOME_COUNTS || write_pages(&update, state, index));

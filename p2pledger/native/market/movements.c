@@ -4,6 +4,8 @@
 
 #include "allocator.h"
 #include "market/concerns.h"
+#include "market/credit.h"
+#include "market/omnibus.h"
 
 static int tell(struct p2l_dealings *dealings, const uint8_t *asset, const uint8_t *giver, struct p2l_spot source,
                 const uint8_t *taker, struct p2l_spot target, uint64_t amount, uint8_t operation)
@@ -47,33 +49,21 @@ static struct p2l_books_row *open_holding(struct p2l_dealings *dealings, const u
     return row;
 }
 
-/* Whether the guards of two accounts have no part in a movement, beyond the customers' shares. */
-static int is_unguarded(const struct p2l_state *state, const uint8_t *asset, const uint8_t *giver, struct p2l_spot source,
-                        const uint8_t *taker, uint8_t operation)
+/* Whether the guards of two accounts let a movement pass and have nothing to write. The caller checks the customers' shares. */
+static int passes_guards(struct p2l_dealings *dealings, const uint8_t *asset, const uint8_t *giver, struct p2l_spot source,
+                         const uint8_t *taker, uint64_t amount, uint8_t operation)
 {
-    const uint64_t of_taker = p2l_account_flags(state, taker), flags = p2l_account_flags(state, giver) | of_taker;
-    /* A trade has used its trust limits when it was matched. An offer meets them here. */
-    if ((flags & ~(uint64_t)(ACCOUNT_OMNIBUS | ACCOUNT_TRUST_LIMITED | P2L_ACCOUNT_BY_ASSET)) ||
-        (operation == TAKE_OFFER && (of_taker & ACCOUNT_TRUST_LIMITED)))
+    const struct p2l_state *state = dealings->journal.state;
+    const uint64_t flags = p2l_account_flags(state, giver) | p2l_account_flags(state, taker);
+    if (flags & ~(uint64_t)(ACCOUNT_OMNIBUS | ACCOUNT_TRUST_LIMITED | P2L_ACCOUNT_BY_ASSET))
+        return 0;
+    /* An instruction has used its trust limits when it was matched. An offer and a fill meet them here. */
+    if ((flags & ACCOUNT_TRUST_LIMITED) && (operation == TAKE_OFFER || operation == ENTER_TRADING_ORDER) &&
+        p2l_trust_check(dealings, asset, taker, amount, NULL) != P2L_REASON_OK)
         return 0;
     return !p2l_is_concerned(state, flags, asset, giver, taker) &&
            !(source.bucket == BUCKET_SETTLING && (flags & ACCOUNT_ORDERED) &&
              p2l_may_hold_proceeds(state, taker, source.reference));
-}
-
-/* Whether the free units that remain in an account cover its customers' shares (conditions/omnibus.py). */
-static int covers_shares(const struct p2l_state *state, const uint8_t *asset, const uint8_t *account, uint64_t remaining)
-{
-    uint8_t key[80] = {0};
-    struct p2l_span row;
-    struct p2l_reader reader;
-    uint64_t allocated;
-    memcpy(key, account, 32);
-    memcpy(key + 32, asset, 16);
-    if (p2l_state_width(state, BENEFICIARIES) != sizeof key || !p2l_state_get(state, BENEFICIARIES, key, &row))
-        return 1;
-    reader = p2l_reader_over(row);
-    return p2l_read_versioned(&reader, 2) && p2l_read_uint(&reader, &allocated) && remaining >= allocated;
 }
 
 int p2l_reserve(struct p2l_dealings *dealings, const uint8_t *asset, const uint8_t *account, struct p2l_spot target,
@@ -81,7 +71,7 @@ int p2l_reserve(struct p2l_dealings *dealings, const uint8_t *asset, const uint8
 {
     struct p2l_books_row *holding = open_holding(dealings, asset, account);
     if (holding == NULL || holding->amounts[0] < amount ||
-        !covers_shares(dealings->journal.state, asset, account, holding->amounts[0] - amount))
+        p2l_shares_check(dealings->journal.state, asset, account, holding->amounts[0] - amount, &dealings->rule) != P2L_REASON_OK)
         return 0;
     holding->amounts[0] -= amount;
     holding->amounts[1] += amount;
@@ -106,13 +96,12 @@ int p2l_move(struct p2l_dealings *dealings, const uint8_t *asset, const uint8_t 
     struct p2l_asset *known = p2l_asset_find(dealings->assets, state, asset);
     const int from = source.bucket != BUCKET_FREE; /* which of the two amounts */
     struct p2l_books_row *holding;
-    if (!known->is_readable || (known->flags & ~(uint64_t)P2L_ASSET_JUDGED) != 0 ||
-        !is_unguarded(state, asset, giver, source, taker, operation) ||
-        !p2l_asset_passes(known, dealings->conditions, dealings->books, state, giver, taker, amount))
+    if (!p2l_asset_is_judged(known) || !passes_guards(dealings, asset, giver, source, taker, amount, operation) ||
+        p2l_asset_count(known, dealings->conditions, dealings->books, state, giver, taker, amount, NULL) != P2L_REASON_OK)
         return 0;
     holding = open_holding(dealings, asset, giver);
     if (holding == NULL || holding->amounts[from] < amount ||
-        (!from && !covers_shares(state, asset, giver, holding->amounts[0] - amount)))
+        (!from && p2l_shares_check(state, asset, giver, holding->amounts[0] - amount, NULL) != P2L_REASON_OK))
         return 0;
     holding->amounts[from] -= amount;
     holding = open_holding(dealings, asset, taker);

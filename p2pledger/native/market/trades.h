@@ -2,7 +2,8 @@
  * settlement.c settles them, offer_taking.c takes offers, and movements.c moves the units.
  *
  * All follow market/features/ and use the same rows. A function that returns 0 leaves the operation to the rules in
- * Python; the caller then rolls back its writes in the journal and in the books. */
+ * Python; the caller then rolls back its writes in the journal and in the books. Entering and affirming may have recorded a
+ * refusal instead (p2l_decline in refusals.h). */
 
 #ifndef P2L_TRADES_H
 #define P2L_TRADES_H
@@ -21,6 +22,7 @@ struct p2l_dealings {
     struct p2l_calendars calendars;
     uint64_t height, time_ms, rules_version; /* of the block */
     struct p2l_moved *moved; /* where movements are told */
+    struct p2l_rule rule;    /* of the refusal of the transaction at hand; empty if none is named */
 };
 
 /* Where units lie: in a bucket, in all but the free one for an object. */

@@ -229,13 +229,11 @@ int p2l_memory_holds(const struct p2l_memory *memory, const uint8_t key[40])
     return *memory_slot(memory, key) != 0;
 }
 
-void p2l_memory_add(struct p2l_memory *memory, const uint8_t key[40], uint64_t height, int reason, uint32_t operation,
-                    const char *rule)
+void p2l_memory_add(struct p2l_memory *memory, const uint8_t key[40], uint64_t height, int reason, uint32_t operation)
 {
     struct p2l_remembered *row = &memory->rows[memory->count];
     size_t size = 2;
     memcpy(row->key, key, 40);
-    row->rule = rule;
     row->value[0] = 0x94;
     row->value[1] = 1;
     size += p2l_write_uint(row->value + size, height);
@@ -247,21 +245,22 @@ void p2l_memory_add(struct p2l_memory *memory, const uint8_t key[40], uint64_t h
 
 void p2l_memory_add_written(struct p2l_memory *memory, const uint8_t key[40])
 {
-    p2l_memory_add(memory, key, 0, 0, 0, NULL);
+    p2l_memory_add(memory, key, 0, 0, 0);
     memory->rows[memory->count - 1].size = 0;
 }
 
 /* A row with the name of a rule has version 2, and one field more. */
-static int named_write(const struct p2l_remembered *row, struct p2l_state *state)
+int p2l_memory_name_last(struct p2l_memory *memory, struct p2l_state *state, const char *rule, size_t length)
 {
-    const size_t length = strlen(row->rule);
+    struct p2l_remembered *row = &memory->rows[memory->count - 1];
     uint8_t value[sizeof row->value + 2 + P2L_RULE_NAME_MAX] = {0x95, 2};
     size_t size = row->size;
     memcpy(value + 2, row->value + 2, size - 2);
     if (length >= 32)
         value[size++] = 0xd9;
     value[size++] = (uint8_t)(length >= 32 ? length : 0xa0 + length);
-    memcpy(value + size, row->rule, length);
+    memcpy(value + size, rule, length);
+    row->size = 0;
     return p2l_state_put(state, REPLAY, row->key, value, size + length);
 }
 
@@ -269,21 +268,18 @@ int p2l_memory_write(const struct p2l_memory *memory, struct p2l_state *state)
 {
     struct p2l_change *rows;
     size_t count = 0;
-    int status = P2L_OK;
+    int status;
     if (memory->count == 0)
         return P2L_OK;
     rows = p2l_allocate(memory->count * sizeof *rows);
     if (rows == NULL)
         return P2L_NO_MEMORY;
-    for (size_t i = 0; i < memory->count && status == P2L_OK; i++) {
+    for (size_t i = 0; i < memory->count; i++) {
         const struct p2l_remembered *row = &memory->rows[i];
-        if (row->rule != NULL)
-            status = named_write(row, state);
-        else if (row->size > 0)
+        if (row->size > 0)
             rows[count++] = (struct p2l_change){row->key, row->value, row->size};
     }
-    if (status == P2L_OK)
-        status = p2l_state_insert_all(state, REPLAY, rows, count);
+    status = p2l_state_insert_all(state, REPLAY, rows, count);
     free(rows);
     return status;
 }

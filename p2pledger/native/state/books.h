@@ -44,7 +44,6 @@ struct p2l_books {
 struct p2l_memory {
     const uint64_t *secret;
     struct p2l_remembered {
-        const char *rule; /* the name of the rule that refused it, or NULL */
         uint8_t key[40], value[2 + 9 + 3 + 3], size; /* reasons and operations have 16 bits (Limits); size 0: written */
     } *rows;
     size_t count, capacity;
@@ -107,11 +106,11 @@ static inline void p2l_books_keep(struct p2l_books *books)
 
 int p2l_memory_reserve(struct p2l_memory *memory, size_t more);
 int p2l_memory_holds(const struct p2l_memory *memory, const uint8_t key[40]);
-/* Room was reserved, and the key is not there. `rule` is NULL, or a constant of at most P2L_RULE_NAME_MAX bytes. */
-enum { P2L_RULE_NAME_MAX = 64 };
-void p2l_memory_add(struct p2l_memory *memory, const uint8_t key[40], uint64_t height, int reason, uint32_t operation,
-                    const char *rule);
-/* The same for a row that is in the tree already. */
+/* Room was reserved, and the key is not there. */
+void p2l_memory_add(struct p2l_memory *memory, const uint8_t key[40], uint64_t height, int reason, uint32_t operation);
+/* Writes the last row at once, with the name of the rule that refused it: 1 to P2L_RULE_NAME_MAX bytes. */
+int p2l_memory_name_last(struct p2l_memory *memory, struct p2l_state *state, const char *rule, size_t length);
+/* Adds a row that is in the tree already. */
 void p2l_memory_add_written(struct p2l_memory *memory, const uint8_t key[40]);
 int p2l_memory_write(const struct p2l_memory *memory, struct p2l_state *state);
 void p2l_memory_free(struct p2l_memory *memory);

@@ -1,6 +1,6 @@
 """Updates the indexes (``reading/indexes.py``) at the end of a block, from the rows that the block changed.
 
-The work is proportional to the block's writes. The compiled core does it for instructions, without Python.
+The work is proportional to the block's writes. The compiled core does it for instructions and crossings.
 
 After an upgrade, each block also indexes ``BATCH`` older rows. A changed row beyond the cursor is left to its batch.
 The scheduled task only asks for the next block, so it causes no backlog. Views scan until the last batch is done.
@@ -20,7 +20,6 @@ from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.tables import PART_KEY_WIDTH, Table
 from p2pledger.market.containment import contain
 from p2pledger.market.feature import Catalogue
-from p2pledger.market.features.settlement.indexes import CORE_TABLES
 from p2pledger.market.features.settlement.rows import InstructionRow
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.market.reading.indexes import (
@@ -37,6 +36,8 @@ from p2pledger.market.reading.indexes import (
 )
 from p2pledger.primitives.chain.versions import Gate
 
+CORE_TABLES: Final = frozenset({Table.INSTRUCTIONS, Table.AFFIRMATIONS, Table.CROSSINGS})
+"""The tables whose indexes the compiled core updates."""
 BATCH: Final = 512
 """Older rows that one block indexes. Four legs of an instruction count as one more row."""
 _FIRST_PAGE: Final = 16

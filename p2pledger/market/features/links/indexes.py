@@ -1,4 +1,4 @@
-"""The index of crossings, by height."""
+"""The index of crossings, by height. The core computes the same entries (``native/market/instruction_indexes.c``)."""
 
 from __future__ import annotations
 

@@ -25,8 +25,6 @@ from p2pledger.market.reading.indexes import EVERYBODY, Index, at_height
 from p2pledger.primitives.hashing import MATCHING_TAG, tagged_hash
 from p2pledger.primitives.market.netting import NettingMode
 
-CORE_TABLES: Final = frozenset({InstructionRow.table, AffirmationRow.table})
-"""The tables whose indexes the compiled core updates."""
 OUTCOMES: Final = ("pending", "failing", "settled", "cancelled")
 """The counts of a venue's report: the statuses of settlement in their order, then the instructions that ended."""
 _QUEUED: Final = (DueKind.SETTLE, DueKind.RECYCLE, DueKind.INSTRUCTION_EXPIRY)

@@ -78,6 +78,8 @@ def evidence_of(block: Replayed, subject: Subject, read: Reading) -> Evidence | 
 
 def _touches(item: object, subject: Subject, changed: Collection[Place]) -> bool:
     """Return whether a movement or written row concerns the subject, even if its transaction does not name it."""
+    if isinstance(item, core.PlainMovement):  # A crossing does not name the asset in which it arrives.
+        return subject.is_in(item.asset)
     if isinstance(item, Movement):
         references = item.source_spot.reference, item.target_spot.reference
         return subject.is_in(item.asset, item.source, item.target, *references)
