@@ -32,6 +32,9 @@ if TYPE_CHECKING:  # The package root imports this file, and must load nothing e
 Log: TypeAlias = Callable[[str, str, tuple[tuple[str, str | int], ...]], None]
 """Writes a line of the node's log: its level, its event and its fields."""
 
+StreamEntry: TypeAlias = tuple[Any, ...]
+"""It begins with the number of its transaction in the block, counted from 1; 0 means a scheduled task."""
+
 
 class NoAnswer(Exception):
     """A query has no answer: a code for programs, a sentence for people."""
@@ -167,6 +170,14 @@ class Application(Protocol[AccessT]):
         Unless the query is light, that function runs after ``state`` has moved on, and must not read it. Both steps may
         raise NoAnswer, NotEntitled, or PeerFault for malformed arguments.
         """
+
+    def stream_named(self, name: str, subject: bytes, access: AccessT) -> bytes:
+        """Return the key of the stream that the query ``recent`` names. Raise NoAnswer or NotEntitled."""
+
+    def streams(
+        self, header: Header, before: core.Version, outcome: Outcome, batches: Sequence[core.Columns]
+    ) -> Mapping[bytes, Sequence[StreamEntry]]:
+        """Return the entries that a final block adds to each stream. It is called only while clients follow some."""
 
     # The server
 

@@ -23,7 +23,7 @@ from p2pledger.market.holdings.due import DueItem, DueKind, Parked
 from p2pledger.market.index.launcher import keep_index
 from p2pledger.market.index.reader import IndexReader
 from p2pledger.market.reading.readers import Reader, is_closed
-from p2pledger.market.serving import queries
+from p2pledger.market.serving import queries, streams
 from p2pledger.market.serving.contents import concerns
 from p2pledger.market.serving.members import Members
 from p2pledger.market.sweep import next_work_ms
@@ -58,6 +58,8 @@ class _Market:
     next_task_ms = staticmethod(next_work_ms)
     effort = staticmethod(queries.effort)
     prepare = staticmethod(queries.prepare)
+    stream_named = staticmethod(streams.stream_named)
+    streams = staticmethod(streams.streams)
     keep_index = staticmethod(keep_index)
 
     def execute(

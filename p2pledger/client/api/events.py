@@ -43,6 +43,7 @@ from p2pledger.primitives.responses.freshness import Staleness
 from p2pledger.primitives.responses.history import (
     ENTRY_KINDS,
     MOVEMENT_FIELDS,
+    WHOLE_BLOCK,
     BlockEntries,
     CauseEntry,
     DealingEntry,
@@ -64,8 +65,6 @@ _PAUSE_S: Final = 0.1
 _RETURNS_S: Final = 30.0
 """How long a new stream waits for an unreachable node, which may have the index. With a cursor it waits for ever."""
 _BUCKETS: Final = tuple([bucket.name.lower() for bucket in Bucket])
-_WHOLE_BLOCK: Final = 2**32
-"""More than an account has entries in any block."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -146,7 +145,7 @@ def position_of(after: str | int) -> Position:
     """Return the position of a cursor; a height means the end of its block. Raises InvalidInput ``bad_cursor``."""
     text = str(after).strip()
     if re.fullmatch(r"[0-9]{1,18}", text):
-        return Position(int(text), b"", _WHOLE_BLOCK)
+        return Position(int(text), b"", WHOLE_BLOCK)
     found = re.fullmatch(r"([0-9]{1,18})-([0-9a-f]{16})-([0-9]{1,18})", text)
     if found is None:
         hint = "Give the cursor of an event, or a height"
@@ -214,7 +213,7 @@ class Stream(Generic[_EventT]):
                     await self._client.reconnect()  # Only the height needs the client's own session.
                 if self._from_now:
                     height = await self._client.final_height()
-                    self._position, self._from_now = Position(height, b"", _WHOLE_BLOCK), False
+                    self._position, self._from_now = Position(height, b"", WHOLE_BLOCK), False
                 if self._until == "now":
                     self._until = await self._client.final_height()
                 answer = await self._ask(account, asset)

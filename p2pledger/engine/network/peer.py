@@ -59,6 +59,7 @@ from p2pledger.engine.network.peer_scores import LIMIT_POINTS, Conduct
 from p2pledger.engine.network.queries import (
     CHECK,
     FAILED,
+    RECENT,
     NodeStatus,
     answer,
     answer_check,
@@ -72,6 +73,7 @@ from p2pledger.engine.network.reads import Finish, Reads
 from p2pledger.engine.network.relay import HEARTBEAT_MS, Relay
 from p2pledger.engine.network.routes import Routes, Routing
 from p2pledger.engine.network.session import PeerSession
+from p2pledger.engine.network.stream_waits import StreamWaits
 from p2pledger.engine.network.voting import VotingTalk
 from p2pledger.engine.node.archive import Archive, Recovery
 from p2pledger.engine.node.batches import likely_digest
@@ -234,6 +236,7 @@ class Peer:
         self.freshness = Freshness(self)
         self._last_votes = None if self._routes is None else LastVotes(self, recovery or Recovery(), voted_view)
         self._reads = Reads(self, self.freshness, self._respond, self._answer)
+        self._stream_waits = StreamWaits(self, self.freshness, self._reads)
 
     # --- what the shell reads -------------------------------------------------------------------------------------
 
@@ -365,6 +368,7 @@ class Peer:
                 self._last_votes.look()
             self.obey(self.node.proceed(now_ms))
             self.freshness.look()
+            self._stream_waits.look()
             self._reads.look()
             self._review_sessions()
             self._fetch_batches()
@@ -603,6 +607,8 @@ class Peer:
                 self.node.follow(session.number, wanted=wanted)
             case Query() if message.kind == LAST_VOTE and self._last_votes is not None and not session.is_client:
                 self._answer(session, self._last_votes.answer(session, message))
+            case Query() if message.kind == RECENT:
+                self._stream_waits.take(session, message, size_bytes)
             case Query():
                 self._reads.take(session, message, size_bytes)
 
@@ -800,7 +806,7 @@ class Peer:
 
     def _set_timer(self) -> None:
         times = [self.node.next_timer_ms, self._beat_at_ms, self._batches.next_due_ms, *self._talk.timers_ms()]
-        times += self._gaps.due_ms, self.freshness.due_ms, self._reads.due_ms
+        times += self._gaps.due_ms, self.freshness.due_ms, self._reads.due_ms, self._stream_waits.due_ms
         if self._last_votes is not None:
             times.append(self._last_votes.due_ms)
         if self._discovery is not None:

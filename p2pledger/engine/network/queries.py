@@ -27,7 +27,7 @@ from p2pledger.primitives.codec import Fields, Value
 from p2pledger.primitives.errors import P2PLedgerError, PeerFault
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.responses import queries as answers
-from p2pledger.primitives.responses.history import IndexAnswer
+from p2pledger.primitives.responses.history import MOST_EVENTS, EventsAnswer, IndexAnswer, Position
 from p2pledger.primitives.responses.storage import Pruned
 
 __all__ = [
@@ -52,6 +52,8 @@ FAILED: Final = "failed"
 """Code of what this program should have answered and could not."""
 CHECK: Final = "check"
 """The kind of a call of pre-trade checks. Its answer is advice and no promise, so it waits for nothing."""
+RECENT: Final = "recent"
+"""The kind of the query that follows a stream. It waits in ``stream_waits.py``."""
 _CHECK_START: Final = re.compile(rb"\x94\x21(?:[\x00-\x7f]|\xcc.|\xcd..|\xce.{4}|\xcf.{8})\xa5check", re.DOTALL)
 """In MessagePack: an array of four, the type of ``Query``, a request number, and the kind."""
 
@@ -371,6 +373,18 @@ def _index(node: Node, fields: Fields, reader: Access) -> IndexAnswer:
     return IndexAnswer(node.index_port)
 
 
+def stream_asked(node: Node, fields: Fields, reader: Access) -> tuple[bytes, Position, int]:
+    """Return the stream, the position and the limit of a query ``recent``."""
+    name, subject = fields.text("name", most=64), fields.binary("subject", 32)
+    position = Position(fields.integer("height", most=2**62), fields.binary("block", most=32), fields.integer("skip"))
+    limit = fields.integer("limit", least=1, most=MOST_EVENTS)
+    return node.application.stream_named(name, subject, reader), position, limit
+
+
+def _recent(node: Node, fields: Fields, reader: Access) -> EventsAnswer:
+    return node.recent.page(*stream_asked(node, fields, reader))
+
+
 _KINDS: Final[dict[str, tuple[int, Callable[[Node, Fields, Access], answers.Reply | answers.ForksAnswer]]]] = {
     "block": (1, _block),
     "batch": (1, _batch),
@@ -378,6 +392,7 @@ _KINDS: Final[dict[str, tuple[int, Callable[[Node, Fields, Access], answers.Repl
     "row": (2, _row),
     "proofs": (1, _proofs),
     "index": (0, _index),
+    RECENT: (6, _recent),
     "head": (0, _head),
     "forks": (0, _forks),
     "storage": (0, storage_told),

@@ -49,6 +49,7 @@ from p2pledger.engine.node.mempool import Mempool
 from p2pledger.engine.node.outbox import NodeEffect, Outbox
 from p2pledger.engine.node.proposal_counts import ProposalCounts
 from p2pledger.engine.node.proposals import Proposals
+from p2pledger.engine.node.recent_streams import RecentStreams
 from p2pledger.engine.node.reorganisation import Head
 from p2pledger.engine.node.replay import replay
 from p2pledger.engine.node.retention import retention_of
@@ -107,6 +108,7 @@ class Node:
         self.head = Head(self.chain)
         """The chain that this node follows, and the last reorganisations."""
         self.out = Outbox()
+        self.recent = RecentStreams(self.application, self.out, self.final_block)
         self.has_news = False
         """Something has happened from which more may follow: ``proceed`` is wanted."""
         self.inline_us = 0
@@ -636,6 +638,8 @@ class Node:
         records = (FinalRecord(block.height, block.id), ReceiptsRecord(block.height, block.id, outcome.codes))
         self.out.put(Persist((*records, *turns)))
         self.transactions_final += len(outcome)
+        batches = [self.pool.open[digest].columns for digest in block.digests]
+        self.recent.finalised(block, self.certified[0].version, outcome, batches)
         self._intake.finalised(entry)
         self._adopt_parameters()
         if self._has_seat and (attestation := self._attester.finalised(entry, self.out.now_ms)):

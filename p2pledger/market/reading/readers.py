@@ -321,6 +321,7 @@ QUERIES: Final[Mapping[str, Tells]] = MappingProxyType(
         "turns": Tells.PUBLIC,
         "snapshot": Tells.ALL,
         "view": Tells.OWN,  # as each view declares
+        "recent": Tells.OWN,
         "several": Tells.OWN,  # as each of its queries
     }
 )

@@ -190,6 +190,10 @@ class Moment(Reply):
     calendar: Annotated[str, within(0, 16)]
 
 
+WHOLE_BLOCK: Final = 2**32
+"""As ``Position.skip``: more entries than an account has in any block."""
+
+
 @dataclass(frozen=True, slots=True)
 class Position:
     """Behind the first ``skip`` entries that an account has in a block, which some bytes of its identifier name; none

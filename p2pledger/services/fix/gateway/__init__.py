@@ -7,6 +7,7 @@ work to the store, so the process may die at any moment:
     ``rounds.py``      signs a session's requests, stores the transactions, submits them and answers refusals
     ``following.py``   turns the ledger's final executions into reports, together with the stream's cursor
 
+``executions.py`` reads that stream from the node, and from an index to catch up.
 ``orders.py`` and ``post_trade.py`` translate requests into operations, with the readers of ``fields.py`` and the
 look-ups of ``market.py``. ``reports.py`` writes the answers, and ``records.py`` holds the rows. ``server.py`` runs all
 tenants of a ``config.py``; ``credentials.py`` and ``starter.py`` make passwords, certificates and a first file.

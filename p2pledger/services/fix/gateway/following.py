@@ -9,17 +9,17 @@ which is its reference on the ledger, so its next execution is enough to write i
 
 from __future__ import annotations
 
+from contextlib import closing
 from datetime import UTC, datetime
 from typing import Final
 
-import trio
-
-from p2pledger.client.api.executions import Execution, Executions
 from p2pledger.primitives.market.trading import EnterTradingOrder, Side
 from p2pledger.primitives.names import isin_is_valid, object_id
 from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.responses.executions import ExecutionKind, Liquidity, execution_id, trade_id
 from p2pledger.services.fix.dictionary import FIX44
 from p2pledger.services.fix.gateway.config import ALL, Right
+from p2pledger.services.fix.gateway.executions import Execution, LiveExecutions, amount_text, cached_price_text
 from p2pledger.services.fix.gateway.fields import ISIN, NO_SYMBOL, wire_text
 from p2pledger.services.fix.gateway.market import Market
 from p2pledger.services.fix.gateway.orders import GOOD_TILL_DATE, LIMIT, TIMES_IN_FORCE
@@ -42,16 +42,20 @@ from p2pledger.services.fix.gateway.tenant import Tenant
 from p2pledger.services.fix.message import Message, Value, format_timestamp
 from p2pledger.services.fix.tags import Tag
 
-_EXEC_TYPES: Final = {"accepted": NEW, "replaced": REPLACED, "fill": TRADE, "cancelled": CANCELED, "expired": EXPIRED}
-_LIQUIDITY: Final = {"resting": 1, "incoming": 2, "auction": 4}
+_EXEC_TYPES: Final = {
+    ExecutionKind.ACCEPTED: NEW,
+    ExecutionKind.REPLACED: REPLACED,
+    ExecutionKind.FILL: TRADE,
+    ExecutionKind.CANCELLED: CANCELED,
+    ExecutionKind.EXPIRED: EXPIRED,
+}
+_LIQUIDITY: Final = {Liquidity.RESTING: "1", Liquidity.INCOMING: "2", Liquidity.AUCTION: "4"}
 _TIMES_IN_FORCE: Final = {kind: text for text, kind in TIMES_IN_FORCE.items() if text != GOOD_TILL_DATE}
 _LAST_MS: Final = int(datetime(9999, 12, 31, tzinfo=UTC).timestamp()) * 1_000
 _CORPORATE_ACTION: Final = 0
 _BY_VENUE: Final = 8
 _BY_OTHERS: Final = 99
 """Values of ExecRestatementReason (378)."""
-_AT_ONCE: Final = 100
-"""Executions in one transaction, which bounds the pause for other tasks."""
 
 
 def followed_accounts(tenant: Tenant, market: Market) -> set[bytes]:
@@ -77,29 +81,23 @@ class Follower:
         self._trading = [name for name, config in tenant.configs.items() if Right.ORDERS in config.rights]
 
     async def run(self) -> None:
-        market, cursor = self._market, self._records.cursor(self._account)
-        stream = Executions(market.client, market.names_of_assets, self._account.hex(), "", cursor)
-        try:
+        with closing(LiveExecutions(self._market, self._account, self._records.cursor(self._account))) as stream:
             while page := await stream.page():
-                for start in range(0, len(page), _AT_ONCE):
-                    with self._tenant.store.transaction():
-                        for execution in page[start : start + _AT_ONCE]:
-                            self._report(execution)
-                        self._records.set_cursor(self._account, execution.cursor)
-                    await trio.lowlevel.checkpoint()
-        finally:
-            stream.close()
+                with self._tenant.store.transaction():
+                    for execution in page:
+                        self._report(execution)
+                    self._records.set_cursor(self._account, execution.cursor)
 
     def _report(self, execution: Execution) -> None:
-        account = bytes.fromhex(execution.account)
+        account, kind = execution.account, _EXEC_TYPES[execution.kind]
         if account != self._account and not self._market.is_venue:
             return
-        order, request = self._owner_of(execution)
-        if request is None and (order is None or execution.replaces) and self._recover(execution, order):
-            order, request = self._owner_of(execution)
+        order, request = self._owner_of(execution, kind)
+        if request is None and (order is None or execution.replaces) and self._recover(execution, kind, order):
+            order, request = self._owner_of(execution, kind)
         if order is None and not self._copies:
             return
-        is_own, kind = order is not None, _EXEC_TYPES[execution.kind]
+        is_own = order is not None
         order = order or self._foreign(execution)
         terms = before = unpacked(order.terms)
         more = _details(execution)
@@ -109,7 +107,7 @@ class Follower:
             terms = terms_of(unpacked(request.message))
             terms[Tag.Account] = before[Tag.Account]
             if terms[Tag.Symbol] == NO_SYMBOL:
-                terms[Tag.Symbol] = execution.symbol
+                terms[Tag.Symbol] = execution.book.symbol
         elif request is not None:
             terms[Tag.ClOrdID] = request.reference
         elif kind == REPLACED and is_own:
@@ -124,13 +122,13 @@ class Follower:
             more[Tag.OrigClOrdID] = wire_text(execution.replaced_reference)
         order.text = ""
         if kind == CANCELED and request is None:
-            more[Tag.ExecRestatementReason] = _BY_OTHERS if execution.cancelled_by == "owner" else _BY_VENUE
-            if execution.reason == Reason.REGISTER_CLOSED.title:
+            more[Tag.ExecRestatementReason] = _BY_VENUE if execution.reason or execution.rule else _BY_OTHERS
+            if execution.reason == Reason.REGISTER_CLOSED:
                 more[Tag.ExecRestatementReason] = _CORPORATE_ACTION
             order.text = wire_text(_why_cancelled(execution))
         order.terms, order.account = packed(terms), account
-        _advance(order, execution)
-        report = execution_report(order, kind, execution.time_ms, more)
+        _advance(order, execution, kind)
+        report = execution_report(order, kind, execution.block.time_ms, more)
         if is_own:
             self._records.save(order)
             if request is None:
@@ -140,36 +138,36 @@ class Follower:
             self._tenant.release(order)
         self._copy(report, account, order.session)
 
-    def _owner_of(self, execution: Execution) -> tuple[Order | None, Request | None]:
+    def _owner_of(self, execution: Execution, kind: str) -> tuple[Order | None, Request | None]:
         """Return the order of an execution if it came by FIX, and the request that the execution answers."""
         records = self._records
-        if execution.kind in ("accepted", "replaced") and (request := records.maker_of(execution.order)):
+        if kind in (NEW, REPLACED) and (request := records.maker_of(execution.order)):
             order = records.order(request.chain)
-            if execution.kind == "accepted":
+            if kind == NEW:
                 order.order_id = execution.order.hex()
             return order, request
         if (found := records.open_order(execution.replaces or execution.order)) is None:
             return None, None
-        if execution.kind != "cancelled":
+        if kind != CANCELED:
             return found, None
         cancels = (each for each in records.unanswered(found.number) if each.type == "F")
         return found, next((each for each in cancels if each.transaction_id == execution.transaction), None)
 
     def _session_of(self, execution: Execution) -> str | None:
         """Return the session whose ClOrdID gives the identifier of an execution's trading order."""
-        is_signer = execution.is_by_venue or execution.account == self._account.hex()
+        is_signer = execution.is_by_venue or execution.account == self._account
         for name in self._trading if is_signer and execution.reference else ():
             salt = salt_of(name, Tag.ClOrdID, execution.reference)
             if object_id(EnterTradingOrder.code, self._account, salt) == execution.order:
                 return name
         return None
 
-    def _recover(self, execution: Execution, replaced: Order | None) -> bool:
+    def _recover(self, execution: Execution, exec_type: str, replaced: Order | None) -> bool:
         """Store the request of a session's trading order that the store lacks. Return whether it did."""
         if (session := self._session_of(execution)) is None or (replaced and replaced.session != session):
             return False
         records, market, tenant = self._records, self._market, self._tenant.config.comp_id
-        account, terms = bytes.fromhex(execution.account), _terms_on_ledger(execution)
+        account, terms = execution.account, _terms_on_ledger(execution)
         texts = (
             x for x, name in self._tenant.configs[session].accounts.items() if market.accounts.get(name) == account
         )
@@ -180,9 +178,9 @@ class Follower:
             request.type, request.chain = kind, replaced.number if replaced else request.number
         elif request.type != kind or (replaced and request.chain != replaced.number):
             return False  # Since the loss, the client has used this ClOrdID for another request.
-        is_answer = execution.kind in ("accepted", "replaced")
+        is_answer = exec_type in (NEW, REPLACED)
         if not (is_answer and request.message and request.state == State.QUEUED):
-            request.message = packed(Message(kind, {**terms.values, Tag.ExDestination: execution.venue}))
+            request.message = packed(Message(kind, {**terms.values, Tag.ExDestination: execution.book.venue.hex()}))
         request.state = State.EXECUTED if is_answer else State.ANSWERED
         request.account, request.record, request.answer = account, execution.order, b""
         records.save(request)
@@ -218,55 +216,60 @@ def _for_version(report: Message, session: str) -> Message:
         return report
     plain = Message("8", report, report.header)
     plain[Tag.TrdMatchID] = None
-    if plain.get(Tag.LastLiquidityInd) == str(_LIQUIDITY["auction"]):
+    if plain.get(Tag.LastLiquidityInd) == _LIQUIDITY[Liquidity.AUCTION]:
         plain[Tag.LastLiquidityInd] = None
     return plain
 
 
 def _details(execution: Execution) -> dict[int, Value]:
-    details: dict[int, Value] = {Tag.ExecID: execution.execution_id, Tag.SecondaryOrderID: execution.order.hex()}
-    if execution.kind == "fill":
+    height, book = execution.block.height, execution.book
+    details: dict[int, Value] = {
+        Tag.ExecID: execution_id(height, execution.number),
+        Tag.SecondaryOrderID: execution.order.hex(),
+    }
+    if execution.trade:
+        trade = trade_id(height, execution.trade)
         details |= {
-            Tag.LastQty: execution.fill_quantity,
-            Tag.LastPx: execution.fill_price,
-            Tag.GrossTradeAmt: execution.fill_value,
+            Tag.LastQty: amount_text(execution.fill_quantity, book.unit_decimals),
+            Tag.LastPx: cached_price_text(execution.fill_price, book.tick),
+            Tag.GrossTradeAmt: amount_text(execution.fill_value, book.money_decimals),
             Tag.LastLiquidityInd: _LIQUIDITY[execution.liquidity],
-            Tag.SecondaryExecID: execution.trade_id,
-            Tag.TrdMatchID: execution.trade_id,
+            Tag.SecondaryExecID: trade,
+            Tag.TrdMatchID: trade,
         }
     return details
 
 
-def _advance(order: Order, execution: Execution) -> None:
-    if execution.kind in ("cancelled", "expired"):
-        order.status = _EXEC_TYPES[execution.kind]
+def _advance(order: Order, execution: Execution, kind: str) -> None:
+    filled, remaining, decimals = execution.filled, execution.remaining, execution.book.unit_decimals
+    if kind in (CANCELED, EXPIRED):
+        order.status = kind
     else:
-        order.status = FILLED if not execution.remaining else PARTIALLY_FILLED if execution.filled else NEW
-    order.current = execution.order if execution.remaining else b""
-    order.filled, order.remaining = f"{execution.filled:f}", f"{execution.remaining:f}"
-    order.average_price = f"{execution.average_price:f}"
+        order.status = FILLED if not remaining else PARTIALLY_FILLED if filled else NEW
+    order.current = execution.order if remaining else b""
+    order.filled, order.remaining = amount_text(filled, decimals), amount_text(remaining, decimals)
+    order.average_price = cached_price_text(execution.average_price)
 
 
 def _why_cancelled(execution: Execution) -> str:
     if execution.reason:
-        return explained(Reason[execution.reason.upper()], execution.rule)
-    return (
-        "cancelled by the venue" if execution.cancelled_by == "venue" else "cancelled by its owner, not by this session"
-    )
+        return explained(execution.reason, execution.rule)
+    return "cancelled by the venue" if execution.rule else "cancelled by its owner, not by this session"
 
 
 def _terms_on_ledger(execution: Execution) -> Message:
-    code, expires_ms = execution.security.partition("@")[0], min(execution.expires_ms, _LAST_MS)
+    book = execution.book
+    code, expires_ms = book.security.partition("@")[0], min(execution.expires_ms, _LAST_MS)
     time_in_force = _TIMES_IN_FORCE[execution.time_in_force]
     terms: dict[int, Value] = {
         Tag.ClOrdID: wire_text(execution.reference),
-        Tag.Symbol: execution.symbol,
+        Tag.Symbol: book.symbol,
         **({Tag.SecurityID: code, Tag.SecurityIDSource: ISIN} if isin_is_valid(code) else {}),
-        Tag.Side: "1" if execution.side is Side.BUY else "2",
-        Tag.OrderQty: execution.quantity,
+        Tag.Side: "1" if execution.side == Side.BUY else "2",
+        Tag.OrderQty: amount_text(execution.quantity, book.unit_decimals),
         Tag.OrdType: LIMIT,
-        Tag.Price: execution.price,
-        Tag.Currency: execution.money.partition("@")[0],
+        Tag.Price: cached_price_text(execution.price, book.tick),
+        Tag.Currency: book.money.partition("@")[0],
         Tag.TimeInForce: GOOD_TILL_DATE if expires_ms else time_in_force,
         Tag.ExpireTime: format_timestamp(expires_ms) if expires_ms else None,
     }

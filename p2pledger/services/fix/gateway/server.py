@@ -28,6 +28,7 @@ from p2pledger.primitives.keys import Keypair
 from p2pledger.services.fix.acceptor import Acceptor, listen, server_tls
 from p2pledger.services.fix.gateway.config import Config, LedgerConfig
 from p2pledger.services.fix.gateway.credentials import admits
+from p2pledger.services.fix.gateway.executions import begin_window
 from p2pledger.services.fix.gateway.following import Follower, followed_accounts
 from p2pledger.services.fix.gateway.intake import Intake
 from p2pledger.services.fix.gateway.market import Market
@@ -128,6 +129,8 @@ class _Runner:
         accounts = followed_accounts(tenant, market)
         if new := [account for account in accounts if not records.cursor(account)]:
             (await index_of(client)).hang_up()
+        for account in list(accounts)[:1]:
+            await begin_window(client, account)
         height = await client.final_height()
         with tenant.store.transaction():
             records.claim(client.genesis.network_id, market.party)

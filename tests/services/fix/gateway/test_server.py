@@ -6,7 +6,7 @@ from hashlib import sha256
 import pytest
 import trio
 
-from p2pledger import Cluster
+from p2pledger import Cluster, connect
 from p2pledger.client.access.consortium import MemberPlan
 from p2pledger.client.access.directory import ClusterState
 from p2pledger.cluster.readers import decision
@@ -90,6 +90,10 @@ async def test_a_closed_network_that_goes_away_loses_nothing(tmp_path):
         keys = list(map(cluster.consortium.keypair, keepers))
         (await site.ledger.client.transact(closing, cluster.consortium.account("CSDC"), keys)).check()
         assert (await site.ledger.client.readers()).statement.is_closed
+        async with connect(cluster.directory, member="broker-4") as stranger:
+            for name in (VENUE, "broker-2"):
+                with pytest.raises(P2PLedgerError, match="the executions of"):
+                    await stranger.client.query("recent", "executions", cluster.consortium.account(name), 1, b"", 0, 1)
         rights = ["orders", "trade_capture"]
         venue = site.tenant(VENUE, session("ONE", ["*"], rights))
         broker = site.tenant("broker-4", session("TWO", ["broker-4"], rights), venue=VENUE)
@@ -106,8 +110,10 @@ async def test_a_closed_network_that_goes_away_loses_nothing(tmp_path):
                 await two.report("A", "0", "0", 0, 1)
                 await two.report("B", "4", "4", 0, 0, OrigClOrdID="A")
 
-                await cluster.kill("FOURTH")  # The index is away: the order trades, and its reports wait.
+                await cluster.kill("FOURTH")  # The index is away, and the node reports.
                 one.order("A", "buy", 10, "10", Account="broker-1")
+                await one.report("A", "0", "0", 0, 10)
+                fill = await one.report("A", "F", "2", 10, 0)
                 one.order("REFUSED", "buy", 10, "10.001", Account="broker-1")
                 await one.report("REFUSED", "8", "8", 0, 0)
                 await cluster.kill(validators[0])  # Now the quorum is, too.
@@ -119,8 +125,6 @@ async def test_a_closed_network_that_goes_away_loses_nothing(tmp_path):
                 nursery.start_soon(cluster.restart, validators[0])
                 nursery.start_soon(cluster.restart, "FOURTH")
                 async with site.gateway(venue, broker), site.trader("ONE", store=store) as one:
-                    await one.report("A", "0", "0", 0, 10)
-                    fill = await one.report("A", "F", "2", 10, 0)
                     await one.report("B", "0", "0", 0, 5)
                     await one.report("C", "4", "4", 0, 0)
                     await one.expect_nothing_more()

@@ -1,0 +1,84 @@
+"""Holds a query ``recent`` until its stream has entries, so that a final block pushes them to the client.
+
+Only an entitled reader waits. Otherwise the time of a refusal would show that the stream has got an entry.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Final
+
+from p2pledger.engine.application import NoAnswer, NotEntitled
+from p2pledger.engine.network.block_exchange import Host
+from p2pledger.engine.network.freshness import Freshness
+from p2pledger.engine.network.queries import reader_of, stream_asked
+from p2pledger.engine.network.reads import WAIT_MS, Reads
+from p2pledger.engine.network.session import PeerSession
+from p2pledger.primitives.chain.messages import Query
+from p2pledger.primitives.codec import Fields
+from p2pledger.primitives.errors import PeerFault
+from p2pledger.primitives.responses.history import Position
+
+_MAX_WAITING: Final = 16_384
+_MAX_OF_SESSION: Final = 1_024
+"""Further queries are answered at once."""
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class _Waiting:
+    session: PeerSession
+    query: Query
+    size_bytes: int
+    stream: bytes
+    position: Position
+    until_ms: int
+
+
+class StreamWaits:
+    """Passes each query on to ``reads``, which answers it with the node's mark."""
+
+    def __init__(self, host: Host, freshness: Freshness, reads: Reads) -> None:
+        self._host, self._freshness, self._reads = host, freshness, reads
+        self._waiting: dict[_Waiting, None] = {}
+        """In the order of their deadlines."""
+        self._by_stream: dict[bytes, dict[_Waiting, None]] = {}
+        self._counts: dict[int, int] = {}
+
+    @property
+    def due_ms(self) -> int | None:
+        return next(iter(self._waiting)).until_ms if self._waiting else None
+
+    def take(self, session: PeerSession, query: Query, size_bytes: int) -> None:
+        host, count = self._host, self._counts.get(session.number, 0)
+        with suppress(NoAnswer, NotEntitled, PeerFault):  # The answer gives the reason.
+            reader = reader_of(host.node, session.key, session.identity.name)
+            stream, position, _ = stream_asked(host.node, Fields(query.arguments, what=query.kind, count=6), reader)
+            host.node.recent.want(host.now_ms)
+            has_room = count < _MAX_OF_SESSION and len(self._waiting) < _MAX_WAITING
+            if has_room and host.node.recent.must_wait(stream, position):
+                waiting = _Waiting(session, query, size_bytes, stream, position, host.now_ms + WAIT_MS)
+                self._waiting[waiting] = self._by_stream.setdefault(stream, {})[waiting] = None
+                self._counts[session.number] = count + 1
+                self._freshness.want()
+                host.has_news |= len(self._waiting) == 1  # for the timer
+                return
+        self._reads.take(session, query, size_bytes)
+
+    def look(self) -> None:
+        """Pass on the queries whose streams have news, or whose time is over."""
+        recent = self._host.node.recent
+        while recent.news:
+            for each in list(self._by_stream.get(recent.news.pop(), ())):
+                if not recent.must_wait(each.stream, each.position):
+                    self._release(each)
+        while self._waiting and (first := next(iter(self._waiting))).until_ms <= self._host.now_ms:
+            self._release(first)
+
+    def _release(self, waiting: _Waiting) -> None:
+        del self._waiting[waiting], self._by_stream[waiting.stream][waiting]
+        if not self._by_stream[waiting.stream]:
+            del self._by_stream[waiting.stream]
+        if count := self._counts.pop(waiting.session.number) - 1:
+            self._counts[waiting.session.number] = count
+        self._reads.take(waiting.session, waiting.query, waiting.size_bytes)

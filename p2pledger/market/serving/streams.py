@@ -1,0 +1,42 @@
+"""The streams that a node serves from its newest final blocks (``engine/node/recent_streams.py``)."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from functools import cache, partial
+
+from p2pledger import core
+from p2pledger.engine.application import NoAnswer, StreamEntry
+from p2pledger.engine.ledger.outcome import Outcome
+from p2pledger.engine.ledger.tables import Table
+from p2pledger.market.features.exchange.executions import executions_of
+from p2pledger.market.history.execution_streams import ACCOUNT_STREAMS, account_stream, label_of, streams_of
+from p2pledger.market.history.report import told
+from p2pledger.market.reading.readers import Reader
+from p2pledger.primitives.chain.blocks import Header
+
+_BOOK = 3
+"""The position of the book in an ``ExecutionEntry``."""
+
+
+def stream_named(name: str, account: bytes, reader: Reader) -> bytes:
+    if name != "executions":
+        raise NoAnswer("unknown_stream", f"a node has no stream {name!r}, only 'executions'")
+    reader.require("the executions of", [account])
+    return account_stream(account)
+
+
+def streams(
+    header: Header, before: core.Version, outcome: Outcome, batches: Sequence[core.Columns]
+) -> dict[bytes, list[StreamEntry]]:
+    """Return each account's executions in a block, with the labels of their books, as an index sends them."""
+    after = outcome.version
+    if after.table_root(Table.ORDER_BOOKS) == before.table_root(Table.ORDER_BOOKS):
+        return {}
+    label = cache(partial(label_of, after))
+    found = streams_of(after, executions_of(before, after, header.time_ms, told(outcome, batches)))
+    return {
+        stream: [(*entry, *label(entry[_BOOK])) for entry in entries]  # type: ignore[misc, index, arg-type]
+        for stream, entries in found.items()
+        if stream.startswith(ACCOUNT_STREAMS)
+    }

@@ -1,0 +1,163 @@
+"""An account's executions: pushed by the node as its blocks become final, and read from an index to catch up.
+
+Both have the same entries at the same positions. A node keeps only its newest ones, and one of an earlier release none.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import suppress
+from functools import lru_cache
+from typing import Any, Final, NamedTuple
+
+import trio
+
+from p2pledger.client.api.client import Client, RequestFailed
+from p2pledger.client.api.events import Stream, read_entry
+from p2pledger.client.api.index import Index
+from p2pledger.engine.rpc.queries import reply_of
+from p2pledger.engine.rpc.staleness import allow_stale
+from p2pledger.primitives.codec import Value
+from p2pledger.primitives.responses.executions import LABEL_FIELDS, BookLabel, ExecutionEntry, ExecutionKind
+from p2pledger.primitives.responses.history import WHOLE_BLOCK, BlockEntries, EventsAnswer, Position
+from p2pledger.primitives.text.prices import PRICE_SCALE, price_text
+from p2pledger.services.fix.gateway.market import Market
+
+MAX_PAGE: Final = 512
+"""Executions in one transaction of the store, which bounds the pause for other tasks."""
+_MAX_BOOKS: Final = 4_096
+_REACH_MS: Final = 1_000
+_PAUSE_S: Final = 0.05
+"""Between empty answers, which a node with too many waiting queries gives at once."""
+_TYPES: Final = (
+    *(int, int, int, int, bytes, bytes, bytes, int, int, int, int, int, str, bool, int, int),
+    *(int, int, int, int, int, bytes, bytes, str, int, str),
+)
+"""Of a place and an ``ExecutionEntry``. Checking these takes a tenth of the time of the schema's reader."""
+
+
+class Book(NamedTuple):
+    """A ``BookLabel`` with the names and the decimals of its assets."""
+
+    venue: bytes
+    symbol: str
+    security: str
+    unit_decimals: int
+    money: str
+    money_decimals: int
+    tick: int
+    quoted_per: int
+
+
+class Execution:
+    """The fields of an ``ExecutionEntry``, with plain numbers for its enumerations, and with its block and book."""
+
+    __slots__ = (
+        *("account", "block", "book", "expires_ms", "fill_price", "fill_quantity", "fill_value", "filled"),
+        *("is_by_venue", "kind", "liquidity", "number", "order", "place", "price", "quantity", "reason", "reference"),
+        *("remaining", "replaced_reference", "replaces", "rule", "side", "time_in_force", "trade", "transaction"),
+        "value",
+    )
+
+    def __init__(self, entry: Sequence[Any], book: Book, block: BlockEntries, transaction: bytes | None) -> None:
+        (
+            self.place, _, self.number, self.kind, _, self.order, self.account, self.side, self.price, self.quantity,
+            self.time_in_force, self.expires_ms, self.reference, self.is_by_venue, self.filled, self.value, self.trade,
+            self.fill_quantity, self.fill_price, self.fill_value, self.liquidity, _, self.replaces,
+            self.replaced_reference, self.reason, self.rule,
+        ) = entry  # fmt: skip
+        self.book, self.block, self.transaction = book, block, transaction
+        self.remaining = self.quantity - self.filled if self.kind < ExecutionKind.CANCELLED else 0
+
+    @property
+    def cursor(self) -> str:
+        return f"{self.block.height}-{self.block.block[:8].hex()}-{self.place}"
+
+    @property
+    def average_price(self) -> int:
+        """The price of all the order's fills, rounded half to even."""
+        if not self.filled:
+            return 0
+        book = self.book
+        divisor = self.filled * 10**book.money_decimals
+        price, rest = divmod(self.value * book.quoted_per * PRICE_SCALE * 10**book.unit_decimals, divisor)
+        return int(price + (2 * rest + price % 2 > divisor))
+
+
+@lru_cache(maxsize=4_096)
+def amount_text(amount: int, decimals: int) -> str:
+    """Format a count of 10^-decimals with all these decimals."""
+    whole, fraction = divmod(amount, 10**decimals)
+    return f"{whole}.{fraction:0{decimals}}" if decimals else str(whole)
+
+
+cached_price_text: Final = lru_cache(maxsize=4_096)(price_text)
+
+
+async def _ask_node(client: Client, account: bytes, position: Position) -> EventsAnswer:
+    place = position.height, position.block, position.skip
+    with allow_stale():  # Entries are final, and the client leaves a stale node if it knows a better one.
+        return reply_of(EventsAnswer, "recent", await client.query("recent", "executions", account, *place, MAX_PAGE))
+
+
+async def begin_window(client: Client, account: bytes) -> None:
+    """Make the node keep the executions of all blocks from now on."""
+    with suppress(RequestFailed):  # No window has this position, so the node does not wait.
+        await _ask_node(client, account, Position())
+
+
+class LiveExecutions(Stream[Any]):
+    """``page`` returns the next ``Execution`` objects after a cursor. It waits and fails over like ``Executions``."""
+
+    def __init__(self, market: Market, account: bytes, cursor: str) -> None:
+        super().__init__(market.client, market.names_of_assets, account.hex(), "", cursor)
+        self._node = market.client
+        self._books: dict[tuple[Value, ...], Book] = {}
+        self._has_window = self._is_connected = True
+
+    async def _ask(self, account: bytes, asset: bytes) -> EventsAnswer:
+        if not self._is_connected:
+            await self._node.reconnect()
+        self._is_connected, asked_s = False, trio.current_time()
+        try:
+            answer = await _ask_node(self._node, account, self._position)
+        except RequestFailed as refusal:
+            if refusal.code not in ("not_recent", "unknown_query"):
+                raise
+            self._is_connected, self._has_window = True, refusal.code == "not_recent"
+            return await super()._ask(account, asset)
+        self._is_connected = True
+        self._note(None)
+        self.close()
+        if not answer.blocks:
+            await trio.sleep_until(asked_s + _PAUSE_S)
+        return answer
+
+    async def _fetch(self, index: Index, account: bytes, asset: bytes, wait_ms: int) -> EventsAnswer:
+        position = self._position
+        answer = await index.executions(account, position, limit=MAX_PAGE, wait_ms=0 if self._has_window else wait_ms)
+        if answer.blocks or not self._has_window:
+            return answer
+        if (answer.height, WHOLE_BLOCK) > (position.height, position.skip):
+            return EventsAnswer(answer.height, Position(answer.height, b"", WHOLE_BLOCK), ())
+        await index.reach(answer.height + 1, wait_ms=_REACH_MS)
+        return answer
+
+    async def _events_of(self, account: bytes, block: BlockEntries, answer: EventsAnswer) -> list[Execution]:
+        ids, found = dict(block.ids), []
+        for entry in block.entries:
+            own, label = entry[: len(_TYPES)], entry[-LABEL_FIELDS:]
+            if tuple(map(type, own)) != _TYPES or own[3] not in range(len(ExecutionKind)):
+                read_entry(ExecutionEntry, own[1:])  # It names the fault.
+            book = self._books.get(label) or await self._book(label)
+            found.append(Execution(own, book, block, ids.get(own[1])))  # type: ignore[arg-type]
+        return found
+
+    async def _book(self, values: tuple[Value, ...]) -> Book:
+        label = read_entry(BookLabel, values)
+        await self._know((), (label.security, label.money))
+        if len(self._books) >= _MAX_BOOKS:
+            self._books.clear()
+        assets = *self._assets[label.security], *self._assets[label.money]
+        book = self._books[values] = Book(label.venue, label.symbol, *assets, label.tick, label.quoted_per)
+        return book

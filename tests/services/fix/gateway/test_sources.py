@@ -1,0 +1,115 @@
+"""Executions come from the node's final blocks, and from the index only where the node lacks them."""
+
+from contextlib import closing
+from decimal import Decimal
+from types import SimpleNamespace
+
+import pytest
+import trio
+
+from p2pledger.client.api.client import Client, RequestFailed
+from p2pledger.client.api.index import Index, index_of
+from p2pledger.engine.node import recent_streams
+from p2pledger.engine.rpc.queries import reply_of
+from p2pledger.primitives.names import account_named
+from p2pledger.primitives.notation.values import Names
+from p2pledger.primitives.responses.history import WHOLE_BLOCK, EventsAnswer, Position
+from p2pledger.services.fix.gateway.executions import LiveExecutions, amount_text, begin_window
+from tests.services.fix.gateway.market import PATIENCE_S, VENUE, session
+
+pytestmark = pytest.mark.slow
+
+
+async def trade_and_read_back(site, one):
+    """Each request follows the answer to the previous one at once."""
+    one.order("A", "buy", 10, "10")
+    await one.report("A", "0", "0", 0, 10)
+    one.send("H", ClOrdID="A", Side=1)
+    await one.report("A", "I", "0", 0, 10)
+    one.replace("B", "A", "buy", 20, "10")
+    await one.report("B", "5", "0", 0, 20)
+    await site.enter("broker-2", "sell", 4, "10")
+    await one.report("B", "F", "1", 4, 16)
+    one.send("H", ClOrdID="B", Side=1)
+    await one.report("B", "I", "1", 4, 16)
+    one.cancel("C", "B", "buy")
+    await one.report("C", "4", "4", 4, 0)
+    await one.expect_nothing_more()
+
+
+async def test_an_index_that_does_not_answer_delays_no_report(site, monkeypatch):
+    async def silent(*_, **__):
+        await trio.sleep_forever()
+
+    monkeypatch.setattr(Index, "executions", silent)
+    async with site.gateway(site.tenant(VENUE, session("ONE", ["broker-1"]))), site.trader("ONE") as one:
+        await trade_and_read_back(site, one)
+
+
+async def test_a_node_without_the_query_leaves_the_reports_to_its_index(site, monkeypatch):
+    query = Client.query
+
+    async def earlier(client, kind, *arguments):
+        return await query(client, "of a later release" if kind == "recent" else kind, *arguments)
+
+    monkeypatch.setattr(Client, "query", earlier)
+    async with site.gateway(site.tenant(VENUE, session("ONE", ["broker-1"]))), site.trader("ONE") as one:
+        await trade_and_read_back(site, one)
+
+
+async def test_node_and_index_agree_from_every_position(site):
+    client, venue = site.ledger.client, account_named(VENUE)
+    await begin_window(client, venue)
+    start = Position(await client.final_height(), b"", WHOLE_BLOCK)
+    for side, quantity in ("sell", 1), ("sell", 2), ("buy", 5):
+        await site.enter("broker-1" if side == "buy" else "broker-2", side, quantity, "10")
+    index = await index_of(client)
+    await index.reach(await client.final_height(), wait_ms=20_000)
+    everything = await index.executions(venue, start)
+    positions = [Position(block.height, block.block, x[0]) for block in everything.blocks for x in block.entries]
+    assert len(positions) == 7
+    for position in [start, *positions[:-1]]:
+        for limit in (1, 2, 1_000):
+            place = position.height, position.block, position.skip
+            answer = reply_of(EventsAnswer, "recent", await client.query("recent", "executions", venue, *place, limit))
+            assert answer.blocks == (await index.executions(venue, position, limit=limit)).blocks
+    for name, position, code in [
+        ("executions", Position(), "not_recent"),
+        ("executions", Position(positions[0].height, b"another chain", 0), "not_recent"),
+        ("events", start, "unknown_stream"),
+    ]:
+        with pytest.raises(RequestFailed) as refusal:
+            await client.query("recent", name, venue, position.height, position.block, position.skip, 1)
+        assert refusal.value.code == code
+
+
+@pytest.mark.parametrize("bound", ["_MAX_ENTRIES", "_MAX_BLOCKS"])
+async def test_a_reader_that_falls_out_of_the_window_misses_nothing(site, monkeypatch, bound):
+    monkeypatch.setattr(recent_streams, bound, 2)
+    client, fetch, fetched = site.ledger.client, Index.executions, []
+
+    async def counted(*arguments, **more):
+        fetched.append(await fetch(*arguments, **more))
+        return fetched[-1]
+
+    async def names(fresh):
+        return Names({}, (await site.ledger.names()).decimals)
+
+    await begin_window(client, account_named(VENUE))
+    height, found = await client.final_height(), []
+    market = SimpleNamespace(client=client, names_of_assets=names)
+    with monkeypatch.context() as patch, closing(LiveExecutions(market, account_named(VENUE), str(height))) as stream:
+        patch.setattr(Index, "executions", counted)
+        for trades in (1, 5, 1, 4):
+            wanted = len(found) + 4 * trades
+            for number in range(trades):
+                await site.enter("broker-2", "sell", 1, f"10.0{number}")
+                await site.enter("broker-1", "buy", 1, "11")
+            with trio.fail_after(PATIENCE_S):
+                while len(found) < wanted:
+                    found += await stream.page()
+    assert any(answer.blocks for answer in fetched)
+    expected = [each async for each in site.ledger.executions(VENUE, after=height, until="now")]
+    assert [(x.cursor, x.order, x.transaction, Decimal(amount_text(x.average_price, 8))) for x in found] == [
+        (x.cursor, x.order, x.transaction, x.average_price) for x in expected
+    ]
