@@ -11,11 +11,14 @@ protocol are ignored, as RFC 9110 (section 7.8) allows.
 from __future__ import annotations
 
 import logging
+import os
 import socket
 import struct
+import time
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager, suppress
 from email.utils import formatdate
+from functools import lru_cache
 from http.client import responses
 from typing import Final
 from urllib.parse import unquote
@@ -111,6 +114,13 @@ def _busy() -> bytes:
     return b"HTTP/1.1 503 Service Unavailable\r\nconnection: close\r\n%s\r\n%s" % (head, response.body)
 
 
+@lru_cache(32)
+def _response(status: int, headers: tuple[tuple[bytes, bytes], ...], now_s: int) -> h11.Response:
+    """Validating headers is a large part of a small response's cost, and the outcomes of one second have the same."""
+    dated = [*headers, (b"date", formatdate(now_s, usegmt=True).encode())]
+    return h11.Response(status_code=status, headers=dated, reason=responses.get(status, ""))
+
+
 def _malformed(why: str) -> InvalidInput:
     return InvalidInput("this is not an HTTP/1.1 request", why=why[:100], hint="Check the client", code="bad_request")
 
@@ -130,6 +140,7 @@ class _Connection:
         self._scope = trio.CancelScope()
         self._is_refused = False
         self.waits = 0
+        self._addresses: tuple[object, object] | None = None
         self._begin_request()
 
     def _begin_request(self) -> None:
@@ -232,7 +243,8 @@ class _Connection:
             raise _malformed("it has both Content-Length and Transfer-Encoding")  # A proxy may believe the other one.
         path, _, query = request.target.partition(b"?")
         try:
-            client, server = self._stream.socket.getpeername()[:2], self._stream.socket.getsockname()[:2]
+            ends = self._stream.socket
+            client, server = self._addresses = self._addresses or (ends.getpeername()[:2], ends.getsockname()[:2])
         except OSError:
             return None
         return {
@@ -294,12 +306,11 @@ class _Connection:
         if message["type"] == "http.response.start":
             with suppress(P2PLedgerError):
                 self._parse_body()
-            status, headers = message["status"], [*message["headers"], (b"date", formatdate(usegmt=True).encode())]
+            headers = list(map(tuple, message["headers"]))
             is_whole = self._http.their_state not in (h11.SEND_BODY, h11.ERROR)
             if not is_whole or self._is_refused or self._server.is_stopping:
                 headers.append((b"connection", b"close"))  # The rest of a body is never waited for.
-            response = h11.Response(status_code=status, headers=headers, reason=responses.get(status, ""))
-            self._unsent = self._http.send(response)
+            self._unsent = self._http.send(_response(message["status"], tuple(headers), int(time.time())))
             return
         data, self._unsent = self._unsent, b""
         if message.get("body") and not self._is_head_request:
@@ -310,6 +321,9 @@ class _Connection:
         await self._write(data)
 
     async def _write(self, data: bytes) -> None:
+        with suppress(OSError):  # The socket usually takes a small response at once, which then needs no deadline.
+            if len(data) <= _READ_BYTES and not (data := data[os.write(self._stream.socket.fileno(), data) :]):
+                return
         self.held_bytes += len(data)
         try:
             with self._waiting_for_client():

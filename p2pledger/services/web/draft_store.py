@@ -6,13 +6,19 @@ Each is a file ``PROPOSER/ID.draft``. Each proposer has a quota, so one member c
 from __future__ import annotations
 
 import logging
+import os
+import re
 import threading
+from collections.abc import Mapping
+from copy import copy
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from p2pledger.client.api.drafts import Draft
+from p2pledger.client.api.drafts import MAX_DRAFT_BYTES, Draft
+from p2pledger.engine.storage.files import write_durably
 from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.notation.values import Names
 from p2pledger.services.web.problems import Problematic
 from p2pledger.services.web.read_context import Look
 
@@ -20,7 +26,9 @@ __all__ = ["MOST_DRAFTS", "MOST_DRAFTS_EACH", "Tray", "Waiting"]
 
 MOST_DRAFTS: Final = 1_000
 MOST_DRAFTS_EACH: Final = 50
-_ACCOUNT: Final = "[0-9a-f]" * 64
+_ACCOUNT: Final = re.compile("[0-9a-f]{64}")
+_SUFFIX: Final = ".draft"
+_MAX_DECODED_BYTES: Final = 4_096
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,37 +42,52 @@ class Tray:
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
-        self._changing = threading.RLock()
+        self.changing = threading.RLock()
+        self._decoded: dict[bytes, Draft] = {}
+        """Small drafts by the contents of their files, which are still read each time. They are never modified."""
 
     def put(self, look: Look, proposer: bytes, draft: Draft) -> Waiting:
         """Store a draft, merging the signatures of a stored copy. InvalidInput ``wrong_network`` or ``expired``;
         Problematic ``too_many_drafts`` or ``not_stored``."""
         draft.check(look.past.genesis.network_id, look.height)
-        with self._changing:
+        with self.changing:
             if known := self.waiting(look, draft.id):
-                proposer, draft = known[0].proposer, known[0].draft.merge(draft)
-            elif self._is_full(proposer) and self.waiting(look) and self._is_full(proposer):  # Reading clears it up.
+                return self.sign(known[0], draft.signatures)
+            if self._is_full(proposer) and self.waiting(look) and self._is_full(proposer):  # Reading clears it up.
                 hint = f"Send or decline some. There is room for {MOST_DRAFTS_EACH} of a party, {MOST_DRAFTS:,} in all"
                 raise Problematic("too many drafts are stored", hint=hint, code="too_many_drafts")
-            try:
+            return self._store(Waiting(proposer, draft))
+
+    def sign(self, waiting: Waiting, signatures: Mapping[bytes, bytes]) -> Waiting:
+        """Add signatures to a stored draft. Hold ``changing`` since it was read. Errors are those of ``Draft.sign``."""
+        old = waiting.draft
+        signed = Draft(old.transaction, old.asked, {**old.signatures, **signatures}, old.names, posted=old.posted)
+        return self._store(Waiting(waiting.proposer, signed))
+
+    def _store(self, waiting: Waiting) -> Waiting:
+        folder, draft = self._folder / waiting.proposer.hex(), waiting.draft
+        try:
+            data = draft.encode()
+            if not folder.is_dir():
                 self._folder.mkdir(mode=0o700, exist_ok=True)
-                (self._folder / proposer.hex()).mkdir(exist_ok=True)
-                draft.save(self._folder / proposer.hex() / f"{draft.id.hex()}.draft")
-            except (OSError, InvalidInput) as error:
-                logging.getLogger("p2pledger.web").error("a draft was not stored: %s", error)
-                hint = "Ask the operator to look at the disk, and send it again"
-                raise Problematic("the draft cannot be stored", hint=hint, code="not_stored") from None
-        return Waiting(proposer, draft)
+                folder.mkdir(exist_ok=True)
+            write_durably(folder / f"{draft.id.hex()}{_SUFFIX}", data)
+        except (OSError, InvalidInput) as error:
+            logging.getLogger("p2pledger.web").error("a draft was not stored: %s", error)
+            hint = "Ask the operator to look at the disk, and send it again"
+            raise Problematic("the draft cannot be stored", hint=hint, code="not_stored") from None
+        self._remember(data, draft)
+        return waiting
 
     def waiting(self, look: Look, identifier: bytes = b"") -> list[Waiting]:
         """Return the drafts that can still settle, or the one with this identifier. Delete the files of ended ones."""
         found = []
-        with self._changing:
-            for path in self._files(identifier):
+        with self.changing:
+            for proposer, path in self._files(identifier):
                 try:
-                    found.append(Waiting(bytes.fromhex(path.parent.name), Draft.load(path, look.names)))
-                except InvalidInput as error:
-                    logging.getLogger("p2pledger.web").error("a draft is left out: %s", error)
+                    found.append(Waiting(bytes.fromhex(proposer), self._load(path, look)))
+                except (OSError, InvalidInput) as error:
+                    logging.getLogger("p2pledger.web").error("the draft %s is left out: %s", path, error)
             outcomes = look.past.index.outcomes([one.draft.id for one in found]) if found else []
             for one, outcome in zip(list(found), outcomes, strict=True):
                 # Anybody can send a copy with too few signatures: a refusal ends only a draft that is complete.
@@ -74,14 +97,46 @@ class Tray:
                     self.remove(one.draft.id)
         return found
 
-    def remove(self, identifier: bytes) -> None:
-        with self._changing:
-            for path in self._files(identifier):
-                path.unlink(missing_ok=True)
+    def _load(self, path: str, look: Look) -> Draft:
+        with open(path, "rb") as file:
+            data = file.read(MAX_DRAFT_BYTES + 1)
+        if data not in self._decoded:
+            self._remember(data, draft := Draft.decode(data))
+        else:
+            draft = copy(self._decoded[data])
+        draft.names = look.names
+        return draft
 
-    def _files(self, identifier: bytes = b"") -> list[Path]:
-        return sorted(self._folder.glob(f"{_ACCOUNT}/{identifier.hex() or '*'}.draft"))
+    def _remember(self, data: bytes, draft: Draft) -> None:
+        if len(data) <= _MAX_DECODED_BYTES:
+            self._decoded[data] = copy(draft)
+            self._decoded[data].names = Names()  # Those of a request would keep its state alive.
+            if len(self._decoded) > MOST_DRAFTS:
+                del self._decoded[next(iter(self._decoded))]
+
+    def remove(self, identifier: bytes) -> None:
+        with self.changing:
+            for _, path in self._files(identifier):
+                Path(path).unlink(missing_ok=True)
+
+    def _files(self, identifier: bytes = b"") -> list[tuple[str, str]]:
+        """Return the proposer and the path of each file, in order."""
+        found = []
+        for proposer in filter(_ACCOUNT.fullmatch, _names_in(str(self._folder))):
+            folder = f"{self._folder}/{proposer}"
+            if not identifier:
+                found += [(proposer, f"{folder}/{name}") for name in _names_in(folder) if name.endswith(_SUFFIX)]
+            elif os.access(path := f"{folder}/{identifier.hex()}{_SUFFIX}", os.F_OK):
+                found.append((proposer, path))
+        return sorted(found)
 
     def _is_full(self, proposer: bytes) -> bool:
-        owners = [path.parent.name for path in self._files()]
+        owners = [owner for owner, _ in self._files()]
         return len(owners) >= MOST_DRAFTS or owners.count(proposer.hex()) >= MOST_DRAFTS_EACH
+
+
+def _names_in(folder: str) -> list[str]:
+    try:
+        return os.listdir(folder)
+    except OSError:
+        return []

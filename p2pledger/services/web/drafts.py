@@ -105,12 +105,12 @@ async def drafts(errand: Errand, who: Annotated[Account, OPTIONAL] = b"") -> Dra
             lines = [line for line in lines if any(one.account in own and not one.has_signed for one in line.signers)]
         return Drafts(tuple(lines))
 
-    return await errand.look(listed)
+    return await errand.answer(listed)
 
 
 async def draft(errand: Errand, id: Digest) -> DraftAnswer:
     """One draft, with its operations and missing signatures."""
-    return await errand.look(lambda look: _answer(_one(errand, look, id)))
+    return await errand.answer(lambda look: _answer(_one(errand, look, id)))
 
 
 async def draft_file(errand: Errand, id: Digest) -> File:
@@ -123,12 +123,12 @@ async def propose(errand: Errand) -> DraftAnswer:
     stored draft adds its signatures."""
     made = None
     if errand.body.removeprefix(b"\xef\xbb\xbf").lstrip()[:1] in (b"{", b"["):
-        made = await errand.desk.drafted(await errand.look(lambda look: _operations(look, errand.body)))
-        # The node resolved the names, and may know accounts and assets that the index does not have yet.
-        await errand.wait_indexed((await (await errand.desk.client()).status()).final_height)
+        made, height = await errand.desk.transaction_of(await _operations(errand))
+        errand.require_height(height)  # The node may know accounts and assets that the index does not have yet.
 
     def keep(look: Look) -> DraftAnswer:
-        found = _as_the_ledger_asks(look, Draft.decode(errand.body) if made is None else _with_known_payer(look, made))
+        given = Draft.decode(errand.body) if made is None else Draft(made, {})
+        found = _as_the_ledger_asks(look, given, has_payer=made is None)
         require_shown(found)
         signer = _signer(found, [look.scope.key]) or _signer(found, found.signatures)
         if signer is None:
@@ -136,24 +136,18 @@ async def propose(errand: Errand) -> DraftAnswer:
             raise InvalidInput("only its signers may add a draft", hint=hint, code="not_entitled")
         return _answer(errand.tray.put(look, holder_of(look.read.books, signer), found))
 
-    return await errand.look(keep)
+    return await errand.answer(keep)
 
 
-def _known_signers(look: Look, given: Draft) -> tuple[bytes, ...]:
-    found: Signers = look.view("signers", tuple([encode(one.values()) for one in given.transaction.operations]))
-    return found.accounts
-
-
-def _with_known_payer(look: Look, made: Draft) -> Draft:
-    """The node has chosen the payer with its operator's rights. That may be an owner whom the reader must not learn."""
-    if not (known := _known_signers(look, made)):
-        raise no_signers()
-    return Draft(replace(made.transaction, fee_payer=known[0]), {})
-
-
-def _as_the_ledger_asks(look: Look, given: Draft) -> Draft:
+def _as_the_ledger_asks(look: Look, given: Draft, *, has_payer: bool) -> Draft:
+    """Return the draft with its signers. Unless it has a fee payer, the first that the reader may know pays."""
     body, asked = given.check(look.past.genesis.network_id, look.height).transaction, {}
-    for account in (body.fee_payer, *_known_signers(look, given)):
+    signers: Signers = look.view("signers", tuple([encode(one.values()) for one in body.operations]))
+    if not has_payer:
+        if not signers.accounts:
+            raise no_signers(body.operations if look.scope.reads_all else ())
+        body = replace(body, fee_payer=signers.accounts[0])
+    for account in (body.fee_payer, *signers.accounts):
         row = look.read.books.account(account)
         if row is None:
             raise InvalidInput(f"there is no account {account.hex()} that could sign", code="unknown_account")
@@ -161,10 +155,10 @@ def _as_the_ledger_asks(look: Look, given: Draft) -> Draft:
     return Draft(body, asked, given.signatures, look.names, posted=given.posted)
 
 
-def _operations(look: Look, body: bytes) -> list[tuple[str, dict[str, Any]]]:
+async def _operations(errand: Errand) -> list[tuple[str, dict[str, Any]]]:
     """From ``{"operations": [{"operation": "transfer", "fields": {...}}]}``."""
     try:
-        found = [(line["operation"], dict(line["fields"].items())) for line in parse_json(body)["operations"]]
+        found = [(line["operation"], dict(line["fields"].items())) for line in parse_json(errand.body)["operations"]]
         if len(found) > _MOST_OPERATIONS or not all(type(name) is str for name, _ in found):
             raise ValueError(f"there are at most {_MOST_OPERATIONS} operations, each named by a text")
         json.dumps(found, ensure_ascii=False).encode()  # JSON can write half of a character, and UTF-8 cannot.
@@ -173,13 +167,12 @@ def _operations(look: Look, body: bytes) -> list[tuple[str, dict[str, Any]]]:
         raise InvalidInput(
             "the body is not a list of operations", why=ascii(error)[:200], hint=hint, code="malformed"
         ) from None
-    if look.scope.key == NO_KEY:
+    if not errand.has_token:
         raise InvalidInput("only its signers may add a draft", hint=f"Send {_TOKEN}", code="not_entitled")
     for _, fields in found:
         # The node would look a reference up with its operator's rights, and so tell of the trades of others.
-        if INSTRUCTION in fields and not look.scope.reads_all:
-            named = str(fields[INSTRUCTION])
-            if not re.fullmatch("[0-9a-fA-F]{64}", named):
+        if INSTRUCTION in fields and not re.fullmatch("[0-9a-fA-F]{64}", named := str(fields[INSTRUCTION])):
+            if not await errand.look(lambda look: look.scope.reads_all):
                 hint = "In a closed network give the 64 digits; /api/v1/instructions?reference= finds them"
                 raise InvalidInput(f"{named[:80]!r} is not an identifier", hint=hint, code="bad_field")
     return found
@@ -189,11 +182,11 @@ async def sign(errand: Errand, id: Digest, key: PublicKey, signature: Signature)
     """Add a signature that this key has made over the draft's message."""
 
     def add(look: Look) -> DraftAnswer:
-        found = _one(errand, look, id)
-        signed = Draft(found.draft.transaction, found.draft.asked, {key: signature}, look.names)
-        return _answer(errand.tray.put(look, found.proposer, signed))
+        with errand.tray.changing:
+            signed = errand.tray.sign(_one(errand, look, id), {key: signature})
+        return _answer(signed)
 
-    return await errand.look(add)
+    return await errand.answer(add)
 
 
 async def decline(errand: Errand, id: Digest) -> DraftAnswer:
@@ -206,7 +199,7 @@ async def decline(errand: Errand, id: Digest) -> DraftAnswer:
         errand.tray.remove(id)
         return _answer(found)
 
-    return await errand.look(remove)
+    return await errand.answer(remove)
 
 
 async def send(errand: Errand, id: Digest, seconds: Seconds = 30) -> OutcomeAnswer:

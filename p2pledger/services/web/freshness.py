@@ -15,6 +15,9 @@ from p2pledger.services.web.node_files import Shelf
 from p2pledger.services.web.node_session import Desk
 
 STALE_HEADER: Final = "P2PLedger-Stale"
+MIN_HEIGHT_HEADER: Final = "P2PLedger-Min-Height"
+REACH_WITHIN_S: Final = 5.0
+"""How long a request waits for the index to get a block."""
 _VALID_S: Final = 1.0
 """Time for which one verdict serves all requests."""
 _MAX_LAG_S: Final = 4.0
@@ -33,6 +36,10 @@ class Watch:
         self._valid_until_s = -inf
         self._samples: list[tuple[float, int]] = []
         """Recent times, each with the node's final height then."""
+        self._height = -1
+        """Of the index, as it was last seen by a request that waits for it."""
+        self._next_block: trio.Event | None = None
+        """Present while one request waits for the index's next block on behalf of all."""
 
     async def mark(self) -> Staleness | None:
         """Return why the newest state of the index may be out of date; None if it is current."""
@@ -44,6 +51,29 @@ class Watch:
                 self._valid_until_s = (asked_s if self._mark is None else trio.current_time()) + _VALID_S
             return self._mark
 
+    async def reach(self, height: int, seen: int) -> int:
+        """Wait a few seconds at most for the index, which was just ``seen`` at a lower height. Return its height."""
+        self._height = seen
+        with trio.move_on_after(REACH_WITHIN_S):
+            while self._height < height:
+                if self._next_block is not None:
+                    await self._next_block.wait()
+                    continue
+                self._next_block = arrived = trio.Event()
+                try:
+                    self._height = await self._height_after(self._height)
+                finally:
+                    self._next_block = None
+                    arrived.set()
+        return self._height
+
+    async def _height_after(self, height: int) -> int:
+        """Return the index's height when it has grown, or after a short time. Without a session, poll its file."""
+        if (pushed := await self._desk.index_height_after(height)) is not None:
+            return pushed
+        await trio.sleep(_LOOK_S)
+        return await self._index_height()
+
     async def _judge(self, asked_s: float) -> Staleness | None:
         name, standing = self._shelf.config.name, await self._standing()
         height = await self._index_height()
@@ -54,9 +84,9 @@ class Watch:
         self._samples = [each for each in self._samples if asked_s - each[0] <= _MAX_LAG_S]
         self._samples.append((asked_s, standing.height))
         with trio.move_on_after(_INDEX_WITHIN_S if self._mark is None or self._mark.reason != "index_behind" else 0.1):
-            while all(height < needed for _, needed in self._samples):
-                await trio.sleep(_LOOK_S)
-                height = await self._index_height()
+            needed = min(final for _, final in self._samples)
+            while height < needed:
+                height = await self._height_after(height)
             return None
         return Staleness(name, "index_behind", max(0, height))
 

@@ -9,12 +9,13 @@ from __future__ import annotations
 import re
 from collections.abc import Collection
 from dataclasses import dataclass
+from functools import lru_cache
 from ipaddress import ip_address
 from typing import Any, Final
 from urllib.parse import unquote
 
 import trio
-from starlette.datastructures import Headers, MutableHeaders
+from starlette.datastructures import Headers
 from starlette.responses import RedirectResponse
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
@@ -29,7 +30,7 @@ _BODY_WITHIN_S: Final = 20.0
 _MOST_OPEN: Final = 512
 """The maximum number of open requests, including streams."""
 _PREFIX: Final = re.compile(r"(/[A-Za-z0-9._~-]+)*")
-_HEADERS: Final = {
+_SECURITY_HEADERS: Final = {
     # Load nothing from other origins, and forbid framing.
     "Content-Security-Policy": (
         "default-src 'self'; img-src 'self' data: blob:; object-src 'none'; base-uri 'none'; form-action 'self'; "
@@ -40,6 +41,7 @@ _HEADERS: Final = {
     "Referrer-Policy": "no-referrer",
     "X-Content-Type-Options": "nosniff",
 }
+_HEADERS: Final = [(name.lower().encode(), value.encode()) for name, value in _SECURITY_HEADERS.items()]
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,6 +100,7 @@ class Guard:
     def __init__(self, app: ASGIApp, reach: Reach) -> None:
         self._app, self._reach = app, reach
         self._open = 0
+        self._is_host = lru_cache(16)(reach.is_host)
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         if scope["type"] != "http":
@@ -107,9 +110,8 @@ class Guard:
 
         async def answer(message: Message) -> None:
             if message["type"] == "http.response.start":
-                headers = MutableHeaders(scope=message)
-                for name, value in _HEADERS.items():
-                    headers.setdefault(name, value)
+                present = dict(message["headers"])
+                message["headers"] = [*message["headers"], *[each for each in _HEADERS if each[0] not in present]]
             await send(message)
 
         self._open += 1
@@ -118,8 +120,8 @@ class Guard:
             self._judge(headers)
             prefix = self._reach.prefix_of(headers, (scope.get("client") or ("",))[0])
             # A slash in a name or reference, written as %2F, must not part the path.
-            parts = scope["raw_path"].decode("latin-1").split("/")
-            path = "/".join([unquote(part).replace("%", "%25").replace("/", "%2F") for part in parts])
+            if "%" in (path := scope["raw_path"].decode("latin-1")):
+                path = "/".join([unquote(part).replace("%", "%25").replace("/", "%2F") for part in path.split("/")])
             if path == prefix:  # The addresses in the pages are relative: they need the slash.
                 query = scope["query_string"].decode("latin-1")
                 await RedirectResponse(f"{prefix}/{'?' if query else ''}{query}")(scope, receive, answer)
@@ -134,7 +136,7 @@ class Guard:
 
     def _judge(self, headers: Headers) -> None:
         host = headers.get("host", "")
-        if not self._reach.is_host(host):
+        if not self._is_host(host):
             hint = "Use its address, or start it with: p2pledger node web --name " + (host.partition(":")[0] or "NAME")
             raise Problematic(
                 f"this server does not accept the host name {host[:80]!r}", hint=hint, code="foreign_host"

@@ -96,6 +96,7 @@ class Live:
         self._news = trio.Event()
         self._streams: dict[str, list[trio.CancelScope]] = {}
         """By client address, oldest first."""
+        self._opened = trio.lowlevel.ParkingLot()
         self._is_over = False
 
     async def run(self) -> None:
@@ -108,9 +109,20 @@ class Live:
         """Return why the newest state may be out of date; None if it is current."""
         return None if self._watch is None else await self._watch.mark()
 
+    async def reach(self, height: int, seen: int) -> int:
+        """As ``Watch.reach``."""
+        return seen if self._watch is None else await self._watch.reach(height, seen)
+
+    async def _pause(self) -> None:
+        """Sleep until the next poll. Without streams there is none."""
+        if not self._streams:
+            self._mark = None
+            await self._opened.park()
+        await trio.sleep(_LOOK_EVERY_S)
+
     async def _look_for_marks(self) -> None:
         while True:
-            await trio.sleep(_LOOK_EVERY_S)
+            await self._pause()
             before, self._mark = self._mark, await self.mark() if self._streams else None
             if (before is None) != (self._mark is None):
                 self._tell()
@@ -118,7 +130,7 @@ class Live:
     async def _look_for_blocks(self) -> None:
         newest = -1
         while True:
-            await trio.sleep(_LOOK_EVERY_S)
+            await self._pause()
             if self._streams:
                 height = await trio.to_thread.run_sync(self._shelf.height, limiter=self._limiter)
                 if height != newest:
@@ -161,6 +173,7 @@ class Live:
         with trio.CancelScope() as scope:
             own = self._streams.setdefault(client, [])
             own.append(scope)
+            self._opened.unpark_all()
             try:
                 yield
             finally:

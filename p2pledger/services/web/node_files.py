@@ -39,7 +39,8 @@ class Shelf:
         self.config, self._genesis = load_config(directory), load_genesis(directory)
         self.network_id = self._genesis.network_id
         self._node_key = load_keypair(directory).public_key
-        self._members_only = members_only
+        self.members_only = members_only
+        self._restoring, self._chain_file = self.config.directory / "restoring", self.config.directory / CHAIN_FILE
         self._free: list[tuple[int, Past]] = []
         self._taking = threading.Lock()
         with self.past():
@@ -48,11 +49,11 @@ class Shelf:
     @contextmanager
     def past(self) -> Iterator[Past]:
         """Reopen the files after a failure, or if a snapshot has replaced the block log."""
-        if (self.config.directory / "restoring").exists():  # SQLite must not pair an old log with a new file.
+        if self._restoring.exists():  # SQLite must not pair an old log with a new file.
             raise StorageFailed("a snapshot is being restored", code="no_index")
         file = 0
         with suppress(OSError):
-            file = (self.config.directory / CHAIN_FILE).stat().st_ino
+            file = self._chain_file.stat().st_ino
         with self._taking:
             while self._free and self._free[-1][0] != file:
                 self._free.pop()[1].close()
@@ -89,7 +90,7 @@ class Shelf:
         if token is not None and token.until_ms <= time.time_ns() // 1_000_000:
             raise InvalidInput("the token has expired", hint=hint, code="late_token")
         key, name = (NO_KEY, "") if token is None else (token.key, token.name)
-        if self._members_only and not is_for_all and not self._admits(past, key, name):
+        if self.members_only and not is_for_all and not self._admits(past, key, name):
             raise InvalidInput("only members of the network may read here", hint=hint, code="no_member")
         return Look(past, height, until_s=time.monotonic() + ANSWER_S, config=self.config, key=key, session=name)
 

@@ -6,8 +6,9 @@ down, the session keeps reconnecting, and requests that read only the node's fil
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
 
@@ -15,12 +16,18 @@ import trio
 
 from p2pledger.client.access.directory import ClusterState
 from p2pledger.client.access.node_selection import health_of
-from p2pledger.client.api.client import CannotConnect, Client, NodeRefused, Place
+from p2pledger.client.api.client import CannotConnect, Client, NodeRefused, Outcome, Place
 from p2pledger.client.api.drafts import Draft
-from p2pledger.client.api.ledger import Ledger
+from p2pledger.client.api.index import Index, index_of
+from p2pledger.client.api.outbox import Kept
 from p2pledger.cluster.node_health import NO_ANSWER
 from p2pledger.engine.directory.config import ServerConfig, load_config, load_genesis, load_keypair
+from p2pledger.engine.rpc.staleness import allow_stale
+from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.transactions import Transaction
 from p2pledger.primitives.errors import P2PLedgerError
+from p2pledger.services.web.node_clients import Drafter, Relay
+from p2pledger.services.web.problems import Problematic
 from p2pledger.services.web.validator_proofs import Turns
 
 __all__ = ["Desk", "places_of"]
@@ -29,6 +36,17 @@ _PATIENCE_S: Final = 5.0
 """How long a request waits for an unreachable node."""
 _PAUSE_S: Final = 1.0
 _HEALTH_S: Final = 1.0
+_INDEX_WAIT_MS: Final = 500
+MAX_WAITING: Final = 4_096
+MAX_WAITING_BYTES: Final = 32 * 2**20
+"""Of the transactions that wait in this process for their outcomes."""
+
+
+@dataclass(frozen=True, slots=True)
+class FinalBlock:
+    height: int
+    block_id: bytes
+    time_ms: int
 
 
 def places_of(config: ServerConfig, key: bytes) -> Sequence[Place]:
@@ -46,8 +64,8 @@ class Desk:
         self._config, self.genesis = load_config(directory), load_genesis(directory)
         self._keypair = load_keypair(directory)
         self._keypair.unlock()
-        self._client: Client | None = None
-        self._ledger: Ledger | None = None
+        self._client: Relay | None = None
+        self._ledger: Drafter | None = None
         self._found = trio.Event()
         self._asking_health = trio.Lock()
         self._health, self._health_s = (False, NO_ANSWER), float("-inf")
@@ -57,6 +75,13 @@ class Desk:
         self.long_work = trio.CapacityLimiter(2)
         """Held by whoever asks the node many questions for one answer."""
         self.turns = Turns()
+        self._waiting = self._waiting_bytes = 0
+        self._answered_height = 0
+        self._block: FinalBlock | None = None
+        self._next_block: trio.Event | None = None
+        self._times_lost = 0
+        """Of the session, when those two were last known to be of the node's chain."""
+        self._index: Index | None = None
         self._trouble: P2PLedgerError = CannotConnect("the node was not reached yet", hint="Try again in a second")
 
     async def run(self) -> None:
@@ -64,7 +89,7 @@ class Desk:
         while True:
             try:
                 [place] = self._places()
-                async with Client.connect(
+                async with Relay.connect(
                     place.host,
                     place.port,
                     self.genesis,
@@ -95,11 +120,13 @@ class Desk:
 
     async def client(self) -> Client:
         """CannotConnect if the node is unreachable."""
+        if self._client is not None and self._client.is_connected and self._client.times_lost == self._times_lost:
+            return self._client
         with trio.move_on_after(_PATIENCE_S):
             await self._found.wait()
             assert self._client is not None
             await self._client.reconnect()  # which does nothing where the session is open
-            self._client.seen_height = 0  # It has one node, which may have been put back to a snapshot.
+            await self._notice_restore()
             return self._client
         if self._client is None:
             raise self._trouble
@@ -117,9 +144,97 @@ class Desk:
                 self._health_s = trio.current_time()
             return self._health
 
+    @contextmanager
+    def room_for(self, transactions: Sequence[bytes]) -> Iterator[None]:
+        """Count transactions as waiting. Problematic ``busy`` if too many wait already."""
+        count, size_bytes = len(transactions), sum(map(len, transactions))
+        if self._waiting + count > MAX_WAITING or self._waiting_bytes + size_bytes > MAX_WAITING_BYTES:
+            hint = "Nothing was submitted. Send the same request again in a second"
+            raise Problematic("too many transactions wait for the node", hint=hint, code="busy")
+        self._waiting, self._waiting_bytes = self._waiting + count, self._waiting_bytes + size_bytes
+        try:
+            yield
+        finally:
+            self._waiting, self._waiting_bytes = self._waiting - count, self._waiting_bytes - size_bytes
+
+    async def deliver(self, transactions: Sequence[Kept], timeout_s: float) -> dict[bytes, Outcome]:
+        """Submit transactions, and return the outcomes that arrive in time. The client paces itself for a busy node."""
+        await self.client()
+        assert self._client is not None
+        found = await self._client.relay(transactions, timeout_s)
+        await self._notice_restore()
+        self._answered_height = max([self._answered_height, *(outcome.height for outcome in found.values())])
+        return found
+
+    async def answered_height(self) -> int:
+        """Return the height of the newest block from which ``deliver`` has returned an outcome."""
+        await self._notice_restore()
+        return self._answered_height
+
+    async def _notice_restore(self) -> None:
+        """After a lost session, the node may have been put back to a snapshot."""
+        if self._client is None or self._times_lost == (times_lost := self._client.times_lost):
+            return
+        self._block, self._client.seen_height = None, 0
+        with trio.move_on_after(_PAUSE_S), suppress(P2PLedgerError):
+            before = self._answered_height
+            if (client := await self.client_if_running()) is not None:
+                height = (await client.status()).final_height
+                self._times_lost = times_lost
+                if self._answered_height == before:
+                    self._answered_height = min(before, height)
+
+    async def final_block(self, height: int) -> FinalBlock | None:
+        """Return the final block of this height or a later one. None if the node does not say."""
+        while self._block is None or self._block.height < height:
+            if self._next_block is not None:  # One query serves all outcomes of a block.
+                await self._next_block.wait()
+                if self._block is None:
+                    break
+                continue
+            self._next_block, found = trio.Event(), None
+            try:
+                with trio.move_on_after(_PAUSE_S), suppress(P2PLedgerError):
+                    answer = await (await self.client()).block(max(height, self._answered_height))
+                    header = Block.decode(answer.block).header
+                    found = FinalBlock(header.height, header.id, header.time_ms)
+            finally:
+                self._next_block.set()
+                self._block, self._next_block = found, None
+            break
+        return self._block
+
+    async def index_height_after(self, height: int) -> int | None:
+        """Return the index's height as soon as it is greater, or after half a second. None if it does not answer."""
+        with trio.move_on_after(_PAUSE_S), suppress(P2PLedgerError), allow_stale():
+            if self._index is None and (client := await self.client_if_running()) is not None:
+                self._keep_index(await index_of(client))
+            if self._index is not None:
+                return (await self._index.reach(height + 1, wait_ms=_INDEX_WAIT_MS)).height
+        if self._index is not None:
+            self._index.hang_up()
+            self._index = None
+        return None
+
+    def _keep_index(self, opened: Index) -> None:
+        if self._index is None:
+            self._index = opened
+        else:  # Another request was faster.
+            opened.hang_up()
+
     async def drafted(self, operations: Sequence[tuple[str, Mapping[str, Any]]]) -> Draft:
         """A draft of operations as people write them."""
+        return await (await self._drafter()).draft_of(operations)
+
+    async def transaction_of(self, operations: Sequence[tuple[str, Mapping[str, Any]]]) -> tuple[Transaction, int]:
+        """Return the transaction of such operations, without a fee payer, and the height at which names were read.
+
+        A current node resolves each name anew, since a party may have been renamed.
+        """
+        drafter = await self._drafter()
+        return await drafter.transaction_of(operations), drafter.client.seen_height
+
+    async def _drafter(self) -> Drafter:
         client = await self.client()
-        if self._ledger is None:
-            self._ledger = Ledger(client, ())
-        return await self._ledger.draft_of(operations)
+        self._ledger = self._ledger or Drafter(client, ())
+        return self._ledger

@@ -8,10 +8,12 @@ from typing import Any
 from p2pledger import __version__
 from p2pledger.primitives.notation.descriptions import expected
 from p2pledger.primitives.schema.forms import Choice, Field, Number, Switch, Text
+from p2pledger.services.web.freshness import MIN_HEIGHT_HEADER
 from p2pledger.services.web.problems import MEDIA_TYPE, Problem
 from p2pledger.services.web.records import Schema, components, schema_of
 from p2pledger.services.web.resources import BYTES, JSON, Resource
 from p2pledger.services.web.services import File
+from p2pledger.services.web.submitting import MAX_TRANSACTIONS, submit_many
 
 __all__ = ["described"]
 
@@ -101,6 +103,25 @@ _BODIES: dict[str, Schema] = {
         "required": ["operations"],
     },
 }
+_TRANSACTIONS: Schema = {
+    "type": "object",
+    "properties": {
+        "transactions": {
+            "type": "array",
+            "items": {"type": "string", "contentEncoding": "base64"},
+            "minItems": 1,
+            "maxItems": MAX_TRANSACTIONS,
+        }
+    },
+    "required": ["transactions"],
+    "additionalProperties": False,
+}
+_MIN_HEIGHT_PARAMETER = {
+    "name": MIN_HEIGHT_HEADER,
+    "in": "header",
+    "description": "The state must have this block. The request waits a few seconds for it, or else is marked stale.",
+    "schema": {"type": "integer", "minimum": 0, "maximum": 10**18 - 1},
+}
 
 
 def _operation(one: Resource) -> dict[str, Any]:
@@ -108,14 +129,15 @@ def _operation(one: Resource) -> dict[str, Any]:
         "operationId": one.name,
         "summary": one.summary,
         "tags": [one.tag],
-        "parameters": [_parameter(one, parameter) for parameter in one.form],
+        "parameters": [*(_parameter(one, parameter) for parameter in one.form), _MIN_HEIGHT_PARAMETER],
         "responses": {
             "200": {"description": "The response.", "content": _content(one)},
             "default": _PROBLEM,
         },
     }
     if one.takes:
-        told["requestBody"] = {"required": True, "content": {kind: {"schema": _BODIES[kind]} for kind in one.takes}}
+        bodies = {JSON: _TRANSACTIONS} if one.respond is submit_many else _BODIES
+        told["requestBody"] = {"required": True, "content": {kind: {"schema": bodies[kind]} for kind in one.takes}}
     if not one.is_errand:
         told["parameters"].append(_AT_PARAMETER)
         told["responses"]["304"] = {"description": "Not modified."}

@@ -50,6 +50,18 @@ class Telling(Protocol):
     def decimals(self, asset: bytes) -> int: ...
 
 
+class _NoNames:
+    def called(self, account: bytes) -> str:
+        return ""
+
+    owner_name = called
+
+    def decimals(self, asset: bytes) -> int:
+        raise LookupError("an amount without decimals needs a state")
+
+
+NO_NAMES: Final[Telling] = _NoNames()
+"""For records that are written without a state."""
 _Write: TypeAlias = Callable[[Any, Telling, int], Any]
 """(value, names and decimals, decimals in force) -> JSON."""
 

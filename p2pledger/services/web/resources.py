@@ -20,8 +20,22 @@ from typing import Annotated, Any, Final, TypeAlias, TypeVar, get_type_hints
 from p2pledger.market.overview.views import ARGUMENTS, VIEWS
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.notation.descriptions import defaults_of, meant
+from p2pledger.primitives.notation.operations import Names, value_of
 from p2pledger.primitives.schema.field_types import Account
-from p2pledger.primitives.schema.forms import OPTIONAL, Blob, Field, Form, Switch, Text, form_of, within
+from p2pledger.primitives.schema.forms import (
+    OPTIONAL,
+    Blob,
+    Digest,
+    Field,
+    Form,
+    Number,
+    PublicKey,
+    Signature,
+    Switch,
+    Text,
+    form_of,
+    within,
+)
 from p2pledger.services.web.read_context import Look
 
 __all__ = ["BYTES", "JSON", "After", "Limit", "Offset", "Resource", "do", "page_of", "read", "views"]
@@ -35,6 +49,7 @@ After: TypeAlias = Annotated[Account, OPTIONAL]
 Offset: TypeAlias = Annotated[int, within(0, 2**32)]
 """The cursor of a list that is computed as a whole."""
 _LINES: Final = 100
+_LITERAL: Final = (Number, Digest, PublicKey, Signature)
 _T = TypeVar("_T")
 
 
@@ -66,11 +81,16 @@ class Resource:
         """Whether a field ``next`` of the response is a cursor. Otherwise it describes the next step."""
         return any(one.name == "after" for one in self.form)
 
+    @property
+    def needs_names(self) -> bool:
+        """Whether a state is needed to parse its parameters."""
+        return any(type(one) not in _LITERAL for one in self.form)
+
     def is_in_path(self, parameter: Field) -> bool:
         return f"{{{parameter.name}}}" in self.path
 
-    def values(self, look: Look, given: Mapping[str, str]) -> dict[str, Any]:
-        """Parse the request's parameters. InvalidInput names the invalid one."""
+    def values(self, look: Look | None, given: Mapping[str, str]) -> dict[str, Any]:
+        """Parse the request's parameters. InvalidInput names the invalid one. ``look`` is for ``needs_names``."""
         known = [one.name for one in self.form]
         for name in given:
             if name not in known:
@@ -80,7 +100,8 @@ class Resource:
         for one in self.form:
             if one.name in given and (given[one.name] or one.name not in self.defaults):
                 try:
-                    values[one.name] = look.value(one, given[one.name])
+                    text = given[one.name]
+                    values[one.name] = value_of(one, text, Names()) if look is None else look.value(one, text)
                 except InvalidInput as error:
                     error.where = f"parameter {one.name}"
                     raise

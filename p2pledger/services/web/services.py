@@ -8,17 +8,14 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
-from typing import Any, Final, TypeAlias, TypeVar
-
-import trio
+from typing import Any, TypeAlias, TypeVar
 
 from p2pledger.services.web.draft_store import Tray
-from p2pledger.services.web.node_session import Desk
+from p2pledger.services.web.node_session import Desk, FinalBlock
 from p2pledger.services.web.read_context import Look
 
 __all__ = ["Errand", "File"]
 
-_INDEX_WITHIN_S: Final = 5.0
 _T = TypeVar("_T")
 Looking: TypeAlias = Callable[[Callable[[Look], Any]], Awaitable[Any]]
 
@@ -32,19 +29,41 @@ class File:
 
 
 class Errand:
-    """``body`` is the request body."""
+    """``body`` is the request body. ``written`` is the response, once ``answer`` or ``write`` has made it.
 
-    def __init__(self, desk: Desk, tray: Tray, body: bytes, looking: Looking) -> None:
+    The argument ``write`` returns a response as JSON, and ``reach`` makes the next read wait for a height.
+    """
+
+    def __init__(
+        self,
+        desk: Desk,
+        tray: Tray,
+        body: bytes,
+        looking: Looking,
+        *,
+        has_token: bool = False,
+        write: Callable[[Any, Look | FinalBlock], bytes] = lambda answer, at: b"",
+        reach: Callable[[int], None] = lambda height: None,
+    ) -> None:
         self.desk, self.tray, self.body = desk, tray, body
-        self._looking = looking
+        self._looking, self._write, self.require_height = looking, write, reach
+        self.has_token, self.written = has_token, b""
 
     async def look(self, do: Callable[[Look], _T]) -> _T:
         """Call a function with a read context of the newest state, in a thread."""
         found: _T = await self._looking(do)
         return found
 
+    async def answer(self, do: Callable[[Look], _T]) -> _T:
+        """Like ``look``, for the function that returns the response. It is written with the same context."""
+        found, self.written = await self.look(lambda look: (answer := do(look), self._write(answer, look)))
+        return found
+
+    def write(self, answer: object, at: FinalBlock) -> None:
+        """Write a response that needs no state, as of a block."""
+        self.written = self._write(answer, at)
+
     async def wait_indexed(self, height: int) -> None:
-        """Wait a few seconds at most for the index to reach a height, so that a response agrees with the node."""
-        with trio.move_on_after(_INDEX_WITHIN_S):
-            while await self.look(lambda look: look.height) < height:  # noqa: ASYNC110
-                await trio.sleep(0.03)
+        """Wait a few seconds at most for the index to reach a height. Otherwise the response is marked stale."""
+        self.require_height(height)
+        await self.look(lambda look: None)

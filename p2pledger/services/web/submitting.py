@@ -1,28 +1,45 @@
-"""Submits and simulates signed transactions."""
+"""Submits and simulates signed transactions.
+
+An outcome is reported when the node pushes it. Only the shortfalls of a refusal are read from the index.
+"""
 
 from __future__ import annotations
 
 import time
-from dataclasses import dataclass
+from base64 import b64decode
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
 from typing import Annotated, Final
 
-from p2pledger.client.api.client import NotFinalInTime, Outcome
+from p2pledger import core
+from p2pledger.client.api.client import Outcome
+from p2pledger.client.api.outbox import Kept
+from p2pledger.engine.node.priority import is_urgent
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.parameters import limits_of
 from p2pledger.primitives.chain.transactions import SignedTransaction
 from p2pledger.primitives.codec import encode
-from p2pledger.primitives.errors import InvalidInput, PeerFault
+from p2pledger.primitives.errors import InvalidInput, P2PLedgerError, PeerFault
 from p2pledger.primitives.keys import verify
+from p2pledger.primitives.market.operations import MARKET_OPERATIONS
 from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason, sentence_of
 from p2pledger.primitives.responses.views import Shortages, ShortLine
 from p2pledger.primitives.schema.forms import within
+from p2pledger.primitives.text.parsers import parse_json, unique_names
 from p2pledger.services.web.read_context import Look
-from p2pledger.services.web.resources import BYTES, Resource, do
+from p2pledger.services.web.resources import BYTES, JSON, Resource, do
 from p2pledger.services.web.services import Errand
 
 __all__ = ["RESOURCES", "OutcomeAnswer", "Seconds", "delivered"]
 
 Seconds = Annotated[int, within(0, 60)]
-_LEAST_S: Final = 0.5
-"""The minimum wait for the node."""
+MAX_TRANSACTIONS: Final = 1_000
+"""In one request."""
+_MIN_WAIT_S: Final = 0.5
+_URGENT: Final = frozenset(kind.code for kind in MARKET_OPERATIONS if kind.is_urgent)
+_SHORT: Final = Reason.INSUFFICIENT_FREE.title
+_MANY_HINT: Final = 'Write {"transactions": ["BASE64", ...]}, each with the bytes that Transaction.sign returns'
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,14 +62,29 @@ class OutcomeAnswer:
     short: tuple[ShortLine, ...]
 
 
+@dataclass(frozen=True, slots=True)
+class OutcomeList:
+    """One outcome for each transaction, in the order of the request. ``seconds`` runs until the last of them."""
+
+    lines: tuple[OutcomeAnswer, ...]
+
+
 async def submit(errand: Errand, seconds: Seconds = 30) -> OutcomeAnswer:
     """Submit a signed transaction, and wait up to ``seconds`` for finality."""
     return await delivered(errand, errand.body, seconds)
 
 
+async def submit_many(errand: Errand, seconds: Seconds = 30) -> OutcomeList:
+    """Submit up to 1,000 independent signed transactions, and wait up to ``seconds`` for the finality of all. They may
+    execute in any order. If one is malformed, none is submitted."""
+    answer = OutcomeList(await _outcomes(errand, _listed(errand.body), seconds, is_list=True))
+    await _write(errand, answer, answer.lines)
+    return answer
+
+
 async def simulate(errand: Errand) -> OutcomeAnswer:
     """The outcome of a signed transaction if it were executed next. Nothing is stored."""
-    signed, begun = _signed(errand.body), time.monotonic()
+    signed, begun_s = _signed(errand.body), time.monotonic()
     message = signed.transaction.message
     if not all(verify(key, signature, message) for key, signature in signed.signatures):
         # An unsigned simulation would reveal the holdings of others.
@@ -60,56 +92,115 @@ async def simulate(errand: Errand) -> OutcomeAnswer:
     client = await errand.desk.client()
     found = await client.simulate(errand.body)
     outcome = Outcome(signed.id, found.height, found.time_ms, found.code, found.operation, found.rule)
-    return await _told(errand, signed, outcome, "simulated", begun)
+    line = _line(outcome, "simulated", round(time.monotonic() - begun_s, 4))
+    return await errand.answer(lambda look: _with_shortfalls(look, line, errand.body))
 
 
 async def delivered(errand: Errand, data: bytes, seconds: int) -> OutcomeAnswer:
     """Submit a signed transaction, and return its outcome within ``seconds``."""
-    signed, begun = _signed(data), time.monotonic()
-    client = await errand.desk.client()
+    [answer] = await _outcomes(errand, [data], seconds)
+    await _write(errand, answer, [answer])
+    return answer
+
+
+async def _outcomes(
+    errand: Errand, transactions: Sequence[bytes], seconds: int, *, is_list: bool = False
+) -> tuple[OutcomeAnswer, ...]:
+    begun_s = time.monotonic()
+    with errand.desk.room_for(transactions):
+        given = _identified(transactions, errand.desk.genesis, is_list=is_list)
+        found = await errand.desk.deliver(given, seconds + _MIN_WAIT_S)
+    took_s = round(time.monotonic() - begun_s, 4)
+    lines = tuple(
+        _line(outcome, "final" if outcome.height else "refused", took_s)
+        if (outcome := found.get(each.id))
+        else OutcomeAnswer(each.id, "pending", "", "", "", None, 0, 0, took_s, ())
+        for each in given
+    )
+    errand.require_height(max(line.height for line in lines))
+    if any(line.code == _SHORT for line in lines):
+        with suppress(P2PLedgerError):  # The outcomes count, even if the index cannot explain them now.
+            pairs = list(zip(lines, transactions, strict=True))
+            return await errand.look(lambda look: tuple([_with_shortfalls(look, *pair) for pair in pairs]))
+    return lines
+
+
+async def _write(errand: Errand, answer: OutcomeAnswer | OutcomeList, lines: Sequence[OutcomeAnswer]) -> None:
+    """Write the response without the index, unless it names accounts or has to say whether the node is current."""
+    if any(line.short or line.state == "pending" for line in lines):
+        with suppress(P2PLedgerError):
+            await errand.answer(lambda look: answer)
+            return
+    if (height := max(line.height for line in lines)) and (block := await errand.desk.final_block(height)):
+        errand.write(answer, block)
+
+
+def _listed(body: bytes) -> list[bytes]:
+    """Return the transactions of ``{"transactions": ["BASE64", ...]}``."""
+    if body.count(b",") >= MAX_TRANSACTIONS:  # Base64 has no commas, so this bounds what the parser allocates.
+        hint = f"A request has at most {MAX_TRANSACTIONS:,}"
+        raise InvalidInput("the request has too many transactions", hint=hint, code="too_large")
     try:
-        [outcome] = await client.submit_and_wait([data], timeout_s=seconds + _LEAST_S)
-    except NotFinalInTime:
-        return OutcomeAnswer(signed.id, "pending", "", "", "", None, 0, 0, time.monotonic() - begun, ())
-    return await _told(errand, signed, outcome, "final" if outcome.height else "refused", begun)
+        match parse_json(body, make_object=unique_names):
+            case {"transactions": [_, *_] as texts, **others} if not others:
+                pass
+            case _:
+                raise ValueError("it needs one field, transactions, with at least one item")
+    except ValueError as error:
+        what, why = "the body is not a list of transactions", ascii(str(error))[1:-1][:200]
+        raise InvalidInput(what, why=why, hint=_MANY_HINT, code="malformed") from None
+    transactions = []
+    for number, text in enumerate(texts):
+        try:
+            transactions.append(b64decode(text, validate=True))
+        except (ValueError, TypeError):
+            where = f"transactions[{number}]"
+            raise InvalidInput("an item is not base64", where=where, hint=_MANY_HINT, code="malformed") from None
+    return transactions
 
 
-def _signed(data: bytes) -> SignedTransaction:
+def _identified(transactions: Sequence[bytes], genesis: Genesis, *, is_list: bool) -> list[Kept]:
+    """Check the form of signed transactions, and compute their identifiers. The node validates the rest."""
+    columns, faults = core.scan_transactions(transactions, genesis.network_id, limits_of(genesis.parameters))
+    if faults:  # Some may be well-formed, such as those of another network. They get the node's refusal.
+        place = "transactions[{}]" if is_list else ""
+        return [Kept(_signed(data, place.format(at)).id, data) for at, data in enumerate(transactions)]
+    ids, overtakes = columns.ids, is_urgent(columns, _URGENT)
+    return [Kept(ids[32 * at : 32 * at + 32], data, is_urgent=overtakes) for at, data in enumerate(transactions)]
+
+
+def _signed(data: bytes, where: str = "") -> SignedTransaction:
     try:
         return SignedTransaction.decode(data)
     except PeerFault as fault:
+        what = f"{'an item' if where else 'the body'} is not a signed transaction"
         hint = "Send the bytes of a signed transaction, as Transaction.sign returns them"
-        raise InvalidInput(
-            "the body is not a signed transaction", why=str(fault), hint=hint, code="malformed"
-        ) from None
+        raise InvalidInput(what, where=where, why=str(fault), hint=hint, code="malformed") from None
 
 
-async def _told(errand: Errand, signed: SignedTransaction, outcome: Outcome, state: str, begun: float) -> OutcomeAnswer:
+def _line(outcome: Outcome, state: str, seconds: float) -> OutcomeAnswer:
     reason = outcome.reason
     title = f"reason_{outcome.code}" if reason is None else reason.title
     at = None if outcome.operation == WHOLE_TRANSACTION or not outcome.code else outcome.operation
-    seconds = round(time.monotonic() - begun, 4)
-    if state == "final":
-        await errand.wait_indexed(outcome.height)
-    short: tuple[ShortLine, ...] = ()
-    if reason is Reason.INSUFFICIENT_FREE:
-        operations = tuple([encode(one.values()) for one in signed.transaction.operations])
-        short = await errand.look(lambda look: _short(look, operations))
     words = title, sentence_of(outcome.code), outcome.rule
-    return OutcomeAnswer(signed.id, state, *words, at, outcome.height, outcome.time_ms, seconds, short)
+    return OutcomeAnswer(outcome.id, state, *words, at, outcome.height, outcome.time_ms, seconds, ())
 
 
-def _short(look: Look, operations: tuple[bytes, ...]) -> tuple[ShortLine, ...]:
-    """Return the shortfalls that the reader may see."""
+def _with_shortfalls(look: Look, line: OutcomeAnswer, data: bytes) -> OutcomeAnswer:
+    """Add the shortfalls that the reader may see."""
+    if line.code != _SHORT or look.is_late:
+        return line
+    operations = tuple([encode(one.values()) for one in _signed(data).transaction.operations])
     try:
         found: Shortages = look.view("shortages", operations)
     except InvalidInput:
-        return ()
-    return found.lines
+        return line
+    return replace(line, short=found.lines)
 
 
 _TAG: Final = "Submission"
 RESOURCES: Final[tuple[Resource, ...]] = (
     do("POST", "/transactions", submit, _TAG, BYTES),
+    do("POST", "/submissions", submit_many, _TAG, JSON),
     do("POST", "/simulations", simulate, _TAG, BYTES),
 )

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from base64 import urlsafe_b64decode, urlsafe_b64encode
 from dataclasses import dataclass
+from functools import lru_cache
 from typing import Annotated, Final
 
 from p2pledger.primitives.codec import Fields, decode, encode
@@ -42,9 +43,8 @@ class Token:
         return urlsafe_b64encode(keypair.sign(WEB_TOKEN_TAG + content) + content).decode().rstrip("=")
 
 
-def read_token(text: str, *, network_id: bytes, node: str, now_ms: int) -> Token:
-    """InvalidInput ``bad_token`` (malformed or forged), ``foreign_token`` (another network or node) or
-    ``late_token``."""
+@lru_cache(1_024)
+def _verified(text: str) -> Token:
     try:
         if len(text) > _MOST_LETTERS or not text.isascii():
             raise PeerFault("it is too long, or is not ASCII")
@@ -56,6 +56,13 @@ def read_token(text: str, *, network_id: bytes, node: str, now_ms: int) -> Token
             raise PeerFault("its signature is wrong")
     except (PeerFault, ValueError, TypeError, IndexError) as error:
         raise InvalidInput("the token is damaged", why=str(error)[:200], hint=_HINT, code="bad_token") from None
+    return token
+
+
+def read_token(text: str, *, network_id: bytes, node: str, now_ms: int) -> Token:
+    """InvalidInput ``bad_token`` (malformed or forged), ``foreign_token`` (another network or node) or
+    ``late_token``."""
+    token = _verified(text)
     if token.network_id != network_id:
         why = f"it is for network {token.network_id.hex()}, and this is {network_id.hex()}"
         raise InvalidInput("the token belongs to another network", why=why, hint=_HINT, code="foreign_token")

@@ -1,0 +1,223 @@
+"""Runs the handler of a request, and writes its response.
+
+State is read from the index, in a thread. The first read of a request waits until the index has every block from which
+this process has reported an outcome, so a response shows earlier writes. If the index does not get there in time, the
+response is marked stale. A submission reads no state, so it waits for neither a thread nor the index.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Callable, Mapping
+from dataclasses import asdict
+from hashlib import sha256
+from typing import Any, Final
+from urllib.parse import quote, unquote, urlencode
+
+import trio
+from starlette.requests import Request
+from starlette.responses import Response
+
+from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.responses.freshness import Staleness
+from p2pledger.primitives.text.display import plain_of
+from p2pledger.services.web.draft_store import Tray
+from p2pledger.services.web.freshness import MIN_HEIGHT_HEADER, STALE_HEADER
+from p2pledger.services.web.live import Live
+from p2pledger.services.web.node_files import Shelf, height_of
+from p2pledger.services.web.node_session import Desk, FinalBlock
+from p2pledger.services.web.problems import Problematic
+from p2pledger.services.web.read_context import ANSWER_S, Look, TooLong, refusals
+from p2pledger.services.web.records import NO_NAMES, json_of, moment
+from p2pledger.services.web.resources import Resource
+from p2pledger.services.web.services import Errand, File
+from p2pledger.services.web.tokens import Token
+
+_PATIENCE_S: Final = 5.0
+"""The time that a request may wait in the queue, in addition to its time limit."""
+_MAX_WAITING: Final = 64
+_ADMITTED_S: Final = 1.0
+"""Time for which a member may submit before its key is checked again. Every read checks it."""
+_MAX_ADMITTED: Final = 4_096
+
+
+class _IndexBehind(Exception):
+    """The index lacks a block that the request must see. ``args`` has the index's height."""
+
+
+class Answers:
+    """Computes responses in threads, ``at_once`` at a time, and rejects a request if the queue is full."""
+
+    def __init__(self, shelf: Shelf, desk: Desk, tray: Tray, live: Live, at_once: int) -> None:
+        self.shelf, self.desk, self.live, self._tray = shelf, desk, live, tray
+        self.limiter = trio.CapacityLimiter(at_once)
+        self._admitted_until_s: dict[Token | None, float] = {}
+
+    async def read(self, resource: Resource, request: Request, token: Token | None) -> Response:
+        """Return a resource at the requested height."""
+        given = _given(request)
+        at = given.pop("at", "")
+
+        def answer(look: Look) -> bytes:
+            if at and (at == str(look.height) or look.height < look.past.index.height):
+                request.state.stale = None  # The past does not get out of date.
+            return _written(resource, resource.respond(look, **resource.values(look, given)), look, given, request)
+
+        register = given.get("asset", "").partition("@")[2].encode().ljust(4, b"\0")
+        # The status names the network and the node, which one has to know to make a token.
+        reader = _Reader(self, request, token, at, register, is_for_all=resource.name == "status")
+        body = await reader.look(answer)
+        tag = f'"{sha256(body).hexdigest()[:32]}"'
+        # Browsers ask each time: the past does not change, but the right to read it may.
+        headers = {"ETag": tag, "Cache-Control": "private, no-cache", "Vary": "Authorization"}
+        if tag in request.headers.get("if-none-match", ""):
+            return Response(None, 304, headers)
+        return Response(body, 200, headers, "application/json")
+
+    async def do(self, resource: Resource, request: Request, token: Token | None) -> Response:
+        """Run a handler that does more than read, and return its response."""
+        given, body, reader = _given(request), await request.body(), _Reader(self, request, token)
+
+        def write(answer: Any, at: Look | FinalBlock) -> bytes:
+            return _written(resource, answer, at, given, request)
+
+        if resource.needs_names:
+            values = await reader.look(lambda look: resource.values(look, given))
+        else:
+            if self.shelf.members_only:
+                await self._admit(reader, token)
+            values = resource.values(None, given)
+        errand = Errand(
+            self.desk, self._tray, body, reader.look, has_token=bool(token), write=write, reach=reader.reach
+        )
+        answer = await resource.respond(errand, **values)
+        headers = {"Cache-Control": "no-store"}
+        if isinstance(answer, File):
+            headers["Content-Disposition"] = f'attachment; filename="{answer.name}"'
+            return Response(answer.data, 200, headers, "application/octet-stream")
+        written = errand.written or await reader.look(lambda look: write(answer, look))
+        return Response(written, 200, headers, "application/json")
+
+    async def _admit(self, reader: _Reader, token: Token | None) -> None:
+        """InvalidInput ``no_member``. Only a key that the index does not know yet has to wait for it."""
+        if (now_s := trio.current_time()) < self._admitted_until_s.get(token, now_s):
+            return
+        if token in self._admitted_until_s:  # Concurrent requests do not repeat the check.
+            self._admitted_until_s[token] = now_s + _ADMITTED_S
+        elif len(self._admitted_until_s) >= _MAX_ADMITTED:
+            self._admitted_until_s.clear()
+        try:
+            try:
+                await reader.look_now(lambda look: None)
+            except InvalidInput:
+                await reader.look(lambda look: None)
+        except BaseException:
+            self._admitted_until_s.pop(token, None)
+            raise
+        self._admitted_until_s[token] = now_s + _ADMITTED_S
+
+
+class _Reader:
+    """Gives one request its read contexts. ``at`` and ``register`` are as in ``height_of``."""
+
+    def __init__(
+        self,
+        answers: Answers,
+        request: Request,
+        token: Token | None,
+        at: str = "",
+        register: bytes = b"",
+        *,
+        is_for_all: bool = False,
+    ) -> None:
+        self._answers, self._request, self._token = answers, request, token
+        self._at, self._register, self._is_for_all = at, register, is_for_all
+        self._min_height = _min_height(request)
+        self._is_first = True
+
+    def reach(self, height: int) -> None:
+        """Make the next ``look`` wait for this height."""
+        self._min_height = max(self._min_height, height)
+
+    async def look(self, do: Callable[[Look], Any]) -> Any:
+        """Like ``look_now``, but with a state that has the blocks that the request must see, or else a stale mark."""
+        answers, request = self._answers, self._request
+        if self._is_first:
+            self._is_first = False
+            request.state.stale = _mark_of(request) or await answers.live.mark()
+            if not self._at:  # ``height_of`` waits if it needs to.
+                self.reach(await answers.desk.answered_height())
+        height, self._min_height = self._min_height, 0
+        if _mark_of(request) is not None:
+            return await self.look_now(do)
+        try:
+            return await self.look_now(do, height)
+        except _IndexBehind as behind:
+            reached = await answers.live.reach(height, *behind.args)
+        if reached < height:
+            request.state.stale = Staleness(answers.shelf.config.name, "index_behind", max(0, reached))
+        return await self.look_now(do)
+
+    async def look_now(self, do: Callable[[Look], Any], min_height: int = 0) -> Any:
+        """Call a function with a read context, in a thread and within the time limit."""
+        shelf, limiter = self._answers.shelf, self._answers.limiter
+
+        def work() -> Any:
+            with shelf.past() as past, refusals():
+                if (newest := past.index.height) < min_height:
+                    raise _IndexBehind(newest)
+                height = height_of(past, self._at, self._register) if self._at else newest
+                return do(shelf.look(past, height, self._token, is_for_all=self._is_for_all))
+
+        if limiter.statistics().tasks_waiting >= _MAX_WAITING:
+            raise Problematic("too many requests are queued", hint="Ask again in a second", code="busy")
+        with trio.move_on_after(ANSWER_S + _PATIENCE_S):
+            return await trio.to_thread.run_sync(work, limiter=limiter, abandon_on_cancel=True)
+        raise TooLong("the request exceeds its time limit", hint="Ask for less, or try again later")
+
+
+def _min_height(request: Request) -> int:
+    text = request.headers.get(MIN_HEIGHT_HEADER, "0")
+    if not re.fullmatch("[0-9]{1,18}", text):
+        hint = "Give the height of an earlier response"
+        raise InvalidInput(f"{text[:80]!r} is not a height", where=MIN_HEIGHT_HEADER, hint=hint, code="bad_height")
+    return int(text)
+
+
+def _mark_of(request: Request) -> Staleness | None:
+    return getattr(request.state, "stale", None)
+
+
+def marked(request: Request, response: Response) -> Response:
+    """Add the header of a stale response."""
+    if (mark := _mark_of(request)) is not None:
+        response.headers[STALE_HEADER] = mark.reason
+    return response
+
+
+def _given(request: Request) -> dict[str, str]:
+    query = request.query_params if request.scope["query_string"] else {}
+    return {**query, **{name: unquote(text) for name, text in request.path_params.items()}}
+
+
+def _written(
+    resource: Resource, answer: Any, at: Look | FinalBlock, given: Mapping[str, str], request: Request
+) -> bytes:
+    """Return a response as JSON, with its schema and the state that it describes."""
+    told = json_of(answer, at if isinstance(at, Look) else NO_NAMES)
+    if "next" in told and resource.is_paged:
+        told["next"] = _next(resource, answer, given, at.height, quote(request.scope["path"], "/@%"))
+    place = {"height": at.height, "block": at.block_id.hex(), "time": moment(at.time_ms)}
+    if (mark := _mark_of(request)) is not None:
+        told["stale"] = asdict(mark)
+    return json.dumps({"schema": resource.schema, "at": place, **told}, ensure_ascii=False).encode()
+
+
+def _next(resource: Resource, answer: Any, given: Mapping[str, str], height: int, path: str) -> str | None:
+    """Return the URL of the next page at the same height; None on the last page."""
+    if not answer.next:
+        return None
+    asked = {name: text for name, text in given.items() if f"{{{name}}}" not in resource.path}
+    at = {} if resource.is_errand else {"at": height}
+    return f"{path}?{urlencode({**asked, 'after': plain_of(answer.next), **at})}"

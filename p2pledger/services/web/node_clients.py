@@ -1,0 +1,45 @@
+"""The library's client and ledger, adapted to a process that acts for others and holds none of their keys."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+import trio
+
+from p2pledger.client.api.client import Client, Outcome
+from p2pledger.client.api.ledger import Ledger
+from p2pledger.client.api.outbox import Kept
+from p2pledger.primitives.chain.transactions import Transaction
+from p2pledger.primitives.notation.values import Names
+from p2pledger.services.web.read_context import ANSWER_S
+
+
+class Relay(Client):
+    """Submits for others. It keeps no transaction after the wait: a sender who got no outcome submits it again."""
+
+    @property
+    def is_connected(self) -> bool:
+        return self._session.ending is None
+
+    async def relay(self, transactions: Sequence[Kept], timeout_s: float) -> dict[bytes, Outcome]:
+        """Like ``submit_and_wait``, but return the outcomes that are known by then, by identifier."""
+        found: dict[bytes, Outcome] = {}
+        with trio.move_on_after(timeout_s):
+            await self._deliver(transactions, found)
+            return found
+        pushed: dict[bytes, Outcome] = {}  # Some may have settled while the node was too busy for the others.
+        self._take({each.id for each in transactions}, pushed)
+        return found | {identifier: outcome for identifier, outcome in pushed.items() if outcome.ok}
+
+
+class Drafter(Ledger):
+    async def transaction_of(self, operations: Sequence[tuple[str, Mapping[str, Any]]]) -> Transaction:
+        """Like ``draft_of``, but without a fee payer, signers or the directory of all parties."""
+        plain, window = self._plain(operations), self.client.genesis.parameters.replay_window
+
+        async def make(names: Names) -> Transaction:
+            made = [await self._operation(name, fields, names) for name, fields in plain]
+            return await self.client.draft(made, bytes(32), valid_heights=window)
+
+        return await self._answered(lambda: self._resolver.run(make, to_sign=True), ANSWER_S)
