@@ -388,7 +388,8 @@ def bench_finality(
         typer.Option(
             "--through",
             metavar="INTERFACE",
-            help="Send the load by native, library, fix (with --workload orders) or http. Only native has stages.",
+            help="Send the load by native, library, fix (with --workload orders), http, http-lists or http-drafts. "
+            "Only native has stages.",
         ),
     ] = "native",
 ) -> None:

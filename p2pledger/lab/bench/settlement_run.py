@@ -51,7 +51,7 @@ from p2pledger.lab.bench.tally import Tally
 from p2pledger.lab.bench.through.calls import Calls
 from p2pledger.lab.bench.through.fix import fix
 from p2pledger.lab.bench.through.library import library
-from p2pledger.lab.bench.through.web import web
+from p2pledger.lab.bench.through.web import web, web_drafts, web_lists
 from p2pledger.lab.bench.venue import VENUE
 from p2pledger.lab.bench.workloads import BROKERS, CREDIT, MARKET, NETTING, ORDERS, PROGRAMS, THOUSAND_LEG, workload
 from p2pledger.lab.load.arrivals import Arrivals
@@ -94,7 +94,7 @@ _IN_MEMORY: Final = 100_000
 """Signed orders that wait in memory. Further ones wait in a file."""
 NATIVE: Final = "native"
 LIBRARY: Final = "library"
-_INTERFACES: Final = {LIBRARY: library, "fix": fix, "http": web}
+_INTERFACES: Final = {LIBRARY: library, "fix": fix, "http": web, "http-lists": web_lists, "http-drafts": web_drafts}
 _MAX_FAULTS: Final = 50
 _RETENTION_DAYS: Final = 2
 _INDEXED_WITHIN_S: Final = 600.0
@@ -132,7 +132,7 @@ class Plan:
 
     @property
     def has_index(self) -> bool:
-        return self.index or self.workload == MARKET or self.through in ("fix", "http")
+        return self.index or self.workload == MARKET or self.through not in (NATIVE, LIBRARY)
 
     def check(self) -> Self:
         """InvalidInput or BadConfiguration where it cannot be run."""
@@ -174,7 +174,10 @@ class Plan:
             raise InvalidInput(f"{self.through} cannot be measured with --no-retries", why=why, code="usage")
         if self.stages:
             raise InvalidInput(f"the latency through {self.through} cannot be split into stages", code="usage")
-        if self.through == "http":
+        if self.through == "http-drafts" and self.workload != "dvp":
+            what, why = f"http-drafts cannot carry the workload {self.workload}", "it drafts trades between members"
+            raise InvalidInput(what, why=why, hint="Use --workload dvp", code="usage")
+        if self.through.startswith("http"):
             require_installed()
 
     def moments(self) -> list[float]:

@@ -30,8 +30,10 @@ SMALL = Plan(arrivals="fixed:20", seconds=1, warmup_s=0, limit_s=60, validators=
         (replace(SMALL, through="library"), 20),
         (replace(SMALL, through="fix", workload="orders"), 20),
         (replace(SMALL, through="http"), 20),
+        (replace(SMALL, through="http-lists", arrivals="fixed:600"), 600),
+        (replace(SMALL, through="http-drafts"), 20),
     ],
-    ids=["library-market", "library", "fix", "http"],
+    ids=["library-market", "library", "fix", "http", "http-lists", "http-drafts"],
 )
 async def test_an_interface_carries_the_load_and_the_books_agree(plan: Plan, count: int) -> None:
     made = await run_plan(plan, Silent())
