@@ -100,7 +100,9 @@ class Intent:
     keypairs: Sequence[Keypair]
     once: str = ""
     digest: bytes = b""
-    """``digest_of`` its operations, if it has ``once``."""
+    """``digest_of`` its operations, if it has ``once``. A repeated call gives its ``request`` instead."""
+    request: bytes = b""
+    """As in ``Kept``."""
     outcome: Outcome | None = None
 
 
@@ -285,6 +287,7 @@ class Deliveries(Submissions):
             max_fee = fee * len(operations)
             body = Transaction(self._genesis.network_id, valid_until, os.urandom(16), intent.payer, operations, max_fee)
             found[at] = Kept.made(body.id, await _signed_by(body, intent.keypairs), operations, once, intent.digest)
+            found[at].request = intent.request
             new.append(found[at])
             if once:
                 named[once] = found[at]
@@ -296,13 +299,19 @@ class Deliveries(Submissions):
 
     def require_unused(self, once: str, digest: bytes) -> None:
         """Raise InvalidInput ``name_reused`` if this idempotency key was signed for other operations."""
-        if once and (kept := self._outbox.named(once)) is not None and kept.digest != digest:
+        kept = self._outbox.named(once) if once else None
+        if kept is not None and digest not in (kept.digest, kept.request or kept.digest):
             raise name_reused(once)
 
-    def has_signed(self, once: str) -> bool:
-        """Return whether a transaction with this idempotency key was signed and may have settled."""
+    def has_signed(self, once: str, request: bytes = b"") -> bool:
+        """Return whether a transaction with this idempotency key was signed and may have settled.
+
+        With ``request``, it must also have been signed for a call with this digest.
+        """
         kept = self._outbox.named(once) if once else None
-        return kept is not None and (kept.outcome is None or kept.outcome.reason is not Reason.EXPIRED)
+        if kept is None or request not in (b"", kept.request):
+            return False
+        return kept.outcome is None or kept.outcome.reason is not Reason.EXPIRED
 
     @checked
     async def submit_and_wait(self, transactions: Sequence[bytes], *, timeout_s: float = 60.0) -> list[Outcome]:

@@ -80,8 +80,6 @@ class LedgerBase:
         self._ahead_ms = ahead_ms or (lambda: 0)
         self.client = client
         self._resolver = Resolver(client, keypairs, key_files, partial(self.names, fresh=True))
-        self._requests: dict[str, tuple[bytes, bytes]] = {}
-        """By idempotency key, the digests of a call as written and of its operations, which a renaming would change."""
 
     @property
     def _keypairs(self) -> tuple[Keypair, ...]:
@@ -215,8 +213,8 @@ class LedgerBase:
         """Resolve the names of a call, and find its payer and its keys. ``guesses`` gets the reads that it expects."""
         plain = self._plain(operations := list(operations or ()))
         request = _digest_as_written(operations) if once else b""
-        if (known := self._requests.get(once)) and known[0] == request and self.client.has_signed(once):
-            return Intent((), bytes(32), (), once, known[1])
+        if self.client.has_signed(once, request):
+            return Intent((), bytes(32), (), once, request)
         if guesses is not None:
             guesses += FEE_QUERY, *self._resolver.guess_keys(_account_texts(plain, first_only=True))
 
@@ -228,9 +226,7 @@ class LedgerBase:
             sources = [each.source for each in made if isinstance(each, Transfer)]
             accounts = sources if len(sources) == len(made) else await _signers(self.client, made)
             keypairs = await self._resolver.keys(accounts, names, known_keys)
-            if once:
-                self._requests[once] = request, digest
-            return Intent(made, accounts[0], keypairs, once, digest)
+            return Intent(made, accounts[0], keypairs, once, digest, request)
 
         with preparing():
             resolve = partial(self._resolver.run, prepare, _account_texts(plain), to_sign=True)

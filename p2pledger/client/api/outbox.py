@@ -6,11 +6,11 @@ name again gets the transaction that was signed under it, or its outcome.
 
 The file is a row of entries, each its length in 4 bytes (big-endian) and the canonical bytes of
 
-    [1, name or "", digest, signed transaction]                                       it is going to be sent
+    [1, name or "", request, signed transaction]                                      it is going to be sent
     [2, id, height, time_ms, code, operation, rule, open_until]                       its outcome is known
     [3, height, valid_until]           the network was put back to this height: see ``go_back``
 
-where *digest* is that of ``digest_of``; it is made again when the file is read, for earlier programs made another one.
+where *request* is a digest of the call as its program wrote it. Earlier releases stored another digest, and read none.
 What a crash has cut off at the end was never sent.
 """
 
@@ -58,6 +58,8 @@ class Kept:
     """The identifiers that its operations create."""
     is_urgent: bool = False
     """Whether a node lets it overtake queued trades, which it does only for a submission without others."""
+    request: bytes = b""
+    """A digest of the call as written. It recognises a repeat whose names or durations mean something else by now."""
 
     @classmethod
     def of(cls, signed: bytes, name: str = "") -> Kept:
@@ -144,8 +146,8 @@ class Outbox:
         if kind == _BACK:
             self._go_back(fields.integer("height"), fields.integer("valid_until"))
         elif kind == _KEPT:
-            name, _, signed = fields.text("name"), fields.binary("digest"), fields.binary("signed")
-            self._add(Kept.of(signed, name))
+            name, request, signed = fields.text("name"), fields.binary("request"), fields.binary("signed")
+            self._add(replace(Kept.of(signed, name), request=request))
         else:
             identifier, height, time_ms = fields.binary("id", 32), fields.integer("height"), fields.integer("time_ms")
             code, operation, rule = fields.integer("code"), fields.integer("operation"), fields.text("rule")
@@ -175,7 +177,7 @@ class Outbox:
         new = [kept for kept in transactions if kept.id not in self._kept]
         self._keeping += 1
         try:
-            await self._write([(_KEPT, kept.name, kept.digest, kept.signed) for kept in new], durable=True)
+            await self._write([(_KEPT, kept.name, kept.request, kept.signed) for kept in new], durable=True)
         finally:
             self._keeping -= 1
         for kept in new:

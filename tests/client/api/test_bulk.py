@@ -121,3 +121,15 @@ async def test_a_call_whose_items_have_durations_can_be_repeated():
         ledger = await cluster.ledger()
         outcomes = await ledger.each_of(items)
         assert await ledger.each_of(items) == outcomes
+
+
+async def test_a_call_with_a_duration_can_be_repeated_after_a_restart(tmp_path):
+    offer = {"by": "broker-1", "gives": BOND, "gives_amount": 1, "takes": CASH, "takes_amount": 1, "lots": 1}
+    async with local(directory=tmp_path / "cluster") as cluster:
+        outcomes = []
+        for _ in range(2):
+            async with p2pledger.connect(cluster.directory, outbox=tmp_path / "outbox") as ledger:
+                outcomes.append((await ledger.do("place_offer", **offer, expires_ms="1h", once="T-1")).check())
+                with pytest.raises(InvalidInput, match="was signed for something else"):
+                    await ledger.do("place_offer", **offer, expires_ms="2h", once="T-1")
+        assert outcomes[0] == outcomes[1]
