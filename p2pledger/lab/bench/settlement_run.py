@@ -105,7 +105,7 @@ class Plan:
     """What to run. ``parameters`` replace those of a development network; ``network`` is the text of a network.toml;
     ``trace``: follow each block through all nodes; ``disk``: the folder below which the nodes keep their data, the
     system's own for temporary files if it is empty; ``degree``: neighbours of each validator, 0 for all;
-    ``tries_again``: whether orders that a node is too busy for are sent again until their client gives up; ``index``:
+    ``tries_again``: whether orders that a node is too busy for are held back and sent again; ``index``:
     whether the first node keeps one; ``stages``: whether latencies are split into stages (``stages.py``);
     ``investors``: of the workload *market*, which always has an index; ``through``: the interface that carries the
     load (``through/``)."""
@@ -263,6 +263,8 @@ class Run:
     """In a mixed workload, the latencies of the transactions that ended as expected, by kind of business."""
     index_lags: tuple[tuple[float, float], ...] = ()
     """(seconds after the opening of the window, the index's lag in seconds); empty without an index."""
+    medians_ms: tuple[tuple[float, float], ...] = ()
+    """(seconds after the opening of the window, the median latency of the last 500 committed orders)."""
     cores: dict[str, float] = field(default_factory=dict)
     """The processors that ``generator``, ``index`` and an interface's ``service`` used after the warm-up."""
 
@@ -464,7 +466,8 @@ async def _run_on(
     nodes = [usage[name] for name in cluster.nodes]
     run = _result(plan, load, tally, series, nodes, faults, last_height - height, nullified, times)
     stages = read_breakdown(journeys, cluster.directory, weights)
-    return replace(run, stages=stages, kinds=dict(tally.kinds), index_lags=tuple(index_lags), cores=cores)
+    run = replace(run, kinds=dict(tally.kinds), medians_ms=tuple(tally.medians_ms))
+    return replace(run, stages=stages, index_lags=tuple(index_lags), cores=cores)
 
 
 async def _calls(stack: AsyncExitStack, cluster: Cluster, plan: Plan, flow: OrderFlowDesk | None) -> Calls | None:
@@ -534,8 +537,11 @@ async def _sample(
         await trio.sleep(_SAMPLE_S)
         elapsed_s = trio.current_time() - load.started_s
         series.append((round(elapsed_s, 3), load.due_by(elapsed_s), tally.committed))
-        if tally.recent_s and plan.through == NATIVE:  # Calls gain nothing by leaving together.
-            load.slot_s = max(_SLOT_S, _LAG_SHARE / 3 * percentile(sorted(tally.recent_s), 0.5))
+        if tally.recent_s:
+            median_s = percentile(sorted(tally.recent_s), 0.5)
+            tally.medians_ms.append((round(elapsed_s, 3), round(1_000 * median_s, 3)))
+            if plan.through == NATIVE:  # Calls gain nothing by leaving together.
+                load.slot_s = max(_SLOT_S, _LAG_SHARE / 3 * median_s)
         progress.show(elapsed_s, plan.seconds, tally.committed)
 
 

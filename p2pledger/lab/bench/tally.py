@@ -25,6 +25,8 @@ class Tally:
         self.rejected: Counter[str] = Counter()
         self.lags = Histogram(_MAX_LAG_US)
         self.recent_s: deque[float] = deque(maxlen=_RECENT)
+        self.medians_ms: list[tuple[float, float]] = []
+        """Samples of the median of ``recent_s``, with their times."""
         self.ended = self.committed = self.order_bytes = 0
         self.committed_in_window = 0
         """Whenever they fell due: a backlog of the warm-up counts for nobody."""

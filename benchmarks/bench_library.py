@@ -1,0 +1,209 @@
+"""Trades a second from one program on four validators, beside a release and one PostgreSQL server.
+
+    python benchmarks/bench_library.py
+    python benchmarks/bench_library.py --rows first-trade --investors 100000
+
+``trade`` has 256 tasks call ``ledger.trade``, and ``each_of`` gives the same trades to the bulk call. ``postgres`` is a
+central registrar: a stored function with durable commits, no replica and no signatures, under the best of three numbers
+of pgbench clients. ``first-trade`` is the time from connecting to the first outcome, among few and many investors.
+
+The systems alternate, and a figure is the median of the rounds. A missed target is only reported.
+"""
+
+from __future__ import annotations
+
+import argparse
+import os
+import re
+import shutil
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Callable
+from functools import partial
+from pathlib import Path
+from statistics import median
+from typing import Final
+
+import trio
+from against_release import REPOSITORY, core_of, python_in, source_of
+
+import p2pledger
+from p2pledger.cli.output import say, table
+from p2pledger.primitives.chain.transactions import Open
+from p2pledger.primitives.errors import P2PLedgerError
+from p2pledger.primitives.market.parties import RegisterParty, RoleNumber
+from p2pledger.primitives.names import account_opened
+from p2pledger.primitives.policies import Policy
+
+ROWS: Final = ("trade", "each_of", "postgres", "first-trade")
+_RELEASE: Final = "ledger.trade of the release"
+_TARGETS: Final = {"trade": 12, "each_of": 25}
+_FEW_INVESTORS: Final = 20
+_REGISTERED_AT_ONCE: Final = 250
+_PROGRAM: Final = """
+import sys, time, trio, p2pledger
+
+def terms(number):
+    seller, buyer = f"broker-{1 + number % 8}", f"broker-{1 + (number + 1) % 8}"
+    return dict(seller=seller, buyer=buyer, security="CND100000017@CSDC", quantity=1, price="1.00 CNY@ICBC")
+
+async def main(row, seconds):
+    outcomes = []
+
+    async def keep_trading(number):
+        while time.monotonic() < began_s + seconds:
+            if row == "trade":
+                outcomes.append(await ledger.trade(**terms(number := number + 1)))
+            else:
+                outcomes.extend(await ledger.each_of([("trade", terms(each)) for each in range(20_000)]))
+
+    async with p2pledger.Cluster(4, seed=7) as cluster:
+        ledger = await cluster.ledger()
+        await ledger.trade(**terms(0))
+        began_s = time.monotonic()
+        async with trio.open_nursery() as nursery:
+            for number in range(256 if row == "trade" else 1):
+                nursery.start_soon(keep_trading, number)
+        print(len([each.check() for each in outcomes]) / (time.monotonic() - began_s))
+
+if __name__ == "__main__":
+    trio.run(main, sys.argv[1], float(sys.argv[2]))
+"""
+"""Written with released names, so that both sides can run it."""
+_REGISTER: Final = """
+CREATE TABLE balance (holder int, asset text, amount bigint CHECK (amount >= 0), PRIMARY KEY (holder, asset));
+CREATE TABLE journal (number bigserial PRIMARY KEY, seller int, buyer int, quantity bigint, price bigint);
+INSERT INTO balance SELECT holder, asset, 1e12 FROM generate_series(0, 7) holder, unnest('{bond,cash}'::text[]) asset;
+CREATE PROCEDURE book(account int, bonds bigint, cash bigint) LANGUAGE plpgsql AS $$ BEGIN
+  UPDATE balance SET amount = amount + bonds WHERE (holder, asset) = (account, 'bond');
+  UPDATE balance SET amount = amount + cash WHERE (holder, asset) = (account, 'cash');
+END $$;
+CREATE FUNCTION settle(seller int, buyer int) RETURNS void LANGUAGE plpgsql AS $$ BEGIN
+  -- The lower account is locked first, so that no two trades deadlock.
+  CALL book(least(seller, buyer), sign(seller - buyer)::int, 100 * sign(buyer - seller)::int);
+  CALL book(greatest(seller, buyer), sign(buyer - seller)::int, 100 * sign(seller - buyer)::int);
+  INSERT INTO journal (seller, buyer, quantity, price) VALUES (seller, buyer, 1, 100);
+END $$;
+"""
+
+
+def library_rate(source: Path, row: str, seconds: float) -> float:
+    command = python_in(source, "-c", _PROGRAM, row, str(seconds))
+    return float(subprocess.run(command, stdout=subprocess.PIPE, text=True, check=True).stdout)
+
+
+def postgres_programs() -> Path:
+    """Return the folder of the server's programs, which Debian keeps off the search path."""
+    on_path = [Path(found).resolve() for found in [shutil.which("pg_ctl")] if found]
+    for program in (*sorted(Path("/usr/lib/postgresql").glob("*/bin/pg_ctl"), reverse=True), *on_path):
+        if program.with_name("pgbench").exists():
+            return program.parent
+    sys.exit("bench_library: install PostgreSQL with pgbench, or leave postgres out of --rows")
+
+
+def postgres_rate(programs: Path, seconds: float) -> float:
+    user = "nobody" if os.geteuid() == 0 else None  # The server refuses to run as root.
+    with tempfile.TemporaryDirectory() as folder:
+        if user:
+            shutil.chown(folder, user)
+
+        def run(program: str, *words: str, text: str = "") -> str:
+            options = {"cwd": folder, "user": user, "env": {"PGHOST": folder, "PGDATABASE": "postgres"}}
+            command = [programs / program, *words]
+            return subprocess.run(command, input=text, stdout=subprocess.PIPE, text=True, check=True, **options).stdout
+
+        run("initdb", "--auth=trust", "register")
+        run("pg_ctl", "start", "-D", "register", "-l", "log", "-o", f"-c listen_addresses='' -k '{folder}'")
+        try:
+            run("psql", "--set=ON_ERROR_STOP=1", text=_REGISTER)
+            script = "\\set seller random(0, 7)\nSELECT settle(:seller, (:seller + 1) % 8);\n"
+            load = "--no-vacuum", "--protocol=prepared", "--file=-", f"--time={max(1, round(seconds / 3))}"
+            reports = [run("pgbench", *load, f"--client={clients}", text=script) for clients in (2, 8, 32)]
+            return max(float(re.findall(r"tps = ([\d.]+)", report)[0]) for report in reports)
+        finally:
+            run("pg_ctl", "stop", "-D", "register")
+
+
+async def register_investors(cluster: p2pledger.Cluster, numbers: range) -> None:
+    sponsor, keypair = cluster.consortium.account("CSDC"), cluster.consortium.keypair("CSDC")
+    policy = Policy.of(keypair.public_key)
+    async with cluster.connect() as client:
+        for at in range(0, len(numbers), _REGISTERED_AT_ONCE):
+            salts = {f"Investor {number}": number.to_bytes(16) for number in numbers[at : at + _REGISTERED_AT_ONCE]}
+            accounts = {name: account_opened(sponsor, salt, policy.values()) for name, salt in salts.items()}
+            roles = (RoleNumber.INVESTOR,)
+            for operations in (
+                [Open(sponsor, salt, policy) for salt in salts.values()],
+                [RegisterParty(sponsor, account, name, "", "CN", roles) for name, account in accounts.items()],
+            ):
+                (await client.transact(operations, sponsor, [keypair])).check()
+
+
+async def first_trades_ms(investors: int, rounds: int) -> dict[str, list[float]]:
+    """Time new sessions on two networks of one validator, which differ only in their investors."""
+    async with p2pledger.Cluster(1, seed=7) as small, p2pledger.Cluster(1, seed=7) as large:
+        clusters = {_FEW_INVESTORS: small, investors: large}
+        times_ms: dict[int, list[float]] = {count: [] for count in clusters}
+        for count, cluster in clusters.items():
+            say(f"registering {count:,} investors")
+            await register_investors(cluster, range(count))
+        for count, cluster in [*clusters.items()] * 5 * rounds:
+            await trio.sleep(0.5)
+            began_s = time.perf_counter()
+            async with p2pledger.connect(cluster.directory) as ledger:
+                (await ledger.trade("broker-1", "broker-2", "CND100000017@CSDC", 1, price="1.00 CNY@ICBC")).check()
+                times_ms[count].append(1_000 * (time.perf_counter() - began_s))
+    return {f"{count:,}": found for count, found in times_ms.items()}
+
+
+def compare_rates(options: argparse.Namespace) -> None:
+    runs: dict[str, Callable[[float], float]] = {
+        row: partial(library_rate, REPOSITORY, row) for row in _TARGETS if row in options.rows
+    }
+    if runs:
+        core_of(release := source_of(options.release))
+        runs[_RELEASE] = partial(library_rate, release, "trade")
+    if "postgres" in options.rows:
+        runs["postgres"] = partial(postgres_rate, postgres_programs())
+    rates: dict[str, list[float]] = {name: [] for name in runs}
+    for number in range(options.rounds):
+        for name in reversed(runs) if number % 2 else runs:
+            say(f"round {number + 1} of {options.rounds}: {name}")
+            rates[name].append(runs[name](options.seconds))
+    rows = []
+    for name, found in rates.items():
+        ratio = f"{median(found) / median(rates[_RELEASE]):.1f}" if _RELEASE in rates else ""
+        each = " ".join(f"{rate:,.0f}" for rate in found)
+        rows.append((name, f"{median(found):,.0f}", each, ratio, str(_TARGETS.get(name, ""))))
+    if rows:
+        print(table(("", "trades/s", "in each round", "times the release", "target"), rows))
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--release", default="8f7fdf91", help="a commit, or a source folder with its built core")
+    parser.add_argument("--rows", nargs="+", choices=ROWS, default=ROWS[:3])
+    parser.add_argument("--rounds", type=int, default=3)
+    parser.add_argument("--seconds", type=float, default=10.0, help="of each run")
+    parser.add_argument("--investors", type=int, default=100_000, help="of the row first-trade")
+    options = parser.parse_args()
+    if options.rounds < 1 or not options.seconds > 0 or options.investors <= _FEW_INVESTORS:
+        parser.error(f"--rounds and --seconds must be positive, and --investors above {_FEW_INVESTORS}")
+    try:
+        core_of(REPOSITORY)
+        compare_rates(options)
+        if "first-trade" in options.rows:
+            times_ms = trio.run(first_trades_ms, options.investors, options.rounds)
+            rows = [(count, f"{median(found):.1f}", f"{min(found):.1f}") for count, found in times_ms.items()]
+            print(table(("investors", "first trade (ms)", "fastest"), rows))
+    except (P2PLedgerError, subprocess.CalledProcessError, OSError) as error:
+        sys.exit(f"bench_library: {error}")
+    except KeyboardInterrupt:
+        return 130
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
