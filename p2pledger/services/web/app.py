@@ -119,7 +119,10 @@ def application(shelf: Shelf, desk: Desk, tray: Tray, live: Live, reach: Reach, 
 
     async def stream(request: Request) -> Response:
         client = reach.client_of(request.headers, request.client.host if request.client else "")
-        return await live.stream(request, token_of(request), client)
+        token = token_of(request)
+        if (height := await desk.answered_height()) and await live.mark() is None:
+            await live.reach(height, 0)  # The account may be new, and "now" is after the last outcome.
+        return await live.stream(request, token, client)
 
     async def health(request: Request) -> Response:
         """It needs no token, so it names no validator and no block."""

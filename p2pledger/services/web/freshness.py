@@ -52,7 +52,7 @@ class Watch:
             return self._mark
 
     async def reach(self, height: int, seen: int) -> int:
-        """Wait a few seconds at most for the index, which was just ``seen`` at a lower height. Return its height."""
+        """Wait a few seconds at most for the index, which has at least the height ``seen``. Return its height."""
         self._height = seen
         with trio.move_on_after(REACH_WITHIN_S):
             while self._height < height:

@@ -127,7 +127,9 @@ async def _outcomes(
 
 async def _write(errand: Errand, answer: OutcomeAnswer | OutcomeList, lines: Sequence[OutcomeAnswer]) -> None:
     """Write the response without the index, unless it names accounts or has to say whether the node is current."""
-    if any(line.short or line.state == "pending" for line in lines):
+    if any(line.short for line in lines):
+        return
+    if any(line.state == "pending" for line in lines):
         with suppress(P2PLedgerError):
             await errand.answer(lambda look: answer)
             return

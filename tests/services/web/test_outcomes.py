@@ -11,6 +11,7 @@ from contextlib import contextmanager, suppress
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
+from urllib.request import urlopen
 
 import pytest
 import trio
@@ -110,6 +111,14 @@ def test_an_outcome_needs_no_index_and_a_read_says_that_it_is_behind(monkeypatch
 def caught_up(web: Web) -> None:
     while "stale" in web.get("status"):
         time.sleep(0.05)
+
+
+def test_a_stream_that_is_opened_after_an_outcome_begins_after_it(cluster: Cluster, web: Web) -> None:
+    for data in payments(cluster, 3):
+        done = web.post("transactions", data)
+        with urlopen(f"{web.address}/api/v1/live", timeout=60) as stream:
+            first = next(line for line in stream if line.startswith(b"id: "))
+        assert int(first[4:].partition(b"-")[0]) >= done["height"]
 
 
 def test_a_read_waits_for_the_height_that_it_names(cluster: Cluster, web: Web) -> None:
