@@ -4,7 +4,9 @@
 
 First a block forgets many expired transactions.
 
-Then come full blocks of ordinary, refused and guarded transactions, each executed once, against half a default view.
+Then come full blocks of ordinary, refused and guarded transactions, each executed once, against half a default view:
+transfers, trading orders, instructions, allocations and crossings. The last of a group joins the slowest static
+work with the slowest surcharges.
 
 Then come the worst blocks of the exchange, all in Python, against their work and that of the matches of a block.
 
@@ -24,9 +26,11 @@ import time
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
+from copy import copy
 from dataclasses import dataclass, replace
 from functools import partial
 from hashlib import sha256
+from itertools import count as count_from
 from itertools import cycle
 from pathlib import Path
 
@@ -44,24 +48,42 @@ from p2pledger.market.execution.due_budget import DueBudget
 from p2pledger.market.execution.transition import execute_block, execute_block_in_python
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.transactions import OPERATIONS, Issue, Transfer, read_operation
-from p2pledger.primitives.chain.work import COSTS, DUE_WORK, LEGS_INCLUDED
+from p2pledger.primitives.chain.work import COSTS, DUE_WORK, LEGS_INCLUDED, simple_marks
 from p2pledger.primitives.codec import decode, encode
 from p2pledger.primitives.market.instructions import MOST_LEGS, AddLegs, Instruct, Leg, LockInstruction, Origin, Settle
-from p2pledger.primitives.market.instruments import SetHolderRules
+from p2pledger.primitives.market.instruments import SetHolderRules, SetVenue
+from p2pledger.primitives.market.links import AgreeLink, Cross
 from p2pledger.primitives.market.offers import PlaceOffer, TakeOffer
-from p2pledger.primitives.market.orders import Order, Power
-from p2pledger.primitives.market.parties import Effect, RoleNumber, SetPermission
-from p2pledger.primitives.market.trading import BookPhase, SetBookPhase, TimeInForce
+from p2pledger.primitives.market.orders import Order, Power, StopMarket
+from p2pledger.primitives.market.parties import (
+    AccountKind,
+    Allocate,
+    Effect,
+    RegisterAccount,
+    RoleNumber,
+    SetPermission,
+    Tier,
+)
+from p2pledger.primitives.market.trading import BookPhase, EnterTradingOrder, SetBookPhase, Side, TimeInForce
+from p2pledger.primitives.names import register_code
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import Operation, operation_name
-from tests.market.exchange.venue import BOOK, SSE, ask, bid, cancel, listed, name_of
+from tests.market.authority import by_authority
+from tests.market.exchange.venue import BOOK, FEN, SSE, TERMS, ask, bid, cancel, listed, name_of
 from tests.market.guarded_world import ALICE, BOB, CAROL, FROZEN, PERMISSIONED, RULED, batch, guarded_world, next_header
 from tests.market.market_world import BOND, CASH, DAY_MS, LIMITS, OTHER_CASH, World, account
 from tests.market.trading import calendar
+from tests.market.trading import instruct as instructed
 from tests.market.walk.room import SeededDice
 from tests.market.walk.stage import Stage, crowd, founded, opened
 from tests.market.walk.tally import Tally
 from tests.market.walk.walker import Walker
+
+SALT_MARK = b"a salt of ops."
+"""Begins the salts of a template's operations. Each copy replaces it."""
+_SALTS = count_from(1)
+MAKERS = ("csdc", "ccdc", "pboc", "icbc")
+TRADERS = ("alice", "bob", "carol", "broker", "sse")
 
 
 @dataclass(frozen=True)
@@ -157,20 +179,21 @@ def full_block(world: World, template: bytes, *, is_copied: bool = False) -> lis
     count = min(limits.work // work, limits.size_bytes // len(template))
     salt = world.salt.to_bytes(16, "big")
     signed = [template.replace(salt, (2**99 + (0 if is_copied else at)).to_bytes(16, "big")) for at in range(count)]
+    signed = [each.replace(SALT_MARK, next(_SALTS).to_bytes(len(SALT_MARK), "big")) for each in signed]
     size = max(1, min(count // 4, 250_000 // len(template)))
-    pieces = zip(range(0, count, size), cycle(("csdc", "ccdc", "pboc", "icbc")))
+    pieces = zip(range(0, count, size), cycle(MAKERS))
     return [core.scan_batch(batch(world, maker, signed[at : at + size]), network_id, LIMITS) for at, maker in pieces]
 
 
 def with_permissions(world: World) -> World:
     """The most permissions that a ledger may have. All cover every bulk operation, and all must be weighed."""
-    codes, operator = (1, 2, 50, 52, 56, 57, 58), account("operator")
+    codes, operator = (1, 2, 34, 50, 52, 56, 57, 58, 74, 165), account("operator")
     for number in range(MOST_PERMISSIONS - 1):
-        world.do(SetPermission(operator, f"rule {number}", Effect.DENY, RoleNumber.BROKER, b"", codes), "operator")
+        world.do(SetPermission(operator, f"rule {number}", Effect.DENY, RoleNumber.AUDITOR, b"", codes), "operator")
     return world
 
 
-def worst_blocks(world: World) -> Iterator[tuple[str, list[core.Columns]]]:
+def worst_transfers(world: World) -> Iterator[tuple[str, list[core.Columns]]]:
     def trade(asset: bytes, buyer: bytes = BOB, price: int = 1) -> list[Operation]:
         return [Transfer(buyer, ALICE, CASH, price), Transfer(ALICE, buyer, asset, 1)]
 
@@ -213,19 +236,130 @@ def worst_blocks(world: World) -> Iterator[tuple[str, list[core.Columns]]]:
         yield f"expired{suffix}", full_block(world, expired)
 
 
+def template_of(world: World, operations: Sequence[Operation]) -> bytes:
+    """A transaction whose copies in ``full_block`` make new orders, instructions and crossings."""
+    salted = [
+        replace(each, salt=SALT_MARK + at.to_bytes(2, "big")) if hasattr(each, "salt") else each
+        for at, each in enumerate(operations)
+    ]
+    named = encode([each.values() for each in operations])
+    return world.signed(salted, *(name for name in TRADERS if account(name) in named))
+
+
+def fill_with(world: World, operations: Sequence[Operation]) -> None:
+    """Execute a full block of these, to make the state for a later one."""
+    batches = full_block(world, template_of(world, operations))
+    outcome = execute_block(world.version, batches, header=next_header(world), spec=world.spec)
+    world.version, world.height = outcome.version, world.height + 1
+
+
+def worst_dealings(world: World) -> Iterator[tuple[str, list[core.Columns]]]:
+    """The book's security has holder rules. One unit of Bob's money is frozen, and one of Alice's other bonds."""
+    csdc, broker, day, ccdc = account("csdc"), account("broker"), world.now_ms // DAY_MS, register_code("CCDC")
+    world.do([SetVenue(csdc, RULED, SSE, True), replace(TERMS, security=RULED)], "sse", "csdc")
+    world.do([SetHolderRules(csdc, RULED, most_holders=9), AgreeLink(b"CSDC", ccdc, BOND[:12], 10**9)], "csdc", "ccdc")
+    world.do(
+        [RegisterAccount(broker, broker, csdc, Tier.BROKER, AccountKind.OMNIBUS), Issue(RULED, broker, 10**6)],
+        "broker",
+        "csdc",
+        "issuer",
+    )
+    for holder, asset in (BOB, CASH), (ALICE, PERMISSIONED):
+        world.do(
+            by_authority(power=Power.PARTIAL_FREEZE, account=holder, asset=asset, quantity=1), "regulator", "court"
+        )
+
+    def buy(by: bytes, quantity: int, price: int = FEN) -> Operation:
+        return EnterTradingOrder(by, bytes(16), BOOK, Side.BUY, quantity, price, TimeInForce.IOC)
+
+    def sale(by: str, legs: int = 2, cash: int = 10**12, **terms: int | str) -> Operation:
+        moves = [Leg(CAROL, ALICE, CASH, cash), *[Leg(ALICE, CAROL, RULED, 1)] * (legs - 1)]
+        other = {"alice": "carol", "carol": "alice"}.get(by, "")
+        origin = Origin.PARTY if other else Origin.VENUE
+        return instructed(by, moves, other, origin=origin, trade_day=day, settle_day=day + 1, **terms)
+
+    resting = ask("alice", 1, 1, expires_ms=world.now_ms + DAY_MS)
+    for _ in range(4):
+        fill_with(world, [resting] * 64)
+    # Each instruction of Alice that waits is too far below Carol's to match, and takes a bisection to find.
+    for _ in range(8):
+        far = [sale("alice", 3, 10**12 - 2**30 - 2**20 * next(_SALTS) % 2**29, tolerance=2**30) for _ in range(32)]
+        world.do(far, "alice")
+    off_tick = buy(CAROL, 1, FEN + 1)
+    cases: dict[str, Sequence[Operation]] = {
+        "orders that rest": [resting],
+        "orders with two fills": [buy(CAROL, 2)],
+        "64 orders with two fills": [buy(CAROL, 2)] * 64,
+        "orders that use all matches": [buy(CAROL, 10)],
+        "late cancellations": [cancel(resting)],
+        "orders off the tick": [off_tick],
+        "orders with frozen money": [buy(BOB, 2)],
+        "64 orders with frozen money": [buy(BOB, 2)] * 64,
+        "64 orders, the last refused": [*[buy(CAROL, 2)] * 63, off_tick],
+        "128 fills, then a refusal": [buy(CAROL, 128), off_tick],
+        "130 fills beside a transfer": [buy(CAROL, 130), Transfer(CAROL, ALICE, CASH, 1)],
+        "two fills beside a transfer": [buy(CAROL, 2), Transfer(CAROL, ALICE, CASH, 1)],
+        "trades of a venue": [sale("sse")],
+        "trades of 16 legs": [sale("sse", 16)],
+        "trades of 17 legs": [sale("sse", 17)],
+        "trades of 512 legs": [sale("sse", 512)],
+        "instructions that match": [sale("alice", reference="a"), sale("carol", reference="a")],
+        "instructions with many neighbours": [sale("carol", 4, 1, reference="b")],
+        "instructions with long searches": [sale("carol", 3, tolerance=2**31)] * 64,
+        "64 allocations": [Allocate(broker, b"", BOB, RULED, 1)] * 64,
+        "64 crossings": [Cross(BOB, BOND, ccdc, 1, bytes(16))] * 64,
+    }
+    for what, operations in cases.items():
+        yield what, full_block(world, template_of(world, operations))
+
+
+def worst_in_stop(world: World) -> Iterator[tuple[str, list[core.Columns]]]:
+    stop = StopMarket(account("regulator"), account("court"), bytes([1]) * 16, world.now_ms + DAY_MS, bytes(32))
+    world.do(stop, "regulator", "court")
+    yield "transfers in a market-wide stop", full_block(world, template_of(world, [Transfer(ALICE, BOB, BOND, 1)]))
+
+
+def timed_full_block(world: World, what: str, batches: Sequence[core.Columns]) -> tuple[int, int]:
+    """Print a block's line. Return its milliseconds, and the number of transactions that ran in Python."""
+    begun = time.thread_time_ns()
+    outcome = execute_block(world.version, batches, header=next_header(world), spec=world.spec)
+    took_ms = (time.thread_time_ns() - begun) // 1_000_000
+    reasons = Counter(Reason(code).title for code, _ in struct.iter_unpack(">HH", outcome.codes))
+    deferred = reasons.pop("block_full", 0)
+    print(f"{what:<36}{len(outcome):>7,}{len(outcome.told):>8,}{deferred:>10,}{took_ms:>6}  {', '.join(reasons)}")
+    return took_ms, len(outcome.told)
+
+
+def slowest_together(world: World, blocks: Sequence[tuple[int, int, list[core.Columns]]]) -> list[core.Columns]:
+    """Join three of these (milliseconds, transactions in Python, batches), beyond what a block's limits allow.
+
+    They are the slowest block without surcharges, the slowest flood of small surcharges, and from a maker with an
+    unused share the slowest transaction that exceeds the budget.
+    """
+    marks, by_time = simple_marks(world.rules_version), sorted(blocks, key=lambda block: -block[0])
+    surcharged = [(count, batches) for _, count, batches in by_time if count and batches[0].work(marks)[0]]
+    paid = next(batches for _, count, batches in by_time if not count or not batches[0].work(marks)[0])
+    flood = next(batches for count, batches in surcharged if count > 20)
+    large = next(batches for count, batches in surcharged if count <= 20)
+    pieces = [(maker, each, min(each.count, 256)) for maker, each in zip(MAKERS, flood, strict=False)]
+    made = [batch(world, maker, [each.transaction(at) for at in range(count)]) for maker, each, count in pieces]
+    made.append(batch(world, "cmbc", [large[0].transaction(0)]))
+    return [*paid, *(core.scan_batch(each, world.spec.network_id, LIMITS) for each in made)]
+
+
 def full_blocks(block_work: int) -> bool:
     """Print the time of each full block. Return whether all stay within half a view."""
     half_ms, slowest_ms = Parameters().view_timeout_ms // 2, 0
     for title, prepare in (("one permission", lambda world: world), ("256 permissions", with_permissions)):
-        world = prepare(guarded_world(block_work=block_work))
-        print(f"{'full blocks, ' + title:<36}{'count':>7}{'deferred':>10}{'ms':>6}  other receipts")
-        for what, batches in worst_blocks(world):
-            begun = time.thread_time_ns()
-            outcome = execute_block(world.version, batches, header=next_header(world), spec=world.spec)
-            took_ms = (time.thread_time_ns() - begun) // 1_000_000
-            reasons = Counter(Reason(code).title for code, _ in struct.iter_unpack(">HH", outcome.codes))
-            deferred, slowest_ms = reasons.pop("block_full", 0), max(slowest_ms, took_ms)
-            print(f"{what:<36}{len(outcome):>7,}{deferred:>10,}{took_ms:>6}  {', '.join(reasons)}")
+        founded_world = prepare(guarded_world(block_work=block_work))
+        print(f"{'full blocks, ' + title:<36}{'count':>7}{'Python':>8}{'deferred':>10}{'ms':>6}  other receipts")
+        for blocks_of in worst_transfers, worst_dealings, worst_in_stop:
+            world = copy(founded_world)
+            blocks = [(*timed_full_block(world, what, batches), batches) for what, batches in blocks_of(world)]
+            slowest_ms = max(slowest_ms, *(took_ms for took_ms, _, _ in blocks))
+            if len(blocks) > 1:
+                together = slowest_together(world, blocks)
+                slowest_ms = max(slowest_ms, timed_full_block(world, "the slowest of these together", together)[0])
         print()
     print(f"the slowest took {slowest_ms} ms; half a view is {half_ms} ms\n")
     return slowest_ms <= half_ms

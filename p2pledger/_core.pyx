@@ -168,7 +168,7 @@ cdef extern from "p2l.h" nogil:
     void p2l_columns_free(p2l_columns *columns)
     int p2l_batch_scan(p2l_columns *columns, const uint8_t *network, const p2l_limits *limits, const uint8_t *digest)
     enum: P2L_COSTS
-    int p2l_is_simple(const p2l_row *row)
+    int p2l_is_simple(const p2l_row *row, int with_groups)
     uint64_t p2l_columns_work(const p2l_columns *columns, size_t index, const uint8_t *costs)
     void p2l_columns_root(const p2l_columns *columns, uint8_t *root)
     int p2l_columns_verify(const p2l_columns **all, size_t number, uint8_t *flags)
@@ -1103,13 +1103,14 @@ cdef class Columns:
     def work(self, costs):
         """The work of each transaction, by a table of costs."""
         cdef bytes table = as_bytes(costs, "costs")
-        if len(table) != 2 * P2L_COSTS:
+        if len(table) != 2 * P2L_COSTS and len(table) != 3 * P2L_COSTS:
             table = as_width(table, P2L_COSTS, "costs")
         cdef const uint8_t *usual = pointer(table)
         cdef const uint8_t *simple = usual + len(table) - P2L_COSTS
+        cdef int with_groups = len(table) == 3 * P2L_COSTS
         cdef size_t i
         return [
-            p2l_columns_work(&self.native, i, simple if p2l_is_simple(&self.native.rows[i]) else usual)
+            p2l_columns_work(&self.native, i, simple if p2l_is_simple(&self.native.rows[i], with_groups) else usual)
             for i in range(self.native.count)
         ]
 

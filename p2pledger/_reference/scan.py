@@ -20,6 +20,8 @@ OBJECT_TAG = b"p2pl.ob1"
 PLAIN = frozenset({1, 2, 3})
 """Transfer, lock and release."""
 SIMPLE_OPERATIONS = 64
+SIMPLE_GROUPS = (PLAIN | {34, 74}, frozenset({50, 52, 165, 166}))
+"""Movements, with allocate and cross; and instruct, affirm, and enter and cancel a trading order."""
 ALONE = frozenset({56, 58})
 """Settle and take an offer, which the compiled core does if nothing else is in the transaction."""
 TOGETHER = frozenset({34, 50, 52, 56, 165, 166})
@@ -45,6 +47,7 @@ class Row:
     operations_at: int
     operation_count: int
     plain: bool
+    is_of_one_group: bool
     bulk: bool
     rules_version: int
     public_keys: bytes
@@ -193,15 +196,17 @@ class Columns:
 
         costs: for each of 256 codes two big-endian numbers of 4 bytes, the cost of an operation and of each of its
         bytes. Code 0 stands for the signed transaction itself. A second such table may follow, for simple transactions.
+        A third replaces it, and also applies to those that are simple from rules version 6 on.
         """
         given = as_bytes(costs, "costs")
-        if len(given) != 2 * 256 * 8:
+        if len(given) not in (2 * 256 * 8, 3 * 256 * 8):
             given = as_width(given, 256 * 8, "costs")
         tables = list(struct.iter_unpack(">II", given))
         usual, simple = tables[:256], tables[-256:]
         works = []
         for row in self._rows:
-            table = simple if row.is_simple else usual
+            is_grouped = len(tables) == 3 * 256 and row.is_of_one_group and row.operation_count <= SIMPLE_OPERATIONS
+            table = simple if row.is_simple or is_grouped else usual
             reader, sizes = Reader(self.data, row.operations_at, row.end), [(0, row.end - row.start)]
             for _ in range(row.operation_count):
                 start = reader.position
@@ -326,6 +331,7 @@ def _read_transaction(reader: Reader, network_id: bytes, limits: Limits, signatu
         operations_at=operations_at,
         operation_count=operation_count,
         plain=all(number in PLAIN for number in codes),
+        is_of_one_group=any(group.issuperset(codes) for group in SIMPLE_GROUPS),
         bulk=all(number in BULK and (number not in ALONE or operation_count == 1) for number in codes)
         or all(number in TOGETHER for number in codes),
         rules_version=max(rules_version for _, rules_version, _ in found),

@@ -98,15 +98,18 @@ struct p2l_row {
     uint32_t first_signature, signature_count;
     uint32_t plain; /* transfers, locks and releases alone */
     uint32_t bulk;  /* these, allocations, crossings, standing offers, instructions and trading orders */
+    uint32_t groups; /* the P2L_SIMPLE_ group that has all of its operations, or 0 */
     uint32_t call;  /* one call of a program, and nothing else */
     uint32_t rules_version; /* the first that knows all of its operations */
 };
 
-/* A simple transaction (primitives/chain/work.py) has at most so many operations, all of them plain. */
+/* A simple transaction (primitives/chain/work.py) has at most so many operations. They are all plain or, `with_groups`, all of
+ * one group. */
 enum { P2L_SIMPLE_OPERATIONS = 64 };
-static inline int p2l_is_simple(const struct p2l_row *row)
+enum { P2L_SIMPLE_MOVEMENTS = 1, P2L_SIMPLE_DEALINGS = 2 };
+static inline int p2l_is_simple(const struct p2l_row *row, int with_groups)
 {
-    return row->plain && row->operation_count <= P2L_SIMPLE_OPERATIONS;
+    return (with_groups ? row->groups : row->plain) != 0 && row->operation_count <= P2L_SIMPLE_OPERATIONS;
 }
 
 /* One row per transaction, and its signatures. `data` belongs to the caller and must outlive the columns. */

@@ -214,8 +214,12 @@ static int read_operation(struct p2l_reader *reader, struct p2l_row *row, uint32
     if (schema == NULL)
         return 0;
     if (schema != SCHEMAS[number] && number != TAKE_OFFER) /* of the others, the bulk path reads the first schema only */
-        row->plain = row->bulk = *only_dealings = 0;
+        row->plain = row->bulk = row->groups = *only_dealings = 0;
     row->plain &= number <= RELEASE;
+    if (number == INSTRUCT || number == AFFIRM || number == ENTER_TRADING_ORDER || number == CANCEL_TRADING_ORDER)
+        row->groups &= P2L_SIMPLE_DEALINGS;
+    else
+        row->groups &= number <= RELEASE || number == ALLOCATE || number == CROSS ? P2L_SIMPLE_MOVEMENTS : 0;
     row->call = number == CALL_PROGRAM && row->operation_count == 1 && schema == SCHEMAS[number];
     *only_dealings &= number == INSTRUCT || number == AFFIRM || number == SETTLE || number == ENTER_TRADING_ORDER ||
                       number == CANCEL_TRADING_ORDER || number == ALLOCATE;
@@ -305,6 +309,7 @@ static int read_transaction(struct p2l_columns *columns, struct p2l_reader *read
     row->operation_count = (uint32_t)count;
     uint32_t only_dealings = 1;
     row->plain = row->bulk = row->rules_version = 1;
+    row->groups = P2L_SIMPLE_MOVEMENTS | P2L_SIMPLE_DEALINGS;
     for (uint64_t i = 0; i < count; i++)
         if (!read_operation(reader, row, &only_dealings))
             return P2L_MALFORMED;

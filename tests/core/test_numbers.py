@@ -19,6 +19,7 @@ from p2pledger.market.conditions.reorganisations import Converting, Reorganised
 from p2pledger.market.conditions.retired import Horizon, RetiredIds
 from p2pledger.market.conditions.rulebook import ArticleRow
 from p2pledger.market.containment import BULK_OPERATIONS
+from p2pledger.market.execution.surcharges import FREE_REFUSALS, FREE_TRADING_REFUSALS
 from p2pledger.market.features.exchange import order_rules, rows, uncrossing
 from p2pledger.market.features.links.indexes import CROSSINGS
 from p2pledger.market.features.netting import cycles
@@ -35,7 +36,7 @@ from p2pledger.market.features.settlement.credit.usage import UseRow
 from p2pledger.market.features.settlement.fails.parts import PieceOf, Pieces
 from p2pledger.market.features.settlement.fails.penalty_rows import Penalty
 from p2pledger.market.features.settlement.market_claims import LateLeg
-from p2pledger.market.features.settlement.match_index import MAX_SIMILAR
+from p2pledger.market.features.settlement.match_index import FREE_SEARCH_STEPS, MAX_SIMILAR, USUAL_TOLERANCE_BITS
 from p2pledger.market.features.settlement.matching import MOST_COUNTERPARTS, MOST_NEIGHBOURS
 from p2pledger.market.features.settlement.rows import (
     EXPIRY_BUSINESS_DAYS,
@@ -49,6 +50,7 @@ from p2pledger.market.holdings.packed import MAX_ENTRIES
 from p2pledger.market.reading.indexes import PAGE_BYTES, SUBJECT_BYTES, IndexCount, IndexPage
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.chain.work import MATCH_WORK, MAX_EFFORT
 from p2pledger.primitives.market import trading
 from p2pledger.primitives.market.actions import Rounding
 from p2pledger.primitives.market.buckets import Bucket
@@ -161,6 +163,11 @@ def rendered() -> str:
         "DEBTS_PAYABLE": debts.Payable.kind,
         "DEBTS_DOMAIN": debts.DOMAIN,
     }
+    effort = {
+        "MAX_EFFORT_MATCHES": MAX_EFFORT // MATCH_WORK,
+        "FREE_SEARCH_STEPS": FREE_SEARCH_STEPS,
+        "USUAL_TOLERANCE_BITS": USUAL_TOLERANCE_BITS,
+    }
     programs = {
         "PROGRAM_ROW": ProgramRow.kind,
         "PROGRAM_FILE": FileRow.kind,
@@ -190,6 +197,7 @@ def rendered() -> str:
         ("Flags of assets", {f"ASSET_{flag.name}": int(flag) for flag in AssetFlag}),
         ("Flags of accounts", {f"ACCOUNT_{flag.name}": int(flag) for flag in AccountFlag}),
         ("Debts: kinds of rows, and the domain of their identifiers", owed),
+        ("The effort that bears no surcharge", effort),
         ("Kinds of limits", {f"LIMIT_{kind.name}": int(kind) for kind in LimitKind}),
         ("Other kinds of rows of CREDIT", {"COMMITMENT": CommitmentRow.kind, "CREDIT_USE": UseRow.kind}),
         ("Verdicts of pre-trade checks", {f"VERDICT_{verdict.name}": int(verdict) for verdict in CheckVerdict}),
@@ -224,6 +232,9 @@ def rendered() -> str:
     for title, members in groups:
         listed = [f"    {name} = {number}," for name, number in members.items()]
         lines += ["", f"/* {title}. */", "enum {", *listed, "};"]
+    lines += ["", "/* The refusals that bear no surcharge. */"]
+    for name, reasons in ("FREE_REFUSALS", FREE_REFUSALS), ("FREE_TRADING_REFUSALS", FREE_TRADING_REFUSALS):
+        lines.append(f"#define {name} {', '.join(str(int(reason)) for reason in reasons)}")
     roles = ", \\\n    ".join(f'"{number.role or ""}"' for number in RoleNumber)
     lines += ["", f'#define ALLOCATE_ARTICLE "{Allocate.article.name}"']
     lines += ["", "/* The roles of parties by their numbers, as table PARTIES writes them. */"]

@@ -56,6 +56,37 @@ class MatchBudget:
         return True
 
 
+@dataclass(slots=True)
+class Effort:
+    """What the rules report about the cost of the current transaction, for its surcharge (``surcharges.py``).
+
+    ``is_counted`` only while surcharges apply, from rules version 6 on. A rule sets ``is_unusual`` exactly where the
+    compiled core leaves a simple transaction to Python. ``work`` is that of its matches and long searches.
+    """
+
+    is_counted: bool = False
+    is_simple: bool = False
+    is_unusual: bool = False
+    work: int = 0
+    limit: int = 0
+
+    def begin(self, limit: int, *, is_simple: bool) -> None:
+        """Start to count a transaction."""
+        self.is_counted, self.is_simple, self.is_unusual, self.work, self.limit = True, is_simple, False, 0, limit
+
+    @property
+    def is_watching(self) -> bool:
+        """Whether it is still worth reading rows to find an unusual case."""
+        return self.is_simple and not self.is_unusual
+
+    def has_room(self, work: int) -> bool:
+        return not self.is_counted or self.work + work <= self.limit
+
+    def add(self, work: int) -> None:
+        if self.is_counted:
+            self.work += work
+
+
 @dataclass(frozen=True, slots=True)
 class BlockContext:
     """Where a transaction is executed, beside the state: all that the rules may depend on.
@@ -74,6 +105,7 @@ class BlockContext:
     """The cut-off past which a backlog has delayed this settlement task; 0 if there is none."""
     matches: MatchBudget = field(default_factory=MatchBudget, compare=False, repr=False)
     gas: GasBudget = field(default_factory=GasBudget, compare=False, repr=False)
+    effort: Effort = field(default_factory=Effort, compare=False, repr=False)
 
     @property
     def as_of_ms(self) -> int:

@@ -1,4 +1,4 @@
-"""Whether an account's regulatory orders and debts concern an asset.
+"""The flags that keep a movement from the core, and whether an account's orders and debts concern an asset.
 
 The flags ORDERED and INDEBTED say only that some asset of an account is concerned. For every other asset their guards
 neither refuse nor write, so the core moves it. From rules version 6 on, surcharges depend on the answer, and the core
@@ -9,8 +9,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.tables import AccountFlag
+from p2pledger.engine.ledger.books import Books, decoded_row
+from p2pledger.engine.ledger.tables import AccountFlag, Asset, AssetFlag, Table
 from p2pledger.market.conditions.debts import Collection, Payable, collection_id
 from p2pledger.market.conditions.orders import EVERY_ASSET, OrderOver
 from p2pledger.market.conditions.parties import holder_of
@@ -18,6 +18,25 @@ from p2pledger.market.conditions.parties import holder_of
 _ORDERED: Final = int(AccountFlag.ORDERED)
 _INDEBTED: Final = int(AccountFlag.INDEBTED)
 BY_ASSET: Final = _ORDERED | _INDEBTED
+RULED_ACCOUNT: Final = BY_ASSET | int(AccountFlag.OMNIBUS | AccountFlag.TRUST_LIMITED)
+RULED_ASSET: Final = int(AssetFlag.HOLDERS | AssetFlag.PERMISSIONED | AssetFlag.CLAIMS)
+"""The flags under which the core still moves units."""
+WATCHED_ASSET: Final = int(AssetFlag.CLOSED | AssetFlag.RESTRICTED | AssetFlag.CERTIFICATED)
+"""Under these the core does not even enter an instruction."""
+
+
+def account_flags(books: Books, *accounts: bytes) -> int:
+    """Return the flags that any of these accounts has."""
+    flags = 0
+    for row in map(books.account, accounts):
+        flags |= 0 if row is None else row.flags
+    return flags
+
+
+def asset_flags(books: Books, asset: bytes) -> int:
+    """Return an asset's flags. Unlike ``Books.asset``, this does not make the caller wait for a reorganisation."""
+    stored = books.read(Table.ASSETS, asset)
+    return 0 if stored is None else decoded_row(Asset, stored).flags
 
 
 def is_concerned(books: Books, flags: int, asset: bytes, *accounts: bytes) -> bool:

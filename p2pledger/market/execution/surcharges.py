@@ -1,16 +1,22 @@
-"""Surcharges: a bound on the simple transactions of a block that run in Python (rules version 5).
+"""Surcharges: a bound on the time that a block's transactions spend in Python (docs/operating/capacity.md).
 
 A simple transaction is charged what the core takes (``chain/work.py``), and voters can check that sum. But the state
 decides whether the rules in Python are needed, which take a hundred times longer. So execution adds a surcharge:
 
-    what the transaction names       bears a surcharge     without budget left
-    no flags                         never                 runs
-    only assets in ``_RULED``        if it is refused      ``block_full``
-    any other flag                   always                ``block_full``
+    guarding     the simple transaction                        bears a surcharge     without budget left
+    UNGUARDED    transfers, locks and releases without flags   never                 runs
+    RULED        meets only rules that the core knows          if it is refused      ``block_full``
+    GUARDED      meets any other flag                          always                ``block_full``
 
-The table depends on the state before the transaction and on its receipt, never on the core that runs it. A core leaves
-each transaction that bears a surcharge to Python, so only this module counts. ``block_full`` follows from the flags
-alone, so the compiled core gives it at the speed of a trade (``native/market/execute.c``).
+From rules version 6 on, orders and debts count only in the assets that they concern, and more transactions are simple.
+For instructions and trading orders the rules themselves report an unusual case (``Effort`` in ledger/rule.py), which
+makes the transaction GUARDED. Their everyday refusals are free. Every transaction that runs in Python, simple or not,
+also pays for the matches and searches that its charge does not cover.
+
+All of this depends on the state and the transaction, never on the core that runs it. A core leaves each transaction
+that bears a surcharge to Python, so only this module counts. It would fork the chain if it decided one. The converse
+only costs time. ``tests/market/execution/test_surcharged_paths.py`` checks both. Without budget, ``block_full`` follows
+from the operations' kinds and the flags, so the compiled core gives it at the speed of a trade.
 
 Half of the budget serves whoever comes first. The other half is reserved in equal parts for the makers of the block's
 batches, so a flood through one node cannot shut out the clients of another.
@@ -19,19 +25,52 @@ batches, so a flood through one node cannot shut out the clients of another.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from enum import IntEnum
 from typing import Final
 
 from p2pledger import core
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.tables import AssetFlag, Table
+from p2pledger.engine.ledger.receipts import Receipt
+from p2pledger.engine.ledger.rule import BlockContext
+from p2pledger.engine.ledger.tables import AccountFlag, Table
+from p2pledger.market.conditions.concerns import (
+    BY_ASSET,
+    RULED_ACCOUNT,
+    RULED_ASSET,
+    account_flags,
+    asset_flags,
+    is_concerned,
+)
+from p2pledger.market.conditions.omnibus import Seizing
+from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.conditions.permissions import presumed_flags
+from p2pledger.market.conditions.reorganisations import Reorganised
+from p2pledger.market.conditions.rulebook import ArticleRow
 from p2pledger.market.holdings.stop import current_stop
 from p2pledger.primitives.chain.transactions import Lock, Release, Transaction, Transfer
-from p2pledger.primitives.chain.work import MAX_SIMPLE_OPERATIONS, surcharge_of
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.chain.work import MAX_EFFORT, is_simple, surcharge_of
+from p2pledger.primitives.market.instructions import Affirm, Instruct
+from p2pledger.primitives.market.links import Cross
+from p2pledger.primitives.market.parties import Allocate
+from p2pledger.primitives.market.trading import CancelTradingOrder, EnterTradingOrder
+from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.schema.forms import Operation
 
-_RULED: Final = int(AssetFlag.HOLDERS | AssetFlag.PERMISSIONED | AssetFlag.CLAIMS)
+FREE_REFUSALS: Final = (
+    Reason.EXPIRED, Reason.TOO_FAR_AHEAD, Reason.DUPLICATE, Reason.FEE_TOO_LOW, Reason.UNAUTHORISED,
+    Reason.CANNOT_PAY_FEE,
+)  # fmt: skip
+"""Of a transaction of instructions and trading orders."""
+FREE_TRADING_REFUSALS: Final = (
+    Reason.TRADING_ORDER_ENDED, Reason.UNKNOWN_TRADING_ORDER, Reason.BOOK_CLOSED, Reason.BLOCK_FULL,
+    Reason.IDENTIFIER_USED, Reason.INSUFFICIENT_FREE, Reason.NOT_FILLED, Reason.SELF_TRADE,
+)  # fmt: skip
+"""Of an operation that enters or cancels a trading order."""
+
+_TRADING: Final = (EnterTradingOrder, CancelTradingOrder)
+_DEALINGS: Final = (Instruct, Affirm, *_TRADING)
 _OPEN: Final = 1
 _SPENT: Final = 2
 
@@ -44,34 +83,84 @@ class Guarding(IntEnum):
     GUARDED = 2
 
 
-def guarding_of(books: Books, transaction: Transaction) -> Guarding:
+def guarding_of(books: Books, transaction: Transaction, place: BlockContext) -> Guarding:
     """Classify a transaction on the state before it. One that is not simple has paid for Python already."""
-    operations = [each for each in transaction.operations if isinstance(each, Transfer | Lock | Release)]
-    if not len(transaction.operations) == len(operations) <= MAX_SIMPLE_OPERATIONS:
+    if not is_simple(transaction.operations, place.rules_version):
         return Guarding.UNGUARDED
     if current_stop(books) is not None:
         return Guarding.GUARDED
-    accounts = map(books.account, {transaction.fee_payer, *_accounts_in(operations)})
-    asset_flags = [row.flags for row in map(books.asset, {each.asset for each in operations}) if row is not None]
-    if any(row is not None and row.flags for row in accounts) or any(flags & ~_RULED for flags in asset_flags):
+    of_operations = (_of_operation(books, place, each) for each in transaction.operations)
+    return max(_of_accounts(place, account_flags(books, transaction.fee_payer)), *of_operations)
+
+
+def _of_operation(books: Books, place: BlockContext, operation: Operation) -> Guarding:
+    match operation:
+        case Transfer():
+            return _of_holdings(books, place, operation.asset, operation.source, operation.target)
+        case Lock() | Release():
+            return _of_holdings(books, place, operation.asset, operation.account, operation.controller)
+        case Allocate() if _is_usual_allocation(books, operation):
+            found = _of_holdings(books, place, operation.asset, operation.account, holder_of(books, operation.account))
+        case Cross() if not any(_is_reorganised(books, asset) for asset in (operation.asset, operation.target)):
+            found = max(
+                _of_holdings(books, place, each, operation.account) for each in (operation.asset, operation.target)
+            )
+        case Instruct() | EnterTradingOrder() | CancelTradingOrder():
+            found = _of_accounts(place, account_flags(books, operation.by))
+        case Affirm():
+            found = _of_accounts(place, account_flags(books, operation.account))
+        case _:
+            found = Guarding.GUARDED
+    return max(found, Guarding.RULED)
+
+
+def _of_accounts(place: BlockContext, flags: int) -> Guarding:
+    if not place.has(Gate.FLAGS_BY_ASSET):
+        return Guarding.GUARDED if flags else Guarding.UNGUARDED
+    return Guarding.GUARDED if flags & ~RULED_ACCOUNT else Guarding.RULED if flags & ~BY_ASSET else Guarding.UNGUARDED
+
+
+def _of_holdings(books: Books, place: BlockContext, asset: bytes, *accounts: bytes) -> Guarding:
+    flags, of_asset = account_flags(books, *accounts), asset_flags(books, asset)
+    if of_asset & ~RULED_ASSET or is_concerned(books, flags, asset, *accounts):
         return Guarding.GUARDED
-    return Guarding.RULED if any(asset_flags) or (asset_flags and presumed_flags(books)) else Guarding.UNGUARDED
+    is_ruled = of_asset or (presumed_flags(books) and books.asset(asset) is not None)
+    return max(_of_accounts(place, flags), Guarding.RULED if is_ruled else Guarding.UNGUARDED)
 
 
-def _accounts_in(operations: Sequence[Transfer | Lock | Release]) -> Iterator[bytes]:
-    for each in operations:
-        yield from (each.source, each.target) if isinstance(each, Transfer) else (each.account, each.controller)
+def _is_usual_allocation(books: Books, operation: Allocate) -> bool:
+    """Return whether no vote has changed who may allocate, no shares are being seized, and no order reaches these."""
+    if books.row(ArticleRow, ArticleRow.key(operation.article.name.encode())) is not None:
+        return False
+    owners = filter(None, (operation.account, operation.source))
+    is_ordered = is_concerned(books, int(AccountFlag.ORDERED), operation.asset, *owners)
+    return not is_ordered and not any(books.rows(Seizing, Seizing.prefix()))
+
+
+def _is_reorganised(books: Books, asset: bytes) -> bool:
+    return any(books.rows(Reorganised, Reorganised.prefix(asset)))
+
+
+def _is_free(operations: Sequence[Operation], receipt: Receipt) -> bool:
+    """Return whether a RULED transaction has succeeded, or met an everyday refusal."""
+    if receipt.succeeded or not isinstance(operations[0], _DEALINGS):
+        return receipt.succeeded
+    is_of_trading = receipt.operation < len(operations) and isinstance(operations[receipt.operation], _TRADING)
+    return receipt.code in FREE_REFUSALS or (is_of_trading and receipt.code in FREE_TRADING_REFUSALS)
 
 
 class Surcharges:
     """The budget of one block. The last surcharge may exceed it."""
 
-    def __init__(self, branch: core.Branch, batches: Sequence[core.Columns], max_work: int, work: int) -> None:
+    def __init__(
+        self, branch: core.Branch, place: BlockContext, batches: Sequence[core.Columns], max_work: int, work: int
+    ) -> None:
         """``max_work`` is the block's limit, and ``work`` the static work of its batches."""
-        self._branch = branch
+        self._branch, self._place = branch, place
         self._budget = max(max_work - work, max_work // 4, 1)
         self._makers = len({columns.maker for columns in batches})
         self._by_maker = Counter[bytes]()
+        self._guarding = Guarding.UNGUARDED
         self.spent = 0
 
     def has_room(self, maker: bytes) -> bool:
@@ -83,9 +172,22 @@ class Surcharges:
         """Return the argument ``surcharges`` of ``Branch.execute_plain``."""
         return _OPEN if self.has_room(maker) else _SPENT
 
-    def charge(self, maker: bytes, transaction: Transaction, guarding: Guarding, *, succeeded: bool) -> None:
-        """Count a transaction that was executed."""
-        if guarding is Guarding.GUARDED or (guarding is Guarding.RULED and not succeeded):
-            surcharge = surcharge_of(transaction.operations, self._branch.count(Table.PERMISSIONS))
-            self.spent += surcharge
-            self._by_maker[maker] += surcharge
+    def admit(self, maker: bytes, transaction: Transaction) -> bool:
+        """Return whether a transaction may run now. If so, call ``charge`` after it."""
+        has_room = self.has_room(maker)
+        self._guarding = guarding_of(Books(self._branch), transaction, self._place)
+        if self._place.has(Gate.SIMPLE_DEALINGS):
+            self._place.effort.begin(MAX_EFFORT if has_room else 0, is_simple=bool(self._guarding))
+        return has_room or not self._guarding
+
+    def charge(self, maker: bytes, transaction: Transaction, receipt: Receipt, size_bytes: int) -> None:
+        """Count the transaction that was admitted last."""
+        effort, guarding, operations = self._place.effort, self._guarding, transaction.operations
+        is_unusual = effort.is_counted and effort.is_unusual
+        if guarding is Guarding.RULED and not is_unusual and _is_free(operations, receipt):
+            return
+        surcharge = effort.work
+        if guarding:
+            surcharge += surcharge_of(operations, self._branch.count(Table.PERMISSIONS), size_bytes)
+        self.spent += surcharge
+        self._by_maker[maker] += surcharge

@@ -71,7 +71,7 @@ from p2pledger.market.containment import (
 )
 from p2pledger.market.execution.due_budget import DueBudget
 from p2pledger.market.execution.restarts import execute_restart
-from p2pledger.market.execution.surcharges import Guarding, Surcharges, guarding_of
+from p2pledger.market.execution.surcharges import Surcharges
 from p2pledger.market.features.confidential.legs import verify_ahead
 from p2pledger.market.features.drafts.rules import signed_before
 from p2pledger.market.features.escrow.claims import claim_deferred, fulfilments_in, only_claims
@@ -93,7 +93,7 @@ from p2pledger.primitives.chain.capacity import AttestLatency
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.transactions import Report, SignedTransaction, Transaction, Unstake
 from p2pledger.primitives.chain.versions import Gate
-from p2pledger.primitives.chain.work import costs_in
+from p2pledger.primitives.chain.work import costs_in, simple_marks
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.drafts import ExecuteDraft
@@ -180,7 +180,7 @@ def _execute(
         budget = DueBudget(parameters.due_per_block - due.cost) if most_work else None
         surcharges = None
         if block_work and place.has(Gate.SURCHARGES):
-            surcharges = Surcharges(branch, batches, max_work := block_limits(parent).work, block_work)
+            surcharges = Surcharges(branch, place, batches, max_work := block_limits(parent).work, block_work)
             gas.fit_into(max_work - block_work)
         fitting = [columns for columns, work in zip(batches, works, strict=True) if work <= most_work]
         decoded = verify_ahead(Books(branch), place, () if due.defers_transactions else fitting)
@@ -190,6 +190,7 @@ def _execute(
             if work > most_work or due.defers_transactions:
                 codes, at = bytearray(_BLOCK_FULL * columns.count), columns.count if work > most_work else 0
             claims = fulfilments_in(columns) if due.defers_transactions else None
+            simple: Sequence[int] = ()
             while at < columns.count:
                 if claims is not None:
                     at = next(claims, columns.count)
@@ -208,20 +209,25 @@ def _execute(
                         rules[done + index] = rule
                     if branch.dealings_written or branch.dealings_moved:
                         dealings.append((done, branch.dealings_written, branch.dealings_moved))
+                elif in_bulk and surcharges and not surcharges.has_room(columns.maker):
+                    # In a stop every simple transaction is deferred now. Decoding a block of them would take too long.
+                    simple = simple or columns.work(simple_marks(place.rules_version))
+                    while at < columns.count and simple[at]:
+                        codes[4 * at : 4 * at + 4] = _BLOCK_FULL
+                        at += 1
                 if at < columns.count:
                     # The core's scan has validated its encoding already; PeerFault here would mean that two scanners
                     # differ.
                     known_id, data = columns.ids[32 * at : 32 * at + 32], columns.transaction(at)
                     signed = decoded.get(data) if decoded else None
                     signed = signed or SignedTransaction.decode(data, limit_bytes=limit_bytes, known_id=known_id)
-                    guarding = guarding_of(Books(branch), signed.transaction) if surcharges else Guarding.UNGUARDED
-                    lacks_room = surcharges and guarding and not surcharges.has_room(columns.maker)
+                    lacks_room = surcharges and not surcharges.admit(columns.maker, signed.transaction)
                     if lacks_room or (claims is not None and not only_claims(branch, signed)):
                         receipt, books, paid, rule = _deferred(signed), None, 0, ""
                     else:
                         receipt, books, paid, rule = _execute_one(branch, signed, place, budget, faults)
                         if surcharges:
-                            surcharges.charge(columns.maker, signed.transaction, guarding, succeeded=receipt.succeeded)
+                            surcharges.charge(columns.maker, signed.transaction, receipt, len(data))
                     if receipt.code == Reason.BLOCK_FULL:
                         try:
                             books = claim_deferred(branch, signed, place)

@@ -25,7 +25,9 @@ enum { P2L_LISTINGS_SEEN = 32 };
 struct p2l_exchange {
     struct p2l_dealings *dealings;
     uint64_t matches_left; /* of the block's MatchBudget */
-    int has_begun_work;    /* the transaction at hand has made a book uncross */
+    uint64_t effort_left;  /* the matches that the transaction at hand may make without a surcharge */
+    int is_simple;         /* then its included matches count as effort too */
+    int has_begun_work;    /* it has made a book uncross */
     struct p2l_listing seen[P2L_LISTINGS_SEEN];
 };
 

@@ -9,12 +9,11 @@
 #include "market/concerns.h"
 #include "market/credit.h"
 
-/* Whether the core may move an order's reserve. p2l_move checks what the order receives. */
-static int is_judged_account(const struct p2l_book *book, const struct p2l_order *order)
+int p2l_book_is_usual(const struct p2l_book *book, const struct p2l_order *order)
 {
     const struct p2l_state *state = book->dealings->journal.state;
     const uint64_t flags = p2l_account_flags(state, order->account);
-    return !(flags & ~(uint64_t)(ACCOUNT_OMNIBUS | ACCOUNT_TRUST_LIMITED | P2L_ACCOUNT_BY_ASSET)) &&
+    return book->listing->is_judged && !(flags & ~(uint64_t)(ACCOUNT_OMNIBUS | ACCOUNT_TRUST_LIMITED | P2L_ACCOUNT_BY_ASSET)) &&
            !p2l_is_concerned(state, flags, p2l_reserved_asset(book->terms, order->side), order->account, order->account);
 }
 
@@ -122,8 +121,8 @@ int p2l_book_accepts(const struct p2l_book *book, const struct p2l_order *order)
     struct p2l_reader reader;
     uint64_t bucket, amount;
     reserve_key(key, book, order);
-    if (!book->listing->is_judged || memcmp(order->book, book->terms->id, 32) != 0 ||
-        !is_judged_account(book, order) || !p2l_state_get(book->dealings->journal.state, ENCUMBRANCES, key, &row))
+    if (memcmp(order->book, book->terms->id, 32) != 0 || !p2l_book_is_usual(book, order) ||
+        !p2l_state_get(book->dealings->journal.state, ENCUMBRANCES, key, &row))
         return 0;
     reader = p2l_reader_over(row);
     return p2l_read_versioned(&reader, 3) && p2l_read_uint(&reader, &bucket) && bucket == BUCKET_ESCROWED &&
@@ -242,7 +241,7 @@ int p2l_book_add(struct p2l_book *book, const struct p2l_order *order)
     const uint8_t *asset = p2l_reserved_asset(book->terms, order->side);
     const uint64_t amount = reserve_of(book, order);
     const struct p2l_books_row *holding;
-    if (amount == 0 || !is_judged_account(book, order) || !p2l_books_reserve(books, 1) || !reserve_notes(book, 1))
+    if (amount == 0 || !p2l_books_reserve(books, 1) || !reserve_notes(book, 1))
         return P2L_UNDECIDED;
     holding = p2l_books_read(books, p2l_books_find(books, dealings->journal.state, HOLDINGS, asset, order->account));
     if (holding == NULL)

@@ -34,12 +34,15 @@ struct p2l_queued {
 int p2l_book_best(const struct p2l_book *book, uint64_t side, const uint8_t *after, struct p2l_queued *queued);
 int p2l_book_is_crossed(const struct p2l_book *book);
 
+/* Whether no flag of the book's assets, and none that concerns the order's reserve, keeps it from the core. It must agree with
+ * OrderBook.note_flags. p2l_move checks what the order receives. */
+int p2l_book_is_usual(const struct p2l_book *book, const struct p2l_order *order);
 /* Whether the core may move the units of an order that was read from the state. Every such order passes this before it changes. */
 int p2l_book_accepts(const struct p2l_book *book, const struct p2l_order *order);
 /* Reads an open order that passes p2l_book_accepts. */
 int p2l_book_load(const struct p2l_book *book, const uint8_t id[32], struct p2l_order *order);
 
-/* Reserves the money or units of an incoming order. P2L_REASON_OK, the reason of a refusal, or P2L_UNDECIDED. */
+/* Reserves the money or units of a usual incoming order. P2L_REASON_OK, the reason of a refusal, or P2L_UNDECIDED. */
 int p2l_book_add(struct p2l_book *book, const struct p2l_order *order);
 /* Writes the rows of an incoming order that stays open. */
 int p2l_book_rest(struct p2l_book *book, struct p2l_order *order);

@@ -241,7 +241,7 @@ static int match(struct p2l_exchange *exchange, struct p2l_book *book, struct p2
     for (unsigned count = 0; order->status == TRADING_OPEN; count++) {
         struct p2l_queued best;
         struct p2l_order resting;
-        uint64_t cost;
+        uint64_t cost, effort;
         const int found = p2l_book_best(book, !order->side, NULL, &best);
         if (found < 0)
             return P2L_UNDECIDED;
@@ -250,9 +250,13 @@ static int match(struct p2l_exchange *exchange, struct p2l_book *book, struct p2
         if (!p2l_book_load(book, best.id, &resting))
             return P2L_UNDECIDED;
         cost = count < TRADING_INCLUDED_MATCHES ? 0 : match_cost(book, order, &resting);
+        effort = cost != 0 ? cost : (uint64_t)exchange->is_simple;
+        if (count < TRADING_MAX_MATCHES && exchange->effort_left < effort)
+            return P2L_UNDECIDED;
         if (count == TRADING_MAX_MATCHES || exchange->matches_left < cost)
             return cut_short(exchange, book, order, count);
         exchange->matches_left -= cost;
+        exchange->effort_left -= effort;
         if (!p2l_book_match(book, order, &resting, 0))
             return P2L_UNDECIDED;
     }
@@ -295,7 +299,7 @@ int p2l_order_enter(struct p2l_exchange *exchange, const struct p2l_order_operat
     if (!p2l_book_open(exchange, operation->book, &book))
         return P2L_UNDECIDED;
     order_begin(&order, &book, operation);
-    if (order.is_by_venue && !may_sign_for(&book, operation))
+    if (!p2l_book_is_usual(&book, &order) || (order.is_by_venue && !may_sign_for(&book, operation)))
         return P2L_UNDECIDED;
     if (book.terms->is_halted)
         return refuse(exchange, P2L_REASON_BOOK_CLOSED, "halted");
@@ -309,7 +313,7 @@ int p2l_order_enter(struct p2l_exchange *exchange, const struct p2l_order_operat
         return reason;
     if (order.price == 0)
         return refuse_terms(&book, operation);
-    if (order.sequence == 0)
+    if (order.sequence == 0 || (book.dealings->has_surcharges && p2l_book_value(book.terms, order.quantity, order.price) == 0))
         return P2L_UNDECIDED;
     if (order.has_replaced && (reason = replace(exchange, &book, &order)) != P2L_REASON_OK)
         return reason;
@@ -336,15 +340,14 @@ int p2l_order_cancel(struct p2l_exchange *exchange, const struct p2l_order_opera
     if ((reason = require_open(exchange, operation->old, &order)) != P2L_REASON_OK)
         return reason;
     is_by_account = memcmp(operation->by, order.account, 32) == 0;
-    if (!p2l_book_open(exchange, order.book, &book) ||
+    if (!p2l_book_open(exchange, order.book, &book) || !p2l_book_accepts(&book, &order) ||
         (!is_by_account && memcmp(operation->by, book.terms->venue, 32) != 0))
         return P2L_UNDECIDED;
     if (!book.terms->is_halted && ((reason = require_idle(exchange, &book)) != P2L_REASON_OK ||
                                    (reason = require_unlocked(exchange, &book, &order)) != P2L_REASON_OK))
         return reason;
-    return p2l_book_accepts(&book, &order) &&
-                   p2l_book_finish(&book, &order, TRADING_CANCELLED, P2L_REASON_OK,
-                                   is_by_account || order.is_by_venue ? "" : "by the venue") &&
+    return p2l_book_finish(&book, &order, TRADING_CANCELLED, P2L_REASON_OK,
+                           is_by_account || order.is_by_venue ? "" : "by the venue") &&
                    p2l_book_store(&book)
                ? P2L_REASON_OK
                : P2L_UNDECIDED;

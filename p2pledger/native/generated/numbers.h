@@ -69,6 +69,7 @@ enum {
     GATE_STAKES_KEEP_THEIR_AMOUNT = 5,
     GATE_LAST_STAKE_STAYS = 5,
     GATE_FLAGS_BY_ASSET = 6,
+    GATE_SIMPLE_DEALINGS = 6,
 };
 
 /* Operations. */
@@ -191,6 +192,13 @@ enum {
     DEBTS_COLLECTION = 4,
     DEBTS_PAYABLE = 5,
     DEBTS_DOMAIN = 132,
+};
+
+/* The effort that bears no surcharge. */
+enum {
+    MAX_EFFORT_MATCHES = 128,
+    FREE_SEARCH_STEPS = 64,
+    USUAL_TOLERANCE_BITS = 59,
 };
 
 /* Kinds of limits. */
@@ -532,6 +540,10 @@ enum {
     ACTIONS_CONVERTING = 21,
     ACTIONS_REORGANISED = 23,
 };
+
+/* The refusals that bear no surcharge. */
+#define FREE_REFUSALS 1, 2, 3, 4, 5, 20
+#define FREE_TRADING_REFUSALS 337, 336, 332, 249, 51, 8, 335, 57
 
 #define ALLOCATE_ARTICLE "depositories, brokers and banks allocate to customers"
 

@@ -29,6 +29,7 @@
 #include "market/crossings.h"
 #include "market/holders.h"
 #include "market/offers.h"
+#include "market/surcharges.h"
 #include "market/omnibus.h"
 #include "market/trades.h"
 #include "generated/reasons.h"
@@ -616,47 +617,47 @@ static void decide(uint8_t code[4], int reason, unsigned operation)
     code[3] = (uint8_t)operation;
 }
 
-/* As `Guarding` in market/execution/surcharges.py. A row that cannot be read is for Python to judge. */
-enum guarding { UNGUARDED, RULED, GUARDED, UNREADABLE };
-
-static enum guarding account_guarding(const struct p2l_search *account)
+static enum guarding holding_guarding(struct execution *execution, const struct operation *operation, const uint8_t *asset)
 {
-    const uint64_t flags = flags_of(account);
-    return flags == UINT64_MAX ? UNREADABLE : flags != 0 ? GUARDED : UNGUARDED;
+    if (p2l_is_concerned(execution->state, operation_flags(execution, operation), asset, operation->account, operation->other))
+        return GUARDED;
+    return asset_guarding(p2l_asset_find(&execution->assets, execution->state, asset));
 }
 
-static enum guarding asset_guarding(const struct p2l_asset *asset)
-{
-    if (!asset->is_there)
-        return UNGUARDED;
-    if (!asset->is_readable)
-        return UNREADABLE;
-    return asset->flags & ~(uint64_t)P2L_ASSET_JUDGED ? GUARDED : asset->flags != 0 ? RULED : UNGUARDED;
-}
-
-static enum guarding stricter(enum guarding one, enum guarding other)
-{
-    return one > other ? one : other;
-}
-
-/* Of a simple transaction: the strictest among its payer, and the accounts and assets that its operations name. */
-static enum guarding guarding_of(struct execution *execution, const struct step *step, uint32_t operation_count)
+/* The strictest among a transaction's payer, and the accounts and assets that its operations name. */
+static enum guarding guarding_of(struct execution *execution, const struct step *step, const struct p2l_row *row)
 {
     const struct window *window = &execution->window;
-    enum guarding found = account_guarding(&window->accounts[step->payer_at]);
-    for (uint32_t i = 0; i < operation_count; i++) {
-        const struct operation *operation = &window->operations[step->operations_at + i];
-        found = stricter(found, account_guarding(&window->accounts[operation->account_at]));
-        found = stricter(found, account_guarding(&window->accounts[operation->other_at]));
-        found = stricter(found, asset_guarding(p2l_asset_find(&execution->assets, execution->state, operation->asset)));
+    const uint64_t rules_version = execution->place->rules_version;
+    enum guarding found = row->plain ? UNGUARDED : RULED;
+    uint64_t flags;
+    if (execution->place->surcharges == P2L_SURCHARGES_OFF || !p2l_is_simple(row, rules_version >= GATE_SIMPLE_DEALINGS))
+        return UNGUARDED;
+    flags = flags_of(&window->accounts[step->payer_at]);
+    for (size_t i = step->operations_at; i < step->operations_at + row->operation_count; i++) {
+        const struct operation *operation = &window->operations[i];
+        flags |= operation_flags(execution, operation);
+        if (operation->number == ALLOCATE)
+            found = stricter(found, holding_guarding(execution, operation, window->terms[i].allocation.asset));
+        else if (!is_dealing(operation))
+            found = stricter(found, holding_guarding(execution, operation, operation->asset));
+        if (operation->number == CROSS)
+            found = stricter(found, holding_guarding(execution, operation, window->terms[i].crossing.target));
     }
-    return found;
+    return stricter(found, account_guarding(flags, rules_version));
+}
+
+/* Whether Python has to count a refusal. `refused` is its operation, if that has run. */
+static int bears_surcharge(const struct p2l_row *row, enum guarding guarding, int reason, const struct operation *refused)
+{
+    return guarding != UNGUARDED &&
+           !(row->groups == P2L_SIMPLE_DEALINGS && is_free_refusal(reason, refused != NULL && is_trading(refused)));
 }
 
 /* Refuses a transaction before rule 6, unless Python has to count the refusal. */
-static int refuse(uint8_t code[4], int reason, unsigned operation, enum guarding guarding)
+static int refuse(uint8_t code[4], int reason, unsigned operation, const struct p2l_row *row, enum guarding guarding)
 {
-    if (reason == UNDECIDED || guarding != UNGUARDED)
+    if (reason == UNDECIDED || bears_surcharge(row, guarding, reason, NULL))
         return UNDECIDED;
     decide(code, reason, operation);
     return P2L_OK;
@@ -696,10 +697,8 @@ static int execute_one(struct execution *execution, size_t start, size_t index, 
     size_t moved;
     int reason;
     uint32_t i, checked = step->payer_at;
-    enum guarding guarding = UNGUARDED;
+    const enum guarding guarding = guarding_of(execution, step, row);
 
-    if (execution->place->surcharges != P2L_SURCHARGES_OFF && p2l_is_simple(row))
-        guarding = guarding_of(execution, step, row->operation_count);
     if ((guarding == RULED || guarding == GUARDED) && execution->place->surcharges == P2L_SURCHARGES_SPENT) {
         decide(code, P2L_REASON_BLOCK_FULL, WHOLE_TRANSACTION);
         return P2L_OK;
@@ -719,7 +718,7 @@ static int execute_one(struct execution *execution, size_t start, size_t index, 
     else /* Rule 4: the payer of the fee, then the debited side of every operation */
         reason = check_authority(&window->accounts[step->payer_at], allowed, signers, row->signature_count);
     if (reason != P2L_REASON_OK)
-        return refuse(code, reason, WHOLE_TRANSACTION, guarding);
+        return refuse(code, reason, WHOLE_TRANSACTION, row, guarding);
     for (i = 0; i < row->operation_count; i++) {
         const int is_allocation = operations[i].number == ALLOCATE;
         uint32_t debited = operations[i].number == RELEASE || is_allocation ? operations[i].other_at : operations[i].account_at;
@@ -729,7 +728,7 @@ static int execute_one(struct execution *execution, size_t start, size_t index, 
             continue;
         reason = check_authority(&window->accounts[debited], allowed, signers, row->signature_count);
         if (reason != P2L_REASON_OK)
-            return refuse(code, reason, i, guarding);
+            return refuse(code, reason, i, row, guarding);
         checked = debited;
     }
 
@@ -740,17 +739,20 @@ static int execute_one(struct execution *execution, size_t start, size_t index, 
         if (payer == NULL || execution->collected > UINT64_MAX - due)
             return UNDECIDED;
         if (payer->amounts[0] < due)
-            return refuse(code, P2L_REASON_CANNOT_PAY_FEE, WHOLE_TRANSACTION, guarding);
+            return refuse(code, P2L_REASON_CANNOT_PAY_FEE, WHOLE_TRANSACTION, row, guarding);
     }
 
     if (row->call && !p2l_call_fits(execution->calls, call->gas))
-        return refuse(code, P2L_REASON_BLOCK_FULL, WHOLE_TRANSACTION, guarding);
+        return refuse(code, P2L_REASON_BLOCK_FULL, WHOLE_TRANSACTION, row, guarding);
 
     /* Rule 6. From here on the transaction is remembered, whether it succeeds or fails. */
     execution->dealings.journal.transaction = (uint32_t)(start + index);
     moved = execution->dealings.moved->size;
     p2l_rule_clear(rule);
     exchange->has_begun_work = 0;
+    exchange->is_simple = guarding == RULED;
+    /* A transaction that is not simple bears a surcharge for any further match. */
+    exchange->effort_left = !execution->dealings.has_surcharges ? UINT64_MAX : exchange->is_simple ? MAX_EFFORT_MATCHES : 0;
     for (i = 0; i < row->operation_count; i++) {
         if (row->call)
             reason = p2l_call_run(&execution->dealings, execution->calls, call, step->replay_key) ? P2L_REASON_OK : UNDECIDED;
@@ -770,12 +772,14 @@ static int execute_one(struct execution *execution, size_t start, size_t index, 
         execution->dealings.moved->size = moved;
         if (execution->dealings.journal.status != P2L_OK)
             return execution->dealings.journal.status;
-        if (reason == UNDECIDED || guarding != UNGUARDED || rule->is_unwritable)
+        if (reason == UNDECIDED || bears_surcharge(row, guarding, reason, &operations[i]) || rule->is_unwritable)
             return UNDECIDED;
     }
     execution->trading->matches_left = exchange->matches_left; /* a transaction that fails has done the work too */
-    if (reason == P2L_REASON_BLOCK_FULL) /* it waits for a later block, and leaves no trace */
-        return refuse(code, reason, i, guarding);
+    if (reason == P2L_REASON_BLOCK_FULL) { /* it waits for a later block, and leaves no trace */
+        decide(code, reason, i);
+        return P2L_OK;
+    }
     if (payer != NULL) {
         payer = &execution->books.rows[step->payer_row]; /* rows may have moved */
         payer->amounts[0] -= due;
@@ -823,6 +827,7 @@ int p2l_execute(struct p2l_state *state, const struct p2l_columns *columns, size
     execution.dealings.height = place->height;
     execution.dealings.time_ms = place->time_ms;
     execution.dealings.rules_version = place->rules_version;
+    execution.dealings.has_surcharges = place->surcharges != P2L_SURCHARGES_OFF && place->rules_version >= GATE_SIMPLE_DEALINGS;
     execution.trading = trading;
     execution.calls = calls;
     execution.exchange.dealings = &execution.dealings;

@@ -369,7 +369,7 @@ static int enter(struct p2l_dealings *dealings, const struct p2l_instruct *opera
         return keep_waiting(dealings, &row, "NMAT");
     if (!p2l_statement_make(&mine, &row, legs, kinds, count, dealings->rules_version))
         return 0;
-    is_found = p2l_matching_take(journal, &mine, found);
+    is_found = p2l_matching_take(journal, &mine, dealings->has_surcharges, found);
     if (is_found <= 0)
         return is_found == 0 && wait_for_counterpart(dealings, &row, &mine);
     is_selling = sells(state, row.by, legs, kinds, count);

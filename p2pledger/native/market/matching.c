@@ -56,10 +56,11 @@ static int read_statement(struct p2l_span row, struct p2l_statement *statement)
     if (!p2l_read_bytes(&reader, 32, &statement->cash))
         return 0;
     statement->moved = since(&reader, moved_at);
-    if (!p2l_read_array(&reader, &statement->amount_count) || statement->amount_count > P2L_LEGS_MAX)
+    if (!p2l_read_array(&reader, &statement->amount_count))
         return 0;
+    /* A statement with more amounts than an own one can have differs by their number, so they need not be kept. */
     for (uint64_t i = 0; i < statement->amount_count; i++)
-        if (!p2l_read_uint(&reader, &statement->amounts[i]))
+        if (!p2l_read_uint(&reader, &statement->amounts[i % P2L_LEGS_MAX]))
             return 0;
     return reader.position == reader.end;
 }
@@ -337,12 +338,30 @@ static void open_from(struct p2l_cursor *cursor, const struct p2l_state *state, 
     p2l_cursor_open(cursor, state, MATCHING, band, AT_CASH, low > 0 ? after : NULL);
 }
 
+struct search {
+    const struct p2l_statement *mine;
+    uint64_t cash, reach, apart, steps_left;
+    int compared, is_found, is_unfinished, has_failed;
+    uint8_t key[KEY_SIZE]; /* of the best match */
+    struct p2l_span best_reference;
+};
+
+/* As _Steps in match_index.py, which must count the same. 0 if the search is for Python. */
+static int take_step(struct search *search)
+{
+    if (search->steps_left == 0)
+        search->has_failed = 1;
+    else
+        search->steps_left--;
+    return !search->has_failed;
+}
+
 /* The greatest cash from `low` to below `end`, by bisection; 0 if there is none. */
-static int greatest_cash(const struct p2l_state *state, const uint8_t *band, uint64_t low, uint64_t end,
-                         uint64_t *greatest)
+static int greatest_cash(const struct p2l_state *state, struct search *search, const uint8_t *band, uint64_t low,
+                         uint64_t end, uint64_t *greatest)
 {
     int is_found = 0;
-    for (uint64_t start = low; start < end; start = low + (end - low) / 2) {
+    for (uint64_t start = low; start < end && take_step(search); start = low + (end - low) / 2) {
         struct p2l_cursor cursor;
         struct p2l_span key, row;
         open_from(&cursor, state, band, start);
@@ -357,14 +376,6 @@ static int greatest_cash(const struct p2l_state *state, const uint8_t *band, uin
     return is_found;
 }
 
-struct search {
-    const struct p2l_statement *mine;
-    uint64_t cash, reach, apart;
-    int compared, is_found, is_unfinished, has_failed;
-    uint8_t key[KEY_SIZE]; /* of the best match */
-    struct p2l_span best_reference;
-};
-
 /* Compares one row; 0 if the search ends in this direction. */
 static int consider(struct search *search, struct p2l_span key, struct p2l_span row)
 {
@@ -372,7 +383,7 @@ static int consider(struct search *search, struct p2l_span key, struct p2l_span 
     struct p2l_statement other;
     const char *reason;
     uint64_t apart = 0;
-    if (gap > search->reach || (search->is_found && gap >= search->apart))
+    if (gap > search->reach || (search->is_found && gap >= search->apart) || !take_step(search))
         return 0;
     if (!read_statement(row, &other)) {
         search->has_failed = 1;
@@ -403,7 +414,7 @@ static void search_class(const struct p2l_state *state, const uint8_t *band, str
     open_from(&cursor, state, band, search->cash);
     while (p2l_cursor_next(&cursor, &key, &row) && consider(search, key, row))
         continue;
-    while (!(search->is_found && search->apart == 0) && greatest_cash(state, band, low, end, &end)) {
+    while (!(search->is_found && search->apart == 0) && greatest_cash(state, search, band, low, end, &end)) {
         open_from(&cursor, state, band, end);
         while (p2l_cursor_next(&cursor, &key, &row) && cash_in(key) == end)
             if (!consider(search, key, row))
@@ -421,7 +432,7 @@ static void search_group(const struct p2l_state *state, const struct p2l_own_sta
     memset(band + AT_CASH, 0xff, KEY_SIZE - AT_CASH);
     search->compared = 0;
     p2l_cursor_open(&cursor, state, MATCHING, band, AT_CLASS, NULL);
-    while (!(search->is_found && search->apart == 0) && p2l_cursor_next(&cursor, &key, &row)) {
+    while (!(search->is_found && search->apart == 0) && p2l_cursor_next(&cursor, &key, &row) && take_step(search)) {
         band[AT_CLASS] = key.data[AT_CLASS];
         search_class(state, band, search);
         p2l_cursor_open(&cursor, state, MATCHING, band, AT_CLASS, band);
@@ -429,11 +440,14 @@ static void search_group(const struct p2l_state *state, const struct p2l_own_sta
     search->is_unfinished |= search->compared >= MOST_COUNTERPARTS;
 }
 
-static int take_ordered(struct p2l_journal *journal, const struct p2l_own_statement *mine, uint8_t found[32])
+static int take_ordered(struct p2l_journal *journal, const struct p2l_own_statement *mine, int has_surcharges, uint8_t found[32])
 {
-    struct search search = {.mine = &mine->says, .cash = cash_of(&mine->says)};
+    struct search search = {.mine = &mine->says, .cash = cash_of(&mine->says),
+                            .steps_left = has_surcharges ? FREE_SEARCH_STEPS : UINT64_MAX};
     uint8_t keys[2][KEY_SIZE];
     int has_reference;
+    if (has_surcharges && mine->says.tolerance >> USUAL_TOLERANCE_BITS != 0)
+        return -1;
     search_group(journal->state, mine, mine->reference, &search);
     if (mine->says.reference.size == 0)
         search_group(journal->state, mine, ANY_REFERENCE, &search);
@@ -507,12 +521,12 @@ static int own_keys(const struct p2l_own_statement *mine, const uint8_t id[32], 
     return mine->says.reference.size > 0 ? 2 : 1;
 }
 
-int p2l_matching_take(struct p2l_journal *journal, const struct p2l_own_statement *mine, uint8_t found[32])
+int p2l_matching_take(struct p2l_journal *journal, const struct p2l_own_statement *mine, int has_surcharges, uint8_t found[32])
 {
     uint8_t keys[2][KEY_SIZE];
     int is_found;
     if (mine->is_ordered)
-        return take_ordered(journal, mine, found);
+        return take_ordered(journal, mine, has_surcharges, found);
     is_found = find_by_digest(journal->state, mine, found);
     if (is_found <= 0)
         return is_found;

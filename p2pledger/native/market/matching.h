@@ -32,8 +32,9 @@ struct p2l_own_statement {
 int p2l_statement_make(struct p2l_own_statement *mine, const struct p2l_instruction *row, const struct p2l_leg *legs,
                        const uint64_t *kinds, int leg_count, uint64_t rules_version);
 
-/* Removes the instruction that matches from MATCHING: 1; 0 if none does; -1 if that is left to the rules in Python. */
-int p2l_matching_take(struct p2l_journal *journal, const struct p2l_own_statement *mine, uint8_t found[32]);
+/* Removes the instruction that matches from MATCHING: 1; 0 if none does; -1 if that is left to the rules in Python, as is
+ * a search that bears a surcharge. */
+int p2l_matching_take(struct p2l_journal *journal, const struct p2l_own_statement *mine, int has_surcharges, uint8_t found[32]);
 /* The waiting instruction that agrees in most fields, and the ISO name of the first one that differs. As above. */
 int p2l_matching_nearest(const struct p2l_state *state, const struct p2l_own_statement *mine, uint8_t found[32],
                          const char **reason);

@@ -105,6 +105,7 @@ class Gate(Enum):
     LAST_STAKE_STAYS = 5, "Under pos, a withdrawal must leave enough stake, and it lowers the difficulty."
 
     FLAGS_BY_ASSET = 6, "A regulatory order or a debt adds to the cost of a block only in the assets that it concerns."
+    SIMPLE_DEALINGS = 6, "Trading orders, instructions, allocations and crossings are simple, and may bear surcharges."
 
     def __init__(self, since: int, description: str) -> None:
         self.since = since

@@ -1,9 +1,12 @@
 """Work: a bound on a transaction's execution cost, computed from its bytes (docs/operating/capacity.md).
 
 One unit is a microsecond of the machine on which benchmarks/bench_work.py measured. An operation's ``work`` covers
-its rule in Python. From rules version 5 on, a *simple* transaction, which has only transfers, locks and releases and at
-most 64 of them, is charged what the core takes. If the state makes it expensive, execution adds a surcharge
-(``market/execution/surcharges.py``).
+its rule in Python. A *simple* transaction is charged what the core takes. If the state makes it expensive, execution
+adds a surcharge (``market/execution/surcharges.py``). It has at most 64 operations, all from one of these groups:
+
+    transfer, lock, release                                        from rules version 5 on
+    these, allocate, cross                                         from rules version 6 on
+    instruct, affirm, enter_trading_order, cancel_trading_order    from rules version 6 on
 
 The numbers are part of the rules. Changing one takes a gate and an entry in the operation's ``revised_work``.
 """
@@ -38,19 +41,57 @@ SIMPLE_TRANSACTION_WORK: Final = 2
 SIMPLE_OPERATION_WORK: Final = 5
 PERMISSION_WORK: Final = 2
 """The surcharge for weighing one of the ledger's permissions against one operation."""
+MATCH_WORK: Final = 1_000
+"""The surcharge for one match in Python. An order that is not simple has paid for its first two."""
+SEARCH_STEP_WORK: Final = 25
+"""The surcharge for one step of a long search for an instruction's counterpart."""
+MAX_EFFORT: Final = 128 * MATCH_WORK
+"""Of these two in one transaction. It bounds the surcharge that exceeds a block's budget."""
+
+_PLAIN: Final = frozenset({"transfer", "lock", "release"})
+SIMPLE_MOVEMENTS: Final[Mapping[str, int]] = MappingProxyType(
+    {**dict.fromkeys(sorted(_PLAIN), SIMPLE_OPERATION_WORK), "allocate": 15, "cross": 30}
+)
+SIMPLE_DEALINGS: Final[Mapping[str, int]] = MappingProxyType(
+    {"instruct": 100, "affirm": 100, "enter_trading_order": 100, "cancel_trading_order": 25}
+)
+"""The groups of rules version 6, with the work of each operation. Both scanners know them. The work covers the worst
+case that bears no surcharge, such as an order with two fills under holder rules and 256 permissions."""
 
 
 @cache
 def costs_in(rules_version: int) -> bytes:
     """Return the charges of a rules version as ``core.Columns.work`` takes them; code 0 is the transaction.
 
-    The charges of simple transactions follow in a second table, where they differ.
+    A second table has the charges of simple transactions under rules version 5, and a third those from version 6 on.
     """
     by_code = {code: _work_in(rules_version, kind) for code, kind in all_operations().items()}
     costs = [by_code.get(code, (TRANSACTION_WORK, 0)) for code in range(256)]
     if Gate.SURCHARGES.applies(rules_version):
         costs += [(SIMPLE_TRANSACTION_WORK, 0), *[(SIMPLE_OPERATION_WORK, 0)] * 255]
+    if Gate.SIMPLE_DEALINGS.applies(rules_version):
+        by_name = {**SIMPLE_MOVEMENTS, **SIMPLE_DEALINGS}
+        simple = {code: by_name.get(operation_name(kind), 0) for code, kind in all_operations().items()}
+        costs += [(simple.get(code, SIMPLE_TRANSACTION_WORK), 0) for code in range(256)]
     return b"".join(struct.pack(">II", *cost) for cost in costs)
+
+
+@cache
+def simple_marks(rules_version: int) -> bytes:
+    """Return costs under which ``core.Columns.work`` is 1 for a simple transaction, and 0 for any other."""
+    table_bytes = 256 * 8
+    marked = struct.pack(">II", 1, 0).ljust(table_bytes, b"\0")
+    return bytes(table_bytes) + marked * (len(costs_in(rules_version)) // table_bytes - 1)
+
+
+def is_simple(operations: Sequence[Operation], rules_version: int) -> bool:
+    """Return whether a transaction of these operations is simple, under a rules version with surcharges."""
+    if len(operations) > MAX_SIMPLE_OPERATIONS:
+        return False
+    names = {operation_name(type(operation)) for operation in operations}
+    if not Gate.SIMPLE_DEALINGS.applies(rules_version):
+        return names <= _PLAIN
+    return names <= SIMPLE_MOVEMENTS.keys() or names <= SIMPLE_DEALINGS.keys()
 
 
 def _work_in(rules_version: int, kind: type[Operation]) -> tuple[int, int]:
@@ -58,22 +99,22 @@ def _work_in(rules_version: int, kind: type[Operation]) -> tuple[int, int]:
     return revised[-1] if revised else kind.work
 
 
-def surcharge_of(operations: Sequence[Operation], permissions: int) -> int:
-    """Return the surcharge of a simple transaction in a ledger with so many permissions."""
+def surcharge_of(operations: Sequence[Operation], permissions: int, size_bytes: int = 0) -> int:
+    """Return the surcharge of a simple transaction of this size, in a ledger with so many permissions."""
     each = (operation.work.fixed + PERMISSION_WORK * permissions for operation in operations)
-    return TRANSACTION_WORK + sum(each)
+    return TRANSACTION_WORK + sum(each) + size_bytes * max(operation.work.per_byte for operation in operations)
 
 
 def _declared_work() -> Mapping[str, tuple[int, int]]:
     kinds = [kind for kind in all_operations().values() if kind.work != DEFAULT_WORK]
-    return MappingProxyType({operation_name(kind): kind.work for kind in kinds})
+    return MappingProxyType({operation_name(kind): _work_in(NEWEST_RULES, kind) for kind in kinds})
 
 
 if TYPE_CHECKING:
     COSTS: Final = costs_in(NEWEST_RULES)
     """The charges of the newest rules version."""
     WORK: Final = _declared_work()
-    """Name of an operation -> its ``work``, where that is not the default."""
+    """Name of an operation -> its newest work, where that is not the default."""
 else:
 
     def __getattr__(name: str) -> object:  # On first use, since they import all operations.

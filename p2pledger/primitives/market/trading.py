@@ -6,8 +6,10 @@ A *trading order* is a bid or an ask. Regulatory orders are in ``orders.py``.
 from __future__ import annotations
 
 from enum import IntEnum
+from types import MappingProxyType
 from typing import Annotated, ClassVar, Final
 
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.names import object_id
 from p2pledger.primitives.schema import fields
@@ -221,6 +223,7 @@ class EnterTradingOrder(Operation):
     article = ArticleTerms(30, "owners enter trading orders")
     command = Command("tx raw enter-trading-order", "See 'book buy'.")
     work = Work(3_000)
+    revised_work = MappingProxyType({Gate.SIMPLE_DEALINGS: Work(6_000)})
     refers_to: ClassVar = {"replaces": "trading_order"}
 
     by: Account

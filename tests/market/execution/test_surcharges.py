@@ -2,16 +2,23 @@
 
 import random
 from collections import Counter
+from dataclasses import replace
 
 import pytest
 
 from p2pledger import _reference, core
 from p2pledger.engine.ledger.tables import Table
+from p2pledger.market.execution import surcharges
 from p2pledger.market.execution.transition import execute_block, execute_block_in_python
+from p2pledger.market.features.exchange.rows import open_order
 from p2pledger.market.features.validators.elastic import period_of
 from p2pledger.primitives.chain.transactions import Issue, Lock, Release, Transaction, Transfer
-from p2pledger.primitives.chain.work import COSTS, costs_in
-from p2pledger.primitives.market.orders import Order, Power
+from p2pledger.primitives.chain.work import COSTS, costs_in, is_simple, simple_marks
+from p2pledger.primitives.market.links import Cross
+from p2pledger.primitives.market.orders import Order, Power, StopMarket
+from p2pledger.primitives.market.parties import Allocate
+from p2pledger.primitives.market.trading import TimeInForce
+from tests.market.exchange.venue import ask, bid, cancel, outcome_of
 from tests.market.guarded_world import (
     ALICE,
     BOB,
@@ -24,18 +31,25 @@ from tests.market.guarded_world import (
     next_header,
 )
 from tests.market.market_world import BOND, CASH, LIMITS, OTHER_CASH, account
+from tests.market.mixture import Mixture, funded
 from tests.market.small_market import copy_into, key
+from tests.market.trading import affirm, dvp, instruct, leg, salt, settle, state
+from tests.sizes import sized
 
 PLAIN, ALLOWED = Transfer(ALICE, BOB, BOND, 1), Transfer(ALICE, BOB, RULED, 1)
 GUARDED, INELIGIBLE = Transfer(ALICE, FROZEN, BOND, 1), Transfer(ALICE, CAROL, RULED, 1)
 MIB = 2**20
 
 
-def narrow_world(work):
+def narrow_terms(work):
     """Elastic capacity scales the limit below what a vote may set, so that few transactions spend the budget."""
     bounds = {"elastic_min_bytes": MIB, "elastic_max_bytes": 40 * MIB, "elastic_step_bytes": MIB}
     terms = {"elastic": 1, "latency_objective_ms": 500, "latency_band_ms": 100, "block_work": 250_000}
-    world = guarded_world(block_bytes=work * 40 * MIB // 250_000 + 1, **bounds, **terms)
+    return {"block_bytes": work * 40 * MIB // 250_000 + 1, **bounds, **terms}
+
+
+def narrow_world(work):
+    world = guarded_world(**narrow_terms(work))
     world.block()
     return world
 
@@ -69,6 +83,19 @@ def test_only_simple_transactions_of_version_5_are_cheap(implementation):
     columns, _ = implementation.scan_transactions(signed, world.spec.network_id, LIMITS)
     assert columns.work(COSTS) == [12, 17, 322, 45_600, 1_600]
     assert columns.work(costs_in(4)) == [1_500, 2_400, 44_900, 45_600, 1_600]
+
+
+@pytest.mark.parametrize("implementation", [core, _reference])
+def test_version_6_adds_two_groups_of_simple_operations(implementation):
+    world, order, crossing = guarded_world(), bid("alice", 1, 1), Cross(ALICE, BOND, b"CCDC", 1, salt())
+    trade, allocation = instruct("alice", dvp(), "bob"), Allocate(ALICE, b"", BOB, BOND, 1)
+    simple = [[order], [order, cancel(order), trade, affirm(trade, "bob")], [PLAIN, crossing, allocation], [order] * 64]
+    others = [[order] * 65, [order, PLAIN], [order, allocation], [settle(trade.id, "bob")]]
+    columns, _ = implementation.scan_transactions(sent(world, *simple, *others), world.spec.network_id, LIMITS)
+    assert columns.work(costs_in(6))[:7] == [102, 327, 52, 6_402, 390_100, 6_800, 7_600]
+    assert columns.work(costs_in(5))[0] == 3_100
+    for version, expected in (5, [False] * 8), (6, [True] * 4 + [False] * 4):
+        assert columns.work(simple_marks(version)) == [is_simple(each, version) for each in simple + others] == expected
 
 
 @pytest.mark.parametrize("costly", [GUARDED, INELIGIBLE, Transfer(ALICE, BOB, RULED, 10**9)])
@@ -113,9 +140,100 @@ def test_rules_version_4_has_no_surcharges():
     assert run(world, ("csdc", sent(world, *[INELIGIBLE] * 9))) == ["holder_limit"] * 9
 
 
-@pytest.mark.parametrize("seed", range(2))
-def test_all_paths_agree_while_budgets_run_out(seed):
+@pytest.mark.parametrize(("rules_version", "last"), [(5, "block_full"), (6, "unknown_asset")])
+def test_from_version_6_on_an_order_in_another_asset_defers_nothing(rules_version, last):
+    world = narrow_world(8_000)
+    world.rules_version = rules_version
+    titles = run(world, ("csdc", sent(world, *[GUARDED] * 6, Transfer(ALICE, FROZEN, OTHER_CASH, 1))))
+    assert titles[:-1] == ["ok"] * 5 + ["block_full"]
+    assert titles[-1] == last
+
+
+def test_a_spent_budget_in_a_market_stop_defers_only_simple_transactions():
+    world = narrow_world(8_000)
+    world.do(StopMarket(account("regulator"), account("court"), salt(), world.now_ms + 10**6), "regulator", "court")
+    titles = run(world, ("csdc", sent(world, *[PLAIN] * 7, bid("alice", 1, 1), [PLAIN, bid("alice", 1, 1)], PLAIN)))
+    assert titles[-4:] == ["block_full", "block_full", "market_stopped", "block_full"]
+    assert titles[0] == "market_stopped"
+
+
+def exchange(work, resting=0):
+    world = funded(6)
+    world.checked = False
+    for _ in range(0, resting, 50):
+        world.block(world.signed([ask("alice", 1, 100) for _ in range(50)], "alice"))
+    world.set_parameters(**narrow_terms(work))
+    world.block()
+    return world
+
+
+def test_everyday_refusals_of_an_exchange_are_free_and_others_spend_the_budget():
+    world, sold, off_tick = exchange(8_000), ask("alice", 1, 100), replace(bid("alice", 1, 90), price=1)
+    everyday = [sold, cancel(sold), *[cancel(sold)] * 9, *[bid("alice", 10**6, 90)] * 9]
+    titles = run(world, ("csdc", sent(world, *everyday, [off_tick] * 2, bid("alice", 1, 90), PLAIN)))
+    assert titles[:20] == ["ok", "ok", *["trading_order_ended"] * 9, *["insufficient_free"] * 9]
+    assert titles[20:] == ["bad_trading_order", "block_full", "ok"]
+
+
+@pytest.mark.parametrize(("quantity", "title"), [(128, "ok"), (129, "not_filled")])
+def test_a_simple_transaction_makes_at_most_128_matches(quantity, title):
+    world = exchange(240_000, resting=150)
+    order = bid("bob", quantity, 100, time_in_force=TimeInForce.FOK)
+    assert run(world, ("csdc", [world.signed(order, "bob")])) == [title]
+    assert not core.compiled or bool(world.last.told) == (title != "ok")
+
+
+def test_an_order_beyond_its_effort_continues_as_a_task():
+    world, order = exchange(240_000, resting=150), bid("bob", 140, 100)
+    assert run(world, ("csdc", [world.signed(order, "bob")])) == ["ok"]
+    assert open_order(world.books, order.id).filled == 128
+    run(world)
+    assert outcome_of(world, order) == ("filled", 140, 14_000)
+
+
+def test_further_matches_of_a_transaction_that_is_not_simple_spend_the_budget():
+    world = exchange(8_000, resting=50)
+    orders = [[bid("bob", quantity, 100, time_in_force=TimeInForce.FOK)] for quantity in (9, 3, 2)]
+    mixed = [world.signed([*each, Transfer(BOB, ALICE, CASH, 1)], "bob") for each in orders]
+    assert run(world, ("csdc", mixed)) == ["ok", "block_full", "ok"]
+
+
+def test_a_search_beyond_its_effort_continues_as_a_task(monkeypatch):
+    """Each of Alice's instructions takes a bisection, and only the lowest agrees in both amounts."""
+    monkeypatch.setattr(surcharges, "MAX_EFFORT", 1_000)
+    world, far = exchange(240_000), 2**30
+
+    def side(by, other, *amounts):
+        return instruct(by, [*(leg("bob", "alice", CASH, each) for each in amounts)], other, tolerance=far)
+
+    waiting = [side("alice", "bob", 9 * far - 2**20 * number, 3 * far) for number in range(9)]
+    counterpart, searching = (
+        side("alice", "bob", 6 * far - 2**28, 6 * far - 2**28),
+        side("bob", "alice", 6 * far, 6 * far),
+    )
+    run(world, ("csdc", [*sent(world, *waiting, counterpart), world.signed(searching, "bob")]))
+    assert not state(world, searching.id).pair
+    run(world)
+    assert state(world, searching.id).pair == counterpart.id
+
+
+@pytest.mark.parametrize("seed", range(sized(2, full=20)))
+def test_all_paths_agree_on_daily_business_while_budgets_run_out(seed):
+    """Version 6 begins among the orders and debts of version 5."""
+    world, seen = funded(5), Counter()
+    mixture = Mixture(seed, world)
+    world.set_parameters(**narrow_terms(30_000))
+    for number in range(16):
+        world.rules_version, signed = 5 if number < 6 else 6, mixture.transactions(30)
+        titles = run(world, ("csdc", signed[:20]), ("ccdc", signed[20:]))
+        seen.update(titles if number >= 6 else ())
+    assert min(seen["ok"], seen["block_full"]) > 20
+
+
+@pytest.mark.parametrize(("seed", "rules_version"), [(0, 5), (1, 5), (0, 6), (1, 6)])
+def test_all_paths_agree_while_budgets_run_out(seed, rules_version):
     chance, world, seen, earlier = random.Random(seed), narrow_world(20_000), Counter(), []
+    world.rules_version = rules_version
     names = ["alice", "bob"] * 4 + ["carol", "dave", "nobody"]
 
     def draw():

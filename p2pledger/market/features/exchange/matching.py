@@ -22,6 +22,7 @@ from typing import NamedTuple
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused, require_room
+from p2pledger.market.conditions.concerns import RULED_ACCOUNT, RULED_ASSET, account_flags, asset_flags, is_concerned
 from p2pledger.market.conditions.parties import same_party
 from p2pledger.market.conditions.retired import day_key
 from p2pledger.market.features.exchange.checks import delivery, require_may_fill
@@ -109,6 +110,17 @@ class OrderBook:
         bid, ask = (next(self.levels(side), None) for side in Side)
         return bid is not None and ask is not None and bid[0] >= ask[0]
 
+    def note_flags(self, account: bytes, side: Side) -> None:
+        """Report an order as unusual if a flag of the book's assets or of its account keeps it from the core."""
+        books, row, effort = self.books, self.row, self.place.effort
+        if effort.is_watching:
+            flags, reserved = account_flags(books, account), row.money if side is Side.BUY else row.security
+            is_guarded = (
+                flags & ~RULED_ACCOUNT
+                or (asset_flags(books, row.money) | asset_flags(books, row.security)) & ~RULED_ASSET
+            )
+            effort.is_unusual |= bool(is_guarded) or is_concerned(books, flags, reserved, account)
+
     def add(self, identifier: bytes, order: TradingOrder) -> None:
         """Reserve the money or the units of a new order, and queue it."""
         books, account = self.books, order.account
@@ -162,13 +174,18 @@ class OrderBook:
             try:
                 require_may_fill(self.books, self.place, self.row, *own, quantity, price, opposite.order.account)
             except Refused as refusal:
+                self.place.effort.is_unusual = True
                 self.cancel(own, refusal)
                 return
         self._fill(*((older, newer) if older.order.side is Side.BUY else (newer, older)), quantity, price)
 
     def _fill(self, bid: Resting, ask: Resting, quantity: int, price: int) -> None:
         books, row, buyer, seller = self.books, self.row, bid.order.account, ask.order.account
-        value = row.value_of(quantity, price)
+        value, effort = row.value_of(quantity, price), self.place.effort
+        if effort.is_watching and (flags := account_flags(books, buyer, seller)):
+            effort.is_unusual |= any(
+                is_concerned(books, flags, each, buyer, seller) for each in (row.security, row.money)
+            )
         move(books, self.place, delivery(ask.id, row.security, seller, buyer, quantity))
         move(books, self.place, delivery(bid.id, row.money, buyer, seller, value))
         if bid.order.price > price:

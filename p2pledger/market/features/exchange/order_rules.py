@@ -2,7 +2,7 @@
 
 An order's work charge covers its first ``INCLUDED_MATCHES``. Further ones draw on the block's ``MatchBudget``, even if
 the transaction fails later. An order that needs more than that, or than ``MAX_MATCHES``, keeps its priority and
-continues in a scheduled task (``uncrossing.py``).
+continues in a scheduled task (``uncrossing.py``). So does one that exceeds its transaction's ``Effort``.
 
 The core executes both operations (``native/exchange/``): keep both in sync.
 """
@@ -42,6 +42,8 @@ from p2pledger.market.features.settlement.agreement import has_authorised
 from p2pledger.market.features.settlement.credit.commitments import Position
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.chain.work import MATCH_WORK
+from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.trading import (
     BookPhase,
@@ -110,6 +112,7 @@ class EnterTradingOrderRule:
     def execute(self, books: Books, operation: EnterTradingOrder, place: BlockContext) -> None:
         book, identifier = OrderBook(books, place, operation.book), operation.id
         row, account = book.row, operation.account or operation.by
+        book.note_flags(account, operation.side)
         if account != operation.by:
             _require_may_sign_for(books, place, operation, row)
         if row.is_halted or row.phase in (BookPhase.CLOSED, BookPhase.DELISTED):
@@ -122,6 +125,7 @@ class EnterTradingOrderRule:
             raise Refused(Reason.IDENTIFIER_USED)
         ticker, price = book.ticker, _limit_of(operation, row)
         _require_sound(books, place, operation, row)
+        place.effort.is_unusual |= row.value_of(operation.quantity, price) > U64_MAX
         order = TradingOrder(
             *(book.id, account, operation.side, price, operation.quantity, 0, 0, ticker.sequence + 1),
             *(operation.time_in_force, operation.expires_ms, operation.self_trade, place.time_ms),
@@ -197,18 +201,25 @@ def _replace(book: OrderBook, old: Resting, order: TradingOrder) -> TradingOrder
 
 def _match(book: OrderBook, identifier: bytes, order: TradingOrder) -> None:
     """Match an incoming order in continuous trading."""
-    books, budget, is_cut_short = book.books, book.place.matches, False
+    books, budget, effort, is_cut_short = book.books, book.place.matches, book.place.effort, False
     rest: TradingOrder | None = order
     for count, resting in enumerate(book.queue(order.side.opposite)):
         price = resting.order.price
         if rest is None or (price > order.price if order.side is Side.BUY else price < order.price):
             break
+        book.note_flags(resting.order.account, resting.order.side)
         cost = 0 if count < INCLUDED_MATCHES else _match_cost(book, order, resting.order)
-        if count == MAX_MATCHES or not budget.take(cost):
-            if order.time_in_force is TimeInForce.FOK and count == MAX_MATCHES:
-                raise Refused(Reason.NOT_FILLED, f"fill-or-kill meets at most {MAX_MATCHES} orders")
+        work = MATCH_WORK * (cost or effort.is_simple)  # The charge of a simple transaction covers no match in Python.
+        is_too_costly = count < MAX_MATCHES and not effort.has_room(work)
+        effort.is_unusual |= is_too_costly
+        if count == MAX_MATCHES or is_too_costly or not budget.take(cost):
+            # Without any room for effort, a later block will have some.
+            if order.time_in_force is TimeInForce.FOK and (count == MAX_MATCHES or (is_too_costly and effort.limit)):
+                effort.is_unusual = True
+                raise Refused(Reason.NOT_FILLED, f"fill-or-kill meets at most {count} orders")
             is_cut_short = True
             break
+        effort.add(work)
         book.match(Resting(identifier, rest), resting)
         rest = open_order(books, identifier)
     if order.time_in_force is TimeInForce.FOK:
@@ -257,6 +268,8 @@ class CancelTradingOrderRule:
         permissions.require(books, place, operation.by, operation.code)
         resting = _require_open(books, place, operation.order)
         book, order = OrderBook(books, place, resting.order.book), resting.order
+        book.note_flags(order.account, order.side)
+        place.effort.is_unusual |= operation.by not in (order.account, book.row.venue)
         if operation.by != order.account and not is_venue_of(books, book.row, operation.by):
             raise Refused(Reason.NOT_A_PARTICIPANT)
         if not book.row.is_halted:

@@ -62,7 +62,9 @@ def require_idle(book: OrderBook) -> None:
     """Defer a transaction until the book's work is done. One that began the work itself would wait for ever."""
     if work_of(book) is None:
         return
-    if (Uncrossing.table, Uncrossing.key(book.id)) in book.books.written():
+    begun = {key for table, key in book.books.written() if table is Uncrossing.table and key[0] == Uncrossing.kind}
+    book.place.effort.is_unusual |= bool(begun)
+    if Uncrossing.key(book.id) in begun:
         raise Refused(Reason.BOOK_CLOSED, "the book is uncrossing: needs a separate transaction")
     raise Refused(Reason.BLOCK_FULL, "the book is uncrossing")
 

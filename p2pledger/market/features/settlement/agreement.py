@@ -170,10 +170,12 @@ def _enter(books: Books, place: BlockContext, identifier: bytes, row: Instructio
     )
     if names_defaulter(books, place, identifier, row):
         # A status, not a refusal: a venue's other trades in the same transaction stand.
+        place.effort.is_unusual = True
         close(books, identifier, row, Processing.REJECTED, IsoReason.NARR, IN_DEFAULT)
         return
     if row.origin is Origin.VENUE:
         if all(require_asset(books, leg.asset).kind is AssetKind.MONEY for leg in legs_of(books, identifier)):
+            place.effort.is_unusual = True
             row = _without_authority(books, identifier, row)
         else:
             row = use_commitments(books, place, identifier, row)
@@ -196,7 +198,9 @@ def _enter(books: Books, place: BlockContext, identifier: bytes, row: Instructio
     if neighbour is not None:
         other, text = neighbour
         reason = IsoReason(text)
-        books.put(InstructionRow, other, replace(require_instruction(books, other), reason=reason))
+        other_row = require_instruction(books, other)
+        place.effort.is_unusual |= bool(other_row.transformed_ms)
+        books.put(InstructionRow, other, replace(other_row, reason=reason))
     put_instruction(books, identifier, replace(row, reason=reason))
 
 
@@ -311,6 +315,7 @@ def match_instruction(books: Books, place: BlockContext, identifier: bytes, row:
     """It is matched: from now on it is due at the settlement times of its calendar, from its day on."""
     use_limits(books, identifier, row)
     calendar = require_calendar(books, row.calendar)
+    place.effort.is_unusual |= calendar.closed_day(row.effective_day) is not None
     row = moved_on(books, row)
     due_ms = first_attempt_ms(books, calendar, row.effective_day, place.time_ms)
     row = with_due(books, identifier, row, DueKind.SETTLE, due_ms)
@@ -342,9 +347,10 @@ def _join(books: Books, place: BlockContext, identifier: bytes, row: Instruction
         agrees = account == tail.by or (said.affirmed and same_legs)
         head = _carry(books, principal, head, account, AffirmationRow(agrees, said.held))
     books.put(InstructionRow, follower, replace(tail, pair=principal, is_principal=False))
+    calendar = require_calendar(books, head.calendar)
+    place.effort.is_unusual |= bool(other_row.transformed_ms) or calendar.closed_day(head.effective_day) is not None
     head = moved_on(books, head)
     day = max(head.effective_day, tail.effective_day)
-    calendar = require_calendar(books, head.calendar)
     head = replace(head, pair=follower, effective_day=day, settle_from_ms=calendar.opening_ms(day))
     match_instruction(books, place, principal, head)
 

@@ -14,6 +14,8 @@ A counterpart with the same reference wins, then the nearest cash amount.
 
 A search that reaches its limit of comparisons without a match continues as a scheduled task, which reads all candidates
 in key order and takes the first match. Two parties get one page a second, so they cannot cause a backlog with it.
+While surcharges apply, a search of more than ``FREE_SEARCH_STEPS`` bears one, and also continues as a task once its
+transaction's effort is spent.
 
 The core searches the same rows in the same order (``native/market/matching.c``): keep both in sync.
 """
@@ -25,7 +27,7 @@ from itertools import islice
 from typing import ClassVar, Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext
+from p2pledger.engine.ledger.rule import BlockContext, Effort
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.features.settlement.matching import (
     MATCHING_FIELDS,
@@ -34,6 +36,7 @@ from p2pledger.market.features.settlement.matching import (
     Statement,
 )
 from p2pledger.market.holdings.due import DueKind, schedule
+from p2pledger.primitives.chain.work import SEARCH_STEP_WORK
 from p2pledger.primitives.codec import U64_MAX, encode
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.hashing import MATCHING_TAG, tagged_hash
@@ -42,6 +45,10 @@ MARKER: Final = b"\xff" * 4
 """Sorts the index after the rows that earlier rules versions wrote under whole digests."""
 MAX_SIMILAR: Final = 8
 """Rows of one reference, or of equal terms, that are compared to name a mismatch."""
+FREE_SEARCH_STEPS: Final = 64
+"""A step enters a tolerance class, compares a row, or halves a range of cash."""
+USUAL_TOLERANCE_BITS: Final = 59
+"""With a greater tolerance, the differences of 16 legs may exceed the core's 64 bits."""
 _PAGE_INTERVAL_MS: Final = 1_000
 _NO_REFERENCE: Final = bytes(4)
 _ANY_REFERENCE: Final = b"\xff" * 4
@@ -61,6 +68,24 @@ class Search(PartRow):
     instruction: bytes
     group: int = 0
     after: bytes = b""
+
+
+class _TooCostlyError(Exception):
+    """A search has spent the effort of its transaction."""
+
+
+@dataclass(slots=True)
+class _Steps:
+    effort: Effort
+    count: int = 0
+
+    def take(self) -> None:
+        self.count += 1
+        if self.count > FREE_SEARCH_STEPS:
+            self.effort.is_unusual = True
+            if not self.effort.has_room(SEARCH_STEP_WORK):
+                raise _TooCostlyError
+            self.effort.add(SEARCH_STEP_WORK)
 
 
 def _parties(statement: Statement, *, reverse: bool) -> bytes:
@@ -113,11 +138,15 @@ def take_counterpart(books: Books, place: BlockContext, identifier: bytes, mine:
 
     Otherwise schedule the rest of the search, if candidates may be left.
     """
-    best, is_unfinished = None, False
-    for group in _groups(mine):
-        if best is None or not mine.reference:
-            best, compared = _search(books, group, mine, best)
-            is_unfinished |= compared >= MOST_COUNTERPARTS
+    best, is_unfinished, steps = None, False, _Steps(place.effort)
+    place.effort.is_unusual |= mine.tolerance.bit_length() > USUAL_TOLERANCE_BITS
+    try:
+        for group in _groups(mine):
+            if best is None or not mine.reference:
+                best, compared = _search(books, group, mine, best, steps)
+                is_unfinished |= compared >= MOST_COUNTERPARTS
+    except _TooCostlyError:
+        best, is_unfinished = None, True
     if best is not None:
         remove(books, best[1], best[2])
         return best[1]
@@ -143,21 +172,27 @@ def next_page(books: Books, mine: Statement, search: Search) -> tuple[_Row | Non
     return None, None if search.group else Search(search.instruction, 1)
 
 
-def _search(books: Books, group: bytes, mine: Statement, best: _Match | None) -> tuple[_Match | None, int]:
+def _search(
+    books: Books, group: bytes, mine: Statement, best: _Match | None, steps: _Steps
+) -> tuple[_Match | None, int]:
     """Return a nearer match than ``best`` under this prefix, else ``best``, and the number of comparisons.
 
     After ``MOST_COUNTERPARTS`` comparisons, each further class and direction gets one.
     """
     cash, compared, after = _cash(mine), 0, None
-    while (first := next(books.rows(Statement, group, after), None)) is not None:
+    while (best is None or best[0]) and (first := next(books.rows(Statement, group, after), None)) is not None:
+        steps.take()
         band = first[0][:24]
         after = band + b"\xff" * 40
         reach = len(mine.amounts) * min(mine.tolerance, (1 << band[-1]) - 1)
-        for rows in (_upward(books, band, cash), _downward(books, band, max(0, cash - reach), cash)):
+        for rows in (_upward(books, band, cash), _downward(books, band, max(0, cash - reach), cash, steps)):
+            if best is not None and not best[0]:
+                break
             for key, other in rows:
                 gap = abs(_cash_in(key) - cash)
                 if gap > reach or (best is not None and gap >= best[0]):
                     break
+                steps.take()
                 if all(mine.agrees(other, field.name) for field in MATCHING_FIELDS):
                     apart = sum(abs(one - two) for one, two in zip(mine.amounts, other.amounts, strict=True))
                     if best is None or apart < best[0]:
@@ -173,17 +208,18 @@ def _upward(books: Books, band: bytes, low: int) -> Iterator[_Row]:
     return books.rows(Statement, band, band + (low - 1).to_bytes(8, "big") + b"\xff" * 32 if low else None)
 
 
-def _downward(books: Books, band: bytes, low: int, end: int) -> Iterator[_Row]:
+def _downward(books: Books, band: bytes, low: int, end: int, steps: _Steps) -> Iterator[_Row]:
     """Yield the rows whose cash is in ``range(low, end)``, the greatest cash first."""
-    while (greatest := _greatest(books, band, low, end)) is not None:
+    while (greatest := _greatest(books, band, low, end, steps)) is not None:
         yield from books.rows(Statement, band + greatest.to_bytes(8, "big"))
         end = greatest
 
 
-def _greatest(books: Books, band: bytes, low: int, end: int) -> int | None:
+def _greatest(books: Books, band: bytes, low: int, end: int, steps: _Steps) -> int | None:
     """Return the greatest cash in ``range(low, end)``. The state is scanned forward only, so this bisects."""
     greatest, start = None, low
     while start < end:
+        steps.take()
         row = next(_upward(books, band, start), None)
         if row is not None and _cash_in(row[0]) < end:
             greatest = _cash_in(row[0])

@@ -1,0 +1,156 @@
+"""A simple transaction runs in Python exactly if it bears a surcharge.
+
+If the compiled core decided one that bears a surcharge, it would disagree with the reference core about the budget. If
+it left another to Python, a block of these would take too long.
+"""
+
+import random
+from collections import Counter
+from dataclasses import replace
+
+import pytest
+
+from p2pledger import core
+from p2pledger.market.execution import transition
+from p2pledger.market.execution.surcharges import Surcharges
+from p2pledger.primitives.chain.transactions import Transfer
+from p2pledger.primitives.chain.work import simple_marks
+from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.market.calendars import CloseDay
+from p2pledger.primitives.market.credit import LimitKind, SetLimit
+from p2pledger.primitives.market.instructions import Origin
+from p2pledger.primitives.market.links import AgreeLink, Cross
+from p2pledger.primitives.market.netting import DeclareDefault, JoinMarket
+from p2pledger.primitives.market.parties import AccountKind, Allocate, RegisterAccount, Tier
+from p2pledger.primitives.names import register_code
+from tests.market import market_world
+from tests.market.exchange.flow import Flow, HugeFlow, TroubledFlow
+from tests.market.market_world import BOND, BOND_ACROSS, CASH, SHARE, account
+from tests.market.mixture import NAMES, SIGNERS, Mixture, funded
+from tests.market.netting.house import NET
+from tests.market.trading import TODAY, affirm, dvp, instruct, leg, salt
+from tests.sizes import sized
+
+pytestmark = pytest.mark.skipif(not core.compiled, reason="the reference core runs more in Python")
+AMPLE_WORK = 10**9
+
+
+def watch_paths(monkeypatch, report):
+    """Count work in each block of a ``World``, and call ``report(is_surcharged, in_python, receipt, operations)``."""
+    charged, charge, terms, limits = {}, Surcharges.charge, transition.capacity_terms, transition.block_limits
+
+    def recording(self, maker, transaction, receipt, size_bytes):
+        before = self.spent
+        charge(self, maker, transaction, receipt, size_bytes)
+        charged[receipt.id, receipt.code] = self.spent > before, transaction.operations
+
+    def execute(parent, batches, *, header, spec):
+        outcome = transition.execute_block(parent, batches, header=header, spec=spec)
+        charged.clear()
+        transition.execute_block_in_python(parent, batches, header=header, spec=spec)
+        marks = [mark for columns in batches for mark in columns.work(simple_marks(header.protocol_version))]
+        for index, (receipt, is_simple) in enumerate(zip(outcome.receipts(), marks, strict=True)):
+            is_surcharged, operations = charged.get((receipt.id, receipt.code), (False, ()))
+            if operations and (is_simple or is_surcharged):
+                report(is_surcharged, index in outcome.told, receipt, operations)
+        return outcome
+
+    monkeypatch.setattr(Surcharges, "charge", recording)
+    monkeypatch.setattr(transition, "capacity_terms", lambda state: replace(terms(state), block_work=AMPLE_WORK))
+    monkeypatch.setattr(transition, "block_limits", lambda state: replace(limits(state), work=AMPLE_WORK))
+    monkeypatch.setattr(market_world, "execute_block", execute)
+
+
+@pytest.fixture
+def seen(monkeypatch):
+    """The simple transactions by (bears a surcharge, succeeded)."""
+    counts = Counter()
+
+    def report(is_surcharged, is_in_python, receipt, operations):
+        assert is_surcharged == is_in_python, (receipt.reason.title, operations)
+        counts[is_surcharged, receipt.succeeded] += 1
+
+    watch_paths(monkeypatch, report)
+    return counts
+
+
+def test_daily_business_among_orders_and_debts(seen):
+    for seed in range(sized(2, full=40)):
+        mixture = Mixture(seed, funded(6))
+        for _ in range(30):
+            mixture.block()
+    assert len(seen) == 4
+
+
+@pytest.mark.parametrize("kind", [Flow, TroubledFlow, HugeFlow])
+def test_order_flow(kind, seen):
+    for seed in range(sized(2, full=40)):
+        flow = kind(seed)
+        flow.is_ordinary = False  # Python counts some refusals that the core could decide.
+        flow.run(sized(30, full=100))
+    assert seen[False, False]
+    assert seen[False, True] > seen[True, True]
+
+
+def test_instructions_with_unusual_terms(seen):
+    rng, world, entered = random.Random(1), funded(6), []
+    dave, sse = account("dave"), account("sse")
+    world.do([JoinMarket(dave, NET, CASH, 0), DeclareDefault(dave, NET)], "dave", "sse", "dealer")
+    world.do(SetLimit(sse, account("carol"), LimitKind.VENUE, CASH, 5_000), "sse")
+
+    def draw():
+        if entered and rng.random() < 0.3:
+            earlier = rng.choice(entered[-9:])
+            return affirm(earlier, rng.choice(NAMES))
+        one, other = rng.sample(rng.choice([NAMES[:2], NAMES[:3], (*NAMES, "dave")]), 2)
+        legs = dvp(*sorted((one, other)), 1, rng.randrange(900, 1_100))
+        legs += [leg(one, other, CASH, rng.choice((1, U64_MAX)))] * rng.choice([0] * 9 + [1, 2, 14, 15, 20])
+        by, origin = ("sse", Origin.VENUE) if rng.random() < 0.2 else (one, Origin.PARTY)
+        terms = {
+            "calendar": rng.choice(("", NET, NET, NET)),
+            "settle_day": TODAY + rng.choice((1, 1, 1, 2, -1)),
+            "tolerance": rng.choice((0, 0, 2, 2**58, 2**59, U64_MAX, 2 ** rng.randrange(64))),
+            "leg_count": rng.choice([None] * 19 + [30]),
+            "reference": rng.choice(("", "", "a", "b")),
+        }
+        counterparty = other if rng.random() < (0.9 if by == one else 0.1) else ""
+        entered.append(
+            instruct(by, legs[rng.random() < 0.1 :], counterparty, origin=origin, trade_day=TODAY - 1, **terms)
+        )
+        return entered[-1]
+
+    for number in range(sized(20, full=200)):
+        world.block(
+            *(world.signed([draw() for _ in range(rng.choice((1, 1, 3)))], *SIGNERS, "dave") for _ in range(30))
+        )
+        if number == 12:
+            world.do(CloseDay(sse, NET, TODAY + 1, "typhoon"), "sse")
+    assert min(seen[True, True], seen[True, False], seen[False, True]) > 30
+
+
+def test_allocations_and_crossings(seen):
+    rng, world, broker, csdc = random.Random(1), funded(6), account("broker"), account("csdc")
+    registers = register_code("CSDC"), register_code("CCDC")
+    links = [AgreeLink(*each, BOND[:12], 10**6) for each in (registers, registers[::-1])]
+    world.do(
+        [RegisterAccount(broker, broker, csdc, Tier.BROKER, AccountKind.OMNIBUS), *links], "broker", "csdc", "ccdc"
+    )
+    world.do(SetLimit(account("bob"), account("bob"), LimitKind.TRUST, BOND, 10_050), "bob")
+    mixture = Mixture(1, world)
+
+    def draw():
+        (one, other), amount = rng.sample(mixture.accounts, 2), rng.choice((1, 1, 9, 9, 10**5))
+        owners = rng.sample((b"", b"", account("alice"), account("carol")), 2)
+        return rng.choice(
+            (
+                Allocate(rng.choice([broker] * 9 + [one]), *owners, rng.choice((BOND, SHARE)), amount),
+                Cross(one, BOND, registers[1], amount, salt()),
+                Cross(one, BOND_ACROSS, registers[0], 1, salt()),
+                Transfer(one, other, BOND, amount),
+            )
+        )
+
+    for _ in range(sized(50, full=300)):
+        sent = [world.signed([draw() for _ in range(rng.choice((1, 2)))], *NAMES) for _ in range(15)]
+        world.block(*sent, *mixture.transactions(1))
+    assert min(seen[True, True], seen[True, False], seen[False, True]) > 20
