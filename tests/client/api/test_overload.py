@@ -1,7 +1,9 @@
 """A client slows down for a node that lacks capacity, instead of sending its backlog again and again."""
 
+import pytest
 import trio
 
+from p2pledger.client.api.deliveries import WentBack
 from p2pledger.engine.rpc.send_window import MIN_WINDOW
 from p2pledger.primitives.chain.messages import Settled, Submitted
 from p2pledger.primitives.chain.transactions import Issue
@@ -67,3 +69,34 @@ async def test_transactions_that_meet_full_blocks_return_a_window_at_a_time_and_
         client.submitted_at_once = 300
         outcomes, _ = await together(client.submit_and_wait(deferred), meanwhile())
     assert [outcome.id for outcome in outcomes if outcome.ok] == [node.ids[data] for data in deferred]
+
+
+@pytest.mark.parametrize("has_timed_out", [False, True])
+async def test_a_transaction_that_waits_for_a_busy_node_is_not_sent_after_a_restore(mock_clock, has_timed_out):
+    node = Scarce(Reason.BUSY, [Issue(CASH, BANK, 1)])
+    mock_clock.autojump_threshold = 0.05
+
+    async def restore():
+        await trio.sleep(0.25)
+        await client.go_back(0)
+        assert (node.attempts, client.unfinished) == (1, {})
+        node.passing = set(node.ids)
+        await trio.sleep(2)
+
+    async with client_of(FakeNode(node)) as client:
+        call = client.submit_and_wait([*node.ids], timeout_s=0.1 if has_timed_out else 60)
+        result, _ = await together(call, restore())
+    assert node.attempts == 1
+    assert has_timed_out or isinstance(result, WentBack)
+
+
+async def test_calls_that_time_out_in_a_window_leave_its_room_to_later_ones(mock_clock):
+    node = Scarce(Reason.BUSY, [Issue(CASH, BANK, 1)] * 400)
+    mock_clock.autojump_threshold = 0.05
+    signed = [*node.ids]
+    async with client_of(FakeNode(node)) as client:
+        calls = [client.submit_and_wait(part, timeout_s=1.2) for part in (signed[200:], *zip(signed[:200]))]
+        assert {error.code for error in await together(*calls)} == {"timeout"}
+        node.passing = set(signed)
+        assert [outcome.ok for outcome in (await client.finish()).values()] == [True] * 400
+        assert client._admissions._in_flight == 0

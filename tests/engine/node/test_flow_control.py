@@ -59,3 +59,16 @@ def test_slow_blocks_keep_a_longer_queue_under_overload():
     assert not overloaded(3_000).is_too_long(600_000, oldest_ms=0, now_ms=3_000)
     assert overloaded(3_000).is_too_long(600_001, oldest_ms=0, now_ms=3_000)
     assert not overloaded(None).is_too_long(MIB, oldest_ms=0, now_ms=3_000)
+
+
+def test_light_load_in_bursts_does_not_keep_a_node_overloaded():
+    """Every five seconds 600 kB arrive in ten messages, and are final at once."""
+
+    def refuses_a_burst(backlog, now_ms):
+        refusals = [backlog.is_too_long(60_000 * earlier, now_ms, now_ms) for earlier in range(10)]
+        backlog.final(600_000, now_ms + 100)
+        return any(refusals)
+
+    fresh, recovering, moments_ms = Backlog(), overloaded(), range(5_000, 300_000, 5_000)
+    assert not any(refuses_a_burst(fresh, now_ms) for now_ms in moments_ms)
+    assert [now_ms for now_ms in moments_ms if refuses_a_burst(recovering, now_ms) and now_ms > 32_000] == []

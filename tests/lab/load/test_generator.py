@@ -332,3 +332,23 @@ async def test_overload_wastes_a_bounded_number_of_attempts_and_passes(autojump_
     assert len(in_time) >= 0.95 * 3_000
     assert limited.attempts <= 2 * 7_000
     assert max(load.latencies_s[number] for number in range(6_750, 7_000)) < 0.2
+
+
+async def test_one_busy_answer_long_ago_drops_no_order_of_a_later_outage(autojump_clock):
+    """The node is not ready for 22 s, and the clients wait for 30 s."""
+
+    async def committed(is_busy_at_first):
+        def answer(ledger, data):
+            if is_busy_at_first and not ledger.busy_once:
+                ledger.busy_once.add(data)
+                return Reason.BUSY, None
+            return (Reason.NOT_READY, None) if 60 <= trio.current_time() - load.started_s < 82 else (0, 0.1)
+
+        ledger = FakeLedger(answer)
+        load = Load(iter(orders(90)), moments=range(90), nodes=1, gateways=1, connect=ledger.connect, patience_s=30.0)
+        await load.sign_ahead()
+        async with trio.open_nursery() as ledger.nursery:
+            await load.run()
+        return load.result().committed
+
+    assert [await committed(False), await committed(True)] == [90, 90]

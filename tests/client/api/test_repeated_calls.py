@@ -1,0 +1,92 @@
+"""A program that repeats a call, or is told that it may, pays once."""
+
+import errno
+from itertools import count
+
+import pytest
+import trio
+
+import p2pledger
+from p2pledger import Reason
+from tests.client.api.market_calls import BOND, CASH, bonds, give, local, together
+
+pytestmark = pytest.mark.slow
+OFFER = {"by": "broker-1", "gives": BOND, "gives_amount": 1, "takes": CASH, "takes_amount": 1, "lots": 1}
+
+
+def offer(ledger):
+    return ledger.do("place_offer", **OFFER, expires_ms="1h", once="T-1")
+
+
+async def ledger_with_running_clock(cluster):
+    """No two calls are made in the same millisecond."""
+    ledger = await cluster.ledger()
+    ledger._ahead_ms = count().__next__
+    return ledger
+
+
+def let_next_transaction_expire(ledger, other, monkeypatch):
+    monkeypatch.setattr("p2pledger.client.api.deliveries._VALID_HEIGHTS", 5)
+
+    async def make_blocks():
+        ledger.client.before_submit = None
+        monkeypatch.undo()
+        for _ in range(7):
+            (await give(other, "broker-4", source="broker-3")).check()
+
+    ledger.client.before_submit = make_blocks
+
+
+async def test_concurrent_repeats_of_a_call_with_a_duration_share_its_outcome():
+    async with local() as cluster:
+        ledger = await ledger_with_running_clock(cluster)
+        first, second = await together(offer(ledger), offer(ledger))
+        assert first == second
+
+
+async def test_a_call_with_a_duration_can_be_repeated_after_it_has_expired(monkeypatch):
+    async with local() as cluster:
+        ledger = await ledger_with_running_clock(cluster)
+        let_next_transaction_expire(ledger, await cluster.ledger(), monkeypatch)
+        assert (await offer(ledger)).reason is Reason.EXPIRED
+        assert (await offer(ledger)).ok
+
+
+async def test_a_repeat_that_waits_for_an_expiring_call_does_not_lack_keys(monkeypatch):
+    async with local() as cluster:
+        ledger = await cluster.ledger()
+        let_next_transaction_expire(ledger, await cluster.ledger(), monkeypatch)
+        make_blocks, signed = ledger.client.before_submit, trio.Event()
+
+        async def announce():
+            signed.set()
+            await make_blocks()
+
+        async def repeat():
+            await signed.wait()
+            return await give(ledger, once="T-1")
+
+        ledger.client.before_submit = announce
+        first, second = await together(give(ledger, once="T-1"), repeat())
+        assert first.reason is Reason.EXPIRED
+        assert isinstance(second, p2pledger.Outcome), second
+
+
+async def test_a_settled_payment_is_not_reported_as_unsent_when_the_disk_fills(tmp_path):
+    def full(shared):
+        raise OSError(errno.ENOSPC, "No space left on device")
+
+    async with (
+        local(directory=tmp_path / "cluster") as cluster,
+        p2pledger.connect(cluster.directory, outbox=tmp_path / "outbox") as ledger,
+    ):
+        (await give(ledger, once="T-1")).check()
+        before = await bonds(ledger, "broker-2")
+
+        async def fill_disk():
+            ledger.client._outbox._append = full
+
+        ledger.client.before_submit = fill_disk
+        [result] = await together(give(ledger))
+        assert await bonds(ledger, "broker-2") == before + 1
+        assert isinstance(result, p2pledger.Outcome), result.hint
