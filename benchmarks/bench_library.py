@@ -5,7 +5,8 @@
 
 ``trade`` has 256 tasks call ``ledger.trade``, and ``each_of`` gives the same trades to the bulk call. ``postgres`` is a
 central registrar: a stored function with durable commits, no replica and no signatures, under the best of three numbers
-of pgbench clients. ``first-trade`` is the time from connecting to the first outcome, among few and many investors.
+of pgbench clients. All trade among eight brokers, whose row locks PostgreSQL holds through each commit.
+``first-trade`` is the time from connecting to the outcome of a trade with an investor, among few and many of them.
 
 The systems alternate, and a figure is the median of the rounds. A missed target is only reported.
 """
@@ -149,11 +150,12 @@ async def first_trades_ms(investors: int, rounds: int) -> dict[str, list[float]]
         for count, cluster in clusters.items():
             say(f"registering {count:,} investors")
             await register_investors(cluster, range(count))
+            (await (await cluster.ledger()).transfer("broker-2", "Investor 7", "CNY@ICBC", "1000.00")).check()
         for count, cluster in [*clusters.items()] * 5 * rounds:
             await trio.sleep(0.5)
             began_s = time.perf_counter()
             async with p2pledger.connect(cluster.directory) as ledger:
-                (await ledger.trade("broker-1", "broker-2", "CND100000017@CSDC", 1, price="1.00 CNY@ICBC")).check()
+                (await ledger.trade("broker-1", "Investor 7", "CND100000017@CSDC", 1, price="1.00 CNY@ICBC")).check()
                 times_ms[count].append(1_000 * (time.perf_counter() - began_s))
     return {f"{count:,}": found for count, found in times_ms.items()}
 

@@ -8,6 +8,9 @@ alternate. Each has the light load first, then the overload, and then the light 
 commits during the overload, the bytes that a node receives for each committed trade, and the time from the end of the
 overload until the median latency of the last 500 trades is at most 1.5 times that before the overload.
 
+The generator drops an order that has waited for two thirds of its ten seconds, so the recovery is that of the nodes.
+Clients that wait longer first have to work off their own backlog.
+
 Exit code 1 if a run failed or gave a wrong result. A missed target is only reported.
 """
 
@@ -55,7 +58,7 @@ def write_trace(path: Path, phases: Sequence[tuple[float, float]]) -> None:
 
 
 def figures_of(values: Mapping[str, Any], seconds: int) -> tuple[float, ...]:
-    """Return the figures in ``_TITLES``. The last is infinite if the latency did not return."""
+    """Return the figures in ``_TITLES``. The last two are infinite if the latency did not return."""
     ends_s, series = _BEFORE_S + seconds, values["series"]
     first, last = (series[bisect_left(series, at_s, key=lambda point: point[0])] for at_s in (_BEFORE_S, ends_s))
     received = mean(node["bytes_in"] for node in values["nodes"]) / max(1, values["committed"])
@@ -63,6 +66,9 @@ def figures_of(values: Mapping[str, Any], seconds: int) -> tuple[float, ...]:
     before_ms = median(ms for at_s, ms in medians_ms if _WARMUP_S <= at_s < _BEFORE_S)
     after_ms = median(ms for at_s, ms in medians_ms if at_s >= ends_s + _RECOVERY_S)
     back_s = next((at_s - ends_s for at_s, ms in medians_ms if at_s >= ends_s and ms <= 1.5 * before_ms), inf)
+    _, due, committed = series[bisect_left(series, ends_s + _RECOVERY_S, key=lambda point: point[0])]
+    if series[-1][2] - committed < 0.95 * (series[-1][1] - due):  # The medians are only of committed trades.
+        after_ms = back_s = inf
     return (last[2] - first[2]) / (last[0] - first[0]), received, before_ms, after_ms, back_s
 
 

@@ -246,14 +246,23 @@ with sync.Cluster(1, seed=7) as cluster:
 
 - All names are resolved first, and a bad item raises before anything is sent. An item cannot rely on an earlier one.
 - A timeout or another error after that raises `PartlyDone`, whose `outcomes` has those that are known. If every item
-  has `once`, repeat the whole call. After a restart that works only if no item gives a duration such as `"1h"`.
+  has `once`, repeat the whole call.
 
-A call reads the present keys of its signers and the fee, and then submits. It also looks up each party's name that is
-not in the genesis, because the name may have passed to another party. Concurrent calls share all these requests, and
-`each_of` reads an account's keys once.
+A call makes two round trips: one read, and the submission. The read fetches the signers' present keys, the fee, and
+each name that is not in the genesis. These are never cached: a name may have passed to another party, and a transaction
+that was refused for its keys or its fee can still settle later. A name that is new to the ledger object, or an
+operation that refers to a record, may take further reads. Concurrent calls share all these requests.
 
 Only an unknown or invalid value, a node's name, and calls that display
 parties read the whole directory.
+
+### Overload
+
+When a node answers *busy*, the calls of a ledger or client wait in line. After the pause that the node names they send
+64 transactions, and then more with each accepted one. Transactions that met a full block return in the same way, and
+hold up no others. Votes and proposals never wait. A call that is still waiting at its timeout raises `NotFinalInTime`.
+
+Only `client.submit` passes *busy* on to the program, with `retry_after_ms`.
 
 ## Low-level client
 

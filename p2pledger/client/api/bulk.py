@@ -44,15 +44,16 @@ class BulkCalls(LedgerBase):
         self.client.check_loop()
         if isinstance(items, str | Mapping) or not hasattr(items, "__iter__"):
             raise InvalidInput("items is not a list", hint="Give a list of (operation, fields)", code="bad_arguments")
-        given, prepared, digests = list(items), dict[int, Intent](), dict[str, bytes]()
+        given, prepared, firsts = list(items), dict[int, Intent](), dict[str, Intent]()
         keys: dict[bytes, list[Keypair]] = {}
 
         async def prepare(at: int) -> None:
             try:
                 name, fields, once = _parts(given[at])
                 intent = prepared[at] = await self._intent([(name, fields)], once, timeout_s, keys)
-                self.client.require_unused(once, intent.digest)
-                if once and digests.setdefault(once, intent.digest) != intent.digest:
+                self.client.require_unused(once, intent.digest, intent.request)
+                first = firsts.setdefault(once, intent) if once and not self.client.has_signed(once) else intent
+                if first.digest != intent.digest and first.request != intent.request:
                     raise name_reused(once)
             except InvalidInput as error:
                 error.where = f"item {at + 1}" + (f", {error.where}" if error.where else "")

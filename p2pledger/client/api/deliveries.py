@@ -100,7 +100,7 @@ class Intent:
     keypairs: Sequence[Keypair]
     once: str = ""
     digest: bytes = b""
-    """``digest_of`` its operations, if it has ``once``. A repeated call gives its ``request`` instead."""
+    """``digest_of`` its operations, if it has ``once``."""
     request: bytes = b""
     """As in ``Kept``."""
     outcome: Outcome | None = None
@@ -244,7 +244,7 @@ class Deliveries(Submissions):
                     self._sent_once.discard(kept.id)
         for at, intent in enumerate(intents):
             if at not in signed and self.has_signed(intent.once) and (named := self._outbox.named(intent.once)):
-                self.require_unused(intent.once, intent.digest)
+                self.require_unused(intent.once, intent.digest, intent.request)
                 signed[at], intent.outcome = named, named.outcome  # Another call has signed it.
         if unfinished := {kept.id: kept.signed for kept in signed.values() if kept.outcome is None}:
             late = self._late(unfinished, len(intents), timeout_s)
@@ -270,8 +270,9 @@ class Deliveries(Submissions):
         fee: int | None = None
         for at, intent in enumerate(intents):
             once = intent.once
-            self.require_unused(once, intent.digest)
-            if kept := named.get(once) or (self._outbox.named(once) if self.has_signed(once) else None):
+            self.require_unused(once, intent.digest, intent.request)
+            is_repeat = self.has_signed(once) or not intent.operations  # It shares the outcome, even an expiry.
+            if kept := named.get(once) or (self._outbox.named(once) if is_repeat else None):
                 found[at] = kept
                 continue
             if not intent.keypairs:
@@ -297,10 +298,10 @@ class Deliveries(Submissions):
         signed.update(found)
         self._sent_once.update(kept.id for kept in new)
 
-    def require_unused(self, once: str, digest: bytes) -> None:
+    def require_unused(self, once: str, digest: bytes, request: bytes = b"") -> None:
         """Raise InvalidInput ``name_reused`` if this idempotency key was signed for other operations."""
         kept = self._outbox.named(once) if once else None
-        if kept is not None and digest not in (kept.digest, kept.request or kept.digest):
+        if kept is not None and kept.digest != digest and not (request and kept.request == request):
             raise name_reused(once)
 
     def has_signed(self, once: str, request: bytes = b"") -> bool:
@@ -370,9 +371,12 @@ class Deliveries(Submissions):
         if self.times_restored != times_restored:
             raise WentBack("a snapshot was restored while the transaction was pending")
 
-    async def _submit_in_turn(self, transactions: list[bytes]) -> Submission:
+    async def _submit_in_turn(self, transactions: list[bytes], times_restored: int) -> Submission:
+        """After a restore nothing is sent. The answer *busy* then makes each caller look whether that concerns it."""
         window, count = self._admissions, len(transactions)
         await window.wait()
+        if times_restored != self.times_restored:
+            return Submission((Reason.BUSY,) * count, 0)
         window.enter(count)
         try:
             submission = await self.submit(transactions)
@@ -383,8 +387,9 @@ class Deliveries(Submissions):
         window.leave(count, accepted=count - busy, refused=busy, pause_ms=pause_ms)
         return submission
 
-    async def _submit_together(self, transactions: list[bytes]) -> list[Submission]:
-        submission = await self._submit_in_turn(transactions)
+    async def _submit_together(self, items: list[tuple[bytes, int]]) -> list[Submission]:
+        """Each item is a transaction, and ``times_restored`` as its call has seen it."""
+        submission = await self._submit_in_turn([data for data, _ in items], min([times for _, times in items]))
         answers = {code: Submission((code,), submission.retry_after_ms) for code in set(submission.codes)}
         return [answers[code] for code in submission.codes]
 
@@ -406,21 +411,22 @@ class Deliveries(Submissions):
         ``found`` gets the outcomes. A busy node takes urgent transactions, so they pass the window.
         """
         waiting, told_later = list(transactions), set[bytes]()
-        moves_before = self._moves
+        moves_before, times_restored = self._moves, self.times_restored
         if is_first:  # A refusal that the ledger does not record is not the outcome of another attempt.
             for identifier in waiting:
                 if identifier in self._outcomes and self._outcomes[identifier].code in _UNRECORDED:
                     del self._outcomes[identifier]
         while waiting:
+            self._require_unrestored(times_restored)
             moves = self._moves
             part, waiting = waiting[: self.submitted_at_once], waiting[self.submitted_at_once :]
             data = [transactions[identifier] for identifier in part]
             if is_urgent:
                 submission = await self.submit(data)
             elif len(transactions) == 1:
-                [submission] = await self._submissions.run(data, len(data[0]))
+                [submission] = await self._submissions.run([(data[0], times_restored)], len(data[0]))
             else:
-                submission = await self._submit_in_turn(data)
+                submission = await self._submit_in_turn(data, times_restored)
             again = []
             is_lagging = not is_first
             if Reason.TOO_FAR_AHEAD in submission.codes and is_first:

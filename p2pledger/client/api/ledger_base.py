@@ -214,7 +214,7 @@ class LedgerBase:
         plain = self._plain(operations := list(operations or ()))
         request = _digest_as_written(operations) if once else b""
         if self.client.has_signed(once, request):
-            return Intent((), bytes(32), (), once, request)
+            return Intent((), bytes(32), (), once, b"", request)
         if guesses is not None:
             guesses += FEE_QUERY, *self._resolver.guess_keys(_account_texts(plain, first_only=True))
 
@@ -222,7 +222,7 @@ class LedgerBase:
             made = [await self._operation(name, fields, names) for name, fields in plain]
             digest = digest_of(made) if once else b""
             if self.client.has_signed(once):  # What it refers to may be gone since: nobody can say who signs it now.
-                return Intent(made, bytes(32), (), once, digest)
+                return Intent((), bytes(32), (), once, digest, request)
             sources = [each.source for each in made if isinstance(each, Transfer)]
             accounts = sources if len(sources) == len(made) else await _signers(self.client, made)
             keypairs = await self._resolver.keys(accounts, names, known_keys)

@@ -19,6 +19,7 @@ from __future__ import annotations
 import fcntl
 import os
 from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from hashlib import sha256
 from operator import attrgetter
@@ -184,16 +185,17 @@ class Outbox:
             self._add(kept)
 
     async def settle(self, outcomes: Iterable[Outcome]) -> None:
-        """Record outcomes. They can be learnt again, so this does not wait for the disk."""
+        """Record outcomes. They can be learnt again, so this neither waits for the disk nor fails with it."""
         known = [outcome for outcome in outcomes if outcome.id in self._kept]
         for outcome in known:
             self._settle(outcome)
         if self._file < 0 or not known:
             return
         if self._kept or self._named or self._keeping:
-            await self._write([(_KNOWN, *_outcome_fields(outcome)) for outcome in known], durable=False)
+            with suppress(P2PLedgerError):
+                await self._write([(_KNOWN, *_outcome_fields(outcome)) for outcome in known], durable=False)
         else:
-            with trio.CancelScope(shield=True):  # A timeout must not hide an outcome that is known.
+            with trio.CancelScope(shield=True), suppress(OSError):  # A timeout must not hide an outcome that is known.
                 async with self._writing:
                     if self._file >= 0 and not (self._kept or self._named or self._keeping):
                         os.ftruncate(self._file, 0)

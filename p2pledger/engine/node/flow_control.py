@@ -22,7 +22,7 @@ _SLOTS: Final = 5
 _LEAST_BYTES: Final = 1_048_576
 """Bytes of transactions that are always kept, also while nothing gets final."""
 _OVERLOAD_MS: Final = 10_000
-"""Time after a refusal during which the node counts as overloaded."""
+"""Time after a refusal with an old queue, during which the node counts as overloaded."""
 _MIN_OVERLOAD_BYTES: Final = 65_536
 
 
@@ -64,7 +64,7 @@ class Backlog:
         if self.overload_wait_ms is not None:
             if self._overloaded_until_ms:
                 is_too_long |= waiting_bytes > best_bytes * max(_WAIT_MS, self.overload_wait_ms) // _SLOT_MS
-            if is_too_long:
+            if is_too_long and is_old:  # Bursts that drain at once do not prolong it.
                 self._overloaded_until_ms = now_ms + _OVERLOAD_MS
         return is_too_long
 

@@ -482,7 +482,7 @@ class Generator:
             if numbers:
                 send(numbers)
             if not backlog.numbers:
-                backlog.is_filled = trio.Event()
+                backlog.is_filled, backlog.sheds = trio.Event(), False
 
     async def _submit(self, gateway: _Gateway, session: Session, given: Sequence[int]) -> None:
         """Submit the orders that have not ended, in their order."""

@@ -51,6 +51,7 @@ def test_an_overloaded_node_keeps_one_second_of_throughput_even_of_a_fresh_burst
     backlog = overloaded()
     assert not backlog.is_too_long(200_000, oldest_ms=3_000, now_ms=3_000)
     assert backlog.is_too_long(200_001, oldest_ms=3_000, now_ms=3_000)
+    assert backlog.is_too_long(200_001, oldest_ms=2_000, now_ms=3_000)
     assert not backlog.is_too_long(65_536, oldest_ms=0, now_ms=12_999), "a little is kept when nothing gets final"
     assert not backlog.is_too_long(15 * MIB, oldest_ms=13_000, now_ms=13_000), "ten seconds without a refusal"
 
