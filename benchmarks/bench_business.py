@@ -32,10 +32,13 @@ from random import Random
 from tempfile import TemporaryDirectory
 from time import process_time
 
+from p2pledger.ledger.books import Books
 from p2pledger.ledger.chainspec import Chainspec
 from p2pledger.ledger.genesis_state import genesis_state
 from p2pledger.ledger.history import first_history, history_of
+from p2pledger.ledger.market.features.obligations.rows import DebtCause, owe
 from p2pledger.ledger.market.holdings.due import next_due_ms
+from p2pledger.ledger.rule import BlockContext
 from p2pledger.ledger.transition import execute_block
 from p2pledger.load.trades import isin_of
 from p2pledger.storage.index import Index
@@ -58,7 +61,7 @@ from p2pledger.primitives.market.netting import NettingMode, SetNetting
 from p2pledger.primitives.market.orders import Order, Power
 from p2pledger.primitives.market.parties import AccountKind, Allocate, RegisterAccount, Tier, TrustIssuer
 from p2pledger.primitives.market.repos import AgreeRepoTerms, OpenRepo, RepoKind
-from p2pledger.primitives.market.trading import EnterTradingOrder, SetBook, Side, book_id
+from p2pledger.primitives.market.trading import BookPhase, EnterTradingOrder, SetBook, SetBookPhase, Side, book_id
 from p2pledger.primitives.names import AssetKind, account_named, asset_id, asset_text, register_code
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.responses.history import History
@@ -253,6 +256,22 @@ def freezes(market: Market, brokers: Sequence[bytes] = BROKERS) -> None:
     )
 
 
+def debts(market: Market) -> None:
+    """Let each broker owe units of the asset that nobody trades."""
+    place = BlockContext(market.last.height, market.now_ms, market.spec, NEWEST_RULES)
+    with market.state.branch() as branch:
+        rows = Books(branch)
+        for broker in BROKERS:
+            owe(rows, place, broker, COURT, UNTRADED, 5, DebtCause.PENALTY, bytes(32))
+        rows.post(branch)
+        market.state = branch.commit()
+
+
+def auctions(market: Market) -> None:
+    """Let every block's orders meet in an auction."""
+    market.do([SetBookPhase(VENUE, book_id(VENUE, f"S{n}"), BookPhase.BATCH) for n in range(len(SHARES))], VENUE)
+
+
 def repo_terms(market: Market) -> None:
     eligible = tuple(Eligible(each, read_rate("2%")) for each in SHARES)
     market.do([PublishValue(CSDC, asset_text(each), DAY, "100") for each in SHARES], CSDC)
@@ -276,10 +295,16 @@ KINDS = {
     "two-sided": Kind(instructions),
     "venue-gross": Kind(partial(instructions, by_venue=True)),
     "netted": Kind(partial(instructions, by_venue=True), [netting]),
-    "plain-beside-freeze": Kind(trade, [freezes], 0.25),
-    "two-sided-beside-freeze": Kind(instructions, [freezes], 0.25),
-    "order-beside-freeze": Kind(order, [books, freezes], 0.25),
+    "plain-beside-freeze": Kind(trade, [freezes]),
+    "two-sided-beside-freeze": Kind(instructions, [freezes]),
+    "order-beside-freeze": Kind(order, [books, freezes]),
     "order-beside-one-freeze": Kind(order, [books, partial(freezes, brokers=BROKERS[:1])]),
+    "netted-beside-freeze": Kind(partial(instructions, by_venue=True), [netting, freezes]),
+    "auction": Kind(order, [books, auctions], 0.1),
+    "auction-beside-freeze": Kind(order, [books, auctions, freezes], 0.1),
+    "plain-beside-debt": Kind(trade, [debts]),
+    "two-sided-beside-debt": Kind(instructions, [debts]),
+    "order-beside-debt": Kind(order, [books, debts]),
     "cross-register": Kind(cross_register_sale, [links], 0.25),
     "omnibus-customers": Kind(omnibus_trade, [omnibus], 0.25),
     "plain-omnibus": Kind(trade, [omnibus], 0.25),
