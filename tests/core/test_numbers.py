@@ -14,6 +14,7 @@ from p2pledger.market.conditions import debts
 from p2pledger.market.conditions.corporate_actions import ClaimDays, Entitled, MarketClaim
 from p2pledger.market.conditions.markets import MarketRow, Member
 from p2pledger.market.conditions.omnibus import Seizing
+from p2pledger.market.conditions.orders import OrderRow, OrderStatus
 from p2pledger.market.conditions.permissions import Flagging
 from p2pledger.market.conditions.reorganisations import Converting, Reorganised
 from p2pledger.market.conditions.retired import Horizon, RetiredIds
@@ -26,6 +27,7 @@ from p2pledger.market.features.netting import cycles
 from p2pledger.market.features.netting.defaults import DefaultRow
 from p2pledger.market.features.netting.guarantees import Guarantee
 from p2pledger.market.features.offers.ended import EndedOffer
+from p2pledger.market.features.parties.indexes import SHARES
 from p2pledger.market.features.programs import host, receipts, running
 from p2pledger.market.features.programs.rows import File, FileRow, ProgramRow, Slot
 from p2pledger.market.features.retention.feature import PAGE_COST
@@ -59,6 +61,7 @@ from p2pledger.primitives.market.credit import LimitKind
 from p2pledger.primitives.market.instructions import Origin
 from p2pledger.primitives.market.instruments import Nature
 from p2pledger.primitives.market.netting import DeclareDefault, NettingMode
+from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import AccountKind, Allocate, RoleNumber
 from p2pledger.primitives.market.programs import MAX_ALLOWANCES, MAX_DATA_BYTES
 from p2pledger.primitives.names import AssetKind
@@ -118,6 +121,14 @@ def rendered() -> str:
         "INDEX_SUBJECT_BYTES": SUBJECT_BYTES,
         **{f"INDEX_{name}": getattr(indexes, name).number for name in _INDEXES},
         "INDEX_CROSSINGS": CROSSINGS.number,
+        "INDEX_SHARES": SHARES.number,
+        "INDEX_SHARES_WIDTH": SHARES.width,
+    }
+    freezes = {
+        "REGULATORY_ORDER_FIELDS": growth_of(OrderRow).counts[0],
+        "ORDER_STANDING": int(OrderStatus.STANDING),
+        "POWER_FREEZE": int(Power.FREEZE),
+        "POWER_PARTIAL_FREEZE": int(Power.PARTIAL_FREEZE),
     }
     custody = {
         "CUSTODY_OMNIBUS": int(AccountKind.OMNIBUS),
@@ -208,6 +219,7 @@ def rendered() -> str:
         ("The kind of the rows of ended offers", {"ENDED_OFFER": EndedOffer.kind}),
         ("Roles of parties", {f"ROLE_{number.name}": int(number) for number in RoleNumber}),
         ("What allocations and crossings read. ALLOCATE_ROLES has a bit for each role", custody),
+        ("Regulatory orders", freezes),
         ("Kinds of assets", {f"KIND_{kind.name}": int(kind) for kind in AssetKind}),
         ("What becomes of an instruction after the cut-off", {f"LATE_{kind.name}": int(kind) for kind in Lateness}),
         ("Modes of netting", {f"NETTING_{mode.name}": int(mode) for mode in NettingMode}),

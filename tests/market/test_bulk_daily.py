@@ -25,6 +25,7 @@ from p2pledger.market.holdings.movement import Cause
 from p2pledger.primitives.chain.transactions import Define, Issue, Lock, Release, Transfer
 from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.credit import EndLimit, LimitKind, SetLimit
 from p2pledger.primitives.market.instructions import AuthoriseVenue, Leg, Origin
 from p2pledger.primitives.market.instruments import SetHolderRules, SetVenue
@@ -52,6 +53,7 @@ from tests.market.market_world import (
     BOND,
     BOND_ACROSS,
     CASH,
+    DAY_MS,
     HOUR_MS,
     LIMITS,
     ROLES,
@@ -150,6 +152,7 @@ def frozen(party, asset):
 
 
 OK = "ok", 0, ""
+LOCKS_FIRST = Bucket.LOCKED, Bucket.FREE
 GIFT, CROSSED, INSTRUCTED = Transfer(ALICE, BOB, BOND, 10), cross(1), instruct("alice", dvp(), "bob")
 KYC, BANNED = SetHolderRules(CSDC, BOND, required=("kyc",)), SetHolderRules(CSDC, BOND, refused=("gebannt ü",))
 SHARE_ACROSS = SetHolderRules(CCDC, BOND_ACROSS, most_share_ppm=500_000)
@@ -257,6 +260,9 @@ IN_PYTHON = {
     "an offer taken beyond a trust limit": ([trust(1_009), OFFERED], TakeOffer(OFFERED.id, BOB, 10), "over_limit"),
     "a resting ask beyond its trust limit": ([ASKED, trust(50_999, CASH, ALICE)], bid("bob", 10, 100), "ok"),
     "an offer of a share": ([], offer("broker", lots=101), "insufficient_allocation"),
+    "two freezes": ([frozen(ALICE, BOND), frozen(ALICE, b"")], GIFT, "order_stops"),
+    "a freeze that names buckets": ([replace(frozen(ALICE, BOND), consumes=LOCKS_FIRST)], GIFT, "order_stops"),
+    "a transfer into a freeze": ([frozen(BOB, BOND)], GIFT, "ok"),
     "a crossing of frozen units": ([frozen(ALICE, BOND)], cross(1), "order_stops"),
     "a crossing into a freeze": ([frozen(ALICE, BOND_ACROSS)], cross(1), "ok"),
     "another issuer in the other register": (
@@ -277,6 +283,25 @@ def test_the_core_decides(case):
 def test_rare_cases_are_left_to_python(case):
     changes, operations, reason = IN_PYTHON[case]
     assert result(market(*changes), operations)[:2] == ("python", reason)
+
+
+FREEZES = {  # name: (terms, the units that Alice may still send)
+    "a party": ({"party": ALICE}, 0),
+    "a party's asset, with later credits": ({"party": ALICE, "asset": BOND, "catches_later": True}, 0),
+    "an account's asset": ({"account": ALICE, "asset": BOND}, 5),
+    "a quantity": ({"power": Power.PARTIAL_FREEZE, "account": ALICE, "asset": BOND, "quantity": 900}, 105),
+}
+
+
+@pytest.mark.parametrize("case", FREEZES)
+def test_the_core_refuses_frozen_units_and_moves_none_of_their_holding(case):
+    terms, left = FREEZES[case]
+    order = by_authority(**{"power": Power.FREEZE, "catches_later": "asset" not in terms} | terms)
+    world, stopped = market(order, Transfer(BOB, ALICE, BOND, 5)), ("order_stops", 0, f"order {order.id.hex()[:8]}")
+    assert result(world, Transfer(ALICE, BOB, BOND, left + 1)) == ("core", *stopped)
+    assert result(world, Lock(ALICE, BOND, left + 1, BOB)) == ("core", *stopped)
+    assert result(world, Transfer(ALICE, BOB, BOND, 1_006)) == ("core", "insufficient_free", 0, "")
+    assert not left or result(world, Transfer(ALICE, BOB, BOND, left)) == ("python", *OK)
 
 
 def test_the_owner_signs_an_allocation():
@@ -384,13 +409,16 @@ class Mixture:
         omnibus, customers = choice([BROKER, POOLED] * 20 + [ALICE]), [b"", b"", CAROL, DAVE, BOB, BROKER, DEALER]
         crossing = choice([cross(amount, one), cross(amount, one, BOND_ACROSS, b"CSDC")])
         legs = Leg(one, other, asset, amount), Leg(other, self._holder(), CASH, self._amount())
-        entry = replace(instruct("alice", legs), by=one, counterparty=other)
+        day = self.world.now_ms // DAY_MS + 1
+        entry = replace(instruct("alice", legs, trade_day=day, settle_day=day), by=one, counterparty=other)
         earlier = choice(self.instructed[-9:])
         answer = replace(affirm(earlier, "bob"), account=earlier.counterparty)
         kinds = {
             "transfer": [Transfer(one, other, asset, amount)],
             "lock": [Lock(one, asset, amount, other), Release(one, asset, choice([1, amount]), other)],
-            "offer": [replace(offer(gives=asset, lots=amount % 50 + 1, expires_ms=self.world.now_ms + 9_000), by=one)],
+            "offer": [
+                replace(offer(gives=asset, lots=amount % 50 + 1, expires_ms=self.world.now_ms + 3 * HOUR_MS), by=one)
+            ],
             "allocate": [Allocate(omnibus, *self.random.sample(customers, 2), asset, amount)],
             "customers": choice([customers_trade(amount), customers_trade(amount)[::-1]]),
             "cross": [replace(crossing, salt=bytes(16)) if self.random.random() < 0.1 else crossing],
@@ -400,11 +428,12 @@ class Mixture:
             "order": [replace(choice([bid, ask])("bob", amount, 1), by=one, price=choice([1, 8, 9, 10]) * FEN // 2)],
         }
         [kind] = self.random.choices(list(kinds), [6, 1, 1, 5, 2, 3, 3, 2, 2, 5])
-        self.instructed += [entry] if kinds[kind] == [entry] else []
+        if kinds[kind] == [entry] and 0 < amount < 400 and one != other:
+            self.instructed.append(entry)
         return kinds[kind]
 
     def business(self):
-        operations = [each for _ in range(self.random.choice([1, 1, 1, 2, 3])) for each in self._operations()]
+        operations = [each for _ in range(self.random.choice([1, 1, 1, 1, 1, 2, 3])) for each in self._operations()]
         signers = ["alice", "bob", "carol", "dave", "broker", "dealer", "issuer", "sse"]
         return self.world.signed(operations, *self.random.sample(signers, 8 if self.random.random() < 0.95 else 5))
 
@@ -421,7 +450,9 @@ class Mixture:
         claim, asset = choice(["kyc", "kyc", "gebannt ü"]), self._asset()
         kind = choice([Transfer, Lock, Cross, Allocate, EnterTradingOrder])
         partial = by_authority(power=Power.PARTIAL_FREEZE, account=holder, asset=self._asset(), quantity=50)
-        order = choice([frozen(party, self._asset()), partial])
+        order = choice([frozen(party, asset), frozen(party, b""), partial, replace(partial, account=b"", party=party)])
+        order = replace(order, catches_later=choice([True, False]), consumes=choice([(), (), (), LOCKS_FIRST]))
+        order = replace(order, expires_ms=choice([0, self.world.now_ms + 3 * HOUR_MS]))
         changes = [
             SetHolderRules(keeper, bond, **choice(terms)),
             choice([IssueClaim, IssueClaim, RevokeClaim])(CSDC, party, claim),
@@ -429,10 +460,10 @@ class Mixture:
             EndLimit(holder, holder, LimitKind.TRUST, asset),
             permission(choice("ab"), choice(list(Effect)), kind, most_amount=choice([10, 50]), register=bond[12:]),
             replace(choice([OUTWARD, HOMEWARD]), limit=choice([1, 300, U64_MAX])),
-            release(self.orders[0]) if self.orders else order,
+            release(self.orders[0]) if len(self.orders) > 1 else order,
         ]
         change = choice(changes)
-        self.orders = [order] if change is order else [] if change is changes[-1] else self.orders
+        self.orders = [*self.orders, order] if change is order else self.orders[change is changes[-1] :]
         return self.world.signed(change, *EVERYBODY)
 
 

@@ -342,6 +342,14 @@ enum {
     NATURE_MIRROR = 1,
 };
 
+/* Regulatory orders. */
+enum {
+    REGULATORY_ORDER_FIELDS = 22,
+    ORDER_STANDING = 0,
+    POWER_FREEZE = 0,
+    POWER_PARTIAL_FREEZE = 1,
+};
+
 /* Kinds of assets. */
 enum {
     KIND_SECURITY = 0,
@@ -417,6 +425,8 @@ enum {
     INDEX_SETTLED_INSTRUCTIONS = 3,
     INDEX_OUTCOME_COUNTS = 4,
     INDEX_CROSSINGS = 15,
+    INDEX_SHARES = 10,
+    INDEX_SHARES_WIDTH = 72,
 };
 
 /* The exchange: kinds of rows, limits, and the values of its enumerations. */

@@ -27,6 +27,7 @@
 #include "market/concerns.h"
 #include "market/credit.h"
 #include "market/crossings.h"
+#include "market/freezes.h"
 #include "market/holders.h"
 #include "market/offers.h"
 #include "market/surcharges.h"
@@ -444,15 +445,19 @@ static int check_authority(const struct p2l_search *account, uint64_t allowed, c
 }
 
 /* What the guards say of a transfer or a lock, in the order of market/move.py. Its holders are counted, and rows may move. */
-static int check_guards(struct execution *execution, struct p2l_asset *asset, const struct operation *operation, uint64_t flags)
+static int check_guards(struct execution *execution, struct p2l_asset *asset, const struct operation *operation, uint64_t flags,
+                        int is_concerned)
 {
     struct p2l_rule *rule = &execution->dealings.rule;
-    const uint64_t amount = operation->amount, remaining = execution->books.rows[operation->source].amounts[0] - amount;
+    const uint64_t amount = operation->amount, free_units = execution->books.rows[operation->source].amounts[0];
     int reason = P2L_REASON_OK;
     if (asset->flags & ASSET_PERMISSIONED)
         reason = p2l_permission_check(execution->conditions, operation->number, operation->account, operation->asset, amount, rule);
     if (reason == P2L_REASON_OK && (flags & ACCOUNT_OMNIBUS))
-        reason = p2l_shares_check(execution->state, operation->asset, operation->account, remaining, rule);
+        reason = p2l_shares_check(execution->state, operation->asset, operation->account, free_units - amount, rule);
+    if (reason == P2L_REASON_OK && is_concerned)
+        return flags & ACCOUNT_ORDERED ? p2l_freeze_refusal(&execution->dealings, operation->asset, operation->account, free_units, amount)
+                                       : UNDECIDED;
     if (reason != P2L_REASON_OK || operation->number != TRANSFER)
         return reason;
     reason = p2l_asset_count(asset, execution->conditions, &execution->books, execution->state, operation->account,
@@ -543,10 +548,11 @@ static int apply(struct execution *execution, const struct operation *operation)
     const union terms *terms = &execution->window.terms[operation - execution->window.operations];
     const uint64_t flags = execution->conditions != NULL && !is_dealing(operation) ? operation_flags(execution, operation) : 0;
     struct p2l_dealings *dealings = &execution->dealings;
+    const int is_concerned = p2l_is_concerned(execution->state, flags, operation->asset, operation->account, operation->other);
     struct p2l_asset *asset;
     int reason;
 
-    if (p2l_is_concerned(execution->state, flags, operation->asset, operation->account, operation->other))
+    if (is_concerned && operation->number != TRANSFER && operation->number != LOCK) /* these two may be refused */
         return UNDECIDED;
     if (operation->number == ALLOCATE)
         return p2l_allocation_apply(dealings, &terms->allocation);
@@ -595,7 +601,7 @@ static int apply(struct execution *execution, const struct operation *operation)
     if (target->amounts[0] > UINT64_MAX - amount)
         return UNDECIDED;
     if ((asset->flags | flags) != 0) {
-        if ((reason = check_guards(execution, asset, operation, flags)) != P2L_REASON_OK)
+        if ((reason = check_guards(execution, asset, operation, flags, is_concerned)) != P2L_REASON_OK)
             return reason;
         source = &books->rows[operation->source];
         target = &books->rows[operation->target];

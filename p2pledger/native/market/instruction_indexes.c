@@ -1,6 +1,6 @@
-/* Updates the indexes of instructions and crossings from the rows that a block changed.
+/* Updates the indexes of instructions, customers' shares and crossings from the rows that a block changed.
  *
- * The reference is indexes.py of the features settlement and links for the entries, and change_entries() in
+ * The reference is indexes.py of the features settlement, parties and links for the entries, and change_entries() in
  * market/reading/indexes.py for the pages. Both paths must write the same rows. */
 
 #include "market/instructions.h"
@@ -13,10 +13,10 @@ enum {
     KEY = 81,
     PART = 6, /* bytes of an identifier in an entry */
     ENTRY = INDEX_SUBJECT_BYTES + PART,
-    PAGE_ENTRIES = INDEX_PAGE_BYTES / ENTRY,
+    SHARE_ENTRY = INDEX_SUBJECT_BYTES + INDEX_SHARES_WIDTH,
     COUNTED = 33,      /* a maker and an outcome */
     OUTCOME_ENDED = 3, /* cancelled or rejected; the other outcomes are the statuses of settlement */
-    INDEXES = INDEX_CROSSINGS + 1, /* those in between have no changes here */
+    INDEXES = INDEX_CROSSINGS + 1, /* Python updates some of these, which have no changes here */
 };
 
 struct buffer {
@@ -51,6 +51,11 @@ static int append(struct update *update, struct buffer *buffer, const uint8_t *b
 static int compare_entries(const void *one, const void *other)
 {
     return memcmp(one, other, ENTRY);
+}
+
+static int compare_shares(const void *one, const void *other)
+{
+    return memcmp(one, other, SHARE_ENTRY);
 }
 
 static int compare_counted(const void *one, const void *other)
@@ -185,6 +190,17 @@ static int note_crossing(struct update *update, const uint8_t *id, struct p2l_sp
     return note(update, INDEX_CROSSINGS, subject + 8 - INDEX_SUBJECT_BYTES, id, adds);
 }
 
+/* A share is listed under its party. The sum of an account's shares has none. */
+static int note_share(struct update *update, const uint8_t key[80], int adds)
+{
+    static const uint8_t NOBODY[32] = {0};
+    uint8_t change[SHARE_ENTRY + 1];
+    memcpy(change, key + 48, INDEX_SUBJECT_BYTES);
+    memcpy(change + INDEX_SUBJECT_BYTES, key, INDEX_SHARES_WIDTH);
+    change[SHARE_ENTRY] = (uint8_t)adds;
+    return memcmp(key + 48, NOBODY, 32) == 0 || append(update, &update->changes[INDEX_SHARES], change, sizeof change);
+}
+
 static int note_changes(struct update *update, const struct p2l_state *before, const struct p2l_state *after)
 {
     struct p2l_cursor old_rows, new_rows;
@@ -194,6 +210,11 @@ static int note_changes(struct update *update, const struct p2l_state *before, c
     while (p2l_cursors_differ(&old_rows, &new_rows, &key, &was, &is))
         if ((was.data == NULL || is.data == NULL) &&
             !note(update, INDEX_PARTICIPATIONS, key.data + 32, key.data, is.data != NULL))
+            return 0;
+    p2l_cursor_open(&old_rows, before, BENEFICIARIES, NULL, 0, NULL);
+    p2l_cursor_open(&new_rows, after, BENEFICIARIES, NULL, 0, NULL);
+    while (p2l_cursors_differ(&old_rows, &new_rows, &key, &was, &is))
+        if ((was.data == NULL || is.data == NULL) && !note_share(update, key.data, is.data != NULL))
             return 0;
     p2l_cursor_open(&old_rows, before, CROSSINGS, NULL, 0, NULL);
     p2l_cursor_open(&new_rows, after, CROSSINGS, NULL, 0, NULL);
@@ -303,47 +324,50 @@ static int put_page(struct update *update, struct p2l_state *state, const uint8_
 /* Appends the entries of a page to the update's, with the changes up to the page's bound. */
 static int merge(struct update *update, struct walk *walk, struct p2l_span page, const uint8_t *bound)
 {
+    const size_t width = walk->width;
     size_t at = 0;
-    for (; walk->entry != NULL && memcmp(walk->entry, bound, ENTRY) <= 0; advance(walk)) {
+    for (; walk->entry != NULL && memcmp(walk->entry, bound, width) <= 0; advance(walk)) {
         const size_t start = at;
         int64_t count = walk->sum;
-        while (at < page.size && memcmp(page.data + at, walk->entry, ENTRY) < 0)
-            at += ENTRY;
+        while (at < page.size && memcmp(page.data + at, walk->entry, width) < 0)
+            at += width;
         if (!append(update, &update->entries, page.data + start, at - start))
             return 0;
-        for (; at < page.size && memcmp(page.data + at, walk->entry, ENTRY) == 0; at += ENTRY)
+        for (; at < page.size && memcmp(page.data + at, walk->entry, width) == 0; at += width)
             count++;
         for (; count > 0; count--)
-            if (!append(update, &update->entries, walk->entry, ENTRY))
+            if (!append(update, &update->entries, walk->entry, width))
                 return 0;
     }
     return append(update, &update->entries, page.data + at, page.size - at);
 }
 
-static int put_pieces(struct update *update, struct p2l_state *state, int index, const uint8_t key[KEY], size_t count)
+static int put_pieces(struct update *update, struct p2l_state *state, int index, const uint8_t key[KEY], size_t count,
+                      size_t width)
 {
     uint8_t *entries = update->entries.bytes + HEAD_MAX, lower[KEY];
-    const size_t pieces = (count + PAGE_ENTRIES - 1) / PAGE_ENTRIES;
+    const size_t capacity = INDEX_PAGE_BYTES / width, pieces = (count + capacity - 1) / capacity;
     size_t start = 0;
     for (size_t piece = 1; piece < pieces; piece++) {
         size_t end = (size_t)((uint64_t)count * piece / pieces);
         if (end <= start)
             continue;
-        while (end < count && memcmp(entries + ENTRY * end, entries + ENTRY * (end - 1), ENTRY) == 0)
+        while (end < count && memcmp(entries + width * end, entries + width * (end - 1), width) == 0)
             end++;
         if (end == count)
             break;
-        make_key(lower, INDEX_PAGE, index, entries + ENTRY * (end - 1), ENTRY, 0xff);
-        if (!put_page(update, state, lower, entries + ENTRY * start, ENTRY * (end - start)))
+        make_key(lower, INDEX_PAGE, index, entries + width * (end - 1), width, 0xff);
+        if (!put_page(update, state, lower, entries + width * start, width * (end - start)))
             return 0;
         start = end;
     }
-    return put_page(update, state, key, entries + ENTRY * start, ENTRY * (count - start));
+    return put_page(update, state, key, entries + width * start, width * (count - start));
 }
 
 static int write_pages(struct update *update, struct p2l_state *state, int index)
 {
-    struct walk walk = sorted_walk(&update->changes[index], ENTRY, compare_entries);
+    const size_t width = index == INDEX_SHARES ? SHARE_ENTRY : ENTRY, capacity = INDEX_PAGE_BYTES / width;
+    struct walk walk = sorted_walk(&update->changes[index], width, index == INDEX_SHARES ? compare_shares : compare_entries);
     uint8_t key[KEY], last[KEY];
     size_t count = 0; /* the entries that a sparse page passes on */
     make_key(last, INDEX_PAGE, index, NULL, 0, 0xff);
@@ -351,7 +375,7 @@ static int write_pages(struct update *update, struct p2l_state *state, int index
         struct p2l_cursor cursor;
         struct p2l_span found, value, page = {last, 0};
         if (count == 0) {
-            make_key(key, INDEX_PAGE, index, walk.entry, ENTRY, 0);
+            make_key(key, INDEX_PAGE, index, walk.entry, width, 0);
             update->entries.size = 0;
             if (!append(update, &update->entries, last, HEAD_MAX))
                 return 0;
@@ -366,14 +390,14 @@ static int write_pages(struct update *update, struct p2l_state *state, int index
         } else {
             memcpy(key, last, KEY);
         }
-        if (page.size % ENTRY != 0 || !merge(update, &walk, page, key + 2))
+        if (page.size % width != 0 || !merge(update, &walk, page, key + 2))
             return 0;
-        count = (update->entries.size - HEAD_MAX) / ENTRY;
-        if (count == 0 || (count < PAGE_ENTRIES / 4 && memcmp(key, last, KEY) != 0)) {
+        count = (update->entries.size - HEAD_MAX) / width;
+        if (count == 0 || (count < capacity / 4 && memcmp(key, last, KEY) != 0)) {
             if (!put_row(update, state, key, NULL, 0))
                 return 0;
         } else {
-            if (!put_pieces(update, state, index, key, count))
+            if (!put_pieces(update, state, index, key, count, width))
                 return 0;
             count = 0;
         }
@@ -390,7 +414,7 @@ int p2l_index_instructions(struct p2l_state *state, const struct p2l_state *befo
     for (int i = 0; i < 2; i++)
         *is_done = *is_done && p2l_state_width(states[i], INSTRUCTIONS) == 32 &&
                    p2l_state_width(states[i], LEGS) == 36 && p2l_state_width(states[i], AFFIRMATIONS) == 64 &&
-                   p2l_state_width(states[i], CROSSINGS) == 32;
+                   p2l_state_width(states[i], CROSSINGS) == 32 && p2l_state_width(states[i], BENEFICIARIES) == 80;
     *is_done = *is_done && note_changes(&update, before, after) && write_counts(&update, state);
     for (int index = 0; index < INDEXES; index++) {
         *is_done = *is_done && (index == INDEX_OUTCOME_COUNTS || write_pages(&update, state, index));

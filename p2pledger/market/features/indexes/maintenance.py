@@ -1,6 +1,6 @@
 """Updates the indexes (``reading/indexes.py``) at the end of a block, from the rows that the block changed.
 
-The work is proportional to the block's writes. The compiled core does it for instructions and crossings.
+The work is proportional to the block's writes. The compiled core does it for ``CORE_TABLES``.
 
 After an upgrade, each block also indexes ``BATCH`` older rows. A changed row beyond the cursor is left to its batch.
 The scheduled task only asks for the next block, so it causes no backlog. Views scan until the last batch is done.
@@ -36,7 +36,7 @@ from p2pledger.market.reading.indexes import (
 )
 from p2pledger.primitives.chain.versions import Gate
 
-CORE_TABLES: Final = frozenset({Table.INSTRUCTIONS, Table.AFFIRMATIONS, Table.CROSSINGS})
+CORE_TABLES: Final = frozenset({Table.INSTRUCTIONS, Table.AFFIRMATIONS, Table.BENEFICIARIES, Table.CROSSINGS})
 """The tables whose indexes the compiled core updates."""
 BATCH: Final = 512
 """Older rows that one block indexes. Four legs of an instruction count as one more row."""

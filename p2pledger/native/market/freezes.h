@@ -1,0 +1,15 @@
+/* The refusal of frozen units (freezes.c), as OrderGuard.leaving in market/conditions/order_guard.py.
+ *
+ * The core moves no units of a holding that a regulatory order concerns. It only refuses, and only under a single freeze that
+ * takes the free units first. Python serves several orders in sequence (conditions/held.py). */
+
+#ifndef P2L_FREEZES_H
+#define P2L_FREEZES_H
+
+#include "market/trades.h"
+
+/* Returns order_stops if a freeze keeps `amount` of the `free_units` of a holding from leaving; else P2L_UNDECIDED. */
+int p2l_freeze_refusal(struct p2l_dealings *dealings, const uint8_t *asset, const uint8_t *account, uint64_t free_units,
+                       uint64_t amount);
+
+#endif
