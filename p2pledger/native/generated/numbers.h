@@ -70,6 +70,7 @@ enum {
     GATE_LAST_STAKE_STAYS = 5,
     GATE_FLAGS_BY_ASSET = 6,
     GATE_SIMPLE_DEALINGS = 6,
+    GATE_POOLS_HAVE_NO_LEGS = 6,
 };
 
 /* Operations. */

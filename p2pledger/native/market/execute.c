@@ -685,6 +685,23 @@ static int name_rule(struct p2l_trading *trading, size_t transaction, const stru
     return 1;
 }
 
+/* Python refuses a leg of a pool's account, but the core of rules version 5 accepted it. So the result of such a transaction
+ * depends on who decides it, and those that this core left to Python must stay there. */
+static int was_for_python(const struct execution *execution, const struct step *step, uint32_t operation_count)
+{
+    const struct window *window = &execution->window;
+    uint64_t flags = flags_of(&window->accounts[step->payer_at]);
+    int has_only_dealings = 1;
+    for (size_t i = step->operations_at; i < step->operations_at + operation_count; i++) {
+        const struct operation *operation = &window->operations[i];
+        if (operation->number == ALLOCATE || operation->number == CROSS)
+            return 1;
+        has_only_dealings &= is_dealing(operation);
+        flags |= operation_flags(execution, operation);
+    }
+    return execution->dealings.rule.reason != P2L_REASON_OK || (flags != 0 && !has_only_dealings);
+}
+
 /* One transaction of the window. P2L_OK: decided, and its code written. */
 static int execute_one(struct execution *execution, size_t start, size_t index, uint8_t code[4])
 {
@@ -755,6 +772,7 @@ static int execute_one(struct execution *execution, size_t start, size_t index, 
     execution->dealings.journal.transaction = (uint32_t)(start + index);
     moved = execution->dealings.moved->size;
     p2l_rule_clear(rule);
+    execution->dealings.has_pool_leg = 0;
     exchange->has_begun_work = 0;
     exchange->is_simple = guarding == RULED;
     /* A transaction that is not simple bears a surcharge for any further match. */
@@ -767,6 +785,8 @@ static int execute_one(struct execution *execution, size_t start, size_t index, 
         if (reason != P2L_REASON_OK)
             break;
     }
+    if (execution->dealings.has_pool_leg && was_for_python(execution, step, row->operation_count))
+        reason = UNDECIDED;
     if (reason == P2L_REASON_OK) {
         i = 0;
         p2l_books_keep(&execution->books);

@@ -2,6 +2,7 @@
 
 #include "market/trades.h"
 
+#include "market/concerns.h"
 #include "market/credit.h"
 #include "market/matching.h"
 
@@ -10,17 +11,12 @@ enum { PARTICIPANTS_MAX = 2 + P2L_LEGS_MAX };
 
 /* Parts of an instruction --------------------------------------------------------------------------------------- */
 
+enum { NOT_TRADING = ACCOUNT_EXPELLED | ACCOUNT_PROGRAM };
+
 /* Whether the account exists, is no program's, and its party is not expelled. */
 static int may_trade(const struct p2l_state *state, const uint8_t *account)
 {
-    struct p2l_span row;
-    struct p2l_reader reader;
-    uint64_t flags;
-    if (!p2l_state_get(state, ACCOUNTS, account, &row))
-        return 0;
-    reader = p2l_reader_over(row);
-    return p2l_read_versioned(&reader, 3) && p2l_read_uint(&reader, &flags) &&
-           !(flags & (ACCOUNT_EXPELLED | ACCOUNT_PROGRAM));
+    return !(p2l_account_flags(state, account) & NOT_TRADING);
 }
 
 /* 0 if there is no such asset, or its instructions are for Python. */
@@ -148,9 +144,14 @@ static int check_leg(struct p2l_dealings *dealings, const struct p2l_leg *leg, u
         return p2l_decline_leg(&dealings->rule, P2L_REASON_ZERO_AMOUNT, index);
     if (is_same != 0)
         return is_same > 0 && p2l_decline_leg(&dealings->rule, P2L_REASON_SELF_TRADE, index);
-    for (int i = 0; i < 2; i++)
-        if (!may_trade(state, sides[i]))
+    for (int i = 0; i < 2; i++) {
+        const uint64_t flags = p2l_account_flags(state, sides[i]);
+        if (flags & NOT_TRADING)
             return !exists(state, ACCOUNTS, sides[i]) && p2l_decline_leg(&dealings->rule, P2L_REASON_UNKNOWN_ACCOUNT, index);
+        if ((flags & ACCOUNT_POOL) && dealings->rules_version >= GATE_POOLS_HAVE_NO_LEGS)
+            return 0;
+        dealings->has_pool_leg |= (flags & ACCOUNT_POOL) != 0;
+    }
     return read_kind(state, leg->asset, kind) ||
            (!exists(state, ASSETS, leg->asset) && p2l_decline_leg(&dealings->rule, P2L_REASON_UNKNOWN_ASSET, index));
 }

@@ -106,6 +106,7 @@ class Gate(Enum):
 
     FLAGS_BY_ASSET = 6, "A regulatory order or a debt adds to the cost of a block only in the assets that it concerns."
     SIMPLE_DEALINGS = 6, "Trading orders, instructions, allocations and crossings are simple, and may bear surcharges."
+    POOLS_HAVE_NO_LEGS = 6, "An instruction with a leg of a pool's account is always refused; the core accepted it."
 
     def __init__(self, since: int, description: str) -> None:
         self.since = since
